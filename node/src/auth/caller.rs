@@ -180,6 +180,27 @@ impl Caller {
         self.known().map(|known| &known.identity.name)
     }
 
+    /// The `TENANT` of a caller named `TENANT.USER` or `system:serviceaccount:TENANT:USER`, if one of its rules for the
+    /// service is for names that begin with `TENANT.`. It only helps to resolve names, and grants nothing.
+    #[must_use]
+    pub fn tenant(&self, service: Service) -> Option<&str> {
+        let known = self.known()?;
+        let name = &*known.identity.name;
+        let (tenant, _) = match name.strip_prefix("system:serviceaccount:") {
+            Some(account) => account.split_once(':')?,
+            None => name.split_once('.')?,
+        };
+        let rules = known.gate.rules.borrow();
+        let has_rule = rules.of(known.identity.names()).any(|rule| {
+            let [.., names] = rule.words();
+            names
+                .split_once('.')
+                .is_some_and(|(first, _)| first == tenant)
+                && rule.allows(service, Verb::Read, &What::Something)
+        });
+        has_rule.then_some(tenant)
+    }
+
     /// Its name and those of its groups; none if the node does not ask.
     #[must_use]
     pub fn principals(&self) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The Redis protocol, on the cache. Database N is the namespace `redis-N`.
+//! The Redis protocol, on the cache. Database N is the namespace `redis-N`, or a tenant's `TENANT.redis-N`.
 //!
 //! A connection parses commands (`request`), checks them (`session`), and groups those that arrived together into a
 //! `batch`. A batch that only reads runs here; any other goes as one `program` to the node that leads its shard.

@@ -18,6 +18,7 @@ mod receive;
 mod request;
 mod send;
 mod settle;
+mod tenant;
 #[cfg(test)]
 mod tests;
 mod xml;

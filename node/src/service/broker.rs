@@ -32,7 +32,7 @@ use tokio::{
 use self::state::State;
 pub use self::{
     mailbox::{Closed, Delivery, Mailbox},
-    scope::{Databases, Scope},
+    scope::{Databases, Scope, TenantId},
     scripts::{MAX_SOURCE_BYTES, Sha},
     subscriptions::{Kind, MAX_SUBSCRIPTION_BYTES, Topic},
 };
@@ -121,32 +121,33 @@ impl Broker {
             .sum()
     }
 
-    /// How many connections to these databases have subscribed to exactly this, in the cluster.
-    pub fn subscribers(&self, databases: Databases, topic: &Topic) -> u64 {
+    /// How many connections that the viewer sees have subscribed to exactly this, in the cluster.
+    pub fn subscribers(&self, viewer: Scope, topic: &Topic) -> u64 {
         let state = self.state.lock();
         state
             .counts()
-            .map(|counts| counts.subscribers(databases, topic))
+            .map(|counts| counts.subscribers(viewer, topic))
             .sum()
     }
 
-    /// What connections to these databases have subscribed to, in the cluster.
-    pub fn names(&self, databases: Databases, kind: Kind) -> BTreeSet<Bytes> {
+    /// What connections that the viewer sees have subscribed to, in the cluster.
+    pub fn names(&self, viewer: Scope, kind: Kind) -> BTreeSet<Bytes> {
         let state = self.state.lock();
         state
             .counts()
-            .flat_map(|counts| counts.names(databases, kind))
+            .flat_map(|counts| counts.names(viewer, kind))
             .collect()
     }
 
     /// A script's source, and the databases in which it was loaded.
-    pub fn script(&self, sha: &Sha) -> Option<(Bytes, Databases)> {
-        self.state.lock().scripts.get(sha)
+    pub fn script(&self, tenant: TenantId, sha: &Sha) -> Option<(Bytes, Databases)> {
+        self.state.lock().scripts.get(tenant, sha)
     }
 
     /// Gives a script to all nodes. One that `is_pinned` is evicted only after all others.
     pub async fn load_script(
         &self,
+        tenant: TenantId,
         sha: &Sha,
         source: &[u8],
         databases: Databases,
@@ -157,13 +158,18 @@ impl Broker {
             source: Bytes::copy_from_slice(source),
             databases: databases.0,
             is_pinned,
+            tenant: tenant.encode(),
         };
         self.broadcast(vec![Event::Script(script)]).await;
     }
 
-    /// Has all nodes forget the scripts of these databases.
-    pub async fn flush_scripts(&self, databases: Databases) {
-        self.broadcast(vec![Event::FlushScripts(databases.0)]).await;
+    /// Has all nodes forget the scripts of the databases that the scope allows.
+    pub async fn flush_scripts(&self, scope: Scope) {
+        let flush = pb::BrokerFlush {
+            databases: scope.allowed.0,
+            tenant: scope.tenant.encode(),
+        };
+        self.broadcast(vec![Event::FlushScripts(flush)]).await;
     }
 
     /// How often this node has seen scripts flushed.

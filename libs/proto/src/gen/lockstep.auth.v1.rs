@@ -147,7 +147,7 @@ pub struct AddTokenRequest {
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
     /// SHA-256 of the whole token, 32 bytes. A token is the user's name, a dot, and 256 random bits in
-    /// hexadecimal digits.
+    /// hexadecimal digits. From cluster version 4 on it may be any random text that no other user has.
     #[prost(bytes = "vec", tag = "2")]
     pub sha256: ::prost::alloc::vec::Vec<u8>,
     /// See `Token.expires_at_ms`.

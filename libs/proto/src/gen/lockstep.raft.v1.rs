@@ -1468,7 +1468,7 @@ pub struct BrokerEvent {
     #[prost(uint64, tag = "1")]
     pub age_ms: u64,
     /// What it was.
-    #[prost(oneof = "broker_event::Event", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "broker_event::Event", tags = "2, 3, 4, 6")]
     pub event: ::core::option::Option<broker_event::Event>,
 }
 /// Nested message and enum types in `BrokerEvent`.
@@ -1485,10 +1485,20 @@ pub mod broker_event {
         /// It has loaded a script.
         #[prost(message, tag = "4")]
         Script(super::BrokerScript),
-        /// It has flushed the scripts of these databases, one bit each.
-        #[prost(uint64, tag = "5")]
-        FlushScripts(u64),
+        /// It has flushed scripts.
+        #[prost(message, tag = "6")]
+        FlushScripts(super::BrokerFlush),
     }
+}
+/// The databases whose scripts are flushed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerFlush {
+    /// One bit each.
+    #[prost(uint64, tag = "1")]
+    pub databases: u64,
+    /// See `BrokerTopic.tenant`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub tenant: ::prost::bytes::Bytes,
 }
 /// A channel or pattern, and the databases of the client that names it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1508,6 +1518,9 @@ pub struct BrokerTopic {
     /// The bits of those that a publisher may use, or a subscriber may read.
     #[prost(uint64, tag = "5")]
     pub allowed: u64,
+    /// Whose databases these are: 16 bytes of the SHA-256 of the tenant's name, or empty for `redis-N`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub tenant: ::prost::bytes::Bytes,
 }
 /// A published message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1544,6 +1557,9 @@ pub struct BrokerScript {
     /// It came by SCRIPT LOAD.
     #[prost(bool, tag = "4")]
     pub is_pinned: bool,
+    /// See `BrokerTopic.tenant`.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub tenant: ::prost::bytes::Bytes,
 }
 /// What stands in for events that the receiver has not seen.
 #[derive(Clone, PartialEq, ::prost::Message)]

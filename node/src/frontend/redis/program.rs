@@ -30,7 +30,7 @@ use super::{
     store::Store,
 };
 use crate::service::{
-    broker::{Broker, Databases, Message, Scope},
+    broker::{Broker, Databases, Message, Scope, TenantId},
     cache::program::{Interpreter, Thread, View},
 };
 
@@ -124,9 +124,11 @@ pub(super) fn encode(steps: &[Step], protocol: Protocol, scope: Option<Scope>) -
     } else {
         b"2"
     };
+    let tenant = scope.map(|it| it.tenant.encode());
     let scope = scope.map(|it| [it.selected.0.to_be_bytes(), it.allowed.0.to_be_bytes()]);
     let mut head: Vec<&[u8]> = vec![b"hello", version];
     head.extend(scope.iter().flatten().map(|bits| &bits[..]));
+    head.extend(tenant.as_deref());
     request::encode(&head, &mut code);
     for step in steps {
         for watched in step.watched() {
@@ -271,6 +273,9 @@ impl RedisInterpreter {
         };
         Some(Publisher {
             scope: Scope {
+                tenant: scope
+                    .get(2)
+                    .map_or(TenantId::SHARED, |id| TenantId::decode(id)),
                 selected: databases(0)?,
                 allowed: databases(1)?,
             },

@@ -14,7 +14,7 @@ use super::{
     request,
     store::Store,
 };
-use crate::service::broker::{Broker, Databases, Kind, Message, Scope, Topic};
+use crate::service::broker::{Broker, Kind, Message, Scope, Topic};
 
 /// Longest channel or pattern. Every message's channel is matched against all patterns.
 const MAX_NAME_BYTES: usize = 4_096;
@@ -101,7 +101,7 @@ fn message(kind: Kind, channel: &[u8], payload: &[u8]) -> Message {
 pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([name], args) = split(args)?;
     let Publisher { broker, scope } = publisher(store)?;
-    let (visible, subcommand) = (Databases(scope.allowed.0 | scope.selected.0), word(name));
+    let subcommand = word(name);
     let kind = if subcommand.starts_with("shard") {
         Kind::ShardChannel
     } else {
@@ -114,7 +114,7 @@ pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
                 .map_or(Ok(Glob::ALL), |pattern| Glob::new(pattern))
                 .map_err(|error| store.abort(error))?;
             let mut found = Vec::new();
-            for name in broker.names(visible, kind) {
+            for name in broker.names(scope, kind) {
                 store.visit_bytes(pattern.cost(&name))?;
                 found.extend(pattern.matches(&name).then_some(Reply::Bulk(name)));
             }
@@ -123,12 +123,12 @@ pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         ("numsub" | "shardnumsub", _) => {
             store.visit(args.len())?;
             let pairs = args.iter().flat_map(|name| {
-                let count = broker.subscribers(visible, &Topic::new(kind, name));
+                let count = broker.subscribers(scope, &Topic::new(kind, name));
                 [Reply::Bulk(name.clone()), Reply::count(count)]
             });
             Ok(Reply::Array(pairs.collect()))
         }
-        ("numpat", []) => Ok(Reply::count(broker.names(visible, Kind::Pattern).len())),
+        ("numpat", []) => Ok(Reply::count(broker.names(scope, Kind::Pattern).len())),
         ("channels" | "shardchannels" | "numpat", _) => {
             Err(Error::arity(&format!("pubsub|{subcommand}")))
         }

@@ -10,6 +10,7 @@ mod keyspace;
 mod pipeline;
 mod pubsub;
 mod scripts;
+mod tenant;
 mod transaction;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use self::{
     pipeline::{Deferred, Refusal},
     pubsub::Subscriptions,
     scripts::SeenScripts,
+    tenant::Tenant,
     transaction::Transaction,
 };
 use super::{
@@ -50,6 +52,7 @@ pub(super) struct Session {
     /// With the connection's place among the caller's streams.
     caller: Option<(Caller, Option<Charge>)>,
     protocol: Protocol,
+    tenant: Tenant,
     selected: Selected,
     transaction: Transaction,
     scripts: SeenScripts,
@@ -73,7 +76,8 @@ impl Session {
             client,
             caller: None,
             protocol: Protocol::Resp2,
-            selected: Selected::new(0),
+            tenant: Tenant::shared(),
+            selected: Selected::new(&Tenant::shared(), 0),
             transaction: Transaction::default(),
             scripts: SeenScripts::default(),
             subscriptions: Subscriptions::default(),

@@ -11,7 +11,7 @@ use super::{
     batch::is_identifier,
     done,
     error::{Error, Kind, bounded},
-    is_fifo, queue_name, reply,
+    is_fifo, reply,
     request::{
         CreateQueue, GetAttributes, GetQueueUrl, ListQueues, ListSources, OfQueue, Pairs,
         SetAttributes, Tag, Untag,
@@ -134,12 +134,12 @@ impl Call<'_> {
 
     /// Creating a queue that exists succeeds if the attributes and tags that are given are its own.
     pub(super) async fn create_queue(&self, request: CreateQueue) -> Reply {
-        let name = request.queue_name.as_str();
+        let name = &*self.resolve(&request.queue_name);
         let (attributes, tags) = (
             request.attributes.unwrap_or_default(),
             request.tags.unwrap_or_default(),
         );
-        if let Err(invalid) = check_name(name, &attributes) {
+        if let Err(invalid) = check_name(self.without_tenant(name), &attributes) {
             // A native queue may have a name that SQS would not give, such as one with a dot.
             match self.get(name).await {
                 Ok(_) => {}
@@ -167,18 +167,18 @@ impl Call<'_> {
             );
             return Err(Kind::QueueNameExists.because(words));
         }
-        reply(&json!({"QueueUrl": self.url(name)}))
+        reply(&json!({"QueueUrl": self.url(&request.queue_name)}))
     }
 
     pub(super) async fn delete_queue(&self, request: OfQueue) -> Reply {
-        let name = queue_name(&request.queue_url)?;
+        let name = &*self.queue_at(&request.queue_url)?;
         self.queues.detach_and_delete(self.caller, name).await?;
         done()
     }
 
     pub(super) async fn purge_queue(&self, request: OfQueue) -> Reply {
         let request = pb::PurgeRequest {
-            queue: queue_name(&request.queue_url)?.to_owned(),
+            queue: self.queue_at(&request.queue_url)?.into_owned(),
             in_flight: true,
         };
         self.queues.purge(self.caller, request).await?;
@@ -189,7 +189,7 @@ impl Call<'_> {
         if request.queue_name.is_empty() {
             return Err(Error::missing("QueueName"));
         }
-        self.get(&request.queue_name).await?;
+        self.get(&self.resolve(&request.queue_name)).await?;
         reply(&json!({"QueueUrl": self.url(&request.queue_name)}))
     }
 
@@ -200,7 +200,7 @@ impl Call<'_> {
     }
 
     pub(super) async fn list_sources(&self, request: ListSources) -> Reply {
-        let name = queue_name(&request.queue_url)?;
+        let name = &*self.queue_at(&request.queue_url)?;
         self.get(name).await?;
         let page = (request.next_token, request.max_results);
         self.list("queueUrls", "", page, Some(name)).await
@@ -220,6 +220,7 @@ impl Call<'_> {
             1,
             MAX_RESULTS,
         )? as usize;
+        let resolved = self.resolve_prefix(prefix);
         let (mut after, mut names) = (after.unwrap_or_default(), Vec::<String>::new());
         loop {
             let limit = if target.is_some() {
@@ -229,7 +230,7 @@ impl Call<'_> {
             };
             let page = self
                 .queues
-                .list_readable(self.caller, prefix, &after, limit)
+                .list_readable(self.caller, &resolved, &after, limit)
                 .await?;
             let wanted = page.queues.into_iter().filter(|queue| {
                 let own = queue
@@ -254,14 +255,17 @@ impl Call<'_> {
             response.insert("NextToken".to_owned(), last.as_str().into());
         }
         if !names.is_empty() || target.is_some() {
-            let urls = names.iter().take(most).map(|name| self.url(name));
+            let urls = names
+                .iter()
+                .take(most)
+                .map(|name| self.listed_url(name, prefix, &resolved));
             response.insert(member.to_owned(), urls.collect::<Value>());
         }
         reply(&response)
     }
 
     pub(super) async fn get_attributes(&self, request: GetAttributes) -> Reply {
-        let name = queue_name(&request.queue_url)?;
+        let name = &*self.queue_at(&request.queue_url)?;
         let pb::GetQueueResponse {
             queue, partitions, ..
         } = self.get(name).await?;
@@ -304,7 +308,8 @@ impl Call<'_> {
     }
 
     pub(super) async fn list_tags(&self, request: OfQueue) -> Reply {
-        let (settings, _) = self.settings(queue_name(&request.queue_url)?).await?;
+        let name = self.queue_at(&request.queue_url)?;
+        let (settings, _) = self.settings(&name).await?;
         reply_unless_empty("Tags", &settings.tags())
     }
 
@@ -328,7 +333,7 @@ impl Call<'_> {
         url: &str,
         change: impl Fn(&mut Settings<'_>) -> Result<(), Error> + Send,
     ) -> Reply {
-        let name = queue_name(url)?;
+        let name = &*self.queue_at(url)?;
         for _ in 0..MAX_TRIES {
             let (mut settings, expected_revision) = self.settings(name).await?;
             change(&mut settings)?;

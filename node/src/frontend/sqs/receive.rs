@@ -17,7 +17,7 @@ use super::{
     ACCOUNT, Call, Reply, arn,
     attributes::{self, MAX_VISIBILITY_SECONDS, MAX_WAIT_SECONDS},
     error::{Kind, bounded},
-    handle, is_fifo, message, queue_name, reply,
+    handle, is_fifo, message, reply,
     request::{Attribute, Attributes, Receive},
     settle::hide_for,
 };
@@ -68,7 +68,7 @@ struct Message {
 
 impl Call<'_> {
     pub(super) async fn receive(&self, request: Receive) -> Reply {
-        let name = queue_name(&request.queue_url)?;
+        let name = &*self.queue_at(&request.queue_url)?;
         let queue = self.queues.remembered(self.caller, name).await?;
         match Box::pin(self.receive_from(&queue, &request)).await {
             // A new queue of its name has its own wait time and visibility timeout.

@@ -15,7 +15,7 @@ use super::{
     attributes::{self, MAX_MESSAGE_BYTES},
     batch,
     error::{Error, Kind, bounded},
-    is_fifo, message, queue_name, reply,
+    is_fifo, message, reply,
     request::{Attributes, Batch, Outgoing},
 };
 use crate::{
@@ -59,12 +59,12 @@ pub(super) struct Envelope<'a> {
 impl Call<'_> {
     pub(super) async fn send(&self, mut request: Outgoing) -> Reply {
         let url = std::mem::take(&mut request.queue_url);
-        let results = self.send_all(queue_name(&url)?, vec![request]).await?;
+        let results = self.send_all(&self.queue_at(&url)?, vec![request]).await?;
         reply(&batch::only(results)?)
     }
 
     pub(super) async fn send_batch(&self, mut request: Batch<Outgoing>) -> Reply {
-        let name = queue_name(&request.queue_url)?;
+        let name = &*self.queue_at(&request.queue_url)?;
         let ids = request
             .entries
             .iter_mut()

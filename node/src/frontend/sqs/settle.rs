@@ -11,7 +11,7 @@ use super::{
     attributes::MAX_VISIBILITY_SECONDS,
     batch, done,
     error::{Error, Kind, bounded, quoted},
-    handle, is_fifo, queue_name,
+    handle, is_fifo,
     request::{Batch, ChangeVisibility, Delete},
 };
 use crate::error::reason::Reason;
@@ -84,7 +84,7 @@ struct Settled {}
 
 impl Call<'_> {
     pub(super) async fn settle(&self, request: impl Entry) -> Reply {
-        let name = queue_name(request.queue_url())?;
+        let name = &*self.queue_at(request.queue_url())?;
         let results = self
             .settle_all(name, std::slice::from_ref(&request))
             .await?;
@@ -98,7 +98,7 @@ impl Call<'_> {
     }
 
     pub(super) async fn settle_batch<E: Entry>(&self, request: Batch<E>) -> Reply {
-        let name = queue_name(&request.queue_url)?;
+        let name = &*self.queue_at(&request.queue_url)?;
         let ids: Vec<_> = request
             .entries
             .iter()

@@ -1,6 +1,37 @@
 //! Who hears whom. Redis's channels are shared by all databases, while rights are on single databases.
 //!
-//! Invariant: a message passes between two databases only if each side has a right to the other's.
+//! Invariant: a message passes between two databases only if each side has a right to the other's, and never between tenants.
+
+use bytes::Bytes;
+use ring::digest::{SHA256, digest};
+
+/// Whose databases, channels and scripts are meant: a hash of the tenant's name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TenantId(Option<[u8; 16]>);
+
+impl TenantId {
+    /// Of callers that are not tenants.
+    pub const SHARED: Self = Self(None);
+
+    /// The hash is cryptographic, because tenants may choose their names.
+    #[must_use]
+    pub fn of(name: &str) -> Self {
+        Self::decode(digest(&SHA256, name.as_bytes()).as_ref())
+    }
+
+    /// Its form between nodes.
+    #[must_use]
+    pub fn encode(self) -> Bytes {
+        self.0
+            .map_or_else(Bytes::new, |hash| Bytes::copy_from_slice(&hash))
+    }
+
+    /// The reverse of [`Self::encode`].
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Self {
+        Self(bytes.first_chunk().copied())
+    }
+}
 
 /// A set of database numbers below 64, one bit each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +60,8 @@ impl Databases {
 /// A publisher's or subscriber's place among the databases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
+    /// Whose databases they are.
+    pub tenant: TenantId,
     /// The one that it has selected.
     pub selected: Databases,
     /// Those that a publisher may use, or a subscriber may read.
@@ -36,7 +69,15 @@ pub struct Scope {
 }
 
 impl Scope {
-    pub(super) const fn reaches(self, other: Self) -> bool {
-        self.allowed.overlaps(other.selected) && other.allowed.overlaps(self.selected)
+    /// Whether `PUBSUB` shows it the other's subscriptions.
+    pub(super) fn sees(self, other: Self) -> bool {
+        self.tenant == other.tenant
+            && (self.allowed.overlaps(other.selected) || self.selected.overlaps(other.selected))
+    }
+
+    pub(super) fn reaches(self, other: Self) -> bool {
+        self.tenant == other.tenant
+            && self.allowed.overlaps(other.selected)
+            && other.allowed.overlaps(self.selected)
     }
 }

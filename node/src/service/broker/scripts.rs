@@ -8,7 +8,7 @@ use std::{collections::HashMap, time::Instant};
 use bytes::Bytes;
 use lockstep_proto::raft::v1 as pb;
 
-use super::Databases;
+use super::{Databases, TenantId};
 
 /// All sources: some hundred times what a large library loads.
 pub const MAX_SOURCE_BYTES: usize = 16 << 20;
@@ -28,14 +28,14 @@ struct Script {
 
 #[derive(Default)]
 pub(super) struct Scripts {
-    by_sha: HashMap<Sha, Script>,
+    by_sha: HashMap<(TenantId, Sha), Script>,
     bytes: usize,
     pub(super) flushes: u64,
 }
 
 impl Scripts {
-    pub(super) fn get(&mut self, sha: &Sha) -> Option<(Bytes, Databases)> {
-        let script = self.by_sha.get_mut(sha)?;
+    pub(super) fn get(&mut self, tenant: TenantId, sha: &Sha) -> Option<(Bytes, Databases)> {
+        let script = self.by_sha.get_mut(&(tenant, *sha))?;
         script.used = Instant::now();
         Some((script.source.clone(), script.databases))
     }
@@ -44,14 +44,15 @@ impl Scripts {
         let Ok(sha) = Sha::try_from(&new.sha[..]) else {
             return;
         };
+        let key = (TenantId::decode(&new.tenant), sha);
         let bytes = new.source.len() + FIXED_BYTES;
-        if !self.by_sha.contains_key(&sha) {
+        if !self.by_sha.contains_key(&key) {
             if self.bytes + bytes > MAX_SOURCE_BYTES {
                 self.evict();
             }
             self.bytes += bytes;
         }
-        let script = self.by_sha.entry(sha).or_insert_with(|| Script {
+        let script = self.by_sha.entry(key).or_insert_with(|| Script {
             source: Bytes::copy_from_slice(&new.source),
             databases: Databases::default(),
             is_pinned: false,
@@ -69,12 +70,12 @@ impl Scripts {
         let mut order: Vec<_> = self
             .by_sha
             .iter()
-            .map(|(sha, it)| (it.is_pinned, it.used, *sha))
+            .map(|(key, it)| (it.is_pinned, it.used, *key))
             .collect();
         order.sort_unstable();
-        for (_, _, sha) in order {
+        for (_, _, key) in order {
             if self.bytes > MAX_SOURCE_BYTES / 8 * 7
-                && let Some(script) = self.by_sha.remove(&sha)
+                && let Some(script) = self.by_sha.remove(&key)
             {
                 self.bytes -= script.source.len() + FIXED_BYTES;
             }
@@ -82,11 +83,12 @@ impl Scripts {
     }
 
     /// A flush that arrives late spares what was loaded after it.
-    pub(super) fn flush(&mut self, databases: Databases, at: Instant) {
+    pub(super) fn flush(&mut self, flush: &pb::BrokerFlush, at: Instant) {
+        let flushed = TenantId::decode(&flush.tenant);
         self.flushes += 1;
-        self.by_sha.retain(|_, script| {
-            if script.loaded <= at {
-                script.databases.0 &= !databases.0;
+        self.by_sha.retain(|(tenant, _), script| {
+            if *tenant == flushed && script.loaded <= at {
+                script.databases.0 &= !flush.databases;
             }
             script.databases.0 != 0
         });
@@ -98,12 +100,16 @@ impl Scripts {
     }
 
     pub(super) fn snapshot(&self) -> Vec<pb::BrokerScript> {
-        let all = self.by_sha.iter().map(|(sha, script)| pb::BrokerScript {
-            sha: Bytes::copy_from_slice(sha),
-            source: script.source.clone(),
-            databases: script.databases.0,
-            is_pinned: script.is_pinned,
-        });
+        let all = self
+            .by_sha
+            .iter()
+            .map(|((tenant, sha), script)| pb::BrokerScript {
+                sha: Bytes::copy_from_slice(sha),
+                source: script.source.clone(),
+                databases: script.databases.0,
+                is_pinned: script.is_pinned,
+                tenant: tenant.encode(),
+            });
         all.collect()
     }
 }

@@ -8,7 +8,6 @@ use lockstep_model::NodeId;
 use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
 
 use super::{
-    Databases,
     backlog::{Backlog, age_ms, moment},
     scripts::Scripts,
     subscriptions::{Counts, Subscriptions},
@@ -98,7 +97,7 @@ impl State {
             Event::Message(message) => self.subscriptions.deliver(message, at),
             Event::Subscribers(count) => self.peer(origin).received.counts.set(count),
             Event::Script(script) => self.scripts.load(script, at),
-            Event::FlushScripts(databases) => self.scripts.flush(Databases(*databases), at),
+            Event::FlushScripts(flush) => self.scripts.flush(flush, at),
         }
     }
 
@@ -314,9 +313,10 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::service::broker::{Kind, Mailbox, Scope, Topic};
+    use crate::service::broker::{Databases, Kind, Mailbox, Scope, TenantId, Topic};
 
     const SCOPE: Scope = Scope {
+        tenant: TenantId::SHARED,
         selected: Databases(1),
         allowed: Databases(1),
     };

@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use lockstep_proto::raft::v1 as pb;
 
-use super::{Closed, Databases, Delivery, Mailbox, Scope, glob};
+use super::{Closed, Databases, Delivery, Mailbox, Scope, TenantId, glob};
 use crate::telemetry::metrics;
 
 /// All subscriptions of a node, by [`Topic::weight`]. They fit into one request beside the scripts.
@@ -74,6 +74,7 @@ impl Topic {
             is_sharded: self.kind == Kind::ShardChannel,
             selected: scope.selected.0,
             allowed: scope.allowed.0,
+            tenant: scope.tenant.encode(),
         }
     }
 
@@ -84,6 +85,7 @@ impl Topic {
             (false, false) => Kind::Channel,
         };
         let scope = Scope {
+            tenant: TenantId::decode(&topic.tenant),
             selected: Databases(topic.selected),
             allowed: Databases(topic.allowed),
         };
@@ -160,23 +162,19 @@ impl Counts {
             .sum()
     }
 
-    pub(super) fn subscribers(&self, databases: Databases, topic: &Topic) -> u64 {
+    pub(super) fn subscribers(&self, viewer: Scope, topic: &Topic) -> u64 {
         let scopes = self.0.get(topic).into_iter().flatten();
         scopes
-            .filter(|(scope, _)| databases.overlaps(scope.selected))
+            .filter(|(scope, _)| viewer.sees(*scope))
             .map(|(_, count)| count)
             .sum()
     }
 
-    pub(super) fn names(&self, databases: Databases, kind: Kind) -> impl Iterator<Item = Bytes> {
+    pub(super) fn names(&self, viewer: Scope, kind: Kind) -> impl Iterator<Item = Bytes> {
         self.0
             .range(Topic::new(kind, b"")..)
             .take_while(move |(topic, _)| topic.kind == kind)
-            .filter(move |(_, scopes)| {
-                scopes
-                    .iter()
-                    .any(|(scope, _)| databases.overlaps(scope.selected))
-            })
+            .filter(move |(_, scopes)| scopes.iter().any(|(scope, _)| viewer.sees(*scope)))
             .map(|(topic, _)| topic.name.clone())
     }
 }

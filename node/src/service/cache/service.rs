@@ -47,7 +47,10 @@ use crate::{
 
 /// Redis's clients expect large values, however their database was created.
 fn is_redis_database(namespace: &str) -> bool {
-    let number = namespace.strip_prefix("redis-");
+    let name = namespace
+        .split_once('.')
+        .map_or(namespace, |(_tenant, name)| name);
+    let number = name.strip_prefix("redis-");
     number.is_some_and(|number| number.parse::<u8>().is_ok())
 }
 

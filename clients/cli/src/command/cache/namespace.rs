@@ -24,7 +24,7 @@ use crate::{
 
 fn default_settings(name: &str) -> NamespaceSettings {
     let mut settings = NamespaceSettings::default();
-    if name.starts_with("redis-") {
+    if name.contains("redis-") {
         // The node has a larger default for Redis databases.
         settings.max_value_bytes = 0;
     }

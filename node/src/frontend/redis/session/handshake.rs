@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use tonic::Code;
 
-use super::{Selected, Session, Subscriptions, describe::REDIS_VERSION};
+use super::{Selected, Session, Subscriptions, Tenant, describe::REDIS_VERSION};
 use crate::{
     auth::Caller,
     error::fault::Fault,
@@ -84,13 +84,14 @@ impl Session {
         let stream = caller.stream()?;
         self.client
             .with_profile(|it| it.user = caller.name().cloned());
+        self.tenant = Tenant::of(&caller);
         self.caller = Some((caller, stream));
         // It has the rights of the caller before.
-        self.selected.forget();
+        self.selected = Selected::new(&self.tenant, self.selected.number);
         Ok(())
     }
 
-    /// The password is a token, which names its user itself.
+    /// The password is a token, which identifies its user.
     async fn log_in(
         &mut self,
         user: &[u8],
@@ -194,7 +195,7 @@ impl Session {
     pub(super) async fn reset(&mut self) -> Reply {
         self.caller = None;
         self.protocol = Protocol::Resp2;
-        self.selected = Selected::new(0);
+        self.selected = Selected::new(&self.tenant, 0);
         self.subscriptions = Subscriptions::default();
         self.transaction.unwatch();
         self.client.with_profile(|it| *it = Profile::default());

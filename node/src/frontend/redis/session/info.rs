@@ -10,11 +10,7 @@ use futures::future::{join_all, try_join_all};
 use lockstep_model::rule::What;
 use tokio::time::timeout;
 
-use super::{
-    Session,
-    describe::REDIS_VERSION,
-    keyspace::{DATABASES, namespace_of},
-};
+use super::{Session, describe::REDIS_VERSION, tenant::DATABASES};
 use crate::{
     auth::Service,
     error::fault::Fault,
@@ -101,10 +97,10 @@ impl Session {
             "Memory" => format!("maxmemory_policy:{}\n", self.eviction_policy().await?),
             "Keyspace" => {
                 let context = self.services.entry.context()?;
-                let names = definitions::names(&context, "redis-").await?;
+                let names = definitions::names(&context, &self.tenant.prefix).await?;
                 let mut lines = Vec::new();
                 for number in 0..DATABASES {
-                    if names.contains(&namespace_of(number)) {
+                    if names.contains(&self.tenant.namespace(number)) {
                         lines.push(self.keyspace_line(number));
                     }
                 }
@@ -115,7 +111,7 @@ impl Session {
     }
 
     async fn keyspace_line(&self, number: u8) -> Result<String, Fault> {
-        let Ok(Some(database)) = self.readable(&namespace_of(number)).await else {
+        let Ok(Some(database)) = self.readable(&self.tenant.namespace(number)).await else {
             return Ok(String::new());
         };
         Ok(match database.count().await? {

@@ -7,7 +7,11 @@ use lockstep_model::cache::id::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use lockstep_proto::cache::v1 as pb;
 use tonic::Code;
 
-use super::{Session, handshake::NO_AUTH};
+use super::{
+    Session,
+    handshake::NO_AUTH,
+    tenant::{DATABASES, Tenant},
+};
 use crate::{
     auth::Caller,
     error::{fault::Fault, reason::Reason},
@@ -23,14 +27,8 @@ use crate::{
     service::cache::program::{Database, Page, Program},
 };
 
-/// Each is a namespace once it is used.
-pub(super) const DATABASES: u8 = 64;
 /// The keys that one `SCAN` looks at. Its `COUNT` is a hint, and each page costs up to three round trips.
 const PAGE_KEYS: std::ops::RangeInclusive<usize> = 100..=1_000;
-
-pub(super) fn namespace_of(number: u8) -> String {
-    format!("redis-{number}")
-}
 
 /// The database that `SELECT` names.
 pub(super) fn database_number(args: &[Bytes]) -> Result<u8, Error> {
@@ -57,10 +55,10 @@ pub(super) struct Selected {
 }
 
 impl Selected {
-    pub(super) fn new(number: u8) -> Self {
+    pub(super) fn new(tenant: &Tenant, number: u8) -> Self {
         Self {
             number,
-            namespace: namespace_of(number),
+            namespace: tenant.namespace(number),
             database: None,
         }
     }
@@ -157,7 +155,7 @@ impl Session {
     pub(super) fn select(&mut self, args: &[Bytes]) -> Outcome {
         let number = database_number(args)?;
         if number != self.selected.number {
-            self.selected = Selected::new(number);
+            self.selected = Selected::new(&self.tenant, number);
             self.client.with_profile(|it| it.database = number);
         }
         Ok(Reply::OK)
@@ -172,7 +170,7 @@ impl Session {
             return Err(Error::SYNTAX);
         }
         let (command, names) = if all {
-            ("flushall", (0..DATABASES).map(namespace_of).collect())
+            ("flushall", self.tenant.namespaces.to_vec())
         } else {
             ("flushdb", vec![self.selected.namespace.clone()])
         };

@@ -3,7 +3,7 @@
 //! Invariant: a pipeline has no holes. After a command that failed for a passing reason, none runs that the client sent
 //! before it could see the error.
 
-use super::{Blocked, Session, transaction::Queued};
+use super::{Blocked, Session, Tenant, transaction::Queued};
 use crate::{
     auth::Charge,
     frontend::redis::{
@@ -82,11 +82,21 @@ impl Session {
                 Reply::Error(error.clone()).encode(self.protocol, &mut self.replies);
                 self.begin_refusal(error, false);
             }
+            // A pool would keep a connection from before its user got the right, and be refused for ever.
+            Err(error) if error.0.starts_with("NOPERM") && self.has_other_tenant() => {
+                self.close_with(error)
+            }
             outcome => {
                 let to = self.batch.tail().unwrap_or(&mut self.replies);
                 Reply::from(outcome).encode(self.protocol, to);
             }
         }
+    }
+
+    /// True if a new login would get other databases.
+    fn has_other_tenant(&self) -> bool {
+        self.caller()
+            .is_some_and(|caller| Tenant::of(caller).id != self.tenant.id)
     }
 
     /// Sends a last error, after the replies of the batch.

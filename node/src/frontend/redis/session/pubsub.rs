@@ -3,21 +3,14 @@
 //! Invariants: a subscription's messages come between its two confirmations. None is sent once the user has lost a right
 //! that it had when it subscribed.
 
-use std::{
-    collections::BTreeSet,
-    future::pending,
-    sync::{Arc, LazyLock},
-};
+use std::{collections::BTreeSet, future::pending, sync::Arc};
 
 use bytes::Bytes;
-use lockstep_model::{ClusterVersion, rule::What};
+use lockstep_model::ClusterVersion;
 
-use super::{
-    Session,
-    keyspace::{DATABASES, namespace_of},
-};
+use super::Session;
 use crate::{
-    auth::{Service, Verb},
+    auth::Verb,
     frontend::redis::{
         commands::arguments,
         program::Call,
@@ -33,9 +26,6 @@ use crate::{
 const MAX_CONNECTION_BYTES: usize = MAX_SUBSCRIPTION_BYTES / 2;
 /// Messages that are encoded for one write. The rest stay in the mailbox, where subscribers share them.
 const PUSH_BYTES: usize = 64 << 10;
-
-static NAMESPACES: LazyLock<Vec<String>> =
-    LazyLock::new(|| (0..DATABASES).map(namespace_of).collect());
 
 /// They end when this is dropped.
 #[derive(Default)]
@@ -85,25 +75,11 @@ fn push_header(protocol: Protocol, length: usize, name: &str, to: &mut Vec<u8>) 
 impl Session {
     /// The selected database, and those to which the caller has this right.
     pub(super) fn scope(&self, verb: Verb) -> Scope {
-        let allowed = match self.caller().filter(|caller| caller.check_proof().is_ok()) {
-            None => 0,
-            Some(caller) if caller.name().is_none() => u64::MAX,
-            Some(caller) => {
-                let (_, rules) = caller.describe();
-                NAMESPACES.iter().rev().fold(0, |bits, name| {
-                    let what = What::Name(name.as_bytes());
-                    (bits << 1)
-                        | u64::from(
-                            rules
-                                .iter()
-                                .any(|rule| rule.allows(Service::Cache, verb, &what)),
-                        )
-                })
-            }
-        };
+        let caller = self.caller().filter(|caller| caller.check_proof().is_ok());
         Scope {
+            tenant: self.tenant.id,
             selected: Databases::only(self.selected.number.into()),
-            allowed: Databases(allowed),
+            allowed: caller.map_or(Databases(0), |caller| self.tenant.allowed(caller, verb)),
         }
     }
 
@@ -234,12 +210,13 @@ impl Session {
             return;
         };
         let waiting = mailbox.waiting();
-        if waiting > 0
-            && !self
+        let has_lost_right = || {
+            !self
                 .scope(Verb::Read)
                 .allowed
                 .includes(mailbox.scope.allowed)
-        {
+        };
+        if mailbox.scope.tenant != self.tenant.id || (waiting > 0 && has_lost_right()) {
             mailbox.close(Closed::Revoked);
         }
         let to = &mut self.replies;

@@ -99,7 +99,7 @@ impl Session {
         match (word(name).as_str(), args) {
             ("load", [source]) => self.load_script(broker, source, true).await,
             ("flush", _) if is_flush_mode(args) => {
-                broker.flush_scripts(self.scope(Verb::Use).allowed).await;
+                broker.flush_scripts(self.scope(Verb::Use)).await;
             }
             ("exists", [_, ..]) => {
                 let found = args
@@ -118,7 +118,7 @@ impl Session {
     /// A source may hold secrets, so it takes the right to a database in which it was loaded.
     fn source(&mut self, broker: &Broker, sha: Sha) -> Option<Bytes> {
         let flushes = broker.script_flushes();
-        let (source, databases) = broker.script(&sha)?;
+        let (source, databases) = broker.script(self.tenant.id, &sha)?;
         let is_visible = databases.overlaps(Databases::only(self.selected.number.into()))
             || databases.overlaps(self.scope(Verb::Read).allowed);
         is_visible.then(|| {
@@ -130,7 +130,9 @@ impl Session {
     async fn load_script(&mut self, broker: &Broker, source: &Bytes, is_pinned: bool) {
         let (sha, selected) = (sha1(source), Databases::only(self.selected.number.into()));
         let flushes = broker.script_flushes();
-        let known = broker.script(&sha).map(|(_, databases)| databases);
+        let known = broker
+            .script(self.tenant.id, &sha)
+            .map(|(_, databases)| databases);
         if known.is_none() {
             let source = source.clone();
             let compiles = spawn_blocking(move || Script::compile(&source).is_ok());
@@ -140,7 +142,9 @@ impl Session {
         }
         // `SCRIPT LOAD` always goes out: another node may have evicted what this one still has.
         if is_pinned || !known.is_some_and(|databases| databases.includes(selected)) {
-            broker.load_script(&sha, source, selected, is_pinned).await;
+            broker
+                .load_script(self.tenant.id, &sha, source, selected, is_pinned)
+                .await;
         }
         self.scripts.0.insert(sha, flushes, 1);
     }

@@ -284,7 +284,7 @@ impl Session {
             watched,
             calls: calls.cloned().collect(),
         };
-        let before = std::mem::replace(&mut self.selected, Selected::new(database));
+        let before = std::mem::replace(&mut self.selected, Selected::new(&self.tenant, database));
         let reply = self.run_audited(step).await;
         self.selected = before;
         let reply = reply?;
