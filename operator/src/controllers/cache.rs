@@ -39,9 +39,9 @@ impl External for SyncCache {
     fn define(
         &self,
         services: &Services,
-        _: Option<&Definition>,
+        found: Option<&Definition>,
     ) -> Result<Definition, Vec<Problem>> {
-        definition::define(self, &services.cache.defaults)
+        definition::define(self, &services.cache.defaults, found)
     }
 
     fn trespasses(&self, tenant: &str) -> Vec<Problem> {

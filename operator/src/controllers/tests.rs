@@ -107,3 +107,40 @@ fn every_sqs_attribute_has_a_field() {
     labels.remove("team");
     assert_eq!(labels.into_keys().collect::<BTreeSet<_>>(), stored);
 }
+
+#[test]
+fn a_redis_database_gets_the_defaults_of_the_port() {
+    for (spec, expected) in [
+        (json!({"cacheName": "redis-0"}), (16 << 20, true)),
+        (json!({"cacheName": "shop.redis-63"}), (16 << 20, true)),
+        (
+            json!({"cacheName": "redis-0", "maxSizePerShard": "8Mi"}),
+            (8 << 20, true),
+        ),
+        (
+            json!({"cacheName": "redis-0", "maxValueSize": "1Mi", "oneShard": false}),
+            (1 << 20, false),
+        ),
+        (
+            json!({"cacheName": "redis-0", "writePolicy": "WriteBackLocal"}),
+            (16 << 20, false),
+        ),
+        (json!({"cacheName": "redis-like"}), (1 << 20, false)),
+    ] {
+        let found = define::<SyncCache>(spec.clone());
+        assert_eq!(
+            (found.max_value_bytes, found.has_one_shard),
+            expected,
+            "{spec}"
+        );
+    }
+    let existing = define::<SyncCache>(json!({"cacheName": "redis-0", "oneShard": false}));
+    let object = json!({"metadata": {"name": "redis-0"}, "spec": {"clusterRef": {"name": "demo"}}});
+    let object: SyncCache = serde_json::from_value(object).unwrap();
+    assert_eq!(
+        object
+            .define(&Services::default(), Some(&existing))
+            .unwrap(),
+        existing
+    );
+}

@@ -24,6 +24,8 @@ const MAX_TTL: Duration = Duration::from_secs(365 * 24 * 3_600);
 const MAX_BYTES: u64 = 1 << 50;
 /// The largest value that a namespace may allow, in bytes.
 const MAX_VALUE_BYTES: u64 = 16 << 20;
+/// The largest value by default, in bytes.
+const DEFAULT_VALUE_BYTES: u64 = 1 << 20;
 
 /// What a namespace is to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,22 +95,57 @@ pub fn name(cache: &SyncCache) -> &str {
     cache.spec.cache_name.as_deref().unwrap_or(own)
 }
 
+/// True if the Redis port serves it. Its defaults are then those that Redis's clients expect.
+fn is_redis_database(cache: &SyncCache) -> bool {
+    let name = name(cache);
+    let name = name.split_once('.').map_or(name, |(_tenant, name)| name);
+    let number = name.strip_prefix("redis-");
+    cache.spec.backing.is_none() && number.is_some_and(|number| number.parse::<u8>().is_ok())
+}
+
+/// The bytes of a value and of a shard; 0 for what cannot be read.
+fn limits(cache: &SyncCache) -> (u64, Option<u64>) {
+    let room = cache.spec.max_size_per_shard.as_deref();
+    let room = room.map(|text| bytes(text).unwrap_or(0));
+    let value = match &cache.spec.max_value_size {
+        Some(size) => bytes(size).unwrap_or(0),
+        None if is_redis_database(cache) => room
+            .unwrap_or(MAX_BYTES)
+            .clamp(DEFAULT_VALUE_BYTES, MAX_VALUE_BYTES),
+        None => DEFAULT_VALUE_BYTES,
+    };
+    (value, room)
+}
+
+/// A Redis database that exists stays as it was `found`, whether the port or an earlier operator created it.
+fn has_one_shard(
+    cache: &SyncCache,
+    policy: Option<WritePolicy>,
+    found: Option<&Definition>,
+) -> bool {
+    let can_have = policy != Some(WritePolicy::WriteBackLocal);
+    let default = is_redis_database(cache) && found.map_or(can_have, |found| found.has_one_shard);
+    cache.spec.one_shard.unwrap_or(default)
+}
+
 /// Fills a spec in from its cluster's defaults, and checks it.
 ///
 /// # Errors
 /// With everything that is wrong.
-pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition, Vec<Problem>> {
+pub fn define(
+    cache: &SyncCache,
+    defaults: &CacheDefaults,
+    found: Option<&Definition>,
+) -> Result<Definition, Vec<Problem>> {
     let spec = &cache.spec;
     // What cannot be read is 0, which is out of bounds.
     let ttl = spec.default_ttl.as_deref();
     let ttl = ttl.map(|text| duration(text).unwrap_or_default());
-    let max_value_bytes = bytes(&spec.max_value_size).unwrap_or(0);
-    let max_bytes = spec.max_size_per_shard.as_deref();
-    let max_bytes = max_bytes.map(|text| bytes(text).unwrap_or(0));
+    let (max_value_bytes, max_bytes) = limits(cache);
     let eviction = spec.eviction.unwrap_or_default();
     let has_limit = max_bytes.is_some_and(|most| most < MAX_BYTES);
     let policy = spec.write_policy.or(defaults.write_policy);
-    let has_one_shard = spec.one_shard.unwrap_or(false);
+    let has_one_shard = has_one_shard(cache, policy, found);
     let name = name(cache);
     let checks = [
         (

@@ -82,10 +82,10 @@ pub struct SyncCacheSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
     pub default_ttl: Option<String>,
-    /// The largest value, such as `64Ki`: at most `16Mi`, default `1Mi`.
-    #[serde(default = "default::max_value_size")]
+    /// The largest value, such as `64Ki`: at most `16Mi`, and by default `1Mi`, or `16Mi` for a Redis database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$"))]
-    pub max_value_size: String,
+    pub max_value_size: Option<String>,
     /// Maximum bytes of keys and values per shard, such as `256Mi`. Default: as many as there is room for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$"))]
@@ -99,7 +99,7 @@ pub struct SyncCacheSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub near_cache: Option<bool>,
     /// Keeps all keys in one shard, so that a transaction may have several. Cannot be changed later. Not with `backing`
-    /// or `WriteBackLocal`. Default `false`.
+    /// or `WriteBackLocal`. Default: only for a new Redis database, `redis-N` or `NAMESPACE.redis-N`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub one_shard: Option<bool>,
     /// A store behind the cache. Cannot be added or removed later. Default: the cluster keeps all keys.
@@ -160,8 +160,5 @@ pub enum Eviction {
 mod default {
     pub(super) const fn write_back_delay_ms() -> u32 {
         100
-    }
-    pub(super) fn max_value_size() -> String {
-        "1Mi".to_owned()
     }
 }
