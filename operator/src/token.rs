@@ -1,4 +1,4 @@
-//! A bearer token: its owner's name, a dot, and 256 random bits.
+//! A bearer token: its owner's name, a dot, and 256 random bits; or random text from a secret store.
 //!
 //! Invariant: a token is in no debug output, and nodes get only its hash.
 
@@ -13,6 +13,11 @@ use ring::{
 const BYTES: usize = 32;
 /// Digits of the hash by which nodes name a token.
 const ID_DIGITS: usize = 16;
+
+/// Lengths of a given token. Nodes accept no shorter one, and it has to fit into a header.
+const GIVEN_BYTES: std::ops::RangeInclusive<usize> = 16..=1_024;
+/// How references begin that a tool should have replaced with the secret. Whoever reads the manifest would know the token.
+const PLACEHOLDERS: [&str; 5] = ["vault:", "<path:", "ref+", "op://", "ENC["];
 
 /// A token.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -43,6 +48,38 @@ impl Token {
         let is_token =
             digits.len() == 2 * BYTES && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
         is_token.then(|| Self(text.to_owned()))
+    }
+
+    /// A token as people and secret stores save it, or what is wrong with it.
+    pub(crate) fn given(text: &str) -> Result<Self, &'static str> {
+        let text = text.trim_start_matches('\u{feff}').trim();
+        let is_variable = text.starts_with("${") && text.ends_with('}');
+        if is_variable || PLACEHOLDERS.iter().any(|start| text.starts_with(start)) {
+            Err("is a placeholder: have your tool replace it with the token")
+        } else if serde_json::from_str::<serde_json::Value>(text).is_ok_and(|json| json.is_object())
+        {
+            Err("is a JSON object: select the property that has the token")
+        } else if !text.bytes().all(|byte| byte.is_ascii_graphic())
+            || !GIVEN_BYTES.contains(&text.len())
+        {
+            Err(
+                "must be one line of 16 to 1024 ASCII characters without spaces, such as the output of `openssl rand -hex 32`",
+            )
+        } else {
+            Ok(Self(text.to_owned()))
+        }
+    }
+
+    /// As the password of a URL.
+    pub(crate) fn percent_encoded(&self) -> String {
+        let encode = |byte: u8| {
+            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+                char::from(byte).to_string()
+            } else {
+                format!("%{byte:02X}")
+            }
+        };
+        self.0.bytes().map(encode).collect()
     }
 
     pub(crate) fn reveal(&self) -> &str {

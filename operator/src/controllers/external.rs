@@ -82,6 +82,10 @@ pub trait External:
     ) -> Result<Self::Definition, Vec<Problem>>;
     /// What the spec asks for that this tenant may not have.
     fn trespasses(&self, tenant: &str) -> Vec<Problem>;
+    /// Replaces [`Self::RECHECK`] for an object that depends on something that is not watched.
+    fn poll_interval(&self) -> Option<Duration> {
+        None
+    }
     /// The Secret that the operator writes for it.
     fn binding(&self) -> Option<&str> {
         None
@@ -215,7 +219,9 @@ async fn step<K: External>(
         Step::Done => {
             context.succeeded(this);
             status::write(context, object, Verdict::as_wanted()).await?;
-            Ok(Requeue::requeue(while_well(read)))
+            Ok(Requeue::requeue(
+                read.poll_interval().unwrap_or_else(|| while_well(read)),
+            ))
         }
         Step::Refuse(refusal) => {
             let verdict = Verdict::refused(refusal.reason(), refusal.to_string());
@@ -292,6 +298,7 @@ async fn resolve<K: External>(
     };
     let scene = Scene {
         client: &context.client,
+        cluster: seen.object.as_deref(),
         services: &seen.services,
         has_tls: seen.has_tls,
         found: found.as_ref(),

@@ -4,9 +4,11 @@
 
 mod binding;
 pub mod definition;
+mod gateway;
 mod service;
+mod tokens;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Duration};
 
 use crate::{
     controllers::{
@@ -17,9 +19,16 @@ use crate::{
 };
 use definition::Definition;
 
+/// Secrets are not watched, and the end of a grace period is no event.
+const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(30);
+
 impl External for SyncUser {
     const NAME_FIELD: &'static str = "spec.authentication";
     const IS_ACCESS: bool = true;
+
+    fn poll_interval(&self) -> Option<Duration> {
+        self.spec.token.as_ref().map(|_| TOKEN_POLL_INTERVAL)
+    }
 
     fn cluster(&self) -> &ClusterRef {
         &self.spec.cluster_ref
@@ -59,7 +68,11 @@ impl External for SyncUser {
             .found
             .is_some_and(|found| found.manager == Manager::This)
         {
-            definition.keep_only(binding::write(self, &scene).await?);
+            let given = tokens::given(self, &scene).await;
+            let token = given.as_ref().ok().and_then(Option::as_ref);
+            binding::write(self, &scene, token, definition).await?;
+            // Reported last, so that old tokens still expire and a new CA still arrives.
+            given?;
         }
         Ok(None)
     }

@@ -57,7 +57,8 @@ pub use tls::{IssuerRef, MAX_HOSTS, Tls, TlsMode};
 pub use topic::{Subscription, SyncTopic, SyncTopicSpec};
 pub use upkeep::{Autogrow, Rollout, Upgrade};
 pub use user::{
-    AccountRef, Authentication, Permission, Proof, Service, SyncUser, SyncUserSpec, Verb,
+    AccountRef, Authentication, Permission, Proof, SecretKeyRef, Service, SyncUser, SyncUserSpec,
+    TokenSpec, Verb,
 };
 
 /// Most nodes of a cluster: protects against typing mistakes.

@@ -18,6 +18,7 @@ mod releases;
 mod sizes;
 mod states;
 mod tls;
+mod tokens;
 mod topics;
 mod upkeep;
 mod users;

@@ -25,7 +25,7 @@ pub(crate) fn service(world: Shared) -> AuthServiceServer<Door> {
     AuthServiceServer::new(Door(world))
 }
 
-fn token(sha256: &[u8]) -> pb::Token {
+pub(crate) fn token(sha256: &[u8]) -> pb::Token {
     let id = u64::from_be_bytes(sha256[..8].try_into().unwrap());
     pb::Token {
         id: format!("{id:016x}"),
@@ -75,6 +75,12 @@ impl AuthService for Door {
         request: Request<pb::AddTokenRequest>,
     ) -> Answer<pb::AddTokenResponse> {
         let asked = request.into_inner();
+        let has_it = |user: &pb::User| {
+            user.name != asked.user && user.tokens.contains(&token(&asked.sha256))
+        };
+        if self.0.lock().users.values().any(has_it) {
+            return Err(Status::invalid_argument("another user's token"));
+        }
         self.change(&asked.user, &asked.manager, |user| {
             user.tokens.push(token(&asked.sha256));
         })
@@ -133,7 +139,7 @@ impl AuthService for Door {
 }
 
 /// Applies the object `web` of a namespace, and gives its reason once it has settled.
-async fn apply(
+pub(crate) async fn apply(
     world: &Shared,
     client: &Client,
     plural: &str,
@@ -160,7 +166,7 @@ fn may(service: &str, prefix: &str, verb: &str) -> Value {
     json!({"permissions": [{"service": service, "prefix": prefix, "verbs": ["read", verb]}], "deletionPolicy": "Delete"})
 }
 
-fn entry(world: &Shared, secret: &str, name: &str) -> Vec<u8> {
+pub(crate) fn entry(world: &Shared, secret: &str, name: &str) -> Vec<u8> {
     let secret: Secret =
         serde_json::from_value(world.lock().get("secrets", secret).unwrap()).unwrap();
     secret.data.unwrap()[name].0.clone()

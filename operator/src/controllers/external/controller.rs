@@ -26,14 +26,14 @@ use super::{External, ReconcileError, reconcile, tenant};
 use crate::{
     context::Context,
     controller::pace::{self, LONGEST, api, retry_after},
-    crd::v1alpha1::{Services, SyncCluster},
+    crd::v1alpha1::{ServiceKind, Services, SyncCluster},
     health::Health,
 };
 
 /// An object, or that it cannot be read.
 type Guarded<K> = DeserializeGuard<K>;
-/// What each cluster last said about its services and its authorities, by namespace and name.
-type Defaults = HashMap<(Option<String>, String), Option<(Services, String)>>;
+/// What each cluster last said about its services, its authorities and its published nodes, by namespace and name.
+type Defaults = HashMap<(Option<String>, String), Option<(Services, String, Option<u32>)>>;
 
 /// Reconciles the resources that objects of a namespace describe, or of all, until cancelled.
 pub async fn run<K: External>(
@@ -103,7 +103,10 @@ fn concerned<K: External>(
         let now = cluster.0.as_ref().ok().map(|read| {
             let status = read.status.as_ref().filter(|_| K::IS_ACCESS);
             let trust = status.map(|status| status.trust_revision.clone());
-            (read.spec.services(), trust.unwrap_or_default())
+            // Users' Secrets then name pods as the gateway.
+            let is_published = K::IS_ACCESS && read.spec.service.kind != ServiceKind::ClusterIP;
+            let nodes = is_published.then_some(read.spec.nodes);
+            (read.spec.services(), trust.unwrap_or_default(), nodes)
         });
         defaults
             .insert(key.clone(), now.clone())

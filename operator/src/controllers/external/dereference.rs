@@ -109,6 +109,8 @@ impl Member {
 /// What was seen of a cluster and a resource.
 pub(super) struct Seen<D> {
     pub(super) cluster: Cluster<D>,
+    /// The SyncCluster, if all of it can be read.
+    pub(super) object: Option<Box<SyncCluster>>,
     /// Who has answered.
     pub(super) member: Option<Member>,
     /// Which operators keep the cluster, if any do.
@@ -124,6 +126,7 @@ impl<D> Seen<D> {
     fn only(cluster: Cluster<D>) -> Self {
         Self {
             cluster,
+            object: None,
             member: None,
             keeper: None,
             services: Services::default(),
@@ -187,6 +190,7 @@ pub(super) async fn cluster<K: External>(
     } else {
         ask(context, object, &found).await?
     };
+    seen.object = found.try_parse::<SyncCluster>().ok().map(Box::new);
     seen.is_namespace_ending = standing == Standing::Ending;
     match services {
         Ok(services) => seen.services = services,

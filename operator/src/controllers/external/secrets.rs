@@ -5,12 +5,14 @@
 use kube::Client;
 
 use super::plan::Resource;
-use crate::crd::v1alpha1::Services;
+use crate::crd::v1alpha1::{Services, SyncCluster};
 
 /// What a kind may know while it deals with its Secrets.
 pub struct Scene<'a, D> {
     /// To the API server.
     pub client: &'a Client,
+    /// The cluster, if this operator can read all of it.
+    pub cluster: Option<&'a SyncCluster>,
     /// The cluster's settings.
     pub services: &'a Services,
     /// The cluster speaks TLS.

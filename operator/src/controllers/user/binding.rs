@@ -1,9 +1,9 @@
 //! A user's Secret, in the shape of the Service Binding specification.
 //!
-//! Invariants: a token is in the Secret before the cluster learns of it, so none is valid that nobody has. A Secret that
+//! Invariants: a generated token is in the Secret before the cluster learns of it, so none is valid that nobody has. A Secret that
 //! was not written for this user is neither used nor changed.
 
-use std::time::SystemTime;
+use std::{collections::BTreeMap, time::SystemTime};
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
@@ -13,7 +13,11 @@ use kube::{
 use lockstep_authority::Pair;
 use lockstep_model::subject::{Role, Subject};
 
-use super::definition::{Definition, name, secret_name};
+use super::{
+    definition::{Definition, name, secret_name},
+    gateway,
+    tokens::{HISTORY_ANNOTATION, History, Tokens},
+};
 use crate::{
     controllers::{
         cluster::{
@@ -53,11 +57,13 @@ pub(super) fn check(user: &SyncUser, scene: &Scene<'_, Definition>) -> Result<()
     Ok(())
 }
 
-/// Brings the Secret up to date; gives the token in it.
+/// Brings the Secret up to date, and gives the definition its tokens.
 pub(super) async fn write(
     user: &SyncUser,
     scene: &Scene<'_, Definition>,
-) -> Result<Option<Token>, SecretError> {
+    given: Option<&Token>,
+    definition: &mut Definition,
+) -> Result<(), SecretError> {
     let (namespace, name) = (user.namespace().unwrap_or_default(), secret_name(user));
     let found = secret::get(scene.client, &namespace, name).await?;
     if found.as_ref().is_some_and(|found| {
@@ -69,19 +75,55 @@ pub(super) async fn write(
     }
     let found = found.unwrap_or_default();
     let held = secret::files(found.clone());
-    let (files, token) = entries(user, scene, &held).await?;
+    // A token is for one cluster: another one could use it there.
+    let host = service_host(&user.spec.cluster_ref.name, cluster_namespace(user));
+    let kept = held.get(TOKEN).filter(|_| held.get("host") == Some(&host));
+    let mut tokens = Tokens::read(user, kept, found.annotations().get(HISTORY_ANNOTATION));
+    let now = jiff::Timestamp::now().as_second();
+    tokens
+        .update(user, given, &definition.tokens, now)
+        .map_err(unusable)?;
+    // Without its token, a pod had better wait for the Secret.
+    if tokens.current.is_some() || user.spec.authentication.kind != Proof::Token {
+        let files = entries(user, scene, &held, tokens.current.as_ref()).await?;
+        store(user, scene, found, files, &tokens.history).await?;
+    } else if given.is_none() {
+        return Ok(());
+    }
+    tokens.apply_to(definition);
+    Ok(())
+}
+
+/// Writes the Secret, unless it was `found` like that.
+async fn store(
+    user: &SyncUser,
+    scene: &Scene<'_, Definition>,
+    found: Secret,
+    files: Files,
+    history: &History,
+) -> Result<(), SecretError> {
+    let (namespace, name) = (user.namespace().unwrap_or_default(), secret_name(user));
+    let mut annotations = BTreeMap::from([(USER_ANNOTATION.to_owned(), user.name_any())]);
+    let noted = found.annotations().get(HISTORY_ANNOTATION);
+    if noted.is_some() || *history != History::default() {
+        let json = serde_json::to_string(history).map_err(unusable)?;
+        annotations.insert(HISTORY_ANNOTATION.to_owned(), json);
+    }
     let owner = user
         .owner_ref(&())
         .filter(|_| user.spec.deletion_policy == Disposal::Delete);
-    if files == held && found.owner_references() == owner.as_slice() {
-        return Ok(token);
+    if files == secret::files(found.clone())
+        && noted == annotations.get(HISTORY_ANNOTATION)
+        && found.owner_references() == owner.as_slice()
+    {
+        return Ok(());
     }
     let secret = Secret {
         metadata: ObjectMeta {
             name: Some(name.to_owned()),
             resource_version: found.metadata.resource_version,
             labels: Some([(MANAGED_BY_LABEL.to_owned(), MANAGER.to_owned())].into()),
-            annotations: Some([(USER_ANNOTATION.to_owned(), user.name_any())].into()),
+            annotations: Some(annotations),
             owner_references: Some(owner.into_iter().collect()),
             ..ObjectMeta::default()
         },
@@ -97,7 +139,7 @@ pub(super) async fn write(
             &Patch::Apply(&secret),
         )
         .await?;
-    Ok(token)
+    Ok(())
 }
 
 /// What the Secret is to hold, given what it has `held`.
@@ -105,7 +147,8 @@ async fn entries(
     user: &SyncUser,
     scene: &Scene<'_, Definition>,
     held: &Files,
-) -> Result<(Files, Option<Token>), SecretError> {
+    token: Option<&Token>,
+) -> Result<Files, SecretError> {
     let (cluster, namespace) = (&user.spec.cluster_ref.name, cluster_namespace(user));
     let operator = secret::read(scene.client, namespace, &client_secret(cluster, OPERATOR))
         .await?
@@ -116,39 +159,30 @@ async fn entries(
         return Err(unusable("the cluster has no certificates"));
     };
     let (host, name) = (service_host(cluster, namespace), name(user));
-    // A token is for one cluster: another one could use it there.
-    let kept = held.get(TOKEN).filter(|_| held.get("host") == Some(&host));
     let mut files = vec![
         ("type", "lockstep".to_owned()),
         ("provider", MANAGER.to_owned()),
         ("endpoint", format!("{host}:{CLIENT_PORT}")),
+        (
+            "LOCKSTEP_HTTP_ENDPOINTS",
+            gateway::endpoints(scene.cluster, &host),
+        ),
         ("host", host.clone()),
         ("port", CLIENT_PORT.to_string()),
         ("username", name.clone()),
         (AUTHORITIES, trusted.clone()),
     ];
-    let token = match user.spec.authentication.kind {
-        Proof::Token => {
-            let kept = kept.and_then(|text| Token::parse(&name, text));
-            Some(
-                kept.map_or_else(|| Token::new(&name), Ok)
-                    .map_err(unusable)?,
-            )
-        }
-        Proof::Tls => {
-            let pair = certificate(user, scene, &operator, secret::pair(held, "tls")).await?;
-            files.extend([("tls.crt", pair.certificate), ("tls.key", pair.key)]);
-            None
-        }
-        Proof::ServiceAccount => None,
-    };
-    files.extend(token.iter().map(|token| (TOKEN, token.reveal().to_owned())));
+    if user.spec.authentication.kind == Proof::Tls {
+        let pair = certificate(user, scene, &operator, secret::pair(held, "tls")).await?;
+        files.extend([("tls.crt", pair.certificate), ("tls.key", pair.key)]);
+    }
+    files.extend(token.map(|token| (TOKEN, token.reveal().to_owned())));
     let protocols = scene.services.protocols.unwrap_or_default();
-    files.extend(variables(protocols, &host, &name, token.as_ref()));
+    files.extend(variables(protocols, &host, &name, token));
     let files = files
         .into_iter()
         .map(|(name, text)| (name.to_owned(), text));
-    Ok((files.collect(), token))
+    Ok(files.collect())
 }
 
 /// Entries that the clients of other protocols read as their environment, through `envFrom`.
@@ -172,8 +206,7 @@ fn variables(
         variables.extend(token.map(|token| ("AWS_SESSION_TOKEN", token.reveal().to_owned())));
     }
     if protocols.redis {
-        // A token is Kubernetes names and hexadecimal digits, so a URL needs no escapes for it.
-        let login = token.map(|token| format!("default:{}@", token.reveal()));
+        let login = token.map(|token| format!("default:{}@", token.percent_encoded()));
         let login = login.unwrap_or_default();
         variables.push(("REDIS_URL", format!("rediss://{login}{host}:{REDIS_PORT}")));
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
 
+use super::tokens::grace_period;
 use crate::{
     controllers::{
         cluster::validate::Problem,
@@ -32,15 +33,6 @@ pub struct Definition {
     pub(super) tokens: BTreeSet<String>,
     /// The one of them that the cluster lacks.
     pub(super) new_token: Option<Token>,
-}
-
-impl Definition {
-    /// Makes this the user's only token.
-    pub(super) fn keep_only(&mut self, token: Option<Token>) {
-        let ids = token.iter().map(Token::id).collect();
-        self.new_token = token.filter(|token| !self.tokens.contains(&token.id()));
-        self.tokens = ids;
-    }
 }
 
 impl plan::Definition for Definition {
@@ -101,7 +93,10 @@ pub(super) fn define(
             "must be at most 256, each with a verb, and a prefix of up to 512 bytes without *",
         ),
     ];
-    let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
+    let wrong = checks
+        .into_iter()
+        .chain(token_checks(user))
+        .filter(|(_, is_good, _)| !is_good);
     let problems: Vec<Problem> = wrong
         .map(|(field, _, remedy)| Problem {
             field,
@@ -116,6 +111,34 @@ pub(super) fn define(
         tokens: found.map(|found| found.tokens.clone()).unwrap_or_default(),
         new_token: None,
     })
+}
+
+/// Each is a field, whether it is good, and what to do if not.
+fn token_checks(user: &SyncUser) -> [(&'static str, bool, &'static str); 4] {
+    let token = user.spec.token.as_ref();
+    let source = token.and_then(|token| token.secret_key_ref.as_ref());
+    [
+        (
+            "spec.token",
+            token.is_none() || user.spec.authentication.kind == Proof::Token,
+            "is only for the authentication type token: leave it out",
+        ),
+        (
+            "spec.token.secretKeyRef",
+            source.is_none_or(|source| source.name != secret_name(user)),
+            "names the Secret that the operator writes: set spec.secretName to another",
+        ),
+        (
+            "spec.token.rotation",
+            source.is_none() || token.is_none_or(|token| token.rotation.is_none()),
+            "cannot replace a token from secretKeyRef: leave it out, and change that Secret",
+        ),
+        (
+            "spec.token.gracePeriod",
+            grace_period(user).is_some(),
+            "must be a time such as 24h",
+        ),
+    ]
 }
 
 fn rule(permission: &Permission) -> Option<[String; 3]> {

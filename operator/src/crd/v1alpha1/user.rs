@@ -52,6 +52,9 @@ pub struct SyncUserSpec {
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message("authentication is fixed when the user is created"))]
     pub authentication: Authentication,
+    /// With the type `token`: where the token comes from, and how it is replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenSpec>,
     /// The Secret that the operator writes, in this namespace. Default: the name of this object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
@@ -78,11 +81,41 @@ pub struct Authentication {
     pub service_account: Option<AccountRef>,
 }
 
+/// Where a user's token comes from, and how it is replaced.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct TokenSpec {
+    /// Your own token: 16 to 1,024 random ASCII characters without spaces. A new value replaces it within a minute.
+    /// Default: the operator generates one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_key_ref: Option<SecretKeyRef>,
+    /// Any number: each change has the operator generate a new token. Not with `secretKeyRef`. Default 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<i64>,
+    /// How long a replaced token goes on working. It also applies to those that were replaced earlier, so `0s` revokes
+    /// them. Default `24h`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
+    pub grace_period: Option<String>,
+}
+
+/// Names an entry of a Secret in the same namespace.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+pub struct SecretKeyRef {
+    /// The Secret. The operator only reads it.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// The entry. Default `token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub key: Option<String>,
+}
+
 /// What a user shows.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub enum Proof {
-    /// A token that the operator makes.
+    /// A token: see `spec.token`.
     #[default]
     Token,
     /// A certificate that the operator issues and renews.
