@@ -183,7 +183,7 @@ fn by_certificate(origin: &Origin) -> Result<Identity, Fault> {
         }
         Origin::Certified(subject) => format!("{subject} is no client"),
         Origin::Stranger(words) => words.to_string(),
-        Origin::Unasked | Origin::Plain | Origin::Anonymous => {
+        Origin::Unasked | Origin::Plain | Origin::Mesh | Origin::Anonymous => {
             "you did not say who you are".to_owned()
         }
     };

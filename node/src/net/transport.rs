@@ -99,6 +99,7 @@ pub const SQS: ListenerPolicy = ListenerPolicy {
 /// Connections of Redis clients, which are never pinged: see [`Connection::allow_idle`].
 pub const REDIS: ListenerPolicy = ListenerPolicy {
     name: "redis",
+    port: Port::Redis,
     ..CLIENTS
 };
 

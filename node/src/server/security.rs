@@ -51,8 +51,8 @@ impl Security {
             (Some(TlsMode::Accept | TlsMode::Prefer), _) => Some(
                 "plain text is accepted, and whoever speaks it can pose as a node: set tls_mode to require",
             ),
-            (Some(TlsMode::Require), true) => None,
-            (Some(TlsMode::Require), false) => {
+            (Some(TlsMode::Mesh | TlsMode::Require), true) => None,
+            (Some(TlsMode::Mesh | TlsMode::Require), false) => {
                 Some("whoever reaches this node may do everything on it: set auth_dir")
             }
             (None, true) => Some(

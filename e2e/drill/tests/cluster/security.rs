@@ -1,6 +1,7 @@
 //! Who gets in: nodes and clients with the right certificates, tokens and rights, and nobody else.
 
 mod at_rest;
+mod client_ports;
 mod files;
 mod least_rights;
 mod members;

@@ -136,8 +136,8 @@ impl Call<'_> {
         let headers = &self.head.headers;
         let host = text(headers, header::HOST.as_str())
             .filter(|host| host.len() <= MAX_HOST_BYTES && host.parse::<Authority>().is_ok());
-        let is_secure = self.remote.origin != Origin::Unasked
-            || text(headers, "x-forwarded-proto") == Some("https");
+        let is_secure =
+            self.remote.origin.has_tls() || text(headers, "x-forwarded-proto") == Some("https");
         let scheme = if is_secure { "https" } else { "http" };
         format!(
             "{scheme}://{}/{ACCOUNT}/{name}",

@@ -70,7 +70,10 @@ impl Dialer {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
         Ok(
-            if matches!(self.tls.mode(), Some(TlsMode::Prefer | TlsMode::Require)) {
+            if matches!(
+                self.tls.mode(),
+                Some(TlsMode::Prefer | TlsMode::Mesh | TlsMode::Require)
+            ) {
                 endpoint.connect_with_connector_lazy(connector(self.tls.clone(), expected))
             } else {
                 endpoint.connect_with_connector_lazy(plain())

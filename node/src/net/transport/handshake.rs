@@ -15,7 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use super::{
     connection::{Connection, ConnectionSlot, Wire},
     origin::Origin,
-    tls::{Credentials, Shown, Tls},
+    tls::{Credentials, Port, Shown, Tls},
 };
 use crate::{process::config::TlsMode, telemetry::metrics};
 
@@ -69,10 +69,10 @@ async fn shake_hands(
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     if first != [HANDSHAKE] {
-        let origin = if tls.mode() == Some(TlsMode::Require) {
-            Origin::Plain
-        } else {
-            Origin::Unasked
+        let origin = match tls.mode() {
+            Some(TlsMode::Mesh) if slot.room.policy.port != Port::Peers => Origin::Mesh,
+            Some(TlsMode::Mesh | TlsMode::Require) => Origin::Plain,
+            Some(TlsMode::Accept | TlsMode::Prefer) | None => Origin::Unasked,
         };
         return Ok(Connection::new(Wire::Plain(stream), origin, from, slot));
     }

@@ -85,6 +85,8 @@ pub enum Origin {
     Unasked,
     /// Somebody who speaks plain text where TLS is spoken. He gets no answer but that.
     Plain,
+    /// A client that may speak plain text, because a service mesh encrypts it. Unlike `Unasked`, never taken for a node.
+    Mesh,
     /// Somebody who showed no certificate.
     Anonymous,
     /// The owner of a certificate of this cluster.
@@ -110,6 +112,15 @@ impl Origin {
         }
     }
 
+    /// Whether the connection has TLS.
+    #[must_use]
+    pub const fn has_tls(&self) -> bool {
+        match self {
+            Self::Unasked | Self::Plain | Self::Mesh => false,
+            Self::Anonymous | Self::Certified(_) | Self::Stranger(_) => true,
+        }
+    }
+
     /// Refuses whoever speaks plain text where he should not.
     ///
     /// # Errors
@@ -129,7 +140,7 @@ impl Origin {
         self.is_private()?;
         let words = match self {
             Self::Unasked | Self::Plain => return Ok(()),
-            Self::Anonymous => "a node shows its certificate".to_owned(),
+            Self::Mesh | Self::Anonymous => "a node shows its certificate".to_owned(),
             Self::Stranger(words) => words.to_string(),
             Self::Certified(subject) if subject.role != Role::Node => {
                 format!("your certificate is of {subject}, which is no node")

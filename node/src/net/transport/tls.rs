@@ -4,6 +4,7 @@
 //! node. Anything else in the directory, such as half of a new pair, changes nothing. New connections use what is
 //! new, and those that are open end if their certificates would not be believed any more.
 
+mod client_ports;
 mod credentials;
 mod outside;
 mod proof;
@@ -87,6 +88,10 @@ struct Files {
     authorities: Vec<u8>,
     /// Empty if there is no `ca.crl`.
     revocations: Vec<u8>,
+    /// `client-ports.pem`: a second certificate, with its chain and key.
+    client_ports: Option<Vec<u8>>,
+    /// Empty if there is no `client-ports.except`.
+    excepted_hosts: Vec<u8>,
 }
 
 impl Files {
@@ -101,6 +106,7 @@ impl Files {
             let pem = text_file::read_pem(&path).map(String::into_bytes);
             pem.map_err(|source| TlsError::Unreadable { path, source })
         };
+        let optional = |name: &str| dir.join(name).exists().then(|| read(name)).transpose();
         let (certificate, key) = (read(&format!("{own}.crt"))?, format!("{own}.key"));
         Ok(Self {
             key: match keys.filter(|_| !dir.join(&key).exists()) {
@@ -109,11 +115,9 @@ impl Files {
             },
             certificate,
             authorities: read("ca.crt")?,
-            revocations: if dir.join("ca.crl").exists() {
-                read("ca.crl")?
-            } else {
-                Vec::new()
-            },
+            revocations: optional("ca.crl")?.unwrap_or_default(),
+            client_ports: optional("client-ports.pem")?,
+            excepted_hosts: optional("client-ports.except")?.unwrap_or_default(),
         })
     }
 }

@@ -132,7 +132,8 @@ keys! {
     /// Without auth_dir: more host names that the HTTP and SQS ports answer to; *.DOMAIN stands for all in a domain.
     #[serde(deserialize_with = "list")]
     allowed_hosts["HOST,..."]: Vec<String> = Vec::new();
-    /// For moving a running cluster to TLS: accept, prefer or require [default: require]
+    /// For moving a running cluster to TLS: accept, prefer or require. With mesh, peers need TLS and clients do not
+    /// [default: require]
     tls_mode["MODE"]: String = "require".to_owned();
     /// Accept tokens of Kubernetes ServiceAccounts that have this audience.
     service_account_audience["AUDIENCE"]: Option<String> = None;

@@ -13,6 +13,8 @@ pub enum TlsMode {
     Accept,
     /// Accepts both, and calls its peers with TLS.
     Prefer,
+    /// Speaks only TLS with its peers, and accepts both from clients, whose traffic a service mesh encrypts.
+    Mesh,
     /// Speaks only TLS.
     Require,
 }
@@ -68,11 +70,12 @@ impl Checker {
         match raw.tls_mode.as_str() {
             "accept" => TlsMode::Accept,
             "prefer" => TlsMode::Prefer,
+            "mesh" => TlsMode::Mesh,
             "require" => TlsMode::Require,
             other => {
                 self.problem(
                     "tls_mode",
-                    format!("is {other:?}; must be accept, prefer or require"),
+                    format!("is {other:?}; must be accept, prefer, mesh or require"),
                 );
                 TlsMode::Require
             }

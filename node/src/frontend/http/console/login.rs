@@ -21,7 +21,7 @@ use super::Console;
 use crate::{
     error::fault::Fault,
     frontend::http::gateway::{is_json, json, refusal::Refusal},
-    net::transport::origin::{Origin, Remote},
+    net::transport::origin::Remote,
 };
 
 /// Holds a short token, in base64.
@@ -122,10 +122,10 @@ fn set_cookies(
         );
         return Err(Fault::invalid("token", words));
     }
-    let secure = if Remote::of(&head.extensions).origin == Origin::Unasked {
-        ""
-    } else {
+    let secure = if Remote::of(&head.extensions).origin.has_tls() {
         "; Secure"
+    } else {
+        ""
     };
     let mut chunks = long
         .as_bytes()

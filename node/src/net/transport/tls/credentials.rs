@@ -18,11 +18,13 @@ use rustls::{
         NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier,
         danger::ClientCertVerifier,
     },
+    sign::CertifiedKey,
     version::TLS13,
 };
 
 use super::{
     Files,
+    client_ports::{CertificateResolver, ClientPortsCertificate},
     proof::{Proof, Shown},
     subject_of,
     verify::NodeVerifier,
@@ -37,6 +39,8 @@ pub enum Port {
     Peers,
     /// HTTP/1.1, for probes and scrapers.
     Http,
+    /// The Redis protocol.
+    Redis,
 }
 
 /// Why files make no configuration.
@@ -57,6 +61,11 @@ pub enum Unusable {
     /// The revocations cannot be read.
     #[error("ca.crl is not a certificate revocation list in PEM")]
     NoRevocations,
+    /// The certificate for the client ports cannot be used.
+    #[error(
+        "the certificate in client-ports.pem {0}: the file must have the certificate, its intermediates and its key"
+    )]
+    ClientPorts(&'static str),
     /// Nobody, or more than one.
     #[error(
         "the certificate must have one URI, which says whose it is: `lockstepctl certs issue` makes such"
@@ -110,6 +119,7 @@ pub(in crate::net::transport) struct Credentials {
     clients: Arc<ServerConfig>,
     peers: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
+    redis: Arc<ServerConfig>,
     callers: Arc<dyn ClientCertVerifier>,
     roots: Arc<RootCertStore>,
     chain: Vec<CertificateDer<'static>>,
@@ -149,10 +159,24 @@ impl Credentials {
                 name: name.unwrap_or_default().to_owned(),
             });
         }
-        let server = |port, verifier| server(port, verifier, chain.clone(), key.clone_key());
+        let node = Arc::new(CertifiedKey::from_der(
+            chain.clone(),
+            key.clone_key(),
+            &provider(),
+        )?);
+        let client_ports = ClientPortsCertificate::parse(&files)?;
+        let server = |port, verifier| {
+            let resolver = CertificateResolver {
+                port,
+                node: Arc::clone(&node),
+                client_ports: client_ports.clone(),
+            };
+            server(resolver, verifier)
+        };
         let made = Self {
             clients: server(Port::Clients, Arc::clone(&optional))?,
             peers: server(Port::Peers, Arc::clone(&mandatory))?,
+            redis: server(Port::Redis, Arc::clone(&optional))?,
             http: server(Port::Http, optional)?,
             callers: mandatory,
             files,
@@ -180,6 +204,7 @@ impl Credentials {
             Port::Clients => &self.clients,
             Port::Peers => &self.peers,
             Port::Http => &self.http,
+            Port::Redis => &self.redis,
         })
     }
 
@@ -239,15 +264,14 @@ fn revocations(pem: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>,
 }
 
 fn server(
-    port: Port,
+    resolver: CertificateResolver,
     verifier: Arc<dyn ClientCertVerifier>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
 ) -> Result<Arc<ServerConfig>, rustls::Error> {
+    let port = resolver.port;
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key)?;
+        .with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = protocols(port);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -256,7 +280,7 @@ fn server(
 
 fn protocols(port: Port) -> Vec<Vec<u8>> {
     let protocol: &[u8] = match port {
-        Port::Clients | Port::Peers => b"h2",
+        Port::Clients | Port::Peers | Port::Redis => b"h2",
         Port::Http => b"http/1.1",
     };
     vec![protocol.to_owned()]

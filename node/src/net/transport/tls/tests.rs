@@ -175,6 +175,19 @@ async fn plain_text_comes_through_only_to_be_told_so() {
     assert!(connection.remote().origin.is_node(None).is_err());
 }
 
+#[tokio::test]
+async fn behind_a_mesh_plain_text_never_passes_for_a_node() {
+    let dir = tempfile::tempdir().unwrap();
+    Authority::new().issue(dir.path(), "one", Role::Node, "a");
+    let tls = Tls::open(dir.path(), "a", TlsMode::Mesh).unwrap();
+    let (mut acceptor, address) = listen(&tls).await;
+    let mut plain = TcpStream::connect(address).await.unwrap();
+    plain.write_all(b"PRI * HTTP/2.0").await.unwrap();
+    let (connection, _) = timeout(PATIENCE, acceptor.next()).await.unwrap();
+    assert_eq!(connection.remote().origin, Origin::Plain);
+    assert!(Origin::Mesh.is_node(None).is_err());
+}
+
 /// Takes what is in a node's directory now; how many connections end by that.
 fn renew(tls: &Tls) -> Result<usize, TlsError> {
     let source = tls.0.as_ref().unwrap();
