@@ -1,0 +1,173 @@
+//! Keeps the labels, annotations and owner of a cluster's volume claims.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::{
+    Api, Client, ResourceExt as _,
+    api::{Patch, PatchParams},
+};
+use serde_json::json;
+
+use super::{ApplyError, VOLUME_MANAGER, claim_name, refused};
+use crate::{
+    controllers::cluster::{
+        build::{
+            CLUSTER_ID_ANNOTATION, CLUSTER_VERSION_ANNOTATION, ENCRYPTED_ANNOTATION,
+            IMAGE_ANNOTATION, MIGRATING_ANNOTATION, REPLICATION_FACTOR_ANNOTATION,
+            RESTORING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION, selector,
+        },
+        dereference::Dereferenced,
+        identity::{ClusterId, Identity},
+        observed::{Claim, Observed, Ordinal, Record},
+        validate::Valid,
+    },
+    crd::v1alpha1::ReclaimPolicy,
+};
+
+/// The cluster whose data is on a pod's volume: this one while the pod's own member serves, and else what was noted.
+fn cluster_on(observed: &Observed, ordinal: Ordinal, claim: &Claim) -> Option<ClusterId> {
+    let pod = observed.pods.get(&ordinal);
+    let members = observed.members.as_ref();
+    let member = members.and_then(|members| members.of(ordinal));
+    let serves = pod.is_some_and(|pod| pod.phase.serves())
+        && member.is_some_and(|(_, member)| member.is_reachable && member.is_ready);
+    match &observed.identity {
+        Identity::Pinned(id) if serves => Some(id.clone()),
+        Identity::Pinned(_) | Identity::Agreed(_) | Identity::Unknown => claim.cluster.clone(),
+    }
+}
+
+/// Keeps volumes from being deleted with the cluster, if the spec says so and they still would be.
+///
+/// # Errors
+/// If the API server refuses.
+pub async fn retain_volumes(
+    client: &Client,
+    valid: &Valid,
+    seen: &Dereferenced,
+) -> Result<(), ApplyError> {
+    if valid.spec.storage.reclaim_policy == ReclaimPolicy::Delete || seen.owned_claims.is_empty() {
+        return Ok(());
+    }
+    own_volumes(client, valid, seen, None).await
+}
+
+/// What a volume says of itself, for when it is all that is left.
+fn notes(
+    valid: &Valid,
+    cluster: Option<ClusterId>,
+    record: Option<&Record>,
+    found: Option<&PersistentVolumeClaim>,
+) -> [(&'static str, Option<String>); 9] {
+    let or_kept = |key: &'static str, value: Option<String>| {
+        (
+            key,
+            value.or_else(|| found?.annotations().get(key).cloned()),
+        )
+    };
+    // A claim gets these from its template, unless the first release's operator made that.
+    let founding = |number: u32| {
+        cluster
+            .as_ref()
+            .filter(|_| record.is_some())
+            .map(|_| number.to_string())
+    };
+    [
+        or_kept(
+            CLUSTER_VERSION_ANNOTATION,
+            record.map(|one| one.version.to_string()),
+        ),
+        match record {
+            Some(record) => (
+                MIGRATING_ANNOTATION,
+                record.migrating_from.map(|from| from.to_string()),
+            ),
+            None => or_kept(MIGRATING_ANNOTATION, None),
+        },
+        or_kept(IMAGE_ANNOTATION, record.map(|one| one.image.clone())),
+        or_kept(SHARDS_ANNOTATION, founding(valid.spec.shards)),
+        or_kept(
+            REPLICATION_FACTOR_ANNOTATION,
+            founding(valid.spec.replication_factor),
+        ),
+        (
+            ENCRYPTED_ANNOTATION,
+            valid.spec.encryption.as_ref().map(|_| true.to_string()),
+        ),
+        (
+            CLUSTER_ID_ANNOTATION,
+            cluster.as_ref().map(ToString::to_string),
+        ),
+        (TLS_ANNOTATION, valid.has_tls().then(|| true.to_string())),
+        (
+            RESTORING_ANNOTATION,
+            valid.is_restoring.then(|| true.to_string()),
+        ),
+    ]
+}
+
+/// Has volumes deleted with the cluster, or not, as the user says; found by the cluster's labels; and known by its id,
+/// also where nobody answers.
+pub(super) async fn own_volumes(
+    client: &Client,
+    valid: &Valid,
+    seen: &Dereferenced,
+    record: Option<Record>,
+) -> Result<(), ApplyError> {
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &valid.namespace);
+    let wanted = match valid.spec.storage.reclaim_policy {
+        ReclaimPolicy::Delete => true,
+        ReclaimPolicy::Retain => false,
+    };
+    let mut labels = valid.spec.inherited_labels.clone();
+    labels.extend(selector(&valid.name));
+    for (ordinal, claim) in &seen.observed.claims {
+        let cluster = cluster_on(&seen.observed, *ordinal, claim);
+        let notes = notes(valid, cluster, record.as_ref(), seen.volumes.get(ordinal));
+        let is_marked = seen.volumes.get(ordinal).is_some_and(|found| {
+            labels
+                .iter()
+                .all(|(key, value)| found.labels().get(key) == Some(value))
+                && notes
+                    .iter()
+                    .all(|(key, value)| found.annotations().get(*key) == value.as_ref())
+        });
+        let is_as_wanted = is_marked && seen.owned_claims.contains(ordinal) == wanted;
+        if claim.is_terminating || is_as_wanted {
+            continue;
+        }
+        let owners = wanted.then(|| {
+            json!([{
+                "apiVersion": "lockstep.dev/v1alpha1", "kind": "SyncCluster",
+                "name": valid.name, "uid": valid.uid,
+            }])
+        });
+        let annotations: BTreeMap<&str, String> = notes
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect();
+        let name = claim_name(&valid.name, *ordinal);
+        // The unique id keeps a claim from being made that was deleted meanwhile.
+        let patch = json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": {
+                "name": name, "uid": claim.uid, "labels": labels,
+                "annotations": annotations,
+                "ownerReferences": owners.unwrap_or_else(|| json!([])),
+            },
+        });
+        let parameters = PatchParams::apply(VOLUME_MANAGER).force();
+        let patch = Patch::Apply(&patch);
+        if let Err(error) = claims.patch(&name, &parameters, &patch).await {
+            // One that has gone meanwhile would have to be made, which is refused: the operator has no right to.
+            const WHAT: &str = "labels and owner of a volume";
+            let found = claims.get_metadata_opt(&name).await;
+            let found = found.map_err(refused(WHAT))?;
+            if found.and_then(|found| found.metadata.uid).as_ref() == Some(&claim.uid) {
+                return Err(refused(WHAT)(error));
+            }
+        }
+    }
+    Ok(())
+}
