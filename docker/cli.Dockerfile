@@ -9,20 +9,19 @@ ARG BINARIES=source
 ARG RUST_VERSION=1.95
 
 FROM rust:${RUST_VERSION}-slim-bookworm AS source
-RUN apt-get update \
-    && apt-get install --yes --no-install-recommends g++ libclang-dev make \
-    && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 # The build context has no .git.
 ARG LOCKSTEP_COMMIT
-# The target directory is kept between builds. Paths in the program do not
-# depend on where cargo keeps its registry.
+# Paths in the program do not depend on where cargo keeps its registry.
+ENV RUSTFLAGS=--remap-path-prefix=/usr/local/cargo=/cargo CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false
+# All images and platforms share one cache, so each architecture needs its own directory.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
-    --mount=type=cache,target=/target,sharing=locked \
-    RUSTFLAGS="--remap-path-prefix=/usr/local/cargo=/cargo" CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=/target \
-        cargo build --release --locked --package lockstep-cli --bin lockstepctl \
-    && strip --strip-debug -o /lockstepctl /target/release/lockstepctl
+    --mount=type=cache,id=lockstep-target,target=/target,sharing=locked \
+    export CARGO_TARGET_DIR="/target/$(uname -m)" \
+    && docker/sync-mtimes /target/sources \
+    && cargo build --release --locked --package lockstep-cli --bin lockstepctl \
+    && strip --strip-debug -o /lockstepctl "$CARGO_TARGET_DIR/release/lockstepctl"
 
 FROM scratch AS prebuilt
 COPY docker/prebuilt/lockstepctl /lockstepctl
@@ -31,8 +30,11 @@ FROM ${BINARIES} AS binaries
 
 FROM debian:bookworm-slim AS files
 ARG SOURCE_DATE_EPOCH=0
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates
 COPY docker/runtime-root /runtime-root
 COPY --from=binaries /lockstepctl /root-of-image/usr/local/bin/lockstepctl
+ARG BUILDARCH
+ARG TARGETARCH
 RUN /runtime-root /root-of-image lockstepctl
 
 FROM scratch

@@ -10,7 +10,7 @@ ARG RUST_VERSION=1.95
 
 FROM rust:${RUST_VERSION}-slim-bookworm AS source
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends g++ libclang-dev make \
+    && apt-get install --yes --no-install-recommends g++ jq libclang-dev \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
@@ -18,14 +18,19 @@ COPY . .
 ARG LOCKSTEP_COMMIT
 # Optimized as a whole, a node takes an eighth less processor time. Cargo.toml does not ask for this, because every
 # test would then take minutes to link.
-ENV CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 CARGO_PROFILE_RELEASE_DEBUG=false
-# The target directory is kept between builds: RocksDB is compiled once. Paths in the program do not
-# depend on where cargo keeps its registry.
+ENV CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
+# Paths in the program do not depend on where cargo keeps its registry.
+ENV RUSTFLAGS=--remap-path-prefix=/usr/local/cargo=/cargo CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false
+# All images and platforms share one cache, so each architecture needs its own directory.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
-    --mount=type=cache,target=/target,sharing=locked \
-    RUSTFLAGS="--remap-path-prefix=/usr/local/cargo=/cargo" CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=/target \
-        cargo build --release --locked --package lockstep-node --bin lockstep-node \
-    && strip --strip-debug -o /lockstep-node /target/release/lockstep-node
+    --mount=type=cache,id=lockstep-target,target=/target,sharing=locked \
+    export CARGO_TARGET_DIR="/target/$(uname -m)" \
+    && docker/sync-mtimes /target/sources \
+    && export XDG_CACHE_HOME="$CARGO_TARGET_DIR" \
+    && .ci/rocksdb \
+    && export ROCKSDB_LIB_DIR="$(.ci/rocksdb --dir)" ROCKSDB_STATIC=1 \
+    && cargo build --release --locked --package lockstep-node --bin lockstep-node \
+    && strip --strip-debug -o /lockstep-node "$CARGO_TARGET_DIR/release/lockstep-node"
 
 FROM scratch AS prebuilt
 COPY docker/prebuilt/lockstep-node /lockstep-node
@@ -37,6 +42,8 @@ ARG SOURCE_DATE_EPOCH=0
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates
 COPY docker/runtime-root /runtime-root
 COPY --from=binaries /lockstep-node /root-of-image/usr/local/bin/lockstep-node
+ARG BUILDARCH
+ARG TARGETARCH
 RUN /runtime-root /root-of-image lockstep-node
 
 FROM scratch

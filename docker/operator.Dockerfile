@@ -13,13 +13,15 @@ WORKDIR /src
 COPY . .
 # The build context has no .git.
 ARG LOCKSTEP_COMMIT
-# The target directory is kept between builds. Paths in the program do not depend on where cargo keeps
-# its registry.
+# Paths in the program do not depend on where cargo keeps its registry.
+ENV RUSTFLAGS=--remap-path-prefix=/usr/local/cargo=/cargo CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false
+# All images and platforms share one cache, so each architecture needs its own directory.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
-    --mount=type=cache,target=/target,sharing=locked \
-    RUSTFLAGS="--remap-path-prefix=/usr/local/cargo=/cargo" CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=/target \
-        cargo build --release --locked --package lockstep-operator --bin lockstep-operator \
-    && strip --strip-debug -o /lockstep-operator /target/release/lockstep-operator
+    --mount=type=cache,id=lockstep-target,target=/target,sharing=locked \
+    export CARGO_TARGET_DIR="/target/$(uname -m)" \
+    && docker/sync-mtimes /target/sources \
+    && cargo build --release --locked --package lockstep-operator --bin lockstep-operator \
+    && strip --strip-debug -o /lockstep-operator "$CARGO_TARGET_DIR/release/lockstep-operator"
 
 FROM scratch AS prebuilt
 COPY docker/prebuilt/lockstep-operator /lockstep-operator
@@ -30,6 +32,8 @@ FROM debian:bookworm-slim AS files
 ARG SOURCE_DATE_EPOCH=0
 COPY docker/runtime-root /runtime-root
 COPY --from=binaries /lockstep-operator /root-of-image/usr/local/bin/lockstep-operator
+ARG BUILDARCH
+ARG TARGETARCH
 RUN /runtime-root /root-of-image lockstep-operator
 
 FROM scratch

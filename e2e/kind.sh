@@ -26,7 +26,7 @@ wanted=()
 [[ -n ${CLI_IMAGE:-} ]] || wanted+=(cli)
 ((${#wanted[@]} == 0)) || BINARIES=source docker/images '' "${wanted[@]}"
 if [[ -z ${LOAD_IMAGE:-} ]]; then
-    docker build --quiet --file e2e/compose/load.Dockerfile --build-arg BINARIES=source --tag lockstep-load:dev . >/dev/null
+    docker build --file e2e/compose/load.Dockerfile --build-arg BINARIES=source --tag lockstep-load:dev .
 fi
 export NODE_IMAGE=${NODE_IMAGE:-lockstep-node:dev} OPERATOR_IMAGE=${OPERATOR_IMAGE:-lockstep-operator:dev}
 export CLI_IMAGE=${CLI_IMAGE:-lockstep-cli:dev} LOAD_IMAGE=${LOAD_IMAGE:-lockstep-load:dev}
