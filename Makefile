@@ -31,7 +31,7 @@ export PATH := $(shell .ci/setup.sh --tools):$(PATH):$(HOME)/.cargo/bin
 
 # These targets make what users get, or measure it. All others share one build with debug assertions, the profile
 # `checked` of Cargo.toml. ASSERTIONS=0 or 1 chooses otherwise: make drill NAME=kill ASSERTIONS=0
-OPTIMIZED := build operator install images dist kind-up compose-up bench% loadtest loadtest-ui check-model fuzz
+OPTIMIZED := build operator install images push dist kind-up compose-up bench% loadtest loadtest-ui check-model fuzz
 ifneq ($(and $(filter undefined,$(origin ASSERTIONS)),$(filter $(OPTIMIZED),$(MAKECMDGOALS)),$(filter test% e2e% drill,$(MAKECMDGOALS))),)
 $(warning these targets usually have different builds, and all get the optimized one: add ASSERTIONS=1 for debug assertions)
 endif
@@ -296,11 +296,14 @@ kube-tools:
 e2e-kube: kube-tools build operator ## Run the scenarios on $KUBECONFIG, or else on kind (ARGS="install create")
 	@e2e/kube/local '$(BIN)' '$(BIN)/lockstep-operator' $(ARGS)
 
-images: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the container images (BINARIES=prebuilt: with the programs of `build` and `operator`)
+images: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the container images (BINARIES=prebuilt: with the programs of `build` and `operator`, if glibc is 2.36 or older)
 	@docker/images '$(BIN)'
 
-.PHONY: kind-up
-kind-up: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the images, and start the operator and a SyncCluster on kind
+.PHONY: push kind-up
+push: $(if $(and $(REGISTRY),$(filter prebuilt,$(BINARIES))),build operator) ## Build and push the images, and say how to install them: REGISTRY=registry.example.com/team (TAG=mine)
+	@docker/push '$(BIN)'
+
+kind-up: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the images, and start the operator and the example on kind
 	@docker/kind-up '$(BIN)'
 
 compose-up: $(if $(filter prebuilt,$(BINARIES)),build) ## Start a cluster of three nodes in containers

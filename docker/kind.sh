@@ -1,10 +1,11 @@
 # shellcheck shell=bash
 # To be sourced: a Kubernetes of three workers in Docker.
 
-# Exits, and says what to install, unless everything is there.
-need_kind() {
+# need_programs NAME...: exits, and says what to install, unless these and a Docker engine are there.
+need_programs() {
     local program place missing=0
     while read -r program place; do
+        [[ " $* " == *" $program "* ]] || continue
         command -v "$program" >/dev/null || { echo "$program is missing: install it from $place" >&2 && missing=1; }
     done <<'PROGRAMS'
 docker https://docs.docker.com/engine/install
@@ -16,7 +17,10 @@ PROGRAMS
     docker version --format '{{.Server.Version}}' >/dev/null || { echo 'no Docker engine answers: start it' >&2 && exit 1; }
 }
 
-has_kind_cluster() { kind get clusters 2>/dev/null | grep --line-regexp "$1" >/dev/null; }
+# What the scenarios need.
+need_kind() { need_programs docker kind kubectl helm; }
+
+has_kind_cluster() { kind get clusters 2>/dev/null | grep -x "$1" >/dev/null; }
 
 create_kind_cluster() {
     kind create cluster --name "$1" --wait 120s --config - <<'CONFIG'
