@@ -1,4 +1,5 @@
-# A tag such as v0.3.0 runs CI, makes the files of `make dist` for amd64 and arm64, and drafts a release with them.
+# A tag such as v0.3.0 runs CI, makes the files of `make dist` for amd64 and arm64, and publishes them: images and charts
+# under ghcr.io/OWNER/REPOSITORY, and all files as a release.
 name: Release
 on:
   push:
@@ -29,7 +30,10 @@ jobs:
           docker run --rm --volume "$PWD:/src" --workdir /src --env "LOCKSTEP_COMMIT=$GITHUB_SHA" \
             rust:1.95.0-bookworm make dist ARGS=programs
           sudo chown -R "$(id -u)" dist
-      - run: make dist ARGS='${{ matrix.parts }}'
+      # Registries take no upper case.
+      - run: make dist ARGS='${{ matrix.parts }}' REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}"
+        env:
+          SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ matrix.runner }}
@@ -37,21 +41,32 @@ jobs:
             dist
             !dist/SHA256SUMS
 
-  draft:
+  publish:
     needs: [ci, dist]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
       contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
     steps:
+      - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
           pattern: dist-*
           merge-multiple: true
-      - run: |
-          sha256sum -- lockstep* >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Lockstep ${GITHUB_REF_NAME#v}" \
-            --notes 'CHANGELOG.md lists the changes.' SHA256SUMS lockstep*
+          path: dist
+      - name: Images and charts
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}" .ci/publish >"$RUNNER_TEMP/notes.md"
         env:
-          GH_TOKEN: ${{ github.token }}
-          GH_REPO: ${{ github.repository }}
+          DOWNLOAD_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
+      - name: Release
+        working-directory: dist
+        run: |
+          sha256sum -- lockstep* install.yaml application.yaml >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --verify-tag --title "Lockstep ${GITHUB_REF_NAME#v}" \
+            --notes-file "$RUNNER_TEMP/notes.md" ./*
