@@ -18,6 +18,8 @@ use crate::{
     controllers::cluster::{
         apply::is_end_of_namespace,
         build::{CLUSTER_ID_ANNOTATION, admin_secret, speaks_tls},
+        certificates::internal_host,
+        ports::CLIENT_PORT,
     },
     crd::v1alpha1::{
         BackupPhase, BackupStatus, Condition, ConditionKind, Disposal, Source, SyncBackup,
@@ -153,8 +155,16 @@ impl Run<'_> {
         let name = &self.backup.spec.cluster_ref.name;
         let sets: Api<StatefulSet> = Api::namespaced(self.context.client.clone(), self.namespace);
         let pod = sets.get(name).await?.spec.and_then(|set| set.template.spec);
+        let tls = cluster
+            .as_ref()
+            .and_then(|cluster| cluster.spec.tls.as_ref());
+        let endpoint = if tls.is_some_and(|tls| tls.client_ports_secret().is_some()) {
+            format!("{}:{CLIENT_PORT}", internal_host(name, self.namespace))
+        } else {
+            status.endpoint.clone()
+        };
         let target = Target {
-            endpoint: status.endpoint.clone(),
+            endpoint,
             secret: pod.filter(speaks_tls).map(|_| admin_secret(name)),
         };
         match self.start(Task::Save, cluster.as_ref(), Some(target)).await {

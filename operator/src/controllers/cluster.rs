@@ -259,7 +259,11 @@ impl Done {
             Some(Err(error)) => self.missing.push(error.into()),
             Some(Ok(renewed)) => {
                 self.is_authority_changing = renewed.is_underway;
-                let problems = renewed.unfit.into_iter().chain(renewed.warning);
+                let problems = renewed
+                    .unfit
+                    .into_iter()
+                    .chain(renewed.warning)
+                    .chain(renewed.client_ports_error);
                 self.missing.extend(problems.map(Into::into));
                 self.missing
                     .extend(renewed.tokenless.map(apply::ApplyError::Tokenless));
@@ -276,6 +280,8 @@ impl Done {
             WHILE_MISSING
         } else if autogrow::is_pending(valid, observed) {
             autogrow::SETTLE
+        } else if valid.client_ports().secret_name.is_some() {
+            certificates::client_ports::RECHECK
         } else if has_tenants {
             tenants::RECHECK
         } else if observed.refused_growth.is_some() {
@@ -313,6 +319,7 @@ async fn act(
 ) -> Done {
     if plan.step == Step::Refuse(plan::Refusal::Paused) {
         let retained = apply::retain_volumes(&context.client, valid, seen).await;
+        let retained = retained.and(apply::retain_authority(&context.client, valid).await);
         return Done {
             missing: retained.err().into_iter().collect(),
             ..Done::default()

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a credential is made only for a user that this very object manages.
 
+mod address;
 mod binding;
 pub mod definition;
 mod gateway;

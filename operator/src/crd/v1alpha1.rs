@@ -53,7 +53,7 @@ pub use status::{
     Condition, ConditionKind, NodeProblem, NodeReport, ShardSummary, SyncClusterStatus,
 };
 pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
-pub use tls::{IssuerRef, MAX_HOSTS, Tls, TlsMode};
+pub use tls::{ClientPorts, IssuerRef, MAX_HOSTS, Tls, TlsMode};
 pub use topic::{Subscription, SyncTopic, SyncTopicSpec};
 pub use upkeep::{Autogrow, Rollout, Upgrade};
 pub use user::{

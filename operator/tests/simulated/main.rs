@@ -7,6 +7,7 @@ mod api;
 mod backups;
 mod caches;
 mod caution;
+mod client_ports;
 mod foreign;
 mod health;
 mod killed;

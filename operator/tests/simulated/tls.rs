@@ -77,6 +77,7 @@ pub(crate) fn key(volume: &str) -> Arc<PrivateKey> {
 /// A pod's stage, from 0 (only plain text) to 3 (only TLS).
 fn stage(pod: &Value) -> usize {
     let settings = pod["spec"]["containers"][0]["env"].to_string();
+    let settings = settings.replace("mesh", "require");
     let modes = ["accept", "prefer", "require"];
     modes
         .iter()
@@ -236,6 +237,38 @@ async fn retained_volumes_keep_their_cluster_as_it_was_founded() {
     }
     members.abort();
     nodes.stop().await;
+}
+
+/// It begins with an owner, as earlier operators left it.
+#[tokio::test]
+async fn the_ca_outlives_its_cluster_if_the_volumes_do() {
+    for (policy, state) in [
+        ("Retain", "Running"),
+        ("Retain", "Paused"),
+        ("Delete", "Running"),
+    ] {
+        let (world, client, nodes) = secured(140).await;
+        let trusted =
+            || world.lock().get("secrets", "demo-client-tls").unwrap()["data"]["ca.crt"].take();
+        for (policy, state) in [("Delete", "Running"), (policy, state)] {
+            world
+                .lock()
+                .patch_spec(&json!({"storage": {"reclaimPolicy": policy}, "state": state}));
+            settle(&world, &client, policy).await;
+        }
+        let before = trusted();
+        world
+            .lock()
+            .delete_cluster(false, &json!({"state": "Running"}));
+        let is_kept = world.lock().get("secrets", "demo-ca").is_ok();
+        assert_eq!(is_kept, policy == "Retain", "{state}");
+        if is_kept {
+            settle(&world, &client, "a new object on old volumes").await;
+            assert_eq!(trusted(), before);
+            assert_eq!(degraded(&world.lock().cluster()), None);
+        }
+        nodes.stop().await;
+    }
 }
 
 /// Each round has a new operator.

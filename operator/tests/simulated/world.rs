@@ -297,8 +297,11 @@ impl World {
                     .remove("ownerReferences");
             }
         } else {
-            self.objects
-                .retain(|path, _| path.starts_with("persistentvolumeclaims/"));
+            self.objects.retain(|path, object| {
+                let has_owner = object["metadata"]["ownerReferences"][0].is_object();
+                path.starts_with("persistentvolumeclaims/")
+                    || (path.starts_with("secrets/") && !has_owner)
+            });
         }
         cluster["metadata"] =
             json!({"name": "demo", "namespace": "default", "uid": "cluster-2", "generation": 1});

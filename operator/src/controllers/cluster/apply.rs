@@ -38,6 +38,7 @@ use super::{
 use crate::served::Served;
 
 pub use action::{ActionError, carry_out};
+pub use certificates::retain_authority;
 use volumes::own_volumes;
 pub use volumes::retain_volumes;
 
@@ -75,9 +76,14 @@ pub enum ApplyError {
     Tokenless(String),
 }
 
-/// A CA that ends soon still issues.
+/// A CA that ends soon still issues, and the client ports hold up no other certificate.
 const fn consequence(error: &CertificateError) -> &'static str {
-    if matches!(error, CertificateError::CaEnds { .. }) {
+    if matches!(
+        error,
+        CertificateError::CaEnds { .. }
+            | CertificateError::ClientPorts { .. }
+            | CertificateError::ClientPortsUnsupported(_)
+    ) {
         return "";
     }
     "certificates cannot be made or renewed: "
@@ -109,6 +115,8 @@ impl ApplyError {
             Self::Refused { .. } => "ObjectRefused",
             Self::Foreign { .. } => "ForeignObject",
             Self::Uncertified(CertificateError::CaEnds { .. }) => "CaExpiring",
+            Self::Uncertified(CertificateError::ClientPorts { .. }) => "ClientPortsCertificate",
+            Self::Uncertified(CertificateError::ClientPortsUnsupported(_)) => "IncompatibleImage",
             Self::Uncertified(_) => "NoCertificates",
             Self::Tokenless(_) => "NoSecret",
         }

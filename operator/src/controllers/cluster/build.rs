@@ -41,7 +41,7 @@ pub(crate) use cert_manager::certificate_resource;
 pub(crate) use encryption::encrypts;
 pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
-pub(crate) use tls::{AUTHORITIES, SEAL, TOKEN, stage_of};
+pub(crate) use tls::{AUTHORITIES, SEAL, TOKEN, requires_tls, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
 /// The container that is a node.

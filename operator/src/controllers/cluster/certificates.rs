@@ -4,6 +4,7 @@
 //! authority is made known first; then it issues; and only then is the old one forgotten. Each step waits until the one
 //! before has reached every pod.
 
+pub mod client_ports;
 mod given;
 mod held;
 mod round;
@@ -19,7 +20,7 @@ use lockstep_model::subject::{Realm, Role, Subject, SubjectError};
 
 pub use self::held::{Held, Key, NodeCertificate};
 use self::{given::Given, round::Round};
-use super::{build::TOKEN, validate::Valid};
+use super::{build::TOKEN, observed::ClusterVersion, validate::Valid};
 use crate::{
     crd::v1alpha1::Tls,
     secret::{Files, pair},
@@ -61,6 +62,8 @@ pub struct Seen {
     pub held: Held,
     /// For how long this operator has seen it so.
     pub settled: Duration,
+    /// Some pod refuses plain text from clients.
+    pub some_pod_requires_tls: bool,
 }
 
 impl fmt::Debug for Seen {
@@ -88,6 +91,8 @@ pub struct Renewed {
     pub unfit: Option<CertificateError>,
     /// That a CA which the operator cannot renew ends soon.
     pub warning: Option<CertificateError>,
+    /// Why the client ports are not as the spec says.
+    pub client_ports_error: Option<CertificateError>,
 }
 
 /// Why there are no certificates.
@@ -121,6 +126,21 @@ pub enum CertificateError {
         /// What is wrong with that.
         why: String,
     },
+    /// The owner's certificate for the client ports cannot be used.
+    #[error(
+        "spec.tls.clientPorts.secretName: the client ports keep their certificate, because the Secret {secret} {defect}"
+    )]
+    ClientPorts {
+        /// Its Secret.
+        secret: String,
+        /// What is wrong with that.
+        defect: client_ports::Defect,
+    },
+    /// The nodes may be of a release without these settings.
+    #[error(
+        "spec.tls.clientPorts needs cluster version 4, and this cluster is at version {0}: set spec.image to a newer release and turn off spec.upgrade.holdClusterVersion, or remove the field"
+    )]
+    ClientPortsUnsupported(ClusterVersion),
     /// What the authority's key signs is not what its certificate vouches for: nobody would believe it.
     #[error(
         "the CA's tls.crt does not verify the certificate of {0} that its tls.key has signed: the two must belong together, and the CA must be allowed to name the nodes' hosts"
@@ -182,7 +202,9 @@ pub fn renew(
     };
     let (admin_token, tokenless) = admin_token(valid, seen)?;
     let seal = before.seal.clone();
+    let (client_ports, client_ports_error) = client_ports::renew(valid, seen, now);
     let held = Held {
+        client_ports,
         believed,
         nodes,
         clients,
@@ -197,6 +219,7 @@ pub fn renew(
         tokenless,
         unfit: round.unfit,
         warning: expiry(tls, &own, now),
+        client_ports_error,
     })
 }
 
@@ -298,7 +321,7 @@ fn hosts(valid: &Valid, tls: &Tls, pod: &str) -> Vec<String> {
     let mut hosts = vec![
         super::build::pod_host(valid, pod),
         name.clone(),
-        format!("{name}.{namespace}"),
+        internal_host(name, namespace),
         service_host(name, namespace),
         format!("{name}.{namespace}.svc.cluster.local"),
     ];
@@ -310,6 +333,12 @@ fn hosts(valid: &Valid, tls: &Tls, pod: &str) -> Vec<String> {
 /// A name that all nodes of the cluster have, and no others.
 pub(crate) fn service_host(cluster: &str, namespace: &str) -> String {
     format!("{cluster}.{namespace}.svc")
+}
+
+/// Another such name, at which nodes never show the certificate of `spec.tls.clientPorts`. So the operator, backups and
+/// scrapes go on when that one expires.
+pub(crate) fn internal_host(cluster: &str, namespace: &str) -> String {
+    format!("{cluster}.{namespace}")
 }
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ pub(super) fn decide(
     if plan.release.is_first() {
         valid.confine_to_first_release();
     }
+    let too_old = valid.confine_client_ports(plan.release.version);
     // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
     let last = seen.last_spec.as_ref();
     let is_new = valid.is_changing_stage || last.is_some_and(|last| *last != valid.spec);
@@ -66,7 +67,12 @@ pub(super) fn decide(
     let pods = plan.replicas.max(valid.desired.nodes);
     let certificates = valid.tls.as_ref().map(|tls| {
         let now = SystemTime::now();
-        certificates::renew(&valid, tls, pods, &seen.certificates, now)
+        certificates::renew(&valid, tls, pods, &seen.certificates, now).map(|mut made| {
+            made.client_ports_error = made
+                .client_ports_error
+                .or(too_old.map(CertificateError::ClientPortsUnsupported));
+            made
+        })
     });
     let made = certificates.as_ref().and_then(|made| made.as_ref().ok());
     // No pod that serves in plain text is given up for one that could not start.

@@ -157,7 +157,7 @@ pub async fn dereference(
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
     Ok(Dereferenced {
         check_uid,
-        certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers).await?,
+        certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers, &pods).await?,
         founded,
         set_uid: set.and_then(|set| set.metadata.uid.clone()),
         owned_claims: owned.map(|(ordinal, _)| *ordinal).collect(),

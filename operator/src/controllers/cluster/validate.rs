@@ -4,6 +4,7 @@
 //! check it. All mistakes are reported at once, each with its field and the remedy.
 
 mod amount;
+mod client_ports;
 mod options;
 pub(crate) mod services;
 
@@ -162,6 +163,7 @@ pub fn validate(
     let storage = founded.and_then(|founded| founded.storage.as_ref());
     checker.hosts(spec.tls.as_ref());
     checker.issuer(spec);
+    checker.client_ports(cluster);
     checker.auth(spec, goal);
     checker.options(spec, storage_bytes);
     let rollout = spec.rollout.clone().unwrap_or_default();

@@ -14,6 +14,7 @@ use lockstep_authority::Pair;
 use lockstep_model::subject::{Role, Subject};
 
 use super::{
+    address::Address,
     definition::{Definition, name, secret_name},
     gateway,
     tokens::{HISTORY_ANNOTATION, History, Tokens},
@@ -24,7 +25,7 @@ use crate::{
             build::{
                 AUTHORITIES, MANAGED_BY_LABEL, MANAGER, TOKEN, authority_secret, client_secret,
             },
-            certificates::{self, OPERATOR, service_host},
+            certificates::{self, OPERATOR, client_ports::ClientPortsState, service_host},
             ports::{CLIENT_PORT, REDIS_PORT, SQS_PORT},
         },
         external::{Scene, SecretError, tenant::cluster_namespace},
@@ -36,6 +37,8 @@ use crate::{
 
 /// On a Secret: the name of its SyncUser. An owner reference would not do, because a retained Secret has none.
 const USER_ANNOTATION: &str = "lockstep.dev/user";
+/// The entry that names the cluster's Service if `host` does not.
+const SERVICE: &str = "service";
 
 fn unusable(why: impl ToString) -> SecretError {
     SecretError::Unusable(why.to_string())
@@ -77,7 +80,8 @@ pub(super) async fn write(
     let held = secret::files(found.clone());
     // A token is for one cluster: another one could use it there.
     let host = service_host(&user.spec.cluster_ref.name, cluster_namespace(user));
-    let kept = held.get(TOKEN).filter(|_| held.get("host") == Some(&host));
+    let before = held.get(SERVICE).or_else(|| held.get("host"));
+    let kept = held.get(TOKEN).filter(|_| before == Some(&host));
     let mut tokens = Tokens::read(user, kept, found.annotations().get(HISTORY_ANNOTATION));
     let now = jiff::Timestamp::now().as_second();
     tokens
@@ -153,32 +157,37 @@ async fn entries(
     let operator = secret::read(scene.client, namespace, &client_secret(cluster, OPERATOR))
         .await?
         .unwrap_or_default();
+    let ports = ClientPortsState::read(&operator);
     let (Some(trusted), Some(operator)) =
         (operator.get(AUTHORITIES), secret::pair(&operator, "tls"))
     else {
         return Err(unusable("the cluster has no certificates"));
     };
-    let (host, name) = (service_host(cluster, namespace), name(user));
+    let (service, name) = (service_host(cluster, namespace), name(user));
+    let address = Address::new(&ports, &service, user.spec.authentication.kind);
+    let host = address.host;
     let mut files = vec![
         ("type", "lockstep".to_owned()),
         ("provider", MANAGER.to_owned()),
         ("endpoint", format!("{host}:{CLIENT_PORT}")),
         (
             "LOCKSTEP_HTTP_ENDPOINTS",
-            gateway::endpoints(scene.cluster, &host),
+            gateway::endpoints(scene.cluster, host),
         ),
-        ("host", host.clone()),
+        ("host", host.to_owned()),
         ("port", CLIENT_PORT.to_string()),
         ("username", name.clone()),
-        (AUTHORITIES, trusted.clone()),
+        // SDKs also call single nodes, which show the cluster's own certificates.
+        (AUTHORITIES, format!("{trusted}{}", ports.authorities)),
     ];
+    files.extend((host != service).then(|| (SERVICE, service.clone())));
     if user.spec.authentication.kind == Proof::Tls {
         let pair = certificate(user, scene, &operator, secret::pair(held, "tls")).await?;
         files.extend([("tls.crt", pair.certificate), ("tls.key", pair.key)]);
     }
     files.extend(token.map(|token| (TOKEN, token.reveal().to_owned())));
     let protocols = scene.services.protocols.unwrap_or_default();
-    files.extend(variables(protocols, &host, &name, token));
+    files.extend(variables(protocols, &address, &name, token));
     let files = files
         .into_iter()
         .map(|(name, text)| (name.to_owned(), text));
@@ -188,16 +197,20 @@ async fn entries(
 /// Entries that the clients of other protocols read as their environment, through `envFrom`.
 fn variables(
     protocols: Protocols,
-    host: &str,
+    address: &Address<'_>,
     user: &str,
     token: Option<&Token>,
 ) -> Vec<(&'static str, String)> {
     // Signatures are not checked, but the SDKs refuse to call without a key and a region.
     const REGION: &str = "us-east-1";
+    let (host, http, redis) = (address.host, address.http_scheme(), address.redis_scheme());
     let mut variables = Vec::new();
     if protocols.sqs {
         variables.extend([
-            ("AWS_ENDPOINT_URL_SQS", format!("https://{host}:{SQS_PORT}")),
+            (
+                "AWS_ENDPOINT_URL_SQS",
+                format!("{http}://{host}:{SQS_PORT}"),
+            ),
             ("AWS_ACCESS_KEY_ID", user.to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "unused".to_owned()),
             ("AWS_REGION", REGION.to_owned()),
@@ -208,7 +221,7 @@ fn variables(
     if protocols.redis {
         let login = token.map(|token| format!("default:{}@", token.percent_encoded()));
         let login = login.unwrap_or_default();
-        variables.push(("REDIS_URL", format!("rediss://{login}{host}:{REDIS_PORT}")));
+        variables.push(("REDIS_URL", format!("{redis}://{login}{host}:{REDIS_PORT}")));
     }
     variables
 }

@@ -37,9 +37,38 @@ pub struct Tls {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub hosts: Vec<String>,
+    /// Spares clients the cluster's CA on the gRPC, HTTP, SQS and Redis ports. Needs cluster version 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_ports: Option<ClientPorts>,
+}
+
+/// What the client ports offer besides TLS with the cluster's CA.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct ClientPorts {
+    /// A Secret with your own certificate for these ports: `tls.crt`, `tls.key`, and `ca.crt` unless its CA is public.
+    /// It is read every minute, and a renewal restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: Option<String>,
+    /// The DNS name in users' Secrets. That certificate must cover it, and it must lead to the client Service.
+    /// Default: `NAME.NAMESPACE.svc`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub host: Option<String>,
+    /// Declares that a service mesh encrypts clients' traffic. These ports then also accept tokens in plain text, and
+    /// users' Secrets get URLs without TLS. A change restarts the nodes one at a time. Default `false`.
+    #[serde(default)]
+    pub encrypted_by_mesh: bool,
 }
 
 impl Tls {
+    /// The Secret with the owner's certificate for the client ports.
+    #[must_use]
+    pub fn client_ports_secret(&self) -> Option<&String> {
+        self.client_ports.as_ref()?.secret_name.as_ref()
+    }
+
     /// The Secret in which somebody else keeps the authority of this cluster.
     #[must_use]
     pub fn given_authority(&self, cluster: &str) -> Option<String> {

@@ -6,13 +6,50 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{
-    Api, ResourceExt as _,
+    Api, Client, ResourceExt as _,
     api::{DynamicObject, Patch, PatchParams},
 };
 use serde_json::json;
 
 use super::{Applier, ApplyError, is_gone, refused};
-use crate::controllers::cluster::build::{CERTIFICATES_ANNOTATION, MANAGER, certificate_resource};
+use crate::{
+    controllers::cluster::{
+        build::{CERTIFICATES_ANNOTATION, MANAGER, authority_secret, certificate_resource},
+        validate::Valid,
+    },
+    crd::v1alpha1::ReclaimPolicy,
+};
+
+/// Keeps the CA of a paused cluster from being deleted with it, if its volumes are retained.
+///
+/// # Errors
+/// If the API server refuses.
+pub async fn retain_authority(client: &Client, valid: &Valid) -> Result<(), ApplyError> {
+    const WHAT: &str = "owner of the CA's Secret";
+    if valid.spec.storage.reclaim_policy == ReclaimPolicy::Delete || valid.tls.is_none() {
+        return Ok(());
+    }
+    let secrets: Api<Secret> = Api::namespaced(client.clone(), &valid.namespace);
+    let name = authority_secret(&valid.name);
+    let Some(found) = secrets.get_opt(&name).await.map_err(refused(WHAT))? else {
+        return Ok(());
+    };
+    let mut owners = found.owner_references().to_vec();
+    owners.retain(|owner| owner.uid != valid.uid);
+    if owners == found.owner_references() {
+        return Ok(());
+    }
+    let patch = json!({"metadata": {"uid": found.uid(), "ownerReferences": owners}});
+    let parameters = PatchParams {
+        field_manager: Some(MANAGER.to_owned()),
+        ..PatchParams::default()
+    };
+    secrets
+        .patch(&name, &parameters, &Patch::Merge(&patch))
+        .await
+        .map(drop)
+        .map_err(refused(WHAT))
+}
 
 impl Applier<'_> {
     /// Applies cert-manager's `Certificate`, if one is wanted. It stays until the cluster is deleted.

@@ -14,6 +14,7 @@ const VARIABLE: &str = "LOCKSTEP_ALLOWED_HOSTS";
 pub(super) fn environment(valid: &Valid, release: &Release) -> Option<EnvVar> {
     let mut hosts = vec![format!("{}.{}", valid.name, valid.namespace)];
     hosts.extend(valid.spec.tls.iter().flat_map(|tls| &tls.hosts).cloned());
+    hosts.extend(valid.client_ports().host);
     let is_used = release.reads_allowed_hosts && !valid.authenticates();
     variable(VARIABLE, is_used.then(|| hosts.join(",")))
 }

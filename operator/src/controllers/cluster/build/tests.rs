@@ -136,8 +136,11 @@ fn everything_is_owned_and_labelled() {
     ];
     for object in all.into_iter().chain(secrets) {
         let object = object.unwrap();
+        // The CA is retained, as the volumes are.
+        let owner = (object["metadata"]["name"] != "demo-ca").then_some("u-1");
         assert_eq!(
-            object["metadata"]["ownerReferences"][0]["uid"], "u-1",
+            object["metadata"]["ownerReferences"][0]["uid"].as_str(),
+            owner,
             "{object}"
         );
         assert_eq!(

@@ -12,9 +12,13 @@ use lockstep_authority::Pair;
 use serde_json::{Value, json};
 
 use super::{CONTAINER, Valid, defaults::variable, metadata};
-use crate::controllers::cluster::{
-    certificates::{ADMIN, CLIENTS, Held, Renewed, service_host},
-    stage::Stage,
+use crate::{
+    controllers::cluster::{
+        certificates::{ADMIN, CLIENTS, Held, OPERATOR, Renewed, internal_host, service_host},
+        stage::Stage,
+    },
+    crd::v1alpha1::ReclaimPolicy,
+    secret::Files,
 };
 
 /// A certificate in a Secret, as Kubernetes and cert-manager name it.
@@ -42,6 +46,8 @@ pub(crate) const SEAL: &str = "seal";
 pub(super) const KEY_FILE: &str = "/dev/shm/lockstep-tls-keys";
 /// Tells a node its stage.
 const MODE: &str = "LOCKSTEP_TLS_MODE";
+/// The mode of a node at the last stage whose clients may speak plain text.
+const MESH: &str = "mesh";
 
 /// The Secret with the authority that the operator has made.
 #[must_use]
@@ -79,17 +85,25 @@ pub(crate) fn stage_of(pod: &PodSpec) -> Stage {
     if !volumes.any(|volume| volume.name == TLS_VOLUME) {
         return Stage::Plain;
     }
+    let mut lenient = [Stage::Accept, Stage::Prefer].into_iter();
+    lenient
+        .find(|stage| mode(*stage) == mode_of(pod))
+        .unwrap_or(Stage::Require)
+}
+
+/// Whether the node in such a pod refuses plain text from clients.
+pub(crate) fn requires_tls(pod: &PodSpec) -> bool {
+    stage_of(pod) == Stage::Require && mode_of(pod) != Some(MESH)
+}
+
+fn mode_of(pod: &PodSpec) -> Option<&str> {
     let node = pod
         .containers
         .iter()
         .filter(|container| container.name == CONTAINER);
     let mut variables = node.flat_map(|node| &node.env).flatten();
     let found = variables.find(|variable| variable.name == MODE);
-    let found = found.and_then(|variable| variable.value.as_deref());
-    let mut lenient = [Stage::Accept, Stage::Prefer].into_iter();
-    lenient
-        .find(|stage| mode(*stage) == found)
-        .unwrap_or(Stage::Require)
+    found?.value.as_deref()
 }
 
 /// The node's `tls_mode`.
@@ -110,10 +124,16 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         clients,
         admin_token,
         seal,
+        client_ports,
     } = &made.held;
     let authority = made.authority.iter().map(|pair| {
         let name = authority_secret(&valid.name);
-        secret(valid, name, TYPE, files(pair))
+        let mut secret = secret(valid, name, TYPE, files(pair));
+        // Clients trust it, so it stays with the volumes. The next cluster of this name knows it by its labels.
+        if valid.spec.storage.reclaim_policy == ReclaimPolicy::Retain {
+            secret.metadata.owner_references = Some(Vec::new());
+        }
+        secret
     });
     let nodes = nodes.iter().flat_map(|(pod, node)| {
         let key = node
@@ -135,13 +155,24 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         valid,
         nodes_secret(&valid.name),
         "Opaque",
-        nodes.chain(shared).chain(seal),
+        nodes
+            .chain(shared)
+            .chain(seal)
+            .chain(client_ports.node_entries(valid)),
     );
     let clients = clients.iter().map(|(name, pair)| {
-        let believed = (AUTHORITIES.to_owned(), believed.clone());
+        let mut data = Files::from(files(pair));
+        let mut believed = believed.clone();
+        // The operator trusts only the cluster's CA, and hands the other one on to users.
+        if name == OPERATOR {
+            data.extend(client_ports.public_entries());
+        } else {
+            believed.push_str(&client_ports.authorities);
+        }
+        data.insert(AUTHORITIES.to_owned(), believed);
         let token = admin_token.as_ref().filter(|_| name == ADMIN);
         let token = token.map(|token| (TOKEN.to_owned(), token.reveal().to_owned()));
-        let data = files(pair).into_iter().chain([believed]).chain(token);
+        data.extend(token);
         secret(valid, client_secret(&valid.name, name), TYPE, data)
     });
     authority.chain([nodes]).chain(clients).collect()
@@ -203,10 +234,18 @@ pub(super) fn mount(valid: &Valid) -> Option<VolumeMount> {
 /// Where the node finds its certificate and its key, and who may do what.
 pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
     let has_tls = valid.has_tls();
+    let is_mesh = valid.stage == Stage::Require && valid.client_ports().encrypted_by_mesh;
     let variables = [
         variable("LOCKSTEP_TLS_DIR", has_tls.then_some(TLS_MOUNT)),
         variable("LOCKSTEP_TLS_KEY_FILE", has_tls.then_some(KEY_FILE)),
-        variable(MODE, mode(valid.stage)),
+        variable(
+            MODE,
+            if is_mesh {
+                Some(MESH)
+            } else {
+                mode(valid.stage)
+            },
+        ),
         variable(
             "LOCKSTEP_AUTH_DIR",
             valid.authenticates().then_some(TLS_MOUNT),
@@ -221,9 +260,13 @@ pub(super) fn scrape(valid: &Valid) -> Value {
         return json!({"port": "http", "path": "/metrics"});
     }
     let name = client_secret(&valid.name, "client");
+    let host = match valid.client_ports().secret_name {
+        Some(_) => internal_host(&valid.name, &valid.namespace),
+        None => service_host(&valid.name, &valid.namespace),
+    };
     let from = |key: &str| json!({"name": name, "key": key});
     json!({"port": "http", "path": "/metrics", "scheme": "https", "tlsConfig": {
-        "serverName": service_host(&valid.name, &valid.namespace),
+        "serverName": host,
         "ca": {"secret": from(AUTHORITIES)},
         "cert": {"secret": from(CERTIFICATE)},
         "keySecret": from(KEY),

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt};
 use lockstep_authority::Pair;
 use ring::digest::{SHA256, digest};
 
-use super::OPERATOR;
+use super::{OPERATOR, client_ports::ClientPortsState};
 use crate::token::Token;
 
 /// What the Secrets of nodes and clients hold.
@@ -23,6 +23,8 @@ pub struct Held {
     pub admin_token: Option<Token>,
     /// Encrypts the nodes' keys on their volumes, so that a stolen disk is no way into the cluster.
     pub seal: Option<Key>,
+    /// What the client ports offer besides.
+    pub client_ports: ClientPortsState,
 }
 
 /// A node's certificate.
@@ -45,7 +47,7 @@ impl fmt::Debug for Key {
 }
 
 impl Held {
-    /// Changes when other authorities are trusted, or another one issues.
+    /// Changes when other authorities are trusted, another one issues, or users get other addresses.
     pub(in crate::controllers::cluster) fn trust_revision(&self) -> String {
         self.revision(
             self.clients
@@ -60,9 +62,11 @@ impl Held {
     }
 
     fn revision(&self, certificate: &str) -> String {
+        let ports: String = self.client_ports.public_entries().into_values().collect();
+        let identity = self.client_ports.identity();
         let sum = digest(
             &SHA256,
-            format!("{}{certificate}", self.believed).as_bytes(),
+            format!("{}{certificate}{ports}{identity}", self.believed).as_bytes(),
         );
         format!("{:.16}", hex::encode(sum.as_ref()))
     }

@@ -12,9 +12,13 @@ use super::{DereferenceError, Sight, is_ours, unreadable};
 use crate::{
     controllers::cluster::{
         build::{
-            AUTHORITIES, SEAL, TOKEN, authority_secret, client_secret, nodes_secret, speaks_tls,
+            AUTHORITIES, SEAL, TOKEN, authority_secret, client_secret, nodes_secret, requires_tls,
+            speaks_tls,
         },
-        certificates::{ADMIN, CLIENTS, Held, Key, NodeCertificate, OPERATOR, Seen, service_host},
+        certificates::{
+            ADMIN, CLIENTS, Held, Key, NodeCertificate, OPERATOR, Seen,
+            client_ports::ClientPortsState, internal_host,
+        },
         validate::{self, Founded},
     },
     crd::v1alpha1::{MAX_NODES, SyncCluster, SyncClusterSpec},
@@ -38,6 +42,7 @@ pub(super) async fn read(
     last: Option<&SyncClusterSpec>,
     founded: Option<&Founded>,
     offers: BTreeMap<String, PublicKey>,
+    pods: &[KubePod],
 ) -> Result<Seen, DereferenceError> {
     let specs = [Some(&cluster.spec), last].into_iter().flatten();
     let mut specs: Vec<_> = specs
@@ -70,6 +75,10 @@ pub(super) async fn read(
         offers,
         held,
         settled,
+        some_pod_requires_tls: pods
+            .iter()
+            .filter_map(|pod| pod.spec.as_ref())
+            .any(requires_tls),
     })
 }
 
@@ -84,6 +93,7 @@ impl Vault<'_> {
         let mut names: Vec<String> = admin
             .into_iter()
             .chain(tls.given_authority(cluster))
+            .chain(tls.client_ports_secret().cloned())
             .collect();
         let mut given = BTreeMap::new();
         if let Some(prefix) = &tls.secret_prefix {
@@ -132,6 +142,7 @@ impl Vault<'_> {
             seal: nodes.get(SEAL).cloned().map(Key),
             clients,
             admin_token,
+            client_ports: ClientPortsState::read(&nodes),
         })
     }
 
@@ -161,6 +172,6 @@ pub(crate) async fn credentials(
     let (Some(own), Some(believed)) = (pair(&found, "tls"), found.get(AUTHORITIES)) else {
         return Ok(None);
     };
-    let host = service_host(cluster, namespace);
+    let host = internal_host(cluster, namespace);
     Ok(Some(Credentials::new(&own, believed, &host)))
 }

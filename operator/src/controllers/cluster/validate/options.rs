@@ -45,7 +45,7 @@ impl Checker {
             self.require(
                 "spec.auth",
                 goal == Stage::Require || is_preparing,
-                "needs TLS: set spec.tls.mode to Required",
+                "needs TLS: set spec.tls.mode to Required. If a service mesh encrypts, spec.tls.clientPorts.encryptedByMesh then lets clients do without",
             );
         }
     }
