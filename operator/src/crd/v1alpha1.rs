@@ -317,7 +317,7 @@ pub struct Storage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// What happens to the volumes when the `SyncCluster` is deleted: `Retain` (default) keeps them for a
+    /// What happens to the volumes and the CA when the `SyncCluster` is deleted: `Retain` (default) keeps them for a
     /// new one of the same name; `Delete` deletes them. Volumes of nodes that left the cluster in order are
     /// always deleted.
     #[serde(default)]
