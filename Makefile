@@ -383,8 +383,8 @@ lint-python: python-client ## Run ruff on all Python, and mypy on the client's s
 	cd clients/python && '$(PYTHON)/bin/mypy'
 
 lint-go: go-tools ## Run gofmt and go vet
-	unformatted=$$(gofmt -l clients/go e2e/interfaces e2e/jobs) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
-	cd clients/go && go vet ./... && GOOS=windows go vet ./... && go vet ../../e2e/jobs/replica.go
+	unformatted=$$(gofmt -l clients/go e2e/interfaces e2e/jobs e2e/kube) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
+	cd clients/go && go vet ./... && GOOS=windows go vet ./... && go vet ../../e2e/jobs/replica.go && go vet ../../e2e/kube/lock_probe.go
 	go vet e2e/interfaces/describe/go/main.go
 
 lint-js: node-modules ## Run eslint on new JavaScript files

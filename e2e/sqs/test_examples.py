@@ -22,6 +22,16 @@ def test_celery(cluster: Deployment, tmp_path: Path) -> None:
     check_celery(cluster, sys.executable, tmp_path / "log")
 
 
+def test_a_client_beside_aws_needs_only_the_mounted_secret(cluster: Deployment, sqs: Any, tmp_path: Path) -> None:
+    user = cluster.user("uploads", "queue use uploads")
+    environment = sdk.environment(user) | {"AWS_SESSION_TOKEN": "for-amazon"}
+    (tmp_path / "AWS_ENDPOINT_URL_SQS").write_text(environment.pop("AWS_ENDPOINT_URL_SQS"))
+    (tmp_path / "ca.crt").symlink_to(environment.pop("AWS_CA_BUNDLE"))
+    (tmp_path / "token").write_text(user.token)
+    subprocess.run([sys.executable, EXAMPLES / "beside_aws.py", tmp_path], env=environment, check=True, timeout=LIMIT)
+    assert sdk.counts(sqs, "uploads") == [1, 0, 0]
+
+
 def test_a_scaler_needs_only_the_right_to_read(cluster: Deployment, sqs: Any, name: str) -> None:
     url = sqs.create_queue(QueueName=name)["QueueUrl"]
     sqs.send_message(QueueUrl=url, MessageBody="x")

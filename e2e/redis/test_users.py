@@ -1,0 +1,139 @@
+"""Tenants' own databases, channels and scripts, and tokens from a secret store."""
+
+import base64
+import contextlib
+import hashlib
+import http.client
+import json
+import string
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from cluster import program, until
+from deployment import Deployment
+
+from wire import Wire
+
+# By the prefix of the databases that each gets.
+USERS = {
+    "shop.": ["shop.web", "cache use shop.*"],
+    "bank.": ["system:serviceaccount:bank:web", "cache use bank.redis-*"],
+    "": ["shop.old", "cache use shop.*", "cache use redis-*"],
+}
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    cluster = Deployment(tmp_path_factory.mktemp("users"), {"SHARDS": "1"})
+    yield cluster
+    cluster.stop()
+
+
+@pytest.fixture(scope="module")
+def tokens(secure: Deployment) -> dict[str, str]:
+    return {prefix: secure.user(*user).token for prefix, user in USERS.items()}
+
+
+def connect(cluster: Deployment, token: str, node: int = 0) -> Wire:
+    wire = Wire(cluster.redis_addresses[node], cluster.tls)
+    until("the node knows the token", lambda: wire("AUTH", token) == "+OK")
+    return wire
+
+
+def test_each_tenant_has_its_own_databases(secure: Deployment, tokens: dict[str, str]) -> None:
+    wires = {prefix: connect(secure, token) for prefix, token in tokens.items()}
+    for prefix, wire in wires.items():
+        assert wire.pipeline([["MULTI"], ["SELECT", 1], ["SET", "k", f"of {prefix}"], ["EXEC"]])[-1] == ["+OK"] * 2
+        assert secure.ctl("cache", "get", f"{prefix}redis-1", "k").strip() == f"of {prefix}".strip()
+    shop = wires["shop."]
+    assert shop("SET", "large", bytes(2 << 20)) == "+OK"
+    assert b"db1:keys=2," in shop("INFO", "keyspace")
+    assert shop("FLUSHALL") == "+OK"
+    assert [wire("GET", "k") for wire in wires.values()] == ["$-1", b"of bank.", b"of "]
+    assert shop.pipeline([["AUTH", tokens["bank."]], ["GET", "k"]]) == ["+OK", b"of bank."]
+
+
+def test_each_tenant_has_its_own_channels(secure: Deployment, tokens: dict[str, str]) -> None:
+    subscribers = {prefix: connect(secure, token, 1) for prefix, token in tokens.items()}
+    publishers = {prefix: connect(secure, token) for prefix, token in tokens.items()}
+    for prefix, wire in subscribers.items():
+        assert [wire("PSUBSCRIBE", "news*")[2], wire("SUBSCRIBE", f"{prefix}own")[2]] == [1, 2]
+    for prefix, wire in publishers.items():
+        # A script asks the leader's node.
+        for ask in [["PUBSUB", "CHANNELS"], ["EVAL", "return redis.call('PUBSUB', 'CHANNELS')", 0]]:
+            assert until("it is known", lambda wire=wire, ask=ask: wire(*ask)) == [f"{prefix}own".encode()]
+        assert wire("PUBLISH", "news", prefix) == 1
+    for prefix, wire in publishers.items():
+        assert wire("EVAL", "return redis.call('PUBLISH', 'news', ARGV[1])", 0, prefix) == 1
+    for prefix, wire in subscribers.items():
+        assert [wire.read(), wire.read()] == [[b"pmessage", b"news*", b"news", prefix.encode()]] * 2
+
+
+def test_each_tenant_has_its_own_scripts(secure: Deployment, tokens: dict[str, str]) -> None:
+    shop, *others = (connect(secure, token) for token in tokens.values())
+    sha = shop("SCRIPT", "LOAD", "return 'secret'")
+    for other in others:
+        assert other("EVALSHA", sha, 0).startswith("-NOSCRIPT")
+        assert other("SCRIPT", "FLUSH") == "+OK"
+    assert shop("EVALSHA", sha, 0) == b"secret"
+    elsewhere = connect(secure, tokens["shop."], 2)
+    until("another node has it", lambda: elsewhere("EVALSHA", sha, 0) == b"secret")
+    assert shop("SCRIPT", "FLUSH") == "+OK"
+    until("it is gone there", lambda: elsewhere("SCRIPT", "EXISTS", sha) == [0])
+
+
+def test_a_connection_from_before_a_tenants_right_is_closed(secure: Deployment) -> None:
+    token = secure.user("late.web", "lock use late.*").token
+    early = connect(secure, token)
+    assert early("SET", "k", 1).startswith("-NOPERM")
+    secure.ctl("user", "add", "late.web", "--allow=cache use late.redis-0")
+    until("it has the right", lambda: connect(secure, token)("SET", "k", 1) == "+OK")
+    assert early("GET", "k").startswith("-NOPERM")
+    assert early.read() is None
+    assert "cache read late.redis-1" in connect(secure, token).pipeline([["SELECT", 1], ["GET", "k"]])[1]
+
+
+def post(cluster: Deployment, address: str, path: str, headers: dict[str, str], **fields: str) -> bool:
+    with contextlib.closing(http.client.HTTPSConnection(address, timeout=60, context=cluster.tls)) as https:
+        https.request("POST", path, json.dumps(fields), {"Content-Type": "application/json", **headers})
+        return https.getresponse().status == http.client.OK
+
+
+def call_auth(cluster: Deployment, token: str, method: str, **fields: str) -> bool:
+    path = f"/lockstep.auth.v1.AuthService/{method}"
+    return post(cluster, cluster.http_addresses[0], path, {"Authorization": f"Bearer {token}"}, **fields)
+
+
+def test_an_old_token_and_a_given_one_work_on_every_port(secure: Deployment, tmp_path: Path) -> None:
+    def add(user: str, token: str) -> bool:
+        digest = base64.b64encode(hashlib.sha256(token.encode()).digest()).decode()
+        return call_auth(secure, secure.admin.token, "AddToken", user=user, sha256=digest)
+
+    def accepted(token: str) -> list[bool]:
+        (tmp_path / "token").write_text(token)
+        options = [f"--endpoints={secure.endpoints[0]}", f"--ca={secure.ca}", f"--token-file={tmp_path / 'token'}"]
+        grpc = subprocess.run(
+            [program("lockstepctl"), "--only-endpoints", *options, "whoami"], capture_output=True, check=False
+        )
+        sqs = {"X-Amz-Target": "AmazonSQS.ListQueues", "X-Amz-Security-Token": token}
+        return [
+            b"rotating" in grpc.stdout,
+            call_auth(secure, token, "WhoAmI"),
+            Wire(secure.redis_addresses[0], secure.tls)("AUTH", "rotating", token) == "+OK",
+            post(secure, secure.sqs_addresses[0], "/", sqs),
+        ]
+
+    old, given = secure.user("rotating", "queue read *").token, f"admin.{string.punctuation}"
+    before = connect(secure, old)
+    assert add("rotating", "dummy")
+    assert add("rotating", given)
+    assert not add(secure.user("second", "queue read *").name, given)
+    after = connect(secure, given)
+    assert [accepted(token) for token in (old, given, "dummy")] == [[True] * 4, [True] * 4, [False] * 4]
+    assert before("PING") == "+PONG"
+    secure.ctl("token", "revoke", "rotating", hashlib.sha256(old.encode()).hexdigest()[:16])
+    until("the old token is refused", lambda: not any(accepted(old)))
+    assert before("PING").startswith("-")
+    assert after("PING") == "+PONG"

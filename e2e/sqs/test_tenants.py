@@ -1,0 +1,56 @@
+"""A tenant reaches its queues by names that SQS allows."""
+
+import os
+from typing import Any
+from unittest import mock
+
+import pytest
+from botocore.exceptions import ClientError
+from deployment import Deployment, User
+from kombu import Connection
+
+import sdk
+
+
+@pytest.fixture(scope="module")
+def tenant(cluster: Deployment) -> User:
+    return cluster.user("team-a.web", "queue use team-a.*", "queue use common")
+
+
+def test_three_names_mean_one_queue(cluster: Deployment, sqs: Any, tenant: User) -> None:
+    own = sdk.connect(cluster, tenant)
+    sqs.create_queue(QueueName="parcels")
+    for name in ["team-a.parcels", "team-a-parcels", "parcels"]:
+        url = own.create_queue(QueueName=name)["QueueUrl"]
+        assert url.endswith(f"/{name}")
+        assert own.get_queue_url(QueueName=name)["QueueUrl"] == url
+        assert own.list_queues(QueueNamePrefix=name[:-2])["QueueUrls"] == [url]
+        own.send_message(QueueUrl=url, MessageBody=name)
+    [message] = own.receive_message(QueueUrl="parcels", WaitTimeSeconds=20)["Messages"]
+    own.delete_message(QueueUrl="team-a-parcels", ReceiptHandle=message["ReceiptHandle"])
+    assert sdk.counts(own, "parcels") == sdk.counts(sqs, "team-a.parcels") == [2, 0, 0]
+    assert sdk.counts(sqs, "parcels") == [0, 0, 0]
+
+
+def test_only_names_without_a_right_and_a_dot_are_qualified(cluster: Deployment, tenant: User) -> None:
+    own = sdk.connect(cluster, tenant)
+    for name, attributes, native in [("common", {}, "common"), ("q.fifo", {"FifoQueue": "true"}, "team-a.q.fifo")]:
+        url = own.create_queue(QueueName=name, Attributes=attributes)["QueueUrl"]
+        arn = own.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
+        assert arn.endswith(f":{native}")
+    for name, code in [("team-b.q", "AccessDenied"), *((bad, "InvalidParameterValue") for bad in ["team-a-", "a b"])]:
+        with pytest.raises(ClientError, match=code):
+            own.create_queue(QueueName=name)
+
+
+@pytest.mark.parametrize(("name", "native"), [("celery", "team-a.celery"), ("team-a.mail", "team-a.mail")])
+def test_celerys_transport_finds_a_managed_queue(
+    cluster: Deployment, sqs: Any, tenant: User, name: str, native: str
+) -> None:
+    sdk.native(cluster, "CreateQueue", name=native, manager="SyncQueue team-a/q")
+    broker = Connection(f"sqs://{cluster.sqs_address}", transport_options={"is_secure": True})
+    with mock.patch.dict(os.environ, sdk.environment(tenant)), broker, broker.SimpleQueue(name) as queue:
+        queue.put("task")
+        assert sdk.counts(sqs, native) == [1, 0, 0]
+        queue.get(timeout=60).ack()
+    assert sdk.counts(sqs, native) == [0, 0, 0]
