@@ -9,6 +9,7 @@ spec:
     - {service: lock, prefix: orders/, verbs: [use]}
     - {service: queue, prefix: orders, verbs: [use]}
     - {service: cache, prefix: sessions, verbs: [read]}
+    - {service: cache, prefix: redis-0, verbs: [use]}
   deletionPolicy: Delete
 ---
 apiVersion: v1

@@ -11,7 +11,7 @@ scenario_pages() {
     prepare_desk
     # The scenario `example` follows these.
     commands '(Install|Remove it)' >"$desk/followed"
-    follow 'Install with Helm' 'Create a cluster' 'Queues and caches' Users 'ServiceAccounts and OpenID Connect' 'Encryption at rest'
+    follow 'Install with Helm' 'Create a cluster' 'Queues and caches' 'Rotate a token' 'ServiceAccounts and OpenID Connect' 'Encryption at rest'
     follow 'Scale, upgrade, break' 'Backups on Kubernetes' Restore
     k delete synccluster restored >/dev/null
     follow Tenants
