@@ -22,9 +22,11 @@ mod queue;
 mod services;
 mod sqs;
 mod status;
+mod storage;
 mod store;
 mod tls;
 mod topic;
+mod tuning;
 mod upkeep;
 mod user;
 
@@ -52,9 +54,11 @@ pub use sqs::{DeduplicationScope, FifoThroughputLimit, SqsAttributes};
 pub use status::{
     Condition, ConditionKind, NodeProblem, NodeReport, ShardSummary, SyncClusterStatus,
 };
+pub use storage::{ReclaimPolicy, Storage};
 pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
 pub use tls::{ClientPorts, IssuerRef, MAX_HOSTS, Tls, TlsMode};
 pub use topic::{Subscription, SyncTopic, SyncTopicSpec};
+pub use tuning::{Log, LogFormat, Raft};
 pub use upkeep::{Autogrow, Rollout, Upgrade};
 pub use user::{
     AccountRef, Authentication, Permission, Proof, SecretKeyRef, Service, SyncUser, SyncUserSpec,
@@ -296,128 +300,6 @@ impl ImagePullPolicy {
             Self::Always => "Always",
             Self::IfNotPresent => "IfNotPresent",
             Self::Never => "Never",
-        }
-    }
-}
-
-/// Each node's volume.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[x_kube(
-    validation = Rule::new(
-        "has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)"
-    ).message("storageClassName is fixed when the cluster is created")
-)]
-#[serde(rename_all = "camelCase")]
-pub struct Storage {
-    /// The size, such as `10Gi` (default). It can grow if the storage class allows it, but never shrink.
-    #[serde(default = "default::size")]
-    #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$"))]
-    pub size: String,
-    /// The storage class. Default: the Kubernetes cluster's default. Cannot be changed later.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub storage_class_name: Option<String>,
-    /// What happens to the volumes and the CA when the `SyncCluster` is deleted: `Retain` (default) keeps them for a
-    /// new one of the same name; `Delete` deletes them. Volumes of nodes that left the cluster in order are
-    /// always deleted.
-    #[serde(default)]
-    pub reclaim_policy: ReclaimPolicy,
-    /// Enlarges all volumes by half when one is over 80 % full; `size` is then only the least size. Default: off.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub autogrow: Option<Autogrow>,
-}
-
-impl Default for Storage {
-    fn default() -> Self {
-        Self {
-            size: default::size(),
-            storage_class_name: None,
-            reclaim_policy: ReclaimPolicy::default(),
-            autogrow: None,
-        }
-    }
-}
-
-/// What happens to volumes when their cluster is deleted.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReclaimPolicy {
-    /// They are kept.
-    #[default]
-    Retain,
-    /// They are deleted too.
-    Delete,
-}
-
-/// Timing and size of the Raft groups.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct Raft {
-    /// A replica that hears nothing from its leader for 0.7 to 1 times this stands for election. In
-    /// milliseconds, 300 to 60,000, default 1,500.
-    #[serde(default = "default::election_timeout_ms")]
-    #[schemars(range(min = 300, max = 60000))]
-    pub election_timeout_ms: u32,
-    /// How often an idle leader sends a heartbeat. In milliseconds, 10 to a fifth of `electionTimeoutMs`,
-    /// default 250.
-    #[serde(default = "default::heartbeat_ms")]
-    #[schemars(range(min = 10, max = 12000))]
-    pub heartbeat_ms: u32,
-    /// Log entries between two snapshots of a shard: 10 to 10,000,000, default 20,000.
-    #[serde(default = "default::snapshot_entries")]
-    #[schemars(range(min = 10, max = 10_000_000))]
-    pub snapshot_entries: u32,
-}
-
-impl Default for Raft {
-    fn default() -> Self {
-        Self {
-            election_timeout_ms: default::election_timeout_ms(),
-            heartbeat_ms: default::heartbeat_ms(),
-            snapshot_entries: default::snapshot_entries(),
-        }
-    }
-}
-
-/// What the nodes log.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct Log {
-    /// A `tracing` filter. Default `info,openraft=warn`.
-    #[serde(default = "default::log_filter")]
-    #[schemars(length(min = 1, max = 1024))]
-    pub filter: String,
-    /// `json` (default) or `text`.
-    #[serde(default)]
-    pub format: LogFormat,
-}
-
-impl Default for Log {
-    fn default() -> Self {
-        Self {
-            filter: default::log_filter(),
-            format: LogFormat::default(),
-        }
-    }
-}
-
-/// How log lines look.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    /// For machines: one JSON object a line.
-    #[default]
-    Json,
-    /// For people.
-    Text,
-}
-
-impl LogFormat {
-    /// As the nodes spell it.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Json => "json",
-            Self::Text => "text",
         }
     }
 }
