@@ -4,6 +4,8 @@
 //! a cache, because volumes are deleted by it. Pods are read before volumes, so that every pod that is
 //! seen has had its volume asked for.
 
+mod belongings;
+mod founded;
 mod pods;
 mod releases;
 mod secrets;
@@ -18,31 +20,28 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use kube::{
-    Api, Client, ResourceExt as _, api::ListParams, core::PartialObjectMeta,
-    runtime::reflector::ObjectRef,
-};
+use kube::{Api, Client, ResourceExt as _, core::PartialObjectMeta, runtime::reflector::ObjectRef};
 
 use super::{
     build::{
-        CLUSTER_ID_ANNOTATION, ENCRYPTED_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
-        MANAGED_BY_LABEL, MANAGER, NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
-        REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, TLS_ANNOTATION, VOLUME,
-        encrypts, peers_name, selector,
+        CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION, MANAGED_BY_LABEL, MANAGER,
+        NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
+        REPLICATION_FACTOR_ANNOTATION, SPEC_ANNOTATION, peers_name, selector,
     },
     certificates,
     identity::{ClusterId, Electorate},
     machines::{self, Unzoned},
     memory::Memory,
-    observed::{Claim, ClusterVersion, Observed, Ordinal, Set},
+    observed::{Claim, Observed, Ordinal, Set},
     restore::{self, Restore},
-    stage::{Progress, Stage},
-    validate::{Founded, FoundedStorage, bytes},
+    validate::{Founded, bytes},
 };
 use crate::{
-    crd::v1alpha1::{MAX_NODES, SyncCluster, SyncClusterSpec},
+    crd::v1alpha1::{SyncCluster, SyncClusterSpec},
     members::{self, Address, Credentials, Door},
 };
+use belongings::belongings;
+use founded::founded;
 use pods::Sight;
 pub(crate) use secrets::credentials;
 
@@ -244,106 +243,6 @@ fn electorate(cluster: &SyncCluster, set: Option<&StatefulSet>) -> Electorate {
     }
 }
 
-/// What has the names of the cluster's pods and volumes.
-struct Belongings {
-    pods: Vec<KubePod>,
-    volumes: BTreeMap<Ordinal, PersistentVolumeClaim>,
-    /// Claims of other applications, and whose they are.
-    foreign: BTreeMap<Ordinal, String>,
-}
-
-/// The pods and the volume claims, in this order.
-async fn belongings(
-    client: &Client,
-    namespace: &str,
-    cluster: &SyncCluster,
-    set: Option<&StatefulSet>,
-) -> Result<Belongings, DereferenceError> {
-    let name = cluster.name_any();
-    let labels: Vec<String> = selector(&name)
-        .into_iter()
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect();
-    let mine = ListParams::default().labels(&labels.join(","));
-    let pods: Api<KubePod> = Api::namespaced(client.clone(), namespace);
-    let pods = pods.list(&mine).await.map_err(unreadable("the pods"))?;
-    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
-    // One that is stopped has no pods, and will need all of its volumes, however many nodes are wanted then.
-    let here = set.map(observe_set);
-    let here = here.map(|set| set.replicas.max(set.recorded.unwrap_or(0)));
-    let here = here.filter(|here| *here > 0);
-    let found = named_claims(&claims, &mine, cluster, here).await;
-    let mut volumes = found.map_err(unreadable("the volume claims"))?;
-    let ours = [cluster.uid(), set.and_then(|set| set.uid())];
-    let foreign = volumes
-        .iter()
-        .filter_map(|(ordinal, claim)| Some((*ordinal, owner(claim, &name, &ours)?)));
-    let foreign: BTreeMap<Ordinal, String> = foreign.collect();
-    volumes.retain(|ordinal, claim| {
-        // One without labels that no pod has yet is for the pod that is to come, and not to be discarded.
-        let is_used = here.is_none_or(|here| *ordinal < here);
-        !foreign.contains_key(ordinal) && (is_used || is_labelled(claim, &name))
-    });
-    Ok(Belongings {
-        pods: pods.items,
-        volumes,
-        foreign,
-    })
-}
-
-/// Every claim that has the name of one of the cluster's, which has `here` pods; none if it has yet to start.
-async fn named_claims(
-    claims: &Api<PersistentVolumeClaim>,
-    mine: &ListParams,
-    cluster: &SyncCluster,
-    here: Option<u32>,
-) -> kube::Result<BTreeMap<Ordinal, PersistentVolumeClaim>> {
-    let prefix = format!("{VOLUME}-{}", cluster.name_any());
-    let labelled = claims.list(mine).await?.items.into_iter();
-    let mut found: BTreeMap<Ordinal, PersistentVolumeClaim> = labelled
-        .filter_map(|claim| Some((members::ordinal(&claim.name_any(), &prefix)?, claim)))
-        .collect();
-    // One that was restored from a snapshot may have no labels; the pod of its name takes it all the same, and so
-    // would a pod that is yet to come take another application's.
-    let expected = cluster.spec.nodes.max(here.unwrap_or(0));
-    for ordinal in 0..MAX_NODES {
-        if found.contains_key(&ordinal) {
-            continue;
-        }
-        let is_beyond = ordinal >= expected;
-        if is_beyond && here.is_some() {
-            break;
-        }
-        match claims.get_opt(&format!("{prefix}-{ordinal}")).await? {
-            Some(claim) => {
-                found.insert(ordinal, claim);
-            }
-            None if is_beyond => break,
-            None => {}
-        }
-    }
-    Ok(found)
-}
-
-/// Whose a claim is, in words, if its labels or its controller say that it is not ours. StatefulSets label their claims
-/// as their pods; before there were common labels, that was mostly `app`.
-fn owner(claim: &PersistentVolumeClaim, cluster: &str, ours: &[Option<String>]) -> Option<String> {
-    let mut expected = selector(cluster);
-    expected.insert("app".to_owned(), "lockstep".to_owned());
-    let mut labels = claim.labels().iter();
-    let others = labels.find(|(key, value)| {
-        let expected = expected.get(*key);
-        expected.is_some_and(|expected| expected != *value)
-    });
-    if let Some((key, value)) = others.filter(|_| !is_labelled(claim, cluster)) {
-        return Some(format!("an application that labels it {key}={value}"));
-    }
-    let mut controllers = claim.owner_references().iter();
-    let other = controllers
-        .find(|owner| owner.controller == Some(true) && !ours.contains(&Some(owner.uid.clone())))?;
-    Some(format!("the {} {}", other.kind, other.name))
-}
-
 fn is_labelled(object: &impl kube::ResourceExt, cluster: &str) -> bool {
     let labels = object.labels();
     let mut wanted = selector(cluster).into_iter();
@@ -442,73 +341,6 @@ pub(super) fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
 
 fn capacity(claim: &PersistentVolumeClaim) -> Option<u64> {
     bytes(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
-}
-
-/// What was decided before, if the cluster was made.
-fn founded(
-    cluster: &str,
-    set: Option<&StatefulSet>,
-    pods: &[KubePod],
-    volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
-) -> Option<Founded> {
-    // Pods may be there without a set, and are what others talk to. What is being deleted may be a predecessor's.
-    let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
-    let running = pods.iter().find(|pod| stays(&pod.metadata));
-    let founded = set.map(|set| founded_by(set, volumes)).or_else(|| {
-        let mut kept = volumes
-            .values()
-            .filter(|claim| running.is_some() || stays(&claim.metadata));
-        // The first release noted nothing, and its clients do not expect TLS.
-        let is_first = |claim| releases::presumed(claim, cluster) == Some(ClusterVersion::FIRST);
-        let noted = kept
-            .clone()
-            .map(founded_on)
-            .find(|founded| founded.shards.is_some());
-        noted.or_else(|| kept.find(|claim| is_first(claim)).map(founded_on))
-    })?;
-    Some(Founded {
-        tls: tls::progress(set, pods).or(founded.tls),
-        ..founded
-    })
-}
-
-fn founded_by(set: &StatefulSet, volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>) -> Founded {
-    let largest = volumes.values().filter_map(capacity).max();
-    let template = storage_template(set);
-    let pod = set
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.template.spec.as_ref());
-    Founded {
-        shards: annotated(set, SHARDS_ANNOTATION),
-        replication_factor: annotated(set, REPLICATION_FACTOR_ANNOTATION),
-        storage: Some(FoundedStorage {
-            class: template.and_then(|template| template.spec.as_ref()?.storage_class_name.clone()),
-            size: template.and_then(size).unwrap_or_default().to_owned(),
-            least_bytes: template.and_then(requested).min(largest).unwrap_or(0),
-            is_annotated: template.is_none_or(|one| !one.annotations().is_empty()),
-        }),
-        tls: None,
-        encrypts: pod.map(encrypts),
-    }
-}
-
-/// What is for ever of a cluster whose volumes alone are left. Their class may be the default one's name, and
-/// one of them may be larger than the others.
-fn founded_on(volume: &PersistentVolumeClaim) -> Founded {
-    let has_tls = volume.annotations().contains_key(TLS_ANNOTATION);
-    let stage = if has_tls {
-        Stage::Require
-    } else {
-        Stage::Plain
-    };
-    Founded {
-        shards: annotated(volume, SHARDS_ANNOTATION),
-        replication_factor: annotated(volume, REPLICATION_FACTOR_ANNOTATION),
-        storage: None,
-        tls: Some(Progress::stopped(stage)),
-        encrypts: Some(volume.annotations().contains_key(ENCRYPTED_ANNOTATION)),
-    }
 }
 
 fn observe_set(set: &StatefulSet) -> Set {
