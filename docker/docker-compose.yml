@@ -79,10 +79,31 @@ services:
       - data:/var/lib/lockstep
       - nodes:/pki/nodes:ro
     ports:
-      # One port of the range for each node, in the order in which they start.
-      - "${LOCKSTEP_PUBLISH:-127.0.0.1:7400-7419}:7400"
+      # Any free port, to reach one particular node: docker compose port --index 2 node 7400
+      - "127.0.0.1::7400"
     cpus: ${LOCKSTEP_CPUS:-2}
     mem_limit: ${LOCKSTEP_MEMORY:-1g}
+    pids_limit: 256
+
+  # The host's fixed addresses. Replicas cannot share a port, and Docker picks others from a range at every start.
+  proxy:
+    <<: *hardened
+    image: ${LOCKSTEP_PROXY_IMAGE:-lockstep-proxy:dev}
+    build:
+      context: ..
+      dockerfile: docker/proxy.Dockerfile
+    command: [-W, -db, -f, /etc/haproxy.cfg]
+    # Nodes of release 0.2.0 hold these ports until they are recreated.
+    depends_on: [node]
+    restart: unless-stopped
+    volumes:
+      - ./haproxy.cfg:/etc/haproxy.cfg:ro
+    ports:
+      - "${LOCKSTEP_PUBLISH:-127.0.0.1:7400}:7400"
+      # 7402. A second cluster that sets only LOCKSTEP_PUBLISH must not take that, and gets one of 27000-27402.
+      - "${LOCKSTEP_PUBLISH_HTTP:-127.0.0.1:${LOCKSTEP_PUBLISH:+27000-2}7402}:7402"
+    cpus: 1
+    mem_limit: 768m
     pids_limit: 256
 
   # Not started by `up`: docker compose run --rm cli ARGUMENTS

@@ -1,9 +1,13 @@
+# shellcheck shell=bash disable=SC2154 # root
 # To be sourced: finds a Docker client and Compose, and asks them about the cluster. Works with Compose
 # as a plug-in (`docker compose`) and with the older program docker-compose.
 #
 # Needs `root`, the repository's root. Sets `docker`, the client to use.
+#
+# The scripts in this directory also run on macOS: bash 3.2, and BSD's tools.
 
 readonly compose_file=$root/docker/docker-compose.yml
+env_file=${LOCKSTEP_ENV_FILE:-$root/docker/.env}
 : "${COMPOSE_PROJECT_NAME:=lockstep}"
 export COMPOSE_PROJECT_NAME DOCKER_BUILDKIT=1
 
@@ -21,25 +25,57 @@ find_docker() {
     return 1
 }
 
-# compose ARGUMENTS...: Compose on this repository's file. The older program does not know the file's key
-# `name`, and finds other files from the working directory.
-compose() {
-    if "$docker" compose version >/dev/null 2>&1; then
-        # `--file` overrides COMPOSE_FILE, and scaling would then close those ports.
-        local more=()
-        if grep -qs '^COMPOSE_FILE=.*protocols\.yml' "$root/docker/.env"; then
-            more=(--file "$root/docker/protocols.yml")
+# setting NAME DEFAULT: a variable of the environment, or else of .env, which may have quotes, comments and CRLF.
+setting() {
+    local value=${!1:-}
+    if [[ -z $value && -f $env_file ]]; then
+        value=$(tr -d "\r\"'" <"$env_file" | sed -n -E "s/ +#.*//; s/ +\$//; s/^ *(export +)?$1 *= *//p" | tail -n 1)
+    fi
+    echo "${value:-$2}"
+}
+
+# Release 0.2.0 took ranges of ports, within which Docker moves at every start. Keeps the first of each, and puts the
+# console two ports after gRPC. What is not a plain address, such as one with a variable in it, is left to Compose.
+pin_ports() {
+    local name address='^(([][0-9a-fA-F.:]+:)?([1-9][0-9]*))(-[0-9]+)?$'
+    for name in LOCKSTEP_PUBLISH LOCKSTEP_PUBLISH_SQS LOCKSTEP_PUBLISH_REDIS; do
+        [[ $(setting "$name" '') =~ $address ]] || continue
+        export "$name=${BASH_REMATCH[1]}"
+        if [[ $name == LOCKSTEP_PUBLISH && -z $(setting LOCKSTEP_PUBLISH_HTTP '') ]]; then
+            export LOCKSTEP_PUBLISH_HTTP=127.0.0.1:$((BASH_REMATCH[3] + 2))
         fi
-        "$docker" compose --file "$compose_file" "${more[@]}" "$@"
+    done
+}
+
+# compose ARGUMENTS...: Compose on this repository's files.
+compose() (
+    pin_ports
+    # `--file` overrides COMPOSE_FILE, which would close those ports.
+    if [[ $(setting COMPOSE_FILE '') == *protocols.yml* ]]; then
+        set -- --file "$root/docker/protocols.yml" "$@"
+    fi
+    if "$docker" compose version >/dev/null 2>&1; then
+        "$docker" compose --file "$compose_file" "$@"
     elif command -v docker-compose >/dev/null; then
-        (
-            cd "$root/docker"
-            sed '/^name:/d' "$compose_file" | docker-compose --file - "$@"
-        )
+        # Version 1 knows neither the key `name` nor `:+`, and reads no second file beside standard input.
+        file=$(mktemp)
+        trap 'rm -f "$file"' EXIT
+        sed '/^name:/d; s/[$]{[A-Z_]*:+[^}]*}//' "$compose_file" >"$file"
+        cd "$root/docker" && docker-compose --project-directory . --file "$file" "$@"
     else
         echo 'Compose is missing: install the plug-in docker-compose-plugin' >&2
         return 1
     fi
+)
+
+# build_proxy IMAGE [OPTION...]
+build_proxy() { "$docker" build --file "$root/docker/proxy.Dockerfile" --tag "$@" "$root"; }
+
+# Builds the proxy's image if it is missing.
+need_proxy() {
+    local image
+    image=$(setting LOCKSTEP_PROXY_IMAGE lockstep-proxy:dev)
+    "$docker" image inspect "$image" >/dev/null 2>&1 || build_proxy "$image"
 }
 
 # Prints the names of all nodes' containers that there are, running or not, in the order of their numbers.
@@ -47,7 +83,7 @@ node_containers() {
     "$docker" ps --all --filter "label=com.docker.compose.project=$COMPOSE_PROJECT_NAME" \
         --filter label=com.docker.compose.service=node --filter label=com.docker.compose.oneoff=False \
         --format '{{.Label "com.docker.compose.container-number"}} {{.Names}}' |
-        sort --numeric-sort | cut --delimiter ' ' --fields 2
+        sort -n | cut -d ' ' -f 2
 }
 
 # Prints the nodes' containers that are not healthy.

@@ -1,0 +1,88 @@
+# shellcheck shell=bash disable=SC2154 # what is not set here is set in e2e/compose/run
+# To be sourced by e2e/compose/run: clients on the host, which know only the published addresses.
+
+# As docs/start/compose.md has it; the older program docker-compose has no `cp`.
+copy_credentials() { "$docker" cp "$(compose ps --all --quiet init):/pki/admin" "$secrets/"; }
+token() { cat "$secrets/admin/token"; }
+
+host_cli() {
+    timeout 20 "$programs/lockstepctl" --endpoints "$LOCKSTEP_PUBLISH" --only-endpoints \
+        --ca "$secrets/admin/ca.crt" --token-file "$secrets/admin/token" "$@"
+}
+https() { curl --silent --fail --max-time 10 --noproxy '*' --cacert "$secrets/admin/ca.crt" "https://$1" "${@:2}"; }
+# host_redis SECONDS COMMAND...: prints the replies, until the connection is closed.
+host_redis() {
+    printf '%s\r\n' "AUTH $(token)" "${@:2}" |
+        timeout "$1" openssl s_client -quiet -verify_return_error -verify_ip 127.0.0.1 \
+            -CAfile "$secrets/admin/ca.crt" -connect "$LOCKSTEP_PUBLISH_REDIS" 2>/dev/null
+}
+
+grpc_serves() { host_cli lock run "host/$RANDOM" -- true; }
+console_serves() { [[ $(https "$LOCKSTEP_PUBLISH_HTTP/") == *'<title>'* ]]; }
+redis_serves() { [[ $(host_redis 10 'SET host reached' 'GET host' QUIT) == *reached* ]]; }
+# Some SDKs send their requests to the queue's URL, so that must be the host's address too.
+sqs_serves() {
+    [[ $(https "$LOCKSTEP_PUBLISH_SQS/" --header "X-Amz-Security-Token: $(token)" --data '{"QueueName": "host"}' \
+        --header 'X-Amz-Target: AmazonSQS.CreateQueue' --header 'Content-Type: application/x-amz-json-1.0') == \
+        *"https://$LOCKSTEP_PUBLISH_SQS/"* ]]
+}
+
+# Prints the first port that fails. Connections go to the nodes in turn, so three in a row would find a broken one.
+failing_port() {
+    local port
+    for port in {grpc,console,sqs,redis}{,,}; do
+        quietly "${port}_serves" || { echo "$port" && return; }
+    done
+}
+# check_host WHEN
+check_host() { check "$1: the host is served on all four ports" await "$ready_limit" 'all ports serve' failing_port; }
+
+# subscribers_unlike COUNT PATTERN: unless so many subscribers have printed this.
+subscribers_unlike() {
+    local count
+    count=$(cat "$secrets"/subscriber-* | grep --count "$2") || true
+    ((count == $1)) || echo "$count"
+}
+# One idle connection to each of three nodes.
+start_subscribers() {
+    local number
+    rm -f "$secrets"/subscriber-*
+    for number in 1 2 3; do
+        { host_redis "$load_limit" 'SUBSCRIBE idle' || true; echo closed; } >"$secrets/subscriber-$number" 2>&1 &
+    done
+    await 30 'all have subscribed' subscribers_unlike 3 idle
+}
+no_diagnosis() {
+    console_serves && [[ $(host_cli --output json status | jq '[.nodes[] | select(.reachable)] | length') == 1 ]] ||
+        echo 'no answer'
+}
+
+# Each node is lost in turn, then the majority, and then everything restarts with the variables of release 0.2.0.
+scenario_addresses() {
+    local node nodes
+    mapfile -t nodes < <(node_containers)
+    start_subscribers
+    pause_node "${nodes[0]}"
+    check 'addresses: the client of a frozen node is disconnected, and no other' \
+        await 60 'one connection is closed' subscribers_unlike 1 closed
+    resume_node "${nodes[0]}"
+    for node in "${nodes[@]}"; do
+        await "$ready_limit" 'every node is healthy' unhealthy
+        kill_node "$node"
+        check_host "without $node"
+        start_node "$node"
+    done
+
+    kill_node "${nodes[0]}"
+    kill_node "${nodes[1]}"
+    await "$ready_limit" 'the last node is not ready' last_is_healthy "${nodes[2]}"
+    check 'addresses: status and console answer without a majority' await 60 'they answer' no_diagnosis
+
+    LOCKSTEP_PUBLISH=$LOCKSTEP_PUBLISH-17419 LOCKSTEP_PUBLISH_SQS=$LOCKSTEP_PUBLISH_SQS-19343 \
+        LOCKSTEP_PUBLISH_REDIS=$LOCKSTEP_PUBLISH_REDIS-16399 LOCKSTEP_PUBLISH_HTTP='' docker/up
+    compose restart
+    await "$ready_limit" 'every node is healthy' unhealthy
+    check_host 'restarted, with ranges of ports'
+    watch_cluster
+}
+last_is_healthy() { [[ $(unhealthy) == *"$1: running, unhealthy"* ]] || echo 'not yet'; }
