@@ -22,7 +22,7 @@ readonly sharing_the_operator=(
 readonly with_own_operators=(
     'from_7544b96 stranded'
     'operators keys operator_killed'
-    'upgrade_nodes upgrade health gitops'
+    'upgrade_nodes upgrade health gitops operator_name'
 )
 # So does this one, and its twenty clusters would starve those of any other lane.
 readonly alone=idle

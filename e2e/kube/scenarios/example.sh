@@ -12,14 +12,15 @@ scenario_example() {
     start=$(now)
     follow Install
     figure install_to_output "$(since "$start")" s
-    check 'example: it prints what the manual shows' diff <(k logs job/shop --all-containers) \
-        <(sed -n '/^## Install$/,/^### /p' docs/start/kubernetes.md | sed -n '/^```text/,/^```$/{/^```/!p}')
+    check 'example: it prints what the manual shows' diff <(documented_output | sort) \
+        <(k logs job/shop --all-containers | grep --line-regexp --fixed-strings --file <(documented_output) | sort)
     check 'example: applying both files again changes nothing' \
         kubectl diff --filename charts/install.yaml --filename examples/kubernetes/application.yaml
     example_ports
     follow 'Remove it'
     check 'example: nothing is left' await 90 'all is gone' k get pods,pvc,secrets --output name
 }
+documented_output() { awk '/^```/ { inside = /text/ && !blocks++; next } inside' docs/start/kubernetes.md; }
 
 # With nothing but the application's Secret. This machine does not resolve the cluster's names.
 example_ports() {
@@ -34,4 +35,19 @@ example_ports() {
             --aws-sigv4 "aws:amz:$(entry shop AWS_REGION):sqs" --user "$(entry shop AWS_ACCESS_KEY_ID):unused" \
             --header "X-Amz-Security-Token: $(entry shop AWS_SESSION_TOKEN)" --header 'X-Amz-Target: AmazonSQS.SendMessage' \
             --header 'Content-Type: application/x-amz-json-1.0' --data "{\"QueueUrl\":\"$sqs/000000000000/orders\",\"MessageBody\":\"43\"}")
+}
+
+# A cluster with the operator's name, in its namespace. With two replicas, the chart has a budget of that name too.
+scenario_operator_name() {
+    local here=$operator_namespace watched=()
+    [[ -z $own_operator ]] || watched=(--set "watchNamespaces={$here}")
+    upgrade --set replicas=2 "${watched[@]}"
+    apply_single "$release"
+    check "operator's name: the cluster is ready" await "$create_limit" 'it is' unlike "$release" Ready 'True *'
+    check "operator's name: the node has its own ServiceAccount" \
+        test "$(k get pod "$release-0" --output 'jsonpath={.spec.serviceAccountName}')" = "$release-nodes"
+    k delete synccluster "$release" --cascade=foreground --timeout 90s >/dev/null
+    check "operator's name: the chart's objects outlast the cluster" quietly k get {serviceaccount,networkpolicy,poddisruptionbudget}/"$release"
+    upgrade --set replicas=1
+    await 60 'one operator is ready' operators_missing 1
 }

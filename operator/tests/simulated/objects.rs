@@ -98,6 +98,34 @@ async fn nothing_is_founded_on_anothers_service_account() {
 }
 
 #[tokio::test]
+async fn a_cluster_may_have_the_operators_name() {
+    let (world, client, members) = world(40, json!({})).await;
+    let plurals = ["serviceaccounts", "networkpolicies", "poddisruptionbudgets"];
+    let labels = json!({"app.kubernetes.io/name": "lockstep-operator"});
+    for plural in plurals {
+        let object = json!({"metadata": {"name": "demo", "uid": plural, "labels": labels}});
+        world.lock().plant(&format!("{plural}/demo"), object);
+    }
+    settle(&world, &client, "the chart's objects").await;
+    assert_eq!(degraded(&world.lock().cluster()), None);
+    for plural in plurals {
+        let found = world.lock().get(plural, "demo").unwrap();
+        assert_eq!(found["metadata"]["labels"], labels);
+        world.lock().uproot(&format!("{plural}/demo"));
+    }
+    settle(&world, &client, "an operator that has moved").await;
+    for plural in plurals {
+        let found = world.lock().list(plural);
+        let names: Vec<&Value> = found.iter().map(|one| &one["metadata"]["name"]).collect();
+        assert_eq!(names, [&json!("demo-nodes")], "{plural}");
+    }
+    let set = world.lock().get("statefulsets", "demo").unwrap();
+    let pod = &set["spec"]["template"]["spec"];
+    assert_eq!(pod["serviceAccountName"], "demo-nodes");
+    members.abort();
+}
+
+#[tokio::test]
 async fn a_refused_network_policy_does_not_keep_a_lost_machine_from_being_replaced() {
     let (world, client, members) = world(21, json!({})).await;
     world.lock().deny("networkpolicies");

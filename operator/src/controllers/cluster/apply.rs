@@ -186,7 +186,7 @@ pub async fn apply(
     let peers_name = peers.metadata.name.as_deref().unwrap_or_default();
     let needed = [
         applier
-            .apply("ServiceAccount", name, &service_account)
+            .apply("ServiceAccount", &valid.account_name, &service_account)
             .await,
         applier
             .apply("Service of the nodes", peers_name, &peers)
@@ -269,13 +269,18 @@ impl Applier<'_> {
     async fn apply_budget(&self, budget: &DynamicObject, served: Served) -> Result<(), ApplyError> {
         let resource = served.budget.resource();
         let api = Api::namespaced_with(self.client.clone(), &self.valid.namespace, &resource);
-        self.apply_to("PodDisruptionBudget", &api, &self.valid.name, budget)
-            .await
+        self.apply_to(
+            "PodDisruptionBudget",
+            &api,
+            &self.valid.account_name,
+            budget,
+        )
+        .await
     }
 
     async fn keep_policy(&self, wanted: Option<&NetworkPolicy>) -> Result<(), ApplyError> {
         let api = Api::namespaced(self.client.clone(), &self.valid.namespace);
-        self.keep("NetworkPolicy", &api, &self.valid.name, wanted)
+        self.keep("NetworkPolicy", &api, &self.valid.account_name, wanted)
             .await
     }
 

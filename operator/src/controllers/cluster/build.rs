@@ -50,6 +50,8 @@ pub const CONTAINER: &str = "lockstep";
 pub const VOLUME: &str = "data";
 /// The label by which all that a cluster owns is found.
 pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
+/// On the StatefulSet: [`Valid::account_name`], if that is not the cluster's name.
+pub const ACCOUNT_ANNOTATION: &str = "lockstep.dev/service-account";
 /// Says who keeps an object.
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 /// The value of [`MANAGED_BY_LABEL`], and the operator's field manager.

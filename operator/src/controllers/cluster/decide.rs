@@ -45,6 +45,7 @@ pub(super) fn decide(
         let why: Vec<String> = problems.iter().map(ToString::to_string).collect();
         why.join("; ")
     })?;
+    valid.account_name.clone_from(&seen.account_name);
     valid.is_restoring = seen.restore.is_some();
     autogrow::adjust(&mut valid, &seen.observed);
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));

@@ -24,8 +24,8 @@ use kube::{Api, Client, ResourceExt as _, core::PartialObjectMeta, runtime::refl
 
 use super::{
     build::{
-        CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION, MANAGED_BY_LABEL, MANAGER,
-        NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
+        ACCOUNT_ANNOTATION, CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
+        MANAGED_BY_LABEL, MANAGER, NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
         REPLICATION_FACTOR_ANNOTATION, SPEC_ANNOTATION, peers_name, selector,
     },
     certificates,
@@ -52,6 +52,8 @@ pub struct Dereferenced {
     pub observed: Observed,
     /// What is for ever, if the cluster was made.
     pub founded: Option<Founded>,
+    /// See [`Valid::account_name`](super::validate::Valid::account_name).
+    pub account_name: String,
     /// The StatefulSet's unique id, if there is one.
     pub set_uid: Option<String>,
     /// The unique id of the pod that checks an image, if there is one.
@@ -97,7 +99,7 @@ pub enum DereferenceError {
     Superseded,
     /// There is an object of that name that is not this cluster's.
     #[error(
-        "there is a {kind} {name} already that does not belong to this SyncCluster: delete it, or create the cluster under another name"
+        "there is a {kind} {name} already that does not belong to this SyncCluster: create the cluster under another name, or delete that object if nothing uses it"
     )]
     Foreign {
         /// What it is.
@@ -127,7 +129,7 @@ pub async fn dereference(
     let namespace = cluster.namespace().unwrap_or_default();
     let uid = cluster.metadata.uid.clone().unwrap_or_default();
     let live = live(client, cluster).await?;
-    let set = own_set(client, &namespace, &name, &uid).await?;
+    let (set, account_name) = own_set(client, &namespace, &name, &uid).await?;
     let set = set.as_ref();
     let own = belongings(client, &namespace, cluster, set).await?;
     let (pods, volumes) = (own.pods, own.volumes);
@@ -155,6 +157,7 @@ pub async fn dereference(
     let claims = claims.collect();
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
     Ok(Dereferenced {
+        account_name,
         check_uid,
         certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers, &pods).await?,
         founded,
@@ -208,13 +211,13 @@ async fn live(
     Ok(live)
 }
 
-/// The StatefulSet, if there is one; where there is none, that nothing is in its way.
+/// The StatefulSet, if there is one, and the name of the ServiceAccount. Without a set, checks that nothing is in its way.
 async fn own_set(
     client: &Client,
     namespace: &str,
     name: &str,
     uid: &str,
-) -> Result<Option<StatefulSet>, DereferenceError> {
+) -> Result<(Option<StatefulSet>, String), DereferenceError> {
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let set = sets.get_opt(name).await;
     let set = set.map_err(unreadable("the StatefulSet"))?;
@@ -223,11 +226,11 @@ async fn own_set(
             kind: "StatefulSet",
             name: name.to_owned(),
         }),
-        Some(_) => Ok(set),
-        None => {
-            refuse_foreign(client, namespace, name, uid).await?;
-            Ok(None)
+        Some(found) => {
+            let account = annotated(found, ACCOUNT_ANNOTATION).unwrap_or_else(|| name.to_owned());
+            Ok((set, account))
         }
+        None => Ok((None, refuse_foreign(client, namespace, name, uid).await?)),
     }
 }
 
@@ -253,13 +256,14 @@ fn last_spec(set: &StatefulSet) -> Option<SyncClusterSpec> {
     serde_json::from_str(set.annotations().get(SPEC_ANNOTATION)?).ok()
 }
 
-/// What a cluster's pods cannot do without has to be its own before the first of them is made.
+/// What a cluster's pods cannot do without has to be its own before the first of them is made. Returns the name of
+/// its ServiceAccount.
 async fn refuse_foreign(
     client: &Client,
     namespace: &str,
     cluster: &str,
     uid: &str,
-) -> Result<(), DereferenceError> {
+) -> Result<String, DereferenceError> {
     let peers = peers_name(cluster);
     let services: Api<Service> = Api::namespaced(client.clone(), namespace);
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
@@ -270,8 +274,20 @@ async fn refuse_foreign(
     for (kind, name, found) in found {
         refuse(kind, name, cluster, uid, found)?;
     }
-    let account = accounts.get_metadata_opt(cluster).await;
-    refuse("ServiceAccount", cluster, cluster, uid, account)
+    let mut name = cluster.to_owned();
+    let mut account = accounts.get_metadata_opt(&name).await;
+    // Installed charts keep their objects' names, so it is the cluster that takes others.
+    if matches!(&account, Ok(Some(found)) if is_from_chart(found)) {
+        name.push_str("-nodes");
+        account = accounts.get_metadata_opt(&name).await;
+    }
+    refuse("ServiceAccount", &name, cluster, uid, account)?;
+    Ok(name)
+}
+
+fn is_from_chart(account: &PartialObjectMeta<ServiceAccount>) -> bool {
+    let application = account.labels().get("app.kubernetes.io/name");
+    application.is_some_and(|name| name == "lockstep-operator")
 }
 
 fn refuse<K>(

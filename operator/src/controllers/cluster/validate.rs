@@ -30,6 +30,8 @@ const MAX_NAME: usize = 50;
 pub struct Valid {
     /// The cluster's name.
     pub name: String,
+    /// The name of its ServiceAccount, NetworkPolicy and PodDisruptionBudget: the cluster's, unless the operator's chart uses that.
+    pub account_name: String,
     /// The namespace that it is in.
     pub namespace: String,
     /// It, and no other of its name.
@@ -176,6 +178,7 @@ pub fn validate(
     }
     Ok(Valid {
         name: cluster.metadata.name.clone().unwrap_or_default(),
+        account_name: cluster.metadata.name.clone().unwrap_or_default(),
         namespace: cluster.metadata.namespace.clone().unwrap_or_default(),
         uid: cluster.metadata.uid.clone().unwrap_or_default(),
         generation: cluster.metadata.generation.unwrap_or(0),

@@ -8,7 +8,7 @@ use super::{Valid, metadata};
 
 pub(super) fn service_account(valid: &Valid) -> ServiceAccount {
     let annotations = &valid.spec.service_account.annotations;
-    let mut metadata = metadata(valid, valid.name.clone());
+    let mut metadata = metadata(valid, valid.account_name.clone());
     metadata.annotations = (!annotations.is_empty()).then(|| annotations.clone());
     ServiceAccount {
         metadata,

@@ -13,8 +13,8 @@ use super::{Valid, label_selector, metadata};
 use crate::served::Served;
 
 pub(super) fn budget(valid: &Valid, served: Served, evictable: u32) -> DynamicObject {
-    let mut object = DynamicObject::new(&valid.name, &served.budget.resource());
-    object.metadata = metadata(valid, valid.name.clone());
+    let mut object = DynamicObject::new(&valid.account_name, &served.budget.resource());
+    object.metadata = metadata(valid, valid.account_name.clone());
     let selector = label_selector(&valid.name);
     let spec = if served.evicts_unhealthy_pods {
         // By default, a pod that crashes would keep its machine from being drained.

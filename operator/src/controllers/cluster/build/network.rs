@@ -77,7 +77,7 @@ pub(super) fn policy(valid: &Valid, keeper: &str) -> NetworkPolicy {
     let open = of_protocols(&valid.spec).filter(|_| !valid.is_restoring);
     let protocols = open.map(|(_, port)| rule(port, &valid.spec.network_policy.clients));
     NetworkPolicy {
-        metadata: metadata(valid, valid.name.clone()),
+        metadata: metadata(valid, valid.account_name.clone()),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(label_selector(&valid.name)),
             policy_types: Some(vec!["Ingress".to_owned()]),

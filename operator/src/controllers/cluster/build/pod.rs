@@ -116,7 +116,7 @@ fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
                 }),
                 ..PodSecurityContext::default()
             }),
-            service_account_name: Some(valid.name.clone()),
+            service_account_name: Some(valid.account_name.clone()),
             termination_grace_period_seconds: Some(GRACE_SECONDS),
             tolerations: non_empty(&valid.spec.tolerations),
             topology_spread_constraints: Some(

@@ -18,10 +18,10 @@ use k8s_openapi::{
 };
 
 use super::{
-    CLUSTER_VERSION_ANNOTATION, IMAGE_ANNOTATION, LEAVING_ANNOTATION, MIGRATING_ANNOTATION,
-    OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION, REPLICATION_FACTOR_ANNOTATION,
-    RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, VOLUME, Valid, label_selector,
-    metadata, peers_name, selector,
+    ACCOUNT_ANNOTATION, CLUSTER_VERSION_ANNOTATION, IMAGE_ANNOTATION, LEAVING_ANNOTATION,
+    MIGRATING_ANNOTATION, OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION,
+    REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION,
+    VOLUME, Valid, label_selector, metadata, peers_name, selector,
 };
 use crate::controllers::cluster::validate::{bytes, quantity};
 
@@ -70,6 +70,9 @@ fn annotations(valid: &Valid, plan: &Plan, keeper: &str) -> BTreeMap<String, Str
     let mut annotations = founding(valid);
     annotations.insert(REPLICAS_ANNOTATION.to_owned(), plan.replicas.to_string());
     annotations.insert(OPERATOR_ANNOTATION.to_owned(), keeper.to_owned());
+    if valid.account_name != valid.name {
+        annotations.insert(ACCOUNT_ANNOTATION.to_owned(), valid.account_name.clone());
+    }
     if let Ok(spec) = serde_json::to_string(&valid.spec)
         && spec.len() <= MAX_NOTED_SPEC
     {
