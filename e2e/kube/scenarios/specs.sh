@@ -22,7 +22,7 @@ too-few-nodes {"nodes":2}
 too-many-nodes {"nodes":1000}
 no-nodes {"nodes":0}
 shrinking-storage {"storage":{"size":"512Mi"}}
-storage-class {"storage":{"storageClassName":"other"}}
+storage-class {"storage":{"storageClassName":"Not a name"}}
 no-size {"storage":{"size":"much"}}
 heartbeat {"raft":{"heartbeatMs":1000}}
 overlay {"podTemplate":{"metadata":{"labels":{"app.kubernetes.io/instance":"other"}}}}

@@ -34,6 +34,7 @@ enum Cause {
     Start,
     Upgrade,
     FullStop,
+    ChangeClass,
 }
 
 impl Cause {
@@ -48,6 +49,7 @@ impl Cause {
             | Self::ScaleUp
             | Self::Roll
             | Self::BadTemplateTakenBack
+            | Self::ChangeClass
             | Self::GrowVolumes
             | Self::MachineLost
             | Self::VolumeLost
@@ -63,6 +65,9 @@ impl Cause {
             Self::Roll => world.patch_spec(&json!({"log": {"filter": "debug"}})),
             Self::BadTemplateTakenBack => world.patch_spec(&json!({"image": "bad"})),
             Self::GrowVolumes => world.patch_spec(&json!({"storage": {"size": "20Gi"}})),
+            Self::ChangeClass => {
+                world.patch_spec(&json!({"storage": {"storageClassName": "fast"}}))
+            }
             Self::MachineLost => world.lose_machine(1),
             Self::VolumeLost => world.lose_volume(2),
             Self::Stop => world.patch_spec(&json!({"state": "Stopped"})),
@@ -90,6 +95,7 @@ impl Cause {
             | Self::Stop
             | Self::Start
             | Self::Upgrade
+            | Self::ChangeClass
             | Self::FullStop => {}
         }
     }
@@ -210,6 +216,7 @@ kinds! {
     a_cluster_is_rolled: Roll,
     a_bad_template_is_taken_back: BadTemplateTakenBack,
     volumes_grow: GrowVolumes,
+    the_storage_class_changes: ChangeClass,
     a_machine_is_lost: MachineLost,
     a_volume_is_lost: VolumeLost,
     a_cluster_is_stopped: Stop,

@@ -41,6 +41,7 @@ pub(crate) use cert_manager::certificate_resource;
 pub(crate) use encryption::encrypts;
 pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
+pub(super) use pod::has_second_seed;
 pub(crate) use tls::{AUTHORITIES, SEAL, TOKEN, requires_tls, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
@@ -68,6 +69,8 @@ pub const REPLICATION_FACTOR_ANNOTATION: &str = "lockstep.dev/replication-factor
 pub const REPLICAS_ANNOTATION: &str = "lockstep.dev/replicas";
 /// On a StatefulSet: see [`super::observed::Set::leaving`].
 pub const LEAVING_ANNOTATION: &str = "lockstep.dev/leaving";
+/// On a claim: see [`super::observed::Claim::is_retiring`].
+pub const RETIRING_ANNOTATION: &str = "lockstep.dev/retiring";
 /// On a SyncCluster: the id of the cluster, pinned by the operator, and changed by a person after a recovery. On a
 /// claim: see [`super::observed::Claim::cluster`].
 pub const CLUSTER_ID_ANNOTATION: &str = "lockstep.dev/cluster-id";

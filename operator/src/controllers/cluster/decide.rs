@@ -48,6 +48,7 @@ pub(super) fn decide(
     valid.account_name.clone_from(&seen.account_name);
     valid.is_restoring = seen.restore.is_some();
     autogrow::adjust(&mut valid, &seen.observed);
+    valid.has_second_seed = plan::needs_second_seed(&valid.desired, &seen.observed);
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
     if plan.release.is_first() {
         valid.confine_to_first_release();

@@ -26,7 +26,8 @@ use super::{
     build::{
         ACCOUNT_ANNOTATION, CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
         MANAGED_BY_LABEL, MANAGER, NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
-        REPLICATION_FACTOR_ANNOTATION, SPEC_ANNOTATION, peers_name, selector,
+        REPLICATION_FACTOR_ANNOTATION, RETIRING_ANNOTATION, SPEC_ANNOTATION, has_second_seed,
+        peers_name, selector,
     },
     certificates,
     identity::{ClusterId, Electorate},
@@ -153,7 +154,9 @@ pub async fn dereference(
     let mut observed_pods = sight.pods(&by_ordinal, &volumes).await;
     let uncreated = sight.uncreated(set, &mut observed_pods).await;
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
-    let claims = volumes.iter().map(|(at, one)| (*at, observe_claim(one)));
+    let claims = volumes
+        .iter()
+        .map(|(at, one)| (*at, observe_claim(one, set)));
     let claims = claims.collect();
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
     Ok(Dereferenced {
@@ -350,6 +353,10 @@ fn size(claim: &PersistentVolumeClaim) -> Option<&str> {
     Some(&requests.get("storage")?.0)
 }
 
+fn storage_class(claim: &PersistentVolumeClaim) -> Option<String> {
+    claim.spec.as_ref()?.storage_class_name.clone()
+}
+
 /// What a claim asks for, in bytes.
 pub(super) fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
     bytes(size(claim)?)
@@ -378,15 +385,20 @@ fn observe_set(set: &StatefulSet) -> Set {
                 && status.update_revision.is_some()
         }),
         storage_bytes: storage_template(set).and_then(requested).unwrap_or(0),
+        storage_class: storage_template(set).and_then(storage_class),
+        has_second_seed: pod.is_some_and(has_second_seed),
         leaving: annotated(set, LEAVING_ANNOTATION),
         is_terminating: set.metadata.deletion_timestamp.is_some(),
     }
 }
 
-fn observe_claim(claim: &PersistentVolumeClaim) -> Claim {
+fn observe_claim(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> Claim {
     let capacity = capacity(claim);
     let has_source = claim.spec.as_ref().is_some_and(|spec| {
-        spec.volume_name.is_some() || spec.data_source.is_some() || spec.data_source_ref.is_some()
+        spec.volume_name.is_some()
+            || spec.selector.is_some()
+            || spec.data_source.is_some()
+            || spec.data_source_ref.is_some()
     });
     Claim {
         name: claim.name_any(),
@@ -395,6 +407,9 @@ fn observe_claim(claim: &PersistentVolumeClaim) -> Claim {
         requested_bytes: requested(claim).unwrap_or(u64::MAX),
         is_blank: capacity.is_none() && !has_source,
         capacity_bytes: capacity.unwrap_or(0),
+        class: storage_class(claim),
+        predates_set: set.is_none_or(|set| claim.creation_timestamp() <= set.creation_timestamp()),
+        is_retiring: claim.annotations().contains_key(RETIRING_ANNOTATION),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
         node_id: annotated(claim, NODE_ID_ANNOTATION),
         cluster: noted_cluster(claim),

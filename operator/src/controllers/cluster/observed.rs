@@ -65,6 +65,10 @@ pub struct Set {
     pub is_current: bool,
     /// The size of the volumes that it makes, in bytes.
     pub storage_bytes: u64,
+    /// Their class; none: the default.
+    pub storage_class: Option<String>,
+    /// `initial_nodes` in its template names more than pod 0.
+    pub has_second_seed: bool,
     /// The pod that a scale-down is emptying: noted before the member is asked, so that a drain that
     /// a person asked for is not mistaken for it.
     pub leaving: Option<Ordinal>,
@@ -94,6 +98,8 @@ pub struct Pod {
     pub spec_image: String,
     /// Its node has run, and ended.
     pub has_crashed: bool,
+    /// Its `initial_nodes` names more than pod 0.
+    pub has_second_seed: bool,
 }
 
 /// A pod that should be there and is not.
@@ -155,6 +161,12 @@ pub struct Claim {
     pub capacity_bytes: u64,
     /// It has no volume yet, and names none, nor a snapshot: no data goes with it.
     pub is_blank: bool,
+    /// Its storage class.
+    pub class: Option<String>,
+    /// It is no younger than the StatefulSet, so it may come from another template.
+    pub predates_set: bool,
+    /// The operator drains its node to replace it: noted first, to tell that drain from a person's.
+    pub is_retiring: bool,
     /// It is being deleted.
     pub is_terminating: bool,
     /// The lost member whose data is on it, as noted before that was declared lost.

@@ -6,7 +6,7 @@
 //! - There is always a step, a named condition to wait for, or a named refusal.
 //!
 //! Urgency decides the order: pods that a bad template keeps from starting, larger volumes (nothing
-//! else cures a full disk), repairs, whatever was begun, more nodes, fewer nodes, and only then new
+//! else cures a full disk), repairs, whatever was begun, more nodes, fewer nodes, another storage class, and only then new
 //! templates for serving pods, and the cluster version last. A lost quorum is never repaired by guessing. Sources: the predicates
 //! of Elastic's StatefulSet driver (a named refusal each), and Strimzi's check of the quorum
 //! without the node.
@@ -17,12 +17,14 @@ mod repair;
 mod roll;
 mod scale;
 mod step;
+mod storage_class;
 mod upgrade;
 mod volumes;
 
 use std::time::Duration;
 
 pub use step::{Action, Plan, Refusal, Step, Waiting};
+pub use storage_class::needs_second_seed;
 pub use upgrade::{CheckOrder, Obstacle, Release};
 
 use upgrade::Admission;
@@ -45,6 +47,8 @@ pub struct Desired {
     pub replication_factor: u32,
     /// The size of each volume, in bytes.
     pub storage_bytes: u64,
+    /// The class of the volumes; none: new ones get the default class, and any class may stay.
+    pub storage_class: Option<String>,
     /// After how long a node that is away is replaced; none: never.
     pub replace_after: Option<Duration>,
     /// How long a restarted pod serves before the next one restarts.
@@ -82,6 +86,8 @@ struct Situation<'a> {
     members: &'a Members,
     /// Why no pod is rolled now.
     hold: Option<Step>,
+    /// The pods whose volumes move to another class. `desired` counts the extra node for that.
+    outdated_volumes: Vec<Ordinal>,
 }
 
 /// What to do next.
@@ -90,8 +96,9 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     let admission = upgrade::admit(desired, observed);
     let plan = decide(desired, observed, &admission);
     let plan = admission.limit(plan, desired, observed);
+    let step = storage_class::explain(plan.step, desired, observed);
     Plan {
-        step: volumes::check(plan.step, observed),
+        step: volumes::check(step, observed),
         ..plan
     }
 }
@@ -124,7 +131,9 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
         return keep(Step::Act(action));
     }
     let hold = admission.hold(observed);
-    if let Some(action) = expand::take_back(desired, observed, set).filter(|_| hold.is_none()) {
+    let correction = expand::take_back(desired, observed, set)
+        .or_else(|| storage_class::correct(desired, observed, set));
+    if let Some(action) = correction.filter(|_| hold.is_none()) {
         return keep(Step::Act(action));
     }
     if let Identity::Agreed(id) = &observed.identity {
@@ -134,33 +143,17 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
         return keep(silence(set, observed));
     };
     let situation = Situation {
-        desired,
+        desired: &Desired {
+            nodes: storage_class::node_count(desired, observed),
+            ..desired.clone()
+        },
+        outdated_volumes: storage_class::outdated(desired, observed),
         observed,
         set,
         members,
         hold,
     };
-    if let Some(plan) = situation.include_members() {
-        return plan;
-    }
-    let begun = situation
-        .without_majority()
-        .or_else(|| situation.repair())
-        .or_else(|| situation.finish_shrink());
-    if let Some(step) = begun {
-        return Plan {
-            leaving: situation.leaving(),
-            ..keep(step)
-        };
-    }
-    if let Some(plan) = situation.resize() {
-        return plan;
-    }
-    // No drain of ours is under way any more.
-    Plan {
-        leaving: None,
-        ..keep(situation.maintain())
-    }
+    situation.next()
 }
 
 /// What to do about the set as a whole: that it stands still, stops, starts, or has not the number of pods
@@ -342,6 +335,24 @@ fn not_serving(set: &Set, observed: &Observed) -> Vec<Ordinal> {
 }
 
 impl Situation<'_> {
+    /// What to do next, by urgency.
+    fn next(&self) -> Plan {
+        if let Some(plan) = self.include_members() {
+            return plan;
+        }
+        let begun = self
+            .without_majority()
+            .or_else(|| self.keep_volume())
+            .or_else(|| self.repair())
+            .or_else(|| self.finish_shrink());
+        if let Some(step) = begun {
+            return self.as_large(self.leaving(), step);
+        }
+        // Without a resize, no drain of a scale-down is under way any more.
+        self.resize()
+            .unwrap_or_else(|| self.as_large(None, self.maintain()))
+    }
+
     /// The pod whose member is being emptied, as long as that is the same member: a drain of one that takes
     /// its place is not ours.
     fn leaving(&self) -> Option<Ordinal> {
@@ -408,6 +419,7 @@ impl Situation<'_> {
         self.hold
             .clone()
             .or_else(|| self.recreate_set())
+            .or_else(|| self.replace_volume())
             .or_else(|| self.roll_serving())
             .or_else(|| impaired(self.observed).map(Step::Refuse))
             .or_else(|| theirs.map(Step::Refuse))

@@ -52,6 +52,10 @@ pub struct Valid {
     pub annotates_claims: bool,
     /// The size in the claims' template, if there is one. It cannot change in place, not even by a fraction of a byte.
     pub template_size: Option<String>,
+    /// The class in that template, which cannot either; the wanted one if there is no template.
+    pub template_class: Option<String>,
+    /// See [`super::plan::needs_second_seed`].
+    pub has_second_seed: bool,
     /// The rest.
     pub spec: SyncClusterSpec,
 }
@@ -115,7 +119,7 @@ pub fn tls(spec: &SyncClusterSpec, founded: Option<&Founded>) -> Option<Tls> {
     (stage != Stage::Plain).then(|| spec.tls.clone().unwrap_or_default())
 }
 
-/// What the template of volumes says for ever.
+/// What the template of volumes says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundedStorage {
     /// The class.
@@ -176,6 +180,7 @@ pub fn validate(
     if !checker.problems.is_empty() {
         return Err(checker.problems);
     }
+    let class = &spec.storage.storage_class_name;
     Ok(Valid {
         name: cluster.metadata.name.clone().unwrap_or_default(),
         account_name: cluster.metadata.name.clone().unwrap_or_default(),
@@ -190,6 +195,7 @@ pub fn validate(
             nodes: spec.nodes,
             replication_factor: spec.replication_factor,
             storage_bytes,
+            storage_class: class.clone(),
             replace_after,
             roll_delay,
             skips_checks: rollout.skip_checks,
@@ -202,6 +208,8 @@ pub fn validate(
         is_restoring: false,
         annotates_claims: storage.is_none_or(|storage| storage.is_annotated),
         template_size: storage.map(|storage| storage.size.clone()),
+        template_class: storage.map_or(class, |storage| &storage.class).clone(),
+        has_second_seed: false,
         tls: tls(spec, founded),
         stage,
         is_changing_stage: progress.is_some_and(|progress| progress.current != goal),
@@ -319,6 +327,22 @@ impl Checker {
     }
 
     fn storage(&mut self, spec: &SyncClusterSpec) -> u64 {
+        // The StatefulSet is deleted for a new class, so the API server must not refuse the next one.
+        let is_label = |label: &str| {
+            !label.is_empty()
+                && label.trim_matches('-') == label
+                && label
+                    .chars()
+                    .all(|sign| matches!(sign, 'a'..='z' | '0'..='9' | '-'))
+        };
+        if let Some(class) = &spec.storage.storage_class_name
+            && (class.len() > 253 || !class.split('.').all(is_label))
+        {
+            self.problem(
+                "spec.storage.storageClassName",
+                format!("{class:?} cannot name a class; see `kubectl get storageclass`"),
+            );
+        }
         match bytes(&spec.storage.size) {
             Some(size) if size > 0 => size,
             Some(_) | None => {
@@ -400,14 +424,6 @@ impl Checker {
         let Some(storage) = &founded.storage else {
             return;
         };
-        if storage.class != spec.storage.storage_class_name {
-            let named = |class: &Option<String>| {
-                class
-                    .clone()
-                    .unwrap_or_else(|| "the default class".to_owned())
-            };
-            self.problem("spec.storage.storageClassName", format!("is {}, and was {1} when the cluster was created; it is immutable: set it back to {1}", named(&spec.storage.storage_class_name), named(&storage.class)));
-        }
         if spec.storage.autogrow.is_none()
             && storage_bytes != 0
             && storage_bytes < storage.least_bytes

@@ -1,25 +1,20 @@
 //! The nodes' volumes.
 
-use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Autogrow, default};
 
 /// Each node's volume.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[x_kube(
-    validation = Rule::new(
-        "has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)"
-    ).message("storageClassName is fixed when the cluster is created")
-)]
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
     /// The size, such as `10Gi` (default). It can grow if the storage class allows it, but never shrink.
     #[serde(default = "default::size")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$"))]
     pub size: String,
-    /// The storage class. Default: the Kubernetes cluster's default. Cannot be changed later.
+    /// The storage class. Default: the Kubernetes cluster's default. Naming another one moves the data there,
+    /// node by node, with one extra pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,

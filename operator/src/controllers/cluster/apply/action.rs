@@ -16,7 +16,7 @@ use serde_json::json;
 use super::{VOLUME_MANAGER, claim_name, is_gone, is_outdated};
 use crate::{
     controllers::cluster::{
-        build::{CLUSTER_ID_ANNOTATION, MANAGER, NODE_ID_ANNOTATION},
+        build::{CLUSTER_ID_ANNOTATION, MANAGER, NODE_ID_ANNOTATION, RETIRING_ANNOTATION},
         dereference::{Dereferenced, requested},
         identity::ClusterId,
         plan::Action,
@@ -86,10 +86,14 @@ pub async fn carry_out(
         }
         Action::Replace { node, volume, .. } => {
             if let Some(ordinal) = volume {
-                hands.mark_volume(*ordinal, *node).await?;
+                hands
+                    .mark_volume(*ordinal, NODE_ID_ANNOTATION, Some(*node))
+                    .await?;
             }
             hands.change(Change::Replace(*node)).await
         }
+        Action::RetireVolume { node, ordinal } => hands.retire_volume(*ordinal, *node).await,
+        Action::KeepVolume { node, ordinal } => hands.keep_volume(*ordinal, *node).await,
         Action::Remove { node, .. } => hands.change(Change::Remove(*node)).await,
         Action::PinCluster(id) => hands.pin(id).await,
         Action::DiscardVolume {
@@ -275,20 +279,57 @@ impl Hands<'_> {
     ) -> Result<(), ActionError> {
         let claims: Api<PersistentVolumeClaim> = self.api();
         let name = claim_name(&self.valid.name, ordinal);
-        let parameters = DeleteParams::default().preconditions(only(claim_uid));
-        delete(&claims, &name, parameters, "delete a volume").await?;
+        let observed = &self.seen.observed;
+        let claim = observed.claims.get(&ordinal);
+        // A claim that had no volume may have got one since, and data.
+        let is_blank = claim.is_some_and(|claim| claim.is_blank);
+        let blank = self.seen.volumes.get(&ordinal).filter(|_| is_blank);
+        let parameters = DeleteParams::default().preconditions(Preconditions {
+            resource_version: blank.and_then(|claim| claim.metadata.resource_version.clone()),
+            ..only(claim_uid)
+        });
+        match delete(&claims, &name, parameters, "delete a volume").await {
+            Err(ActionError::Refused { source, .. }) if is_outdated(&source) => return Ok(()),
+            done => done?,
+        }
         let Some(uid) = pod_uid else { return Ok(()) };
-        let at_once = DeleteParams::default().grace_period(0);
-        self.delete_pod(ordinal, at_once.preconditions(only(uid)))
+        // A drained node still has clients, and gets the time to send them elsewhere.
+        let is_graceful = claim.is_some_and(|claim| claim.is_retiring)
+            && observed
+                .pods
+                .get(&ordinal)
+                .is_some_and(|pod| pod.phase.serves());
+        let parameters = DeleteParams {
+            grace_period_seconds: (!is_graceful).then_some(0),
+            ..DeleteParams::default()
+        };
+        self.delete_pod(ordinal, parameters.preconditions(only(uid)))
             .await
     }
 
-    /// Notes at a volume whose data it is given up with.
-    async fn mark_volume(&self, ordinal: u32, node: u64) -> Result<(), ActionError> {
+    async fn retire_volume(&self, ordinal: u32, node: u64) -> Result<(), ActionError> {
+        self.mark_volume(ordinal, RETIRING_ANNOTATION, Some(node))
+            .await?;
+        self.change(Change::Drain(node)).await
+    }
+
+    async fn keep_volume(&self, ordinal: u32, node: u64) -> Result<(), ActionError> {
+        self.change(Change::Activate(node)).await?;
+        self.mark_volume(ordinal, RETIRING_ANNOTATION, None).await
+    }
+
+    /// Notes a node in an annotation of a claim, or removes the annotation.
+    async fn mark_volume(
+        &self,
+        ordinal: u32,
+        key: &str,
+        node: Option<u64>,
+    ) -> Result<(), ActionError> {
         let Some(claim) = self.seen.observed.claims.get(&ordinal) else {
             return Ok(());
         };
-        let patch = json!({"metadata": {"uid": claim.uid, "annotations": {NODE_ID_ANNOTATION: node.to_string()}}});
+        let node = node.map(|node| node.to_string());
+        let patch = json!({"metadata": {"uid": claim.uid, "annotations": {key: node}}});
         let claims: Api<PersistentVolumeClaim> = self.api();
         let parameters = PatchParams {
             field_manager: Some(VOLUME_MANAGER.to_owned()),

@@ -283,8 +283,23 @@ fn founders(valid: &Valid) -> String {
         let pod = format!("{}-{ordinal}", valid.name);
         format!("{}:{PEER_PORT}", pod_host(valid, &pod))
     };
-    let addresses: Vec<String> = (0..valid.spec.replication_factor).map(address).collect();
+    let count = valid.spec.replication_factor + u32::from(valid.has_second_seed);
+    let addresses: Vec<String> = (0..count).map(address).collect();
     addresses.join(",")
+}
+
+/// Whether `initial_nodes` names more than pod 0.
+pub(crate) fn has_second_seed(pod: &PodSpec) -> bool {
+    let nodes = pod.containers.iter().filter(|one| one.name == CONTAINER);
+    nodes
+        .flat_map(|node| node.env.iter().flatten())
+        .filter(|variable| variable.name == "LOCKSTEP_INITIAL_NODES")
+        .any(|variable| {
+            variable
+                .value
+                .as_ref()
+                .is_some_and(|list| list.contains(','))
+        })
 }
 
 fn environment(valid: &Valid, release: &Release, served: Served) -> Vec<EnvVar> {

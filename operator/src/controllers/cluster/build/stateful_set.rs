@@ -108,7 +108,7 @@ fn claim(valid: &Valid, plan: &Plan) -> PersistentVolumeClaim {
         },
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
-            storage_class_name: valid.spec.storage.storage_class_name.clone(),
+            storage_class_name: valid.template_class.clone(),
             resources: Some(VolumeResourceRequirements {
                 requests: Some([("storage".to_owned(), Quantity(size))].into()),
                 limits: None,

@@ -79,7 +79,13 @@ async fn named_claims(
         .collect();
     // One that was restored from a snapshot may have no labels; the pod of its name takes it all the same, and so
     // would a pod that is yet to come take another application's.
-    let expected = cluster.spec.nodes.max(here.unwrap_or(0));
+    // That includes the extra pod of a change of class.
+    let extra = u32::from(cluster.spec.storage.storage_class_name.is_some());
+    let expected = cluster
+        .spec
+        .nodes
+        .saturating_add(extra)
+        .max(here.unwrap_or(0));
     for ordinal in 0..MAX_NODES {
         if found.contains_key(&ordinal) {
             continue;

@@ -13,7 +13,7 @@ use kube::{Api, Client, ResourceExt as _, api::ListParams, runtime::reflector::O
 use super::{observe_set, releases::node_image};
 use crate::{
     controllers::cluster::{
-        build::CONTAINER,
+        build::{CONTAINER, has_second_seed},
         machines,
         memory::Memory,
         observed::{Claim, Ordinal, Pod, PodPhase, Uncreated},
@@ -169,6 +169,7 @@ fn observe_pod(pod: &KubePod, away: Option<Duration>) -> Pod {
         image: running_image(pod),
         spec_image: node_image(pod.spec.as_ref()),
         has_crashed: has_crashed(pod),
+        has_second_seed: pod.spec.as_ref().is_some_and(has_second_seed),
     }
 }
 

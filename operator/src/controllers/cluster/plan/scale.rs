@@ -82,7 +82,7 @@ impl Situation<'_> {
     }
 
     /// A step that leaves the number of pods as it is.
-    fn as_large(&self, leaving: Option<Ordinal>, step: Step) -> Plan {
+    pub(super) fn as_large(&self, leaving: Option<Ordinal>, step: Step) -> Plan {
         Plan {
             replicas: self.set.replicas,
             storage_bytes: self.set.storage_bytes,

@@ -80,6 +80,20 @@ pub enum Action {
         /// Its name.
         name: String,
     },
+    /// Mark a volume of an outdated class, and have its member emptied.
+    RetireVolume {
+        /// The node.
+        node: u64,
+        /// Its pod.
+        ordinal: Ordinal,
+    },
+    /// Undo [`Self::RetireVolume`].
+    KeepVolume {
+        /// The node.
+        node: u64,
+        /// Its pod.
+        ordinal: Ordinal,
+    },
     /// Declare a member lost.
     Replace {
         /// The node.
@@ -136,7 +150,7 @@ pub enum Action {
         /// How large, in bytes.
         bytes: u64,
     },
-    /// Delete the set and leave its pods, so that it is made with the larger volumes in its template.
+    /// Delete the set and leave its pods, so that it is made with the wanted volumes in its template.
     RecreateSet,
     /// Stop all pods, so that this image can migrate their volumes: applying the set does it.
     StopAll(String),
@@ -374,7 +388,8 @@ impl Action {
             Self::Resize { .. } => "ScaledDown",
             Self::UndoScale { .. } => "ScaleUndone",
             Self::Drain { .. } => "DrainStarted",
-            Self::Activate { .. } => "DrainCancelled",
+            Self::RetireVolume { .. } => "ChangingStorageClass",
+            Self::Activate { .. } | Self::KeepVolume { .. } => "DrainCancelled",
             Self::Replace { .. } => "NodeDeclaredLost",
             Self::Reinstate { .. } => "NodeReinstated",
             Self::Remove { .. } => "NodeRemoved",
@@ -398,11 +413,13 @@ impl Action {
             Self::Resize { .. }
             | Self::UndoScale { .. }
             | Self::Drain { .. }
+            | Self::RetireVolume { .. }
             | Self::RecreateSet
             | Self::StopAll(_)
             | Self::RaiseVersion { .. } => true,
             Self::PinCluster(_)
             | Self::Activate { .. }
+            | Self::KeepVolume { .. }
             | Self::Replace { .. }
             | Self::Reinstate { .. }
             | Self::Remove { .. }

@@ -1,6 +1,7 @@
 //! The plan in a small world: whatever happens, it keeps its invariants and reaches an end.
 
 mod scenarios;
+mod storage_class;
 mod stuck;
 mod unhealthy;
 mod upgrades;
@@ -39,6 +40,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => any::<bool>().prop_map(Event::DenyPods),
         1 => any::<bool>().prop_map(Event::AllowGrowth),
         1 => (1_u64..=4).prop_map(Event::GrowStorage),
+        2 => proptest::sample::select(&[None, Some("standard"), Some("fast")]).prop_map(Event::SetClass),
         1 => Just(Event::Stop),
         1 => Just(Event::Run),
         1 => (0_u32..7).prop_map(Event::DrainByHand),

@@ -260,6 +260,19 @@ fn storage(valid: &Valid, observed: &Observed) -> Verdict {
             message: refused.why.clone(),
         };
     }
+    if let Some(class) = &valid.desired.storage_class {
+        let claims = observed.claims.values();
+        let others = claims.filter(|claim| claim.class.as_ref() != Some(class));
+        let others: Vec<&str> = others.map(|claim| claim.name.as_str()).collect();
+        if !others.is_empty() {
+            return Verdict {
+                kind,
+                status: Truth::False,
+                reason: "OtherStorageClass",
+                message: format!("the claims {} are not of class {class}", others.join(", ")),
+            };
+        }
+    }
     let small = observed
         .claims
         .iter()

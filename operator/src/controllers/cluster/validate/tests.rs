@@ -91,13 +91,16 @@ fn what_is_for_ever_cannot_change() {
     let bad = serde_json::json!({
         "shards": 16, "replicationFactor": 1, "storage": {"size": "9Gi", "storageClassName": "fast"},
     });
-    let expected = [
-        "spec.shards",
-        "spec.replicationFactor",
-        "spec.storage.storageClassName",
-        "spec.storage.size",
-    ];
+    let expected = ["spec.shards", "spec.replicationFactor", "spec.storage.size"];
     assert_eq!(fields(bad, Some(&founded)), expected);
+}
+
+#[test]
+fn a_storage_class_needs_a_name_that_kubernetes_accepts() {
+    for class in ["", "Fast", "fast ssd", "fast-", "a..b"] {
+        let bad = serde_json::json!({"storage": {"storageClassName": class}});
+        assert_eq!(fields(bad, None), ["spec.storage.storageClassName"]);
+    }
 }
 
 #[test]

@@ -190,7 +190,10 @@ impl fmt::Display for Action {
                 out,
                 "node {node} (pod {ordinal}) is being emptied, because the spec asks for fewer nodes"
             ),
-            Self::Activate { ordinal, node } => {
+            Self::RetireVolume { ordinal, .. } => {
+                write!(out, "pod {ordinal} is being emptied for a new volume")
+            }
+            Self::Activate { ordinal, node } | Self::KeepVolume { ordinal, node } => {
                 write!(out, "node {node} (pod {ordinal}) stays after all")
             }
             Self::Replace { node, name, .. } => write!(
@@ -206,7 +209,7 @@ impl fmt::Display for Action {
             }
             Self::DiscardVolume { ordinal, .. } => write!(
                 out,
-                "the volume of pod {ordinal} was deleted: its node is no longer a member"
+                "the volume of pod {ordinal} was deleted: the cluster needs nothing on it"
             ),
             Self::ReleasePod { ordinal, .. } => write!(
                 out,
@@ -231,7 +234,7 @@ impl fmt::Display for Action {
             ),
             Self::RecreateSet => write!(
                 out,
-                "the StatefulSet is being recreated with the new size of volumes; its pods stay"
+                "the StatefulSet is being recreated with the new size or class of volumes; its pods stay"
             ),
         }
     }

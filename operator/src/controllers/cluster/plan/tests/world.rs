@@ -68,6 +68,7 @@ pub(super) enum Event {
     /// The storage class lets volumes grow, or not.
     AllowGrowth(bool),
     GrowStorage(u64),
+    SetClass(Option<&'static str>),
     Stop,
     Run,
     DrainByHand(u32),
@@ -102,6 +103,8 @@ struct WorldClaim {
     uid: u64,
     host: Option<usize>,
     requested: u64,
+    class: String,
+    is_retiring: bool,
     /// The member whose data is on it.
     disk: Option<u64>,
     noted: Option<u64>,
@@ -127,6 +130,7 @@ struct WorldSet {
     revision: u32,
     image: String,
     storage: u64,
+    class: Option<String>,
     leaving: Option<u32>,
 }
 
@@ -176,6 +180,7 @@ impl World {
                 nodes,
                 replication_factor: REPLICATION_FACTOR,
                 storage_bytes: 1,
+                storage_class: None,
                 replace_after: Some(REPLACE_AFTER),
                 state: RunState::Running,
                 image: CURRENT.to_owned(),
@@ -321,6 +326,7 @@ impl World {
                 }
             }
             Event::GrowStorage(more) => self.desired.storage_bytes += more,
+            Event::SetClass(class) => self.desired.storage_class = class.map(str::to_owned),
             Event::Stop => self.desired.state = RunState::Stopped,
             Event::Run => self.desired.state = RunState::Running,
             Event::DrainByHand(ordinal) => {
@@ -332,7 +338,8 @@ impl World {
                     // While the set still names the pod, as it does until a drain of ours is seen to be
                     // cancelled, nobody can tell the two apart.
                     let leaving = self.set.as_ref().and_then(|set| set.leaving);
-                    if leaving != Some(ordinal) {
+                    let claim = self.claims.get(&ordinal);
+                    if leaving != Some(ordinal) && !claim.is_some_and(|claim| claim.is_retiring) {
                         self.by_hand.insert(*id);
                     }
                 }
@@ -438,6 +445,10 @@ impl World {
         let mut members: Vec<u32> = self.members.values().map(|member| member.ordinal).collect();
         members.sort_unstable();
         assert_eq!(members, wanted);
+        for claim in self.claims.values() {
+            let class = self.desired.storage_class.as_ref();
+            assert!(class.is_none_or(|class| *class == claim.class) && !claim.is_retiring);
+        }
         assert!(self.pods.values().all(|pod| pod.is_serving
             && pod.revision == self.template
             && pod.image == self.desired.image));

@@ -63,6 +63,7 @@ impl World {
         let Some(set) = &self.set else { return };
         let (replicas, revision, storage) = (set.replicas, set.revision, set.storage);
         let image = set.image.clone();
+        let class = set.class.as_deref().unwrap_or("standard").to_owned();
         for (_, pod) in self.pods.range_mut(replicas..) {
             pod.is_deleted = true;
         }
@@ -76,6 +77,8 @@ impl World {
                 uid,
                 host: None,
                 requested: storage,
+                class: class.clone(),
+                is_retiring: false,
                 disk: None,
                 noted: None,
                 is_full: false,

@@ -36,6 +36,7 @@ impl World {
             revision: self.template,
             image: image.clone(),
             storage: decided.storage_bytes,
+            class: self.desired.storage_class.clone(),
             leaving: None,
         });
         assert_eq!(
@@ -79,6 +80,8 @@ impl World {
         let needs_id = match action {
             Action::Drain { .. }
             | Action::Activate { .. }
+            | Action::RetireVolume { .. }
+            | Action::KeepVolume { .. }
             | Action::Reinstate { .. }
             | Action::Replace { .. }
             | Action::Remove { .. }
@@ -116,6 +119,14 @@ impl World {
                     "a person's drain was cancelled"
                 );
                 self.members.get_mut(node).unwrap().lifecycle = Lifecycle::Active;
+            }
+            &Action::RetireVolume { node, ordinal } => {
+                self.claims.get_mut(&ordinal).unwrap().is_retiring = true;
+                self.carry_out(&Action::Drain { node, ordinal });
+            }
+            &Action::KeepVolume { node, ordinal } => {
+                self.carry_out(&Action::Activate { node, ordinal });
+                self.claims.get_mut(&ordinal).unwrap().is_retiring = false;
             }
             Action::Reinstate { node, .. } => {
                 assert!(self.serves(*node), "{node} is not back");
