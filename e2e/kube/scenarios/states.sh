@@ -43,7 +43,6 @@ scenario_foreign_objects() {
     check 'foreign ServiceAccount: nothing is made' test -z "$(k get statefulset named --ignore-not-found --output name)"
     check 'foreign ServiceAccount: it is left alone' test -z "$(k get serviceaccount named --output 'jsonpath={.metadata.ownerReferences}')"
     k delete serviceaccount named >/dev/null
-    k annotate synccluster named e2e=again >/dev/null
     await "$create_limit" 'named serves' unlike named Available 'True *'
     check 'foreign NetworkPolicy: it is said' await 60 'it is reported' unlike named Degraded 'True ForeignObject *NetworkPolicy named*'
     patch_cluster named '{"networkPolicy":{"enabled":false}}'

@@ -129,7 +129,8 @@ impl Run<'_> {
         let exposes = (is_encrypted && store.encryption.is_none())
             .then_some("set encryption, because the cluster is encrypted");
         if let Some(problem) = store.problem().or(exposes) {
-            let why = format!("spec.store: {problem}");
+            let why =
+                format!("spec.store: {problem}. It cannot change, so create a new SyncBackup");
             return self
                 .report(self.status(BackupPhase::Failed), "InvalidSpec", &why)
                 .await;

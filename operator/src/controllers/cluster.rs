@@ -154,7 +154,9 @@ async fn steps(
         Err(DereferenceError::Gone) => return Ok(Requeue::await_change()),
         Err(DereferenceError::Superseded) => return Ok(Requeue::requeue(WHILE_REFUSED)),
         Err(error @ DereferenceError::Foreign { .. }) => {
-            return report_invalid(cluster, context, &error.to_string()).await;
+            // No watch reports that somebody else's object is gone.
+            let reported = report_invalid(cluster, context, &error.to_string()).await;
+            return reported.map(|_| Requeue::requeue(WHILE_REFUSED));
         }
         Err(error) => return report_unread(cluster, context, error).await,
     };

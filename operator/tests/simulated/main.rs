@@ -16,6 +16,7 @@ mod objects;
 mod queues;
 mod random;
 mod releases;
+mod remedies;
 mod sizes;
 mod states;
 mod tls;

@@ -622,6 +622,9 @@ async fn what_does_not_stay_is_done_less_and_less() {
     }
     assert_eq!(last, Some(Requeue::requeue(Duration::from_secs(30))));
     assert_available(&world.lock(), ["False", "NotKept"]);
+    world.lock().queues.are_old = false;
+    settle_queue(&world, &client).await;
+    assert_available(&world.lock(), AS_WANTED);
     members.abort();
 }
 

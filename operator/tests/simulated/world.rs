@@ -118,6 +118,8 @@ pub(crate) struct World {
     pub(crate) largest_volume: u64,
     /// An admission webhook undoes every change of a claim's size.
     pub(crate) is_growth_undone: bool,
+    /// A network policy keeps the operator from the nodes.
+    pub(crate) is_port_closed: bool,
     /// What the members keep for their clients.
     pub(crate) queues: Queues,
     pub(crate) topics: crate::topics::Topics,
@@ -168,6 +170,7 @@ impl World {
             refused_evictions: 0,
             largest_volume: u64::MAX,
             is_growth_undone: false,
+            is_port_closed: false,
             queues: Queues::default(),
             topics: BTreeMap::new(),
             namespaces: Namespaces::new(),
@@ -794,6 +797,9 @@ impl World {
 
     /// What is answered at a pod's address, if anything.
     pub(crate) fn status(&mut self, ordinal: u32) -> Option<GetStatusResponse> {
+        if self.is_port_closed {
+            return None;
+        }
         if let Some(foreign) = self.foreign.get(&ordinal) {
             return Some(foreign.clone());
         }

@@ -78,10 +78,9 @@ impl plan::Definition for Definition {
     const CONTENTS: &'static str = "keys";
 
     fn conflict(&self, found: &Self) -> Option<String> {
-        const WHY: &str =
-            "spec.backing cannot be added or removed: set it back, or choose another name";
+        const WHY: &str = "spec.backing cannot be added or removed: set it back, or create an object for another name";
         if self.has_one_shard != found.has_one_shard {
-            let why = "spec.oneShard cannot be changed: set it back, or choose another name";
+            let why = "spec.oneShard cannot be changed: set it back, or create an object for another name";
             return Some(why.to_owned());
         }
         (self.redis.is_some() != found.redis.is_some()).then(|| WHY.to_owned())

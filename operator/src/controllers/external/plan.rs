@@ -249,7 +249,7 @@ impl fmt::Display for Refusal {
         match self {
             Self::NoCluster => write!(
                 out,
-                "there is no SyncCluster as spec.clusterRef names it, or it does not admit this namespace: create it, correct the reference, or see its spec.allowedNamespaces"
+                "there is no SyncCluster as spec.clusterRef names it, or it does not admit this namespace: create it, or see its spec.allowedNamespaces. If the reference is wrong, delete and create this object again"
             ),
             Self::ClusterSilent(why) => write!(
                 out,
@@ -261,7 +261,7 @@ impl fmt::Display for Refusal {
             ),
             Self::OtherManager(other) => write!(
                 out,
-                "{other} manages it: delete one of the two objects, or name another one in this spec"
+                "{other} manages it: name another one in this spec, or delete this object and use that one. What a deleted object has retained stays its own: create that object again"
             ),
             Self::NoSecret(why) | Self::Conflict(why) => out.write_str(why),
             Self::NotEmpty { contents, unit } => write!(

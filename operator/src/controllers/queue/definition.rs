@@ -82,7 +82,7 @@ impl plan::Definition for Definition {
         let partitions = found.partitions;
         (partitions != self.partitions).then(|| {
             format!(
-                "the queue has {partitions} partitions, which are fixed: set spec.partitions to {partitions}, or name another queue"
+                "the queue has {partitions} partitions, which are fixed: remove spec.partitions, or create an object for another queue"
             )
         })
     }

@@ -129,7 +129,7 @@ impl fmt::Display for Refusal {
             Self::NotRestored(why) => write!(out, "the backup is not restored: {why}"),
             Self::VolumeTerminating { ordinal } => write!(
                 out,
-                "somebody has deleted the volume claim of pod {ordinal}: its data goes as soon as that pod stops, so the operator does not stop it. With spec.state Running and every other node ready, delete the pod, and its replicas are made anew. With spec.replicationFactor 1 nobody else has them: save them first (`lockstepctl backup save`), or move them (`lockstepctl node drain`)"
+                "somebody has deleted the volume claim of pod {ordinal}: its data goes as soon as that pod stops, so the operator does not stop it. With spec.state Running and every other node ready, delete the pod, and its replicas are made anew. With spec.replicationFactor 1 nobody else has them: save them first (`lockstepctl backup save`), or move them to another node (raise spec.nodes, then `lockstepctl node drain`)"
             ),
             Self::GrowthRefused { why } => write!(
                 out,
