@@ -12,6 +12,7 @@ image:
   # Pins the image, whatever the tag says: sha256:...
   digest: ""
   pullPolicy: IfNotPresent
+# Also for Jobs, and for nodes whose spec names none. The Secrets are not copied: create them in each cluster's namespace too.
 imagePullSecrets: []
 
 # The image of clusters whose spec names none.

@@ -10,6 +10,7 @@ use kube::{
     api::{ListParams, ObjectMeta, PostParams},
 };
 
+use crate::limit_range::LimitRanges;
 pub(crate) use manifest::{Order, Target, selector};
 
 /// Characters of the owner's name in a Job's, which has to fit into a label.
@@ -34,6 +35,9 @@ pub struct Images {
         default_value = "lockstep-cli:dev"
     )]
     pub cli_image: String,
+    /// Pull secrets of Jobs, and of nodes that name none, comma-separated. Each is looked for in the pod's namespace.
+    #[arg(long, env = "LOCKSTEP_OPERATOR_PULL_SECRETS", value_delimiter = ',')]
+    pub pull_secrets: Vec<String>,
 }
 
 /// What a Job does with a backup.
@@ -111,8 +115,11 @@ fn last_words(pod: Pod) -> Option<String> {
 
 /// Creates a Job, unless it exists.
 pub(crate) async fn start(client: &Client, order: &Order<'_>) -> kube::Result<()> {
-    let job: Job = serde_json::from_value(order.manifest()).map_err(kube::Error::SerdeError)?;
-    let jobs: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
+    let namespace = order.object.namespace.as_deref().unwrap_or_default();
+    let ranges = LimitRanges::read(client, namespace).await?;
+    let job: Job =
+        serde_json::from_value(order.manifest(&ranges)).map_err(kube::Error::SerdeError)?;
+    let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
     match jobs.create(&PostParams::default(), &job).await {
         Err(kube::Error::Api(answer)) if answer.code == 409 => Ok(()),
         created => created.map(drop),

@@ -4,6 +4,7 @@
 //! Invariant: functions without a client make all decisions (`cluster/{validate,plan,build}`, `external/plan`); the
 //! rest reads, writes and says when.
 
+mod amount;
 pub mod context;
 pub mod controller;
 pub mod controllers;
@@ -15,6 +16,7 @@ pub mod http;
 pub mod job;
 pub mod kubernetes;
 pub mod lease;
+pub mod limit_range;
 pub mod members;
 pub mod metrics;
 pub mod run;

@@ -86,7 +86,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 - apiGroups: [monitoring.coreos.com]
   resources: [podmonitors]
   verbs: [get, list, watch, create, patch, delete]
-# Why a StatefulSet's pods are not created is said in events alone.
+# Default requests and limits are fitted into them.
+- apiGroups: [""]
+  resources: [limitranges]
+  verbs: [list]
+# Why a StatefulSet's or a Job's pods are not created is said in events alone.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]

@@ -50,6 +50,10 @@ spec:
               value: {{ include "lockstep.image" (dict "image" .Values.cliImage "root" .) | quote }}
             - name: LOCKSTEP_OPERATOR_IMAGE
               value: {{ include "lockstep.image" (dict "image" .Values.image "root" .) | quote }}
+            {{- with .Values.imagePullSecrets }}
+            - name: LOCKSTEP_OPERATOR_PULL_SECRETS
+              value: "{{ range $at, $secret := . }}{{ if $at }},{{ end }}{{ $secret.name }}{{ end }}"
+            {{- end }}
             - name: LOCKSTEP_OPERATOR_NAMESPACES
               value: {{ join "," .Values.watchNamespaces | quote }}
             - name: LOCKSTEP_OPERATOR_LOG

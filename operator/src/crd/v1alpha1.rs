@@ -17,6 +17,7 @@ mod auth;
 mod backup;
 mod cache;
 mod external;
+mod jobs;
 mod network;
 mod queue;
 mod services;
@@ -47,6 +48,7 @@ pub use backup::{
 };
 pub use cache::{Backing, Eviction, RedisBacking, SyncCache, SyncCacheSpec, WritePolicy};
 pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRef};
+pub use jobs::{JobResources, Jobs};
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
 pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Services};
@@ -150,7 +152,7 @@ pub struct SyncClusterSpec {
     /// When to pull the image. Default `IfNotPresent`.
     #[serde(default)]
     pub image_pull_policy: ImagePullPolicy,
-    /// Secrets with credentials for the image's registry. Default none.
+    /// Secrets with credentials for the image's registry. Default: the names in the chart's `imagePullSecrets`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_pull_secrets: Vec<LocalObjectReference>,
     /// Data shards, each a Raft group: 1 to 1,024, default 8. Cannot be changed later.
@@ -187,6 +189,9 @@ pub struct SyncClusterSpec {
     /// Processor and memory of each node. Default: requests of 250m and 512Mi, no limits.
     #[serde(default)]
     pub resources: Resources,
+    /// The pods that save, restore and delete this cluster's backups. A change applies to new Jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<Jobs>,
     /// Where pods may run. Default: if possible on different machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
@@ -307,7 +312,8 @@ impl ImagePullPolicy {
 /// Processor and memory of each node.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 pub struct Resources {
-    /// Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default).
+    /// Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default). These two amounts are fitted to
+    /// the limits and to the namespace's LimitRanges.
     #[serde(default = "default::requests")]
     #[schemars(schema_with = "amounts")]
     pub requests: BTreeMap<String, IntOrString>,

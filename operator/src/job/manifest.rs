@@ -3,13 +3,19 @@
 //! Invariants: its pod meets the restricted Pod Security Standard, has no token for the API server, and is a client like
 //! any other: it gets neither the volumes nor the keys of nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::{
+    api::core::v1::ResourceRequirements,
+    apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
+};
 use serde_json::{Value, json};
 
 use super::{Images, Task};
-use crate::crd::v1alpha1::{Bucket, Source, SyncClusterSpec};
+use crate::{
+    crd::v1alpha1::{Bucket, Source, SyncClusterSpec},
+    limit_range::{DefaultAmount, LimitRanges, Resource, quantities},
+};
 
 /// The container that does the work.
 pub(super) const CONTAINER: &str = "transfer";
@@ -21,6 +27,19 @@ const USER: u32 = 65_532;
 const RETRIES: u32 = 2;
 /// How long a finished Job stays for its logs, in seconds. A restore's stays, or it would start again.
 const KEPT_SECONDS: u32 = 3_600;
+/// Of each container, one of which runs at a time.
+const RESOURCES: [DefaultAmount; 2] = [
+    DefaultAmount {
+        resource: Resource::Cpu,
+        request: 100,
+        limit: 500,
+    },
+    DefaultAmount {
+        resource: Resource::Memory,
+        request: 128 << 20,
+        limit: 512 << 20,
+    },
+];
 
 /// All that a Job depends on.
 pub(crate) struct Order<'a> {
@@ -57,7 +76,7 @@ pub(crate) fn selector(cluster: &str) -> BTreeMap<String, String> {
 }
 
 impl Order<'_> {
-    pub(super) fn manifest(&self) -> Value {
+    pub(super) fn manifest(&self, ranges: &LimitRanges) -> Value {
         let (cluster, spec) = self.cluster;
         let mut labels = spec
             .map(|spec| spec.inherited_labels.clone())
@@ -74,12 +93,12 @@ impl Order<'_> {
                 "backoffLimit": RETRIES,
                 "activeDeadlineSeconds": self.timeout_seconds,
                 "ttlSecondsAfterFinished": (self.task != Task::Restore).then_some(KEPT_SECONDS),
-                "template": {"metadata": {"labels": labels, "annotations": store.pod_annotations}, "spec": self.pod()},
+                "template": {"metadata": {"labels": labels, "annotations": store.pod_annotations}, "spec": self.pod(ranges)},
             },
         })
     }
 
-    fn pod(&self) -> Value {
+    fn pod(&self, ranges: &LimitRanges) -> Value {
         let (_, spec) = self.cluster;
         let user = (!self.assigns_users).then_some(USER);
         let Inputs {
@@ -91,14 +110,21 @@ impl Order<'_> {
         let confined = json!({
             "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]},
         });
-        let resources =
-            json!({"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}});
+        let settings = spec.and_then(|spec| spec.jobs.clone()).unwrap_or_default();
+        let given = ResourceRequirements {
+            requests: Some(quantities(&settings.resources.requests)),
+            limits: Some(quantities(&settings.resources.limits)),
+            claims: None,
+        };
+        let resources = ranges.complete(given, &RESOURCES);
         json!({
             "restartPolicy": "Never",
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "serviceAccountName": self.source.store.service_account_name,
-            "imagePullSecrets": spec.map(|spec| &spec.image_pull_secrets),
+            "imagePullSecrets": self.pull_secrets(),
+            "nodeSelector": settings.node_selector,
+            "priorityClassName": settings.priority_class_name,
             "tolerations": spec.map(|spec| &spec.tolerations),
             "securityContext": {
                 "runAsNonRoot": true, "runAsUser": user, "runAsGroup": user, "fsGroup": user,
@@ -108,6 +134,7 @@ impl Order<'_> {
                 "name": "install", "image": self.images.operator_image, "args": ["transfer", "install", PROGRAM],
                 "volumeMounts": [{"name": "work", "mountPath": "/work"}],
                 "securityContext": confined, "resources": resources,
+                "terminationMessagePolicy": "FallbackToLogsOnError",
             }],
             "containers": [{
                 "name": CONTAINER, "image": self.images.cli_image,
@@ -117,6 +144,20 @@ impl Order<'_> {
             }],
             "volumes": volumes,
         })
+    }
+
+    /// The cluster's and the operator's: the images are the operator's, whichever registry the nodes use.
+    fn pull_secrets(&self) -> Vec<Value> {
+        let (_, spec) = self.cluster;
+        let own = spec.into_iter().flat_map(|spec| &spec.image_pull_secrets);
+        let names: BTreeSet<&String> = own
+            .map(|secret| &secret.name)
+            .chain(&self.images.pull_secrets)
+            .collect();
+        names
+            .into_iter()
+            .map(|name| json!({"name": name}))
+            .collect()
     }
 
     fn inputs(&self) -> Inputs {

@@ -224,6 +224,7 @@ const OPERATOR: Crate = Crate {
         &["crd"],
         &[
             "controllers/cluster/identity + controllers/cluster/observed",
+            "amount",
             "controller/pace",
             "controllers/cluster/ports",
             "events",
@@ -239,6 +240,7 @@ const OPERATOR: Crate = Crate {
         &[
             "controllers/cluster/memory",
             "http",
+            "limit_range",
             "members",
             "token",
             "transfer",

@@ -39,6 +39,7 @@ use super::{
 };
 use crate::{
     crd::v1alpha1::{SyncCluster, SyncClusterSpec},
+    limit_range::LimitRanges,
     members::{self, Address, Credentials, Door},
 };
 use belongings::belongings;
@@ -79,6 +80,8 @@ pub struct Dereferenced {
     pub last_spec: Option<SyncClusterSpec>,
     /// What its Secrets hold, if it has or is to have TLS.
     pub certificates: certificates::Seen,
+    /// What its namespace demands of resources.
+    pub limit_ranges: LimitRanges,
 }
 
 /// Why not everything could be read.
@@ -159,7 +162,9 @@ pub async fn dereference(
         .map(|(at, one)| (*at, observe_claim(one, set)));
     let claims = claims.collect();
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
+    let limit_ranges = LimitRanges::read(client, &namespace).await;
     Ok(Dereferenced {
+        limit_ranges: limit_ranges.map_err(unreadable("the LimitRanges"))?,
         account_name,
         check_uid,
         certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers, &pods).await?,

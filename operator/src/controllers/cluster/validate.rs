@@ -3,9 +3,9 @@
 //! Invariant: a [`Valid`] spec keeps every bound of the schema, even if the API server did not
 //! check it. All mistakes are reported at once, each with its field and the remedy.
 
-mod amount;
 mod client_ports;
 mod options;
+mod resources;
 pub(crate) mod services;
 
 use std::time::Duration;
@@ -19,8 +19,9 @@ use crate::crd::v1alpha1::{
     ClientService, DesiredState, MAX_HOSTS, MAX_NODES, MAX_SHARDS, ServiceKind, SyncCluster,
     SyncClusterSpec, Tls, TlsMode,
 };
+use crate::limit_range::LimitRanges;
 
-pub use amount::{bytes, duration, quantity};
+pub use crate::amount::{bytes, duration, quantity};
 
 /// Longest name of a cluster: those of its pods and services have to fit into a DNS label of 63.
 const MAX_NAME: usize = 50;
@@ -56,6 +57,10 @@ pub struct Valid {
     pub template_class: Option<String>,
     /// See [`super::plan::needs_second_seed`].
     pub has_second_seed: bool,
+    /// What its namespace demands of resources.
+    pub limit_ranges: LimitRanges,
+    /// The operator's pull secrets, for pods that name none.
+    pub default_pull_secrets: Vec<String>,
     /// The rest.
     pub spec: SyncClusterSpec,
 }
@@ -158,7 +163,7 @@ pub fn validate(
     checker.raft(spec);
     checker.queue(&spec.queue);
     checker.cache(spec);
-    checker.resources(&spec.resources);
+    checker.resources(spec);
     let storage_bytes = checker.storage(spec);
     checker.service(&spec.service);
     let replace_after = checker.replace_after(spec);
@@ -199,13 +204,11 @@ pub fn validate(
             replace_after,
             roll_delay,
             skips_checks: rollout.skip_checks,
-            state: match spec.state {
-                DesiredState::Running => RunState::Running,
-                DesiredState::Paused => RunState::Paused,
-                DesiredState::Stopped => RunState::Stopped,
-            },
+            state: run_state(spec.state),
         },
         is_restoring: false,
+        limit_ranges: LimitRanges::default(),
+        default_pull_secrets: Vec::new(),
         annotates_claims: storage.is_none_or(|storage| storage.is_annotated),
         template_size: storage.map(|storage| storage.size.clone()),
         template_class: storage.map_or(class, |storage| &storage.class).clone(),
@@ -215,6 +218,14 @@ pub fn validate(
         is_changing_stage: progress.is_some_and(|progress| progress.current != goal),
         spec: spec.clone(),
     })
+}
+
+const fn run_state(state: DesiredState) -> RunState {
+    match state {
+        DesiredState::Running => RunState::Running,
+        DesiredState::Paused => RunState::Paused,
+        DesiredState::Stopped => RunState::Stopped,
+    }
 }
 
 /// A field that asks for protection, data or a protocol which the first release cannot give.

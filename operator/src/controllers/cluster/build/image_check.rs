@@ -7,13 +7,28 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::{
     api::core::v1::{Affinity, Container, Pod, PodSpec, PodTemplateSpec, ResourceRequirements},
-    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
 use super::{
     CLUSTER_LABEL, CONTAINER, GENERATION_ANNOTATION, IMAGE_ANNOTATION, INSTANCE_LABEL,
     MANAGED_BY_LABEL, MANAGER, Valid, metadata,
 };
+use crate::limit_range::{DefaultAmount, LimitRanges, Resource};
+
+/// Of each container: small, so that the pod fits beside the nodes.
+const RESOURCES: [DefaultAmount; 2] = [
+    DefaultAmount {
+        resource: Resource::Cpu,
+        request: 100,
+        limit: 100,
+    },
+    DefaultAmount {
+        resource: Resource::Memory,
+        request: 64 << 20,
+        limit: 64 << 20,
+    },
+];
 
 /// The container that prints what the image supports. The first two releases lack that subcommand.
 pub(crate) const VERSION: &str = "version";
@@ -50,22 +65,7 @@ pub(super) fn pod(valid: &Valid, template: &PodTemplateSpec) -> Pod {
         (IMAGE_ANNOTATION, valid.desired.image.clone()),
     ];
     let nodes = template.spec.clone().unwrap_or_default();
-    let node = nodes.containers.iter().find(|one| one.name == CONTAINER);
-    let container = |name: &str, option: &str| Container {
-        name: name.to_owned(),
-        image: Some(valid.desired.image.clone()),
-        image_pull_policy: node.and_then(|node| node.image_pull_policy.clone()),
-        args: Some(vec![name.to_owned(), option.to_owned()]),
-        resources: Some(resources()),
-        security_context: node.and_then(|node| node.security_context.clone()),
-        termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        ..Container::default()
-    };
-    let containers = vec![
-        container(VERSION, "--out=/dev/termination-log"),
-        container(KEYGEN, "--help"),
-        container(SERVE, "--help"),
-    ];
+    let containers = containers(valid, &nodes);
     // A required anti-affinity would keep it off every machine that has a node.
     let affinity = nodes.affinity.map(|affinity| Affinity {
         node_affinity: affinity.node_affinity,
@@ -97,13 +97,30 @@ pub(super) fn pod(valid: &Valid, template: &PodTemplateSpec) -> Pod {
     }
 }
 
-/// Small, so that it fits beside the nodes; with limits, because a quota may demand them.
-fn resources() -> ResourceRequirements {
-    let amounts = [("cpu", "100m"), ("memory", "64Mi")];
-    let amounts = amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned())));
-    ResourceRequirements {
-        requests: Some(amounts.clone().into()),
-        limits: Some(amounts.into()),
-        claims: None,
+fn containers(valid: &Valid, nodes: &PodSpec) -> Vec<Container> {
+    let node = nodes.containers.iter().find(|one| one.name == CONTAINER);
+    // Three enlarged containers may exceed a pod's maximum or the quota, and two of them only tell old releases apart.
+    let has_room = valid.limit_ranges.admit(3, &RESOURCES);
+    let unbounded = LimitRanges::default();
+    let ranges = if has_room {
+        &unbounded
+    } else {
+        &valid.limit_ranges
+    };
+    let resources = ranges.complete(ResourceRequirements::default(), &RESOURCES);
+    let container = |name: &str, option: &str| Container {
+        name: name.to_owned(),
+        image: Some(valid.desired.image.clone()),
+        image_pull_policy: node.and_then(|node| node.image_pull_policy.clone()),
+        args: Some(vec![name.to_owned(), option.to_owned()]),
+        resources: Some(resources.clone()),
+        security_context: node.and_then(|node| node.security_context.clone()),
+        termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
+        ..Container::default()
+    };
+    let mut containers = vec![container(VERSION, "--out=/dev/termination-log")];
+    if has_room {
+        containers.extend([container(KEYGEN, "--help"), container(SERVE, "--help")]);
     }
+    containers
 }

@@ -3,19 +3,15 @@
 //! Invariants: fit for the restricted Pod Security Standard; the same for every pod (what differs comes
 //! from the pod's own fields); only what `spec` says about a node's program is in it.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::{
     api::core::v1::{
         Affinity, Capabilities, Container, ContainerPort, DownwardAPIVolumeFile,
-        DownwardAPIVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, ObjectFieldSelector,
-        PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec, PodTemplateSpec, Probe,
-        ResourceRequirements, SeccompProfile, SecurityContext, TopologySpreadConstraint, Volume,
-        VolumeMount, WeightedPodAffinityTerm,
+        DownwardAPIVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, LocalObjectReference,
+        ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
+        PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecurityContext,
+        TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
     },
-    apimachinery::pkg::{
-        api::resource::Quantity, apis::meta::v1::ObjectMeta, util::intstr::IntOrString,
-    },
+    apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
 };
 
 use super::{
@@ -28,6 +24,7 @@ use crate::{
         plan::Release,
         ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
     },
+    limit_range::quantities,
     served::Served,
 };
 
@@ -62,6 +59,12 @@ pub(super) fn template(
         template = overlay::lay(template, patch, &valid.name)?;
     }
     if let Some(pod) = &mut template.spec {
+        if pod.image_pull_secrets.is_none() {
+            let names = valid.default_pull_secrets.iter().cloned();
+            let secrets: Vec<_> = names.map(|name| LocalObjectReference { name }).collect();
+            pod.image_pull_secrets = non_empty(&secrets);
+        }
+        let has_sidecars = pod.containers.len() > 1;
         // After the overlay, so that only the plan chooses the image.
         for node in pod
             .containers
@@ -69,6 +72,9 @@ pub(super) fn template(
             .filter(|one| one.name == CONTAINER)
         {
             node.image.clone_from(&release.image);
+            if let Some(resources) = &mut node.resources {
+                valid.limit_ranges.fit_node(resources, has_sidecars);
+            }
         }
         if valid.has_tls() {
             keygen::add(pod);
@@ -260,16 +266,7 @@ fn probe(valid: &Valid, path: &str, period: i32, failures: i32) -> Probe {
 }
 
 fn resources(valid: &Valid) -> ResourceRequirements {
-    let amounts = |amounts: &BTreeMap<String, IntOrString>| {
-        let amounts = amounts.iter().map(|(name, amount)| {
-            let amount = match amount {
-                IntOrString::Int(number) => number.to_string(),
-                IntOrString::String(text) => text.clone(),
-            };
-            (name.clone(), Quantity(amount))
-        });
-        Some(amounts.collect::<BTreeMap<_, _>>()).filter(|amounts| !amounts.is_empty())
-    };
+    let amounts = |amounts| Some(quantities(amounts)).filter(|amounts| !amounts.is_empty());
     ResourceRequirements {
         requests: amounts(&valid.spec.resources.requests),
         limits: amounts(&valid.spec.resources.limits),

@@ -122,10 +122,15 @@ fn result(pod: &Pod, age: Duration) -> CheckResult {
         let container = containers.find(|container| container.name == name)?;
         container.state.as_ref()?.terminated.as_ref()
     };
-    if let (Some(version), Some(keygen), Some(serve)) =
-        (ended(VERSION), ended(KEYGEN), ended(SERVE))
-    {
-        return conclude(version, keygen.exit_code, serve.exit_code);
+    // Under a LimitRange the pod may have the first container alone.
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let is_alone = !containers.any(|container| container.name == KEYGEN);
+    let others = ended(KEYGEN).zip(ended(SERVE));
+    if let Some(version) = ended(VERSION).filter(|_| is_alone || others.is_some()) {
+        return conclude(
+            version,
+            others.map(|(keygen, serve)| (keygen.exit_code, serve.exit_code)),
+        );
     }
     if let Some(status) = status.filter(|status| status.phase.as_deref() == Some("Failed")) {
         let why = status.message.clone();
@@ -144,12 +149,13 @@ fn result(pod: &Pod, age: Duration) -> CheckResult {
     }
 }
 
-fn conclude(version: &ContainerStateTerminated, keygen: i32, serve: i32) -> CheckResult {
+/// `others` are the exit codes of `keygen` and `serve`.
+fn conclude(version: &ContainerStateTerminated, others: Option<(i32, i32)>) -> CheckResult {
     let said = version.message.as_deref().unwrap_or_default();
-    let support = match (version.exit_code, keygen, serve) {
-        (0, _, _) => serde_json::from_str(said).ok(),
-        (USAGE, 0, 0) => Some(Support::only(ClusterVersion::SECOND)),
-        (USAGE, USAGE, 0) => Some(Support::only(ClusterVersion::FIRST)),
+    let support = match (version.exit_code, others) {
+        (0, _) => serde_json::from_str(said).ok(),
+        (USAGE, Some((0, 0))) => Some(Support::only(ClusterVersion::SECOND)),
+        (USAGE, Some((USAGE, 0))) => Some(Support::only(ClusterVersion::FIRST)),
         _ => None,
     };
     support.map_or_else(
@@ -191,7 +197,7 @@ mod tests {
                 message: Some(said.to_owned()),
                 ..ContainerStateTerminated::default()
             };
-            let found = match conclude(&version, codes.1, codes.2) {
+            let found = match conclude(&version, Some((codes.1, codes.2))) {
                 CheckResult::Found(support) => Some(support),
                 CheckResult::Failed(_) | CheckResult::Pending => None,
             };

@@ -1,4 +1,4 @@
-//! Checks `spec.queue`, `spec.cache`, and the resources that they share.
+//! Checks `spec.queue` and `spec.cache`.
 //!
 //! Invariant: what passes is within the bounds that nodes check when they start.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{Checker, bytes, duration};
-use crate::crd::v1alpha1::{QueueService, Resources, SyncClusterSpec};
+use crate::crd::v1alpha1::{QueueService, SyncClusterSpec};
 
 /// Most partitions: as many as there may be shards.
 pub(crate) const MAX_PARTITIONS: u32 = 1_024;
@@ -47,29 +47,6 @@ impl Checker {
                 "spec.queue.maxMessageSize",
                 format!("is {text}; must be a size up to 1Mi"),
             );
-        }
-    }
-
-    pub(super) fn resources(&mut self, resources: &Resources) {
-        let fields = [
-            ("spec.resources.requests", &resources.requests),
-            ("spec.resources.limits", &resources.limits),
-        ];
-        for (field, amounts) in fields {
-            for (name, amount) in amounts {
-                let text = match amount {
-                    IntOrString::Int(number) => number.to_string(),
-                    IntOrString::String(text) => text.clone(),
-                };
-                if bytes(text.trim()).is_none() {
-                    self.problem(
-                        field,
-                        format!(
-                            "{name:?} is {text:?}; must be a quantity, such as 250m, 2, 512Mi or 1G"
-                        ),
-                    );
-                }
-            }
         }
     }
 

@@ -29,6 +29,16 @@ fn scale(suffix: &str) -> Option<(u32, i32)> {
 /// more than Kubernetes can hold.
 #[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
+    scaled(text, 0)
+}
+
+/// A quantity in thousandths, rounded up.
+pub(crate) fn thousandths(text: &str) -> Option<u64> {
+    scaled(text, 3)
+}
+
+/// A quantity times ten to this power.
+fn scaled(text: &str, power: i32) -> Option<u64> {
     let text = text.strip_prefix('+').unwrap_or(text);
     let suffix = text.trim_start_matches(|sign: char| sign.is_ascii_digit() || sign == '.');
     let number = text.strip_suffix(suffix)?;
@@ -41,7 +51,7 @@ pub fn bytes(text: &str) -> Option<u64> {
         .parse::<u128>()
         .ok()?
         .checked_mul(1 << twos)?;
-    let tens = tens - i32::try_from(part.len()).ok()?;
+    let tens = tens + power - i32::try_from(part.len()).ok()?;
     let factor = 10_u128.checked_pow(tens.unsigned_abs())?;
     let bytes = if tens < 0 {
         digits.div_ceil(factor)
