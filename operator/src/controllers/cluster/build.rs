@@ -36,12 +36,12 @@ use kube::{Resource as _, core::DynamicObject};
 use super::{certificates::Renewed, plan::Plan, ports::CLIENT_PORT, validate::Valid};
 use crate::{crd::v1alpha1::SyncCluster, served::Served};
 
-pub(crate) use allowed_hosts::has_allowed_hosts;
 pub(crate) use cert_manager::certificate_resource;
 pub(crate) use encryption::encrypts;
 pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
 pub(super) use pod::has_second_seed;
+pub(crate) use pod::is_for_fourth;
 pub(crate) use tls::{AUTHORITIES, SEAL, TOKEN, requires_tls, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
@@ -88,7 +88,7 @@ pub const ENCRYPTED_ANNOTATION: &str = "lockstep.dev/encrypted";
 pub const RESTORING_ANNOTATION: &str = "lockstep.dev/restoring";
 /// On a StatefulSet and its claims: see [`super::observed::Record::version`].
 pub const CLUSTER_VERSION_ANNOTATION: &str = "lockstep.dev/cluster-version";
-/// On a StatefulSet and its claims: see [`super::observed::Record::image`]. On the pod that checks an image: that image.
+/// On a StatefulSet and its claims: see [`super::observed::Record::image`]. On a pod: its image before any webhook.
 pub const IMAGE_ANNOTATION: &str = "lockstep.dev/image";
 /// On a StatefulSet and its claims: see [`super::observed::Record::migrating_from`].
 pub const MIGRATING_ANNOTATION: &str = "lockstep.dev/migrating-from";

@@ -154,7 +154,7 @@ pub async fn dereference(
         cluster: &ObjectRef::from_obj(cluster),
         memory,
     };
-    let mut observed_pods = sight.pods(&by_ordinal, &volumes).await;
+    let mut observed_pods = sight.pods(set, &by_ordinal, &volumes).await;
     let uncreated = sight.uncreated(set, &mut observed_pods).await;
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
     let claims = volumes
@@ -383,8 +383,8 @@ fn observe_set(set: &StatefulSet) -> Set {
         revision: status
             .and_then(|status| status.update_revision.clone())
             .unwrap_or_default(),
-        image: releases::node_image(pod),
-        has_allowed_hosts: pod.is_some_and(super::build::has_allowed_hosts),
+        image: releases::noted_image(set).unwrap_or_else(|| releases::node_image(pod)),
+        is_for_fourth: spec.is_some_and(|spec| super::build::is_for_fourth(&spec.template)),
         is_current: status.is_some_and(|status| {
             status.observed_generation == set.metadata.generation
                 && status.update_revision.is_some()

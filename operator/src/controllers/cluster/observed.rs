@@ -57,10 +57,10 @@ pub struct Set {
     pub recorded: Option<u32>,
     /// The revision of its template: pods of another one are outdated.
     pub revision: String,
-    /// The image in its template.
+    /// The image in its template, before any webhook.
     pub image: String,
-    /// Its template sets `allowed_hosts`.
-    pub has_allowed_hosts: bool,
+    /// Its template was made for an image that supports cluster version 4.
+    pub is_for_fourth: bool,
     /// False while its controller has not seen its latest template: then `revision` is an old one.
     pub is_current: bool,
     /// The size of the volumes that it makes, in bytes.
@@ -94,7 +94,7 @@ pub struct Pod {
     pub troubled: Duration,
     /// The image that its node runs; none while it runs none.
     pub image: Option<String>,
-    /// The image that it was made with.
+    /// The image that it was made with, before any webhook.
     pub spec_image: String,
     /// Its node has run, and ended.
     pub has_crashed: bool,

@@ -3,7 +3,7 @@
 //! Invariant: the variable comes and goes with an image that reads it, so it causes no roll of its own when the operator
 //! or the cluster is upgraded.
 
-use k8s_openapi::api::core::v1::{EnvVar, PodSpec};
+use k8s_openapi::api::core::v1::EnvVar;
 
 use super::{Valid, defaults::variable};
 use crate::controllers::cluster::plan::Release;
@@ -15,13 +15,6 @@ pub(super) fn environment(valid: &Valid, release: &Release) -> Option<EnvVar> {
     let mut hosts = vec![format!("{}.{}", valid.name, valid.namespace)];
     hosts.extend(valid.spec.tls.iter().flat_map(|tls| &tls.hosts).cloned());
     hosts.extend(valid.client_ports().host);
-    let is_used = release.reads_allowed_hosts && !valid.authenticates();
+    let is_used = release.supports_fourth && !valid.authenticates();
     variable(VARIABLE, is_used.then(|| hosts.join(",")))
-}
-
-/// Whether a pod has the variable.
-pub(crate) fn has_allowed_hosts(pod: &PodSpec) -> bool {
-    let containers = pod.containers.iter();
-    let mut variables = containers.flat_map(|one| one.env.iter().flatten());
-    variables.any(|variable| variable.name == VARIABLE)
 }

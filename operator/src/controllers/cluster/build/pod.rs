@@ -15,9 +15,9 @@ use k8s_openapi::{
 };
 
 use super::{
-    BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, allowed_hosts, defaults, encryption,
-    external_host, first_release, keygen, label_selector, labels, non_empty, oidc, overlay,
-    pod_host, tls,
+    BuildError, CONTAINER, IMAGE_ANNOTATION, VOLUME, Valid, ZONE_ANNOTATION, allowed_hosts,
+    defaults, encryption, external_host, first_release, keygen, label_selector, labels, non_empty,
+    oidc, overlay, pod_host, tls,
 };
 use crate::{
     controllers::cluster::{
@@ -80,7 +80,21 @@ pub(super) fn template(
             keygen::add(pod);
         }
     }
+    if let Some(image) = release.image.as_ref().filter(|_| release.supports_fourth) {
+        let metadata = template.metadata.get_or_insert_default();
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.insert(IMAGE_ANNOTATION.to_owned(), image.clone());
+    }
     Ok(template)
+}
+
+/// Whether a template was made with [`Release::supports_fourth`].
+pub(crate) fn is_for_fourth(template: &PodTemplateSpec) -> bool {
+    let mut annotations = template
+        .metadata
+        .iter()
+        .flat_map(|metadata| &metadata.annotations);
+    annotations.any(|annotations| annotations.contains_key(IMAGE_ANNOTATION))
 }
 
 fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {

@@ -10,7 +10,7 @@ use k8s_openapi::api::{
 };
 use kube::{Api, Client, ResourceExt as _, api::ListParams, runtime::reflector::ObjectRef};
 
-use super::{observe_set, releases::node_image};
+use super::{observe_set, releases::pod_image};
 use crate::{
     controllers::cluster::{
         build::{CONTAINER, has_second_seed},
@@ -67,6 +67,7 @@ impl Sight<'_> {
     /// What the pods do, and for how long their machines have been away.
     pub(super) async fn pods(
         &self,
+        set: Option<&StatefulSet>,
         pods: &BTreeMap<Ordinal, &KubePod>,
         volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
     ) -> BTreeMap<Ordinal, Pod> {
@@ -80,7 +81,7 @@ impl Sight<'_> {
             .count_away(self.cluster, &here, &uids.collect(), &away);
         let observed = pods.iter().map(|(ordinal, pod)| {
             let away = away.get(ordinal).copied();
-            (*ordinal, observe_pod(pod, away))
+            (*ordinal, observe_pod(pod, pod_image(pod, set), away))
         });
         observed.collect()
     }
@@ -154,7 +155,7 @@ impl Sight<'_> {
     }
 }
 
-fn observe_pod(pod: &KubePod, away: Option<Duration>) -> Pod {
+fn observe_pod(pod: &KubePod, image: String, away: Option<Duration>) -> Pod {
     Pod {
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         version: pod.metadata.resource_version.clone().unwrap_or_default(),
@@ -166,8 +167,8 @@ fn observe_pod(pod: &KubePod, away: Option<Duration>) -> Pod {
         phase: phase(pod, away.is_some()),
         away,
         troubled: Duration::ZERO,
-        image: running_image(pod),
-        spec_image: node_image(pod.spec.as_ref()),
+        image: is_running(pod).then(|| image.clone()),
+        spec_image: image,
         has_crashed: has_crashed(pod),
         has_second_seed: pod.spec.as_ref().is_some_and(has_second_seed),
     }
@@ -183,17 +184,15 @@ fn has_crashed(pod: &KubePod) -> bool {
     states.any(|state| state.terminated.is_some())
 }
 
-/// The image that the node of a pod runs, in the words of its spec: the container's status may name it by
-/// another of its tags.
-fn running_image(pod: &KubePod) -> Option<String> {
-    let mut statuses = pod.status.as_ref()?.container_statuses.as_ref()?.iter();
-    statuses.find(|status| {
-        let state = status.state.as_ref();
-        status.name == CONTAINER && state.is_some_and(|state| state.running.is_some())
-    })?;
-    let mut containers = pod.spec.as_ref()?.containers.iter();
-    let node = containers.find(|container| container.name == CONTAINER)?;
-    node.image.clone()
+fn is_running(pod: &KubePod) -> bool {
+    let statuses = pod
+        .status
+        .iter()
+        .flat_map(|status| &status.container_statuses);
+    let nodes = statuses.flatten().filter(|status| status.name == CONTAINER);
+    nodes
+        .flat_map(|node| &node.state)
+        .any(|state| state.running.is_some())
 }
 
 /// What a pod does. Of one whose machine is away Kubernetes keeps telling what its containers did last.

@@ -11,7 +11,7 @@ use k8s_openapi::api::{
 use kube::{Api, ResourceExt, api::ListParams};
 
 use super::{
-    DereferenceError, annotated, is_labelled, is_owned,
+    DereferenceError, annotated, is_labelled, is_owned, observe_set,
     pods::{Sight, phase},
     unreadable,
 };
@@ -100,6 +100,24 @@ pub(super) fn node_image(pod: Option<&PodSpec>) -> String {
     let mut containers = pod.iter().flat_map(|pod| &pod.containers);
     let found = containers.find(|one| one.name == CONTAINER);
     found.and_then(|one| one.image.clone()).unwrap_or_default()
+}
+
+/// The image that the operator wrote into the template, which a webhook may since have pointed at a mirror or a digest.
+/// Not for the first release: any other image damages its volumes, so there only the actual one counts.
+pub(super) fn noted_image(set: &StatefulSet) -> Option<String> {
+    let record = record(set).filter(|record| record.version != ClusterVersion::FIRST)?;
+    Some(record.image)
+}
+
+/// The image that a pod was made with, before any webhook. Pods of earlier releases have no note of their own.
+pub(super) fn pod_image(pod: &Pod, set: Option<&StatefulSet>) -> String {
+    let source = set.filter(|set| {
+        let set = observe_set(set);
+        set.is_current && pod.labels().get("controller-revision-hash") == Some(&set.revision)
+    });
+    annotated(pod, IMAGE_ANNOTATION)
+        .or_else(|| source.and_then(noted_image))
+        .unwrap_or_else(|| node_image(pod.spec.as_ref()))
 }
 
 fn observe_check(pod: &Pod, cluster: &SyncCluster, age: Duration) -> ImageCheck {

@@ -32,8 +32,9 @@ pub struct Release {
     pub migrating_from: Option<ClusterVersion>,
     /// The image is known to serve in that version.
     pub is_proven: bool,
-    /// The image is known to have the setting `allowed_hosts`.
-    pub reads_allowed_hosts: bool,
+    /// The image is known to support cluster version 4. What that release adds to the template comes and goes with such an
+    /// image, so that neither a new operator nor an old one rolls pods for it.
+    pub supports_fourth: bool,
     /// What becomes of the pod that checks the wanted image.
     pub check: CheckOrder,
 }
@@ -96,7 +97,7 @@ pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
             version: Some(version),
             migrating_from,
             is_proven: true,
-            reads_allowed_hosts: false,
+            supports_fourth: false,
             check,
         },
         hold: None,
@@ -156,7 +157,7 @@ fn kept(observed: &Observed, version: Option<ClusterVersion>, unfit: Option<&Str
     let of_set = observed.set.as_ref().map(|set| set.image.clone());
     Release {
         is_proven: proven.is_some(),
-        reads_allowed_hosts: false,
+        supports_fourth: false,
         image: proven.or(of_pods).or(of_set),
         version,
         migrating_from: version::migrating_from(observed),
@@ -165,13 +166,13 @@ fn kept(observed: &Observed, version: Option<ClusterVersion>, unfit: Option<&Str
 }
 
 /// The image's check is discarded before the cluster version is raised. In between, the template has the answer.
-fn reads_allowed_hosts(release: &Release, observed: &Observed) -> bool {
+fn supports_fourth(release: &Release, observed: &Observed) -> bool {
     if release.version >= Some(ClusterVersion::FOURTH) {
         return true;
     }
     let image = release.image.as_ref();
     match (&observed.set, &observed.releases.check) {
-        (Some(set), _) if Some(&set.image) == image => set.has_allowed_hosts,
+        (Some(set), _) if Some(&set.image) == image => set.is_for_fourth,
         (_, Some(check)) if Some(&check.image) == image => {
             matches!(check.result, CheckResult::Found(support) if support.max >= ClusterVersion::FOURTH)
         }
@@ -236,7 +237,7 @@ impl Admission {
         if let Step::Act(Action::RaiseVersion { to, .. }) = plan.step {
             release.version = Some(to);
         }
-        release.reads_allowed_hosts = reads_allowed_hosts(&release, observed);
+        release.supports_fourth = supports_fourth(&release, observed);
         Plan { release, ..plan }
     }
 

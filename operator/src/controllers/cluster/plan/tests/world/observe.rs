@@ -69,7 +69,7 @@ impl World {
                 recorded: Some(set.recorded),
                 revision: format!("{} {}", set.revision, set.image),
                 image: set.image.clone(),
-                has_allowed_hosts: false,
+                is_for_fourth: false,
                 is_current: true,
                 storage_bytes: set.storage,
                 storage_class: set.class.clone(),
