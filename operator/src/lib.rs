@@ -19,6 +19,7 @@ pub mod lease;
 pub mod limit_range;
 pub mod members;
 pub mod metrics;
+mod pod_status;
 pub mod run;
 mod secret;
 pub mod sentinel;

@@ -233,6 +233,7 @@ const OPERATOR: Crate = Crate {
             "kubernetes",
             "lease",
             "metrics",
+            "pod_status",
             "secret",
             "served",
             "telemetry",

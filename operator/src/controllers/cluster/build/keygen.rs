@@ -49,6 +49,7 @@ pub(super) fn add(pod: &mut PodSpec) {
         env: Some(name.cloned().collect()),
         resources: node.resources.clone(),
         security_context: node.security_context.clone(),
+        termination_message_policy: node.termination_message_policy.clone(),
         volume_mounts: Some(mounts.cloned().collect()),
         ..Container::default()
     };

@@ -220,6 +220,9 @@ fn container(valid: &Valid, release: &Release, served: Served) -> Container {
             read_only_root_filesystem: Some(true),
             ..SecurityContext::default()
         }),
+        termination_message_policy: release
+            .supports_fourth
+            .then(|| "FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(mounts(valid)),
         ..Container::default()
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
-    core::v1::{Event as KubeEvent, PersistentVolumeClaim, Pod as KubePod, PodStatus},
+    core::v1::{Event as KubeEvent, PersistentVolumeClaim, Pod as KubePod},
 };
 use kube::{Api, Client, ResourceExt as _, api::ListParams, runtime::reflector::ObjectRef};
 
@@ -20,20 +20,9 @@ use crate::{
         plan::STUCK_AFTER,
     },
     crd::v1alpha1::SyncCluster,
+    pod_status::{is_crash_looping, stuck},
 };
 
-/// Why a container waits that will not start by waiting.
-const STUCK: [&str; 9] = [
-    "CrashLoopBackOff",
-    "CreateContainerConfigError",
-    "CreateContainerError",
-    "ErrImageNeverPull",
-    "ErrImagePull",
-    "ImageInspectError",
-    "ImagePullBackOff",
-    "InvalidImageName",
-    "RunContainerError",
-];
 /// Most events that are read about pods that are not created: the controller repeats one for each pod.
 const MAX_EVENTS: u32 = 200;
 
@@ -110,7 +99,7 @@ impl Sight<'_> {
         let times = self.memory.count_troubled(self.cluster, troubled.collect());
         let time = |ordinal: &Ordinal| times.get(ordinal).copied().unwrap_or_default();
         for (ordinal, pod) in pods.iter_mut() {
-            pod.troubled = time(ordinal);
+            pod.troubled = pod.troubled.max(time(ordinal));
         }
         let is_asked = missing.iter().any(|ordinal| time(ordinal) >= STUCK_AFTER);
         let said = if is_asked {
@@ -166,7 +155,12 @@ fn observe_pod(pod: &KubePod, image: String, away: Option<Duration>) -> Pod {
             .unwrap_or_default(),
         phase: phase(pod, away.is_some()),
         away,
-        troubled: Duration::ZERO,
+        // Each start of a node that crashes later would begin the count anew.
+        troubled: if pod.status.as_ref().is_some_and(is_crash_looping) {
+            STUCK_AFTER
+        } else {
+            Duration::ZERO
+        },
         image: is_running(pod).then(|| image.clone()),
         spec_image: image,
         has_crashed: has_crashed(pod),
@@ -229,24 +223,4 @@ pub(super) fn phase(pod: &KubePod, is_away: bool) -> PodPhase {
         );
     }
     stuck(status).map_or(PodPhase::NotReady, PodPhase::Stuck)
-}
-
-/// Why a container does not start.
-fn stuck(status: &PodStatus) -> Option<String> {
-    let containers = status
-        .init_container_statuses
-        .iter()
-        .chain(&status.container_statuses)
-        .flatten();
-    containers.into_iter().find_map(|container| {
-        let waiting = container.state.as_ref()?.waiting.as_ref()?;
-        let reason = waiting
-            .reason
-            .as_deref()
-            .filter(|reason| STUCK.contains(reason))?;
-        Some(match &waiting.message {
-            Some(message) => format!("{reason}: {message}"),
-            None => reason.to_owned(),
-        })
-    })
 }

@@ -22,11 +22,28 @@ pub(super) fn judge(
     vec![
         available(valid, observed),
         progressing(plan, failure),
-        degraded(observed, nodes, plan, failure, missing),
+        with_cause(degraded(observed, nodes, plan, failure, missing), observed),
         quorum(observed),
         balanced(valid, observed),
         storage(valid, observed),
     ]
+}
+
+/// Adds why a pod is down, where something more urgent such as a lost quorum gives the reason.
+fn with_cause(mut degraded: Verdict, observed: &Observed) -> Verdict {
+    let stuck = observed.pods.iter().find_map(|(ordinal, pod)| {
+        let PodPhase::Stuck(why) = &pod.phase else {
+            return None;
+        };
+        Some((ordinal, why))
+    });
+    if let Some((ordinal, why)) = stuck
+        && degraded.status == Truth::True
+        && !degraded.message.contains(why.as_str())
+    {
+        degraded.message = format!("{}. Pod {ordinal} does not start: {why}", degraded.message);
+    }
+    degraded
 }
 
 const SILENT: &str = "no member of the cluster answers the operator";
