@@ -2,6 +2,7 @@
 //!
 //! Invariant: a Job's name follows from the unique id of what it works for, so starting it twice starts it once.
 
+mod diagnosis;
 mod manifest;
 
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
@@ -17,6 +18,9 @@ pub(crate) use manifest::{Order, Target, selector};
 const NAME_CHARS: usize = 40;
 /// Characters of the owner's unique id in it.
 const UID_CHARS: usize = 8;
+/// Ends the message of a blocked Job, whose pod template cannot be changed.
+pub(crate) const REMEDY: &str =
+    ". Remove the cause; or change spec.jobs of the SyncCluster, then delete the Job";
 
 /// The images that Jobs run.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -70,6 +74,8 @@ impl Task {
 pub(crate) enum Progress {
     Absent,
     Running,
+    /// Its pod is not created, or does not start; why, and what to do. Kubernetes goes on trying.
+    Blocked(String),
     Succeeded(String),
     Failed(String),
 }
@@ -91,26 +97,29 @@ pub(crate) async fn progress(
     let end = conditions.find(|found| {
         found.status == "True" && ["Complete", "Failed"].contains(&found.type_.as_str())
     });
-    let Some(end) = end else {
-        return Ok(Progress::Running);
-    };
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let own = format!("controller-uid={}", job.uid().unwrap_or_default());
     let pods = pods.list(&ListParams::default().labels(&own)).await?;
     let last = pods.into_iter().max_by_key(Pod::creation_timestamp);
-    let words = last.and_then(last_words).or_else(|| end.message.clone());
+    let Some(end) = end else {
+        let obstacle = Box::pin(diagnosis::obstacle(client, &job, last.as_ref())).await;
+        return Ok(obstacle.map_or(Progress::Running, |why| {
+            Progress::Blocked(format!(
+                "the Job {} does not run: {why}{REMEDY}",
+                job.name_any()
+            ))
+        }));
+    };
+    let words = last
+        .as_ref()
+        .and_then(diagnosis::last_words)
+        .or_else(|| end.message.clone());
     let words = words.unwrap_or_default().trim().to_owned();
     Ok(if end.type_ == "Complete" {
         Progress::Succeeded(words)
     } else {
         Progress::Failed(words)
     })
-}
-
-fn last_words(pod: Pod) -> Option<String> {
-    let mut containers = pod.status?.container_statuses?.into_iter();
-    let own = containers.find(|found| found.name == manifest::CONTAINER)?;
-    own.state?.terminated?.message
 }
 
 /// Creates a Job, unless it exists.

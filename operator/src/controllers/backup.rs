@@ -27,6 +27,7 @@ use crate::{
     },
     events, finalizer,
     job::{self, Order, Progress, Target, Task},
+    kubernetes,
     transfer::Receipt,
 };
 
@@ -36,6 +37,8 @@ const WHILE_RUNNING: Duration = Duration::from_secs(5);
 const WHILE_BLOCKED: Duration = Duration::from_secs(30);
 /// How long a Job may take unless the spec says, in seconds.
 const TIMEOUT_SECONDS: u32 = 3_600;
+/// The reason while a Job has no pod that runs.
+const JOB_BLOCKED: &str = "JobBlocked";
 
 /// Takes a backup one step further.
 ///
@@ -100,7 +103,12 @@ impl Run<'_> {
                 self.report(self.status(BackupPhase::Running), "Running", &words)
                     .await
             }
+            Progress::Blocked(why) => {
+                self.report(self.status(BackupPhase::Running), JOB_BLOCKED, &why)
+                    .await
+            }
             Progress::Failed(why) => {
+                let why = self.with_obstacle(why);
                 self.report(self.status(BackupPhase::Failed), "BackupFailed", &why)
                     .await
             }
@@ -118,6 +126,22 @@ impl Run<'_> {
                 };
                 self.report(status, "Completed", "it is in its store").await
             }
+        }
+    }
+
+    /// A Job that has timed out says no more than that, and its pod is deleted.
+    fn with_obstacle(&self, failure: String) -> String {
+        let mut conditions = self
+            .backup
+            .status
+            .iter()
+            .flat_map(|status| &status.conditions);
+        match conditions.find(|condition| condition.reason == JOB_BLOCKED) {
+            Some(blocked) => format!(
+                "{failure}; before that, {}",
+                blocked.message.trim_end_matches(job::REMEDY)
+            ),
+            None => failure,
         }
     }
 
@@ -170,7 +194,10 @@ impl Run<'_> {
         };
         match self.start(Task::Save, cluster.as_ref(), Some(target)).await {
             Ok(()) => Ok(Requeue::requeue(Duration::ZERO)),
-            Err(error) => self.report(pending, "JobRefused", &error.to_string()).await,
+            Err(error) => {
+                self.report(pending, "JobRefused", &kubernetes::describe(&error))
+                    .await
+            }
         }
     }
 
@@ -179,7 +206,7 @@ impl Run<'_> {
             match job::progress(&self.context.client, Task::Delete, &self.backup.metadata).await? {
                 Progress::Succeeded(_) => return self.hold(false).await,
                 Progress::Running => return Ok(Requeue::requeue(WHILE_RUNNING)),
-                Progress::Failed(why) => why,
+                Progress::Failed(why) | Progress::Blocked(why) => why,
                 Progress::Absent => match self
                     .start(Task::Delete, self.cluster().await?.as_ref(), None)
                     .await
@@ -187,7 +214,7 @@ impl Run<'_> {
                     Ok(()) => return Ok(Requeue::requeue(WHILE_RUNNING)),
                     // That is when backups are needed most.
                     Err(error) if is_end_of_namespace(&error) => return self.hold(false).await,
-                    Err(error) => error.to_string(),
+                    Err(error) => kubernetes::describe(&error),
                 },
             };
         let why = format!(

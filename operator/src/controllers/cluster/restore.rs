@@ -94,6 +94,7 @@ pub(super) async fn observe(
         match job::progress(client, Task::Restore, &subject).await? {
             Progress::Succeeded(_) => None,
             Progress::Running => Some(Restore::Running),
+            Progress::Blocked(why) => Some(Restore::Blocked(why)),
             Progress::Failed(why) => Some(Restore::Blocked(format!(
                 "correct the cause, then delete the Job {} to try again: {why}",
                 Task::Restore.job(&subject)
