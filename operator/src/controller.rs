@@ -7,11 +7,12 @@
 
 mod backups;
 pub(crate) mod pace;
+pub(crate) mod secret_poll;
 
 use std::{sync::Arc, time::Instant};
 
 use futures::{
-    StreamExt as _,
+    Stream, StreamExt as _,
     future::{join, join_all, join5},
     stream,
 };
@@ -27,7 +28,7 @@ use kube::{
     runtime::{
         Controller,
         controller::{self, Action as Requeue},
-        reflector::ObjectRef,
+        reflector::{ObjectRef, Store},
         watcher,
     },
 };
@@ -183,6 +184,7 @@ async fn control(
     let monitors = served.pod_monitor.then(pod_monitor_resource);
     let dynamic = [Some(budgets), monitors].into_iter().flatten();
     let clusters = Controller::new(api::<Guarded>(client, scope), watcher::Config::default());
+    let deleted = lacking_secrets(Arc::clone(&context), clusters.store());
     dynamic
         .fold(clusters, |controller, resource| {
             let objects = dynamic_api(client, scope, &resource);
@@ -196,6 +198,7 @@ async fn control(
         .watches(api::<PersistentVolumeClaim>(client, scope), nodes, instance)
         .watches(api::<Pod>(client, scope), ours, instance)
         .reconcile_on(changes)
+        .reconcile_on(deleted)
         .graceful_shutdown_on(stop.cancelled_owned())
         .run(reconcile, again, Arc::clone(&context))
         .for_each(|result| {
@@ -213,6 +216,17 @@ async fn control(
             async {}
         })
         .await;
+}
+
+fn lacking_secrets(
+    context: Arc<Context>,
+    clusters: Store<Guarded>,
+) -> impl Stream<Item = ObjectRef<Guarded>> + Send + 'static {
+    secret_poll::missing(
+        context.client.clone(),
+        clusters,
+        move |cluster: &Guarded| context.memory.secrets(&named(cluster)),
+    )
 }
 
 /// The cluster that an object belongs to, by its label.

@@ -226,6 +226,7 @@ const OPERATOR: Crate = Crate {
             "controllers/cluster/identity + controllers/cluster/observed",
             "amount",
             "controller/pace",
+            "controller/secret_poll",
             "controllers/cluster/ports",
             "events",
             "finalizer",

@@ -28,7 +28,7 @@ pub(crate) async fn print(
     let each = all.iter().map(|pod| async move {
         let pod = pod.name_any();
         let copied = copy(pods, &pod, parameters).await;
-        copied.inspect_err(|error| say(&format!("{pod}: {error}")))
+        copied.inspect_err(|error| say(&format!("{pod}: {}", crate::describe(error))))
     });
     let copied = join_all(each).await;
     anyhow::ensure!(copied.iter().all(Result::is_ok), "some logs are missing");

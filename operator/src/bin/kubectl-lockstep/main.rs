@@ -42,10 +42,29 @@ async fn main() -> ExitCode {
     match Box::pin(run(Arguments::parse())).await {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
-            say(&format!("{error:#}"));
+            say(&describe(&error));
             ExitCode::from(FAILED)
         }
     }
+}
+
+/// An error and its causes, without the debug format that kube gives to the API server's answers.
+fn describe(error: &anyhow::Error) -> String {
+    let mut parts: Vec<String> = Vec::new();
+    for cause in error.chain() {
+        let boxed = cause
+            .downcast_ref::<Box<kube::Error>>()
+            .map(|boxed| &**boxed);
+        let of_kube = cause.downcast_ref::<kube::Error>().or(boxed);
+        let text = of_kube.map_or_else(|| cause.to_string(), kubernetes::describe);
+        if !parts.last().is_some_and(|last| last.contains(&text)) {
+            parts.push(text);
+        }
+        if matches!(of_kube, Some(kube::Error::Api(_))) {
+            break;
+        }
+    }
+    parts.join(": ")
 }
 
 /// Tells people something.

@@ -28,11 +28,14 @@ impl Pass {
     /// If it may not be read, or is not there.
     pub(crate) async fn of(secrets: &Api<Secret>, cluster: &str) -> anyhow::Result<Self> {
         let name = admin_secret(cluster);
-        let found = secrets.get(&name).await;
+        let found = secrets.get_opt(&name).await;
         let found = found.with_context(|| {
             format!(
                 "{cluster} uses TLS, and the Secret {name} with your certificate cannot be read"
             )
+        })?;
+        let found = found.with_context(|| {
+            format!("the Secret {name} with your certificate is missing. The operator writes it again within a minute, unless the cluster is paused; see `kubectl describe synccluster {cluster}`")
         })?;
         Self::write(&found).with_context(|| format!("the Secret {name}"))
     }

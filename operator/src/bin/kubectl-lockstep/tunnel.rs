@@ -65,7 +65,7 @@ impl Tunnel {
                     let tunnel = Arc::clone(&tunnel);
                     open.spawn(async move {
                         if let Err(error) = tunnel.carry(connection).await {
-                            say(&format!("{error:#}"));
+                            say(&crate::describe(&error));
                         }
                     });
                 }

@@ -32,6 +32,8 @@ struct Seen {
     refused_growth: Option<(RefusedGrowth, Instant)>,
     /// By kind and name: the digest of what was last applied, and the object's version after that.
     applied: BTreeMap<(&'static str, String), (u64, String)>,
+    /// The Secrets that it should have.
+    secrets: Vec<String>,
     /// The last step, and how often it has been the same before.
     step: (&'static str, u32),
     /// By aspect: the digest of its state, and since when.
@@ -142,6 +144,19 @@ impl Memory {
         let mut seen = self.seen.lock();
         let applied = &mut seen.entry(cluster.clone()).or_default().applied;
         applied.insert((kind, name.to_owned()), (digest, version));
+    }
+
+    /// Notes the names of the Secrets that the operator writes for a cluster.
+    pub fn expect_secrets(&self, cluster: &ObjectRef<SyncCluster>, names: Vec<String>) {
+        self.seen.lock().entry(cluster.clone()).or_default().secrets = names;
+    }
+
+    /// The names that were last noted.
+    pub fn secrets(&self, cluster: &ObjectRef<SyncCluster>) -> Vec<String> {
+        let seen = self.seen.lock();
+        seen.get(cluster)
+            .map(|seen| seen.secrets.clone())
+            .unwrap_or_default()
     }
 
     /// Volumes could not be enlarged.

@@ -1,7 +1,7 @@
 //! When resources are reconciled: whenever their object changes, or the cluster that they wait for does.
 //!
-//! Invariant: as of clusters: one task at a time for each, longer and longer pauses where something fails, and nothing
-//! is asked of the API server while nothing happens.
+//! Invariant: as of clusters: one task at a time for each, longer and longer pauses where something fails, and
+//! while nothing happens the API server is only asked about Secrets.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -25,7 +25,10 @@ use tokio_util::sync::CancellationToken;
 use super::{External, ReconcileError, reconcile, tenant};
 use crate::{
     context::Context,
-    controller::pace::{self, LONGEST, api, retry_after},
+    controller::{
+        pace::{self, LONGEST, api, retry_after},
+        secret_poll,
+    },
     crd::v1alpha1::{ServiceKind, Services, SyncCluster},
     health::Health,
 };
@@ -55,7 +58,9 @@ pub async fn run<K: External>(
             Vec::new()
         }
     });
+    let deleted = secret_poll::missing(client.clone(), objects.store(), secrets::<K>);
     objects
+        .reconcile_on(deleted)
         .reconcile_on(changes.flat_map(stream::iter))
         .with_config(pace::config())
         .graceful_shutdown_on(stop.cancelled_owned())
@@ -120,6 +125,12 @@ fn concerned<K: External>(
     concerned
         .map(|object| ObjectRef::from_obj(&*object))
         .collect()
+}
+
+/// An object that is not as wanted may never have had its Secret.
+fn secrets<K: External>(object: &Guarded<K>) -> Vec<String> {
+    let ready = object.0.iter().filter(|read| is_as_wanted(*read));
+    ready.filter_map(K::binding).map(str::to_owned).collect()
 }
 
 fn cluster_of<K: External>(object: &K) -> (Option<String>, String) {

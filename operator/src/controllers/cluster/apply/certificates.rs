@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{
     Api, Client, ResourceExt as _,
     api::{DynamicObject, Patch, PatchParams},
+    runtime::reflector::ObjectRef,
 };
 use serde_json::json;
 
@@ -78,6 +79,9 @@ impl Applier<'_> {
         secrets: &[Secret],
         news: &BTreeMap<String, String>,
     ) -> Result<(), ApplyError> {
+        let cluster = ObjectRef::new(&self.valid.name).within(&self.valid.namespace);
+        self.memory
+            .expect_secrets(&cluster, secrets.iter().map(Secret::name_any).collect());
         for secret in secrets {
             self.apply("Secret", &secret.name_any(), secret).await?;
         }
