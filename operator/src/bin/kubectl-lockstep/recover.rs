@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
-    core::v1::{PersistentVolumeClaim, Pod, PodSpec},
+    core::v1::{PersistentVolumeClaim, Pod, PodTemplateSpec},
 };
 use kube::{
     Api, Client, ResourceExt as _,
@@ -103,7 +103,7 @@ async fn stop(
     pods: &Api<Pod>,
     cluster: &str,
     survivors: &[String],
-) -> anyhow::Result<PodSpec> {
+) -> anyhow::Result<PodTemplateSpec> {
     change::hibernate(clusters, cluster, Switch::On).await?;
     until("the remaining nodes have stopped", async || {
         let set = sets
@@ -115,9 +115,7 @@ async fn stop(
         let have_stopped = running
             .iter()
             .all(|pod| !survivors.contains(&pod.name_any()));
-        Ok(set
-            .and_then(|set| set.template.spec)
-            .filter(|_| have_stopped))
+        Ok(set.map(|set| set.template).filter(|_| have_stopped))
     })
     .await
 }
