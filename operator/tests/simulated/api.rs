@@ -72,7 +72,8 @@ fn handle(
     query: &str,
     body: &Value,
 ) -> Result<Value, Refused> {
-    if path.contains("/events") {
+    // Tests plant the events that are asked for by unique id.
+    if path.contains("/events") && !query.contains("involvedObject.uid") {
         return Ok(match method.as_str() {
             "GET" => {
                 json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": world.creation_failures()})

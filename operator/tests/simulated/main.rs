@@ -13,6 +13,7 @@ mod health;
 mod killed;
 mod member;
 mod objects;
+mod policies;
 mod queues;
 mod random;
 mod releases;

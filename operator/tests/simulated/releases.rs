@@ -16,7 +16,7 @@ use crate::{
 
 /// The cluster versions that an image supports. Those with other names hold the third release.
 pub(crate) fn versions(image: &str) -> (u32, u32) {
-    match image {
+    match image.trim_start_matches(crate::policies::MIRROR) {
         "first" => (1, 1),
         "second" => (2, 2),
         "fourth" => (3, 4),

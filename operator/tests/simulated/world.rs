@@ -120,6 +120,8 @@ pub(crate) struct World {
     pub(crate) is_growth_undone: bool,
     /// A network policy keeps the operator from the nodes.
     pub(crate) is_port_closed: bool,
+    /// The kind in which a webhook points the nodes' image at a mirror.
+    pub(crate) mirrored: Option<&'static str>,
     /// What the members keep for their clients.
     pub(crate) queues: Queues,
     pub(crate) topics: crate::topics::Topics,
@@ -171,6 +173,7 @@ impl World {
             largest_volume: u64::MAX,
             is_growth_undone: false,
             is_port_closed: false,
+            mirrored: None,
             queues: Queues::default(),
             topics: BTreeMap::new(),
             namespaces: Namespaces::new(),
@@ -525,6 +528,9 @@ impl World {
             merge(&mut object, patch);
         }
         canonicalize_sizes(&mut object);
+        if plural == "statefulsets" && self.mirrored == Some(plural) {
+            crate::policies::mirror(&mut object["spec"]["template"]);
+        }
         if before.as_ref().is_some_and(|before| same(before, &object)) {
             return Ok(object);
         }
@@ -984,6 +990,9 @@ impl World {
             }
             self.check_image(template);
             let mut made = template.clone();
+            if self.mirrored == Some("pods") {
+                crate::policies::mirror(&mut made);
+            }
             made["metadata"]["name"] = json!(format!("demo-{ordinal}"));
             made["metadata"]["uid"] = json!(self.number());
             made["metadata"]["creationTimestamp"] = json!(Timestamp::now().to_string());
