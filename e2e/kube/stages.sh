@@ -20,7 +20,7 @@ readonly sharing_the_operator=(
 )
 # These stop, change or watch the operator, so each lane has its own, with `watchNamespaces`.
 readonly with_own_operators=(
-    'from_7544b96 stranded'
+    'from_7544b96 stranded strict'
     'operators keys operator_killed'
     'upgrade_nodes upgrade health gitops operator_name'
 )
