@@ -44,7 +44,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [lockstep.dev]
   resources: [syncbackupschedules]
-  verbs: [get, list, watch]
+  verbs: [get, list, watch, patch]
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, create]

@@ -24,10 +24,7 @@ use super::{
 };
 use crate::{
     context::Context,
-    controllers::{
-        backup,
-        schedule::{self, SCHEDULE_LABEL},
-    },
+    controllers::{backup, schedule},
     crd::v1alpha1::{SyncBackup, SyncBackupSchedule},
     health::Health,
 };
@@ -50,10 +47,10 @@ pub(super) async fn run(
     };
     let backup = ApiResource::erase::<SyncBackup>(&());
     let schedule = ApiResource::erase::<SyncBackupSchedule>(&());
-    let scheduled = watcher::Config::default().labels(SCHEDULE_LABEL);
+    let scheduled = watcher::Config::default().labels(SyncBackup::SCHEDULE_LABEL);
     let schedules =
         of(&schedule).watches_with(api(&backup), backup.clone(), scheduled, move |backup| {
-            let name = backup.labels().get(SCHEDULE_LABEL)?;
+            let name = backup.labels().get(SyncBackup::SCHEDULE_LABEL)?;
             Some(ObjectRef::new_with(name, schedule.clone()).within(&backup.namespace()?))
         });
     let backups = drive(of(&backup), context, health, |namespace, name, context| {

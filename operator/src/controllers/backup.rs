@@ -1,7 +1,9 @@
 //! Reconciles a `SyncBackup`: one Job saves it, and another may delete it.
 //!
-//! Invariants: a backup that has ended never runs again. Its file is named after its unique id, so it can neither
-//! overwrite nor delete another's.
+//! Invariants: a backup that has ended never runs again, even if its object is restored. Its file is named after its
+//! first unique id, so it can neither overwrite nor delete another's.
+
+mod restored;
 
 use std::time::Duration;
 
@@ -22,14 +24,15 @@ use crate::{
         ports::CLIENT_PORT,
     },
     crd::v1alpha1::{
-        BackupPhase, BackupStatus, Condition, ConditionKind, Disposal, Source, SyncBackup,
-        SyncCluster,
+        BackupPhase, BackupRecord, BackupStatus, Condition, ConditionKind, Disposal, Source,
+        SyncBackup, SyncCluster,
     },
     events, finalizer,
     job::{self, Order, Progress, Target, Task},
     kubernetes,
     transfer::Receipt,
 };
+use restored::Original;
 
 /// How often a running Job is looked at. Jobs are not watched: that would take the right to list them all.
 const WHILE_RUNNING: Duration = Duration::from_secs(5);
@@ -52,6 +55,8 @@ pub async fn reconcile(namespace: &str, name: &str, context: &Context) -> kube::
     let is_held = finalizer::is_held(&backup.metadata);
     let is_deleted = backup.metadata.deletion_timestamp.is_some();
     let takes_file = backup.spec.deletion_policy == Disposal::Delete;
+    // A copy in another namespace shares its file with the original.
+    let owns_file = backup.file().starts_with(&format!("{namespace}/"));
     let phase = backup.phase();
     let run = Run {
         context,
@@ -61,14 +66,17 @@ pub async fn reconcile(namespace: &str, name: &str, context: &Context) -> kube::
     };
     match phase {
         _ if is_deleted && !is_held => Ok(Requeue::await_change()),
-        BackupPhase::Completed if is_deleted && takes_file => match Box::pin(run.delete()).await {
-            Err(error)
-                if finalizer::is_stranded(&context.client, &run.backup.metadata, &error).await =>
-            {
-                run.hold(false).await
+        BackupPhase::Completed if is_deleted && takes_file && owns_file => {
+            match Box::pin(run.delete()).await {
+                Err(error)
+                    if finalizer::is_stranded(&context.client, &run.backup.metadata, &error)
+                        .await =>
+                {
+                    run.hold(false).await
+                }
+                done => done,
             }
-            done => done,
-        },
+        }
         _ if is_deleted => run.hold(false).await,
         _ if is_held != takes_file => run.hold(takes_file).await,
         BackupPhase::Pending | BackupPhase::Running => Box::pin(run.save()).await,
@@ -87,14 +95,19 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn file(&self) -> String {
-        let (cluster, name) = (&self.backup.spec.cluster_ref.name, self.backup.name_any());
-        let uid = self.backup.uid().unwrap_or_default();
-        // File systems allow 255 bytes.
-        format!("{}/{cluster}/{name:.200}-{uid}.backup", self.namespace)
-    }
-
     async fn save(&self) -> kube::Result<Requeue> {
+        match restored::original(&self.backup) {
+            Some(Original::Ended(status)) => {
+                self.write(status).await?;
+                return Ok(Requeue::requeue(Duration::ZERO));
+            }
+            Some(Original::Unknown(why)) => {
+                return self
+                    .report(self.status(BackupPhase::Failed), "OutcomeUnknown", &why)
+                    .await;
+            }
+            None => {}
+        }
         let metadata = &self.backup.metadata;
         match job::progress(&self.context.client, Task::Save, metadata).await? {
             Progress::Absent => self.begin().await,
@@ -119,7 +132,7 @@ impl Run<'_> {
                     .map(|receipt| (receipt.bytes, receipt.sha256))
                     .unzip();
                 let status = BackupStatus {
-                    file: Some(self.file()),
+                    file: Some(self.backup.file()),
                     bytes,
                     sha256,
                     ..self.status(BackupPhase::Completed)
@@ -243,7 +256,7 @@ impl Run<'_> {
             owner: self.backup.owner_ref(&()).filter(|_| task != Task::Delete),
             source: &Source {
                 store: spec.store.clone(),
-                file: self.file(),
+                file: self.backup.file(),
                 sha256: None,
             },
             cluster: (&spec.cluster_ref.name, cluster.map(|cluster| &cluster.spec)),
@@ -317,9 +330,32 @@ impl Run<'_> {
         }))
     }
 
+    /// Copies a status into the annotation. Returns the object's resource version afterwards.
+    async fn record(&self, status: &BackupStatus) -> kube::Result<Option<String>> {
+        let version = self.backup.resource_version();
+        let text = if status.phase == BackupPhase::Pending {
+            String::new()
+        } else {
+            serde_json::to_string(&self.backup.record_of(status.clone()))
+                .map_err(kube::Error::SerdeError)?
+        };
+        if self.backup.annotations().get(BackupRecord::ANNOTATION) == Some(&text) {
+            return Ok(version);
+        }
+        let patch = Patch::Merge(
+            json!({"metadata": {"resourceVersion": version, "annotations": {(BackupRecord::ANNOTATION): text}}}),
+        );
+        let name = self.backup.name_any();
+        let patched = self
+            .api
+            .patch_metadata(&name, &PatchParams::default(), &patch)
+            .await?;
+        Ok(patched.metadata.resource_version)
+    }
+
     async fn write(&self, status: BackupStatus) -> kube::Result<()> {
+        let version = self.record(&status).await?;
         if self.backup.status.as_ref() != Some(&status) {
-            let version = self.backup.resource_version();
             let patch =
                 Patch::Merge(json!({"metadata": {"resourceVersion": version}, "status": status}));
             self.api

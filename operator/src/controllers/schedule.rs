@@ -20,15 +20,15 @@ use crate::{
     context::Context,
     controllers::cluster::WHILE_WELL,
     crd::v1alpha1::{
-        Condition, ConditionKind, Disposal, SyncBackup, SyncBackupSchedule, SyncBackupSpec,
-        SyncCluster,
+        BackupRecord, Condition, ConditionKind, Disposal, SyncBackup, SyncBackupSchedule,
+        SyncBackupSpec, SyncCluster,
     },
     finalizer, metrics,
+    secret::is_name,
 };
 
-/// On a backup: the name of its schedule. Without this label retention leaves it alone.
-pub(crate) const SCHEDULE_LABEL: &str = "lockstep.dev/schedule";
-/// And its unique id: a schedule that is created anew, perhaps for an empty cluster, must not expire the old backups.
+/// On a backup: the first unique id of its schedule, which has it as an annotation too. So a restored schedule keeps its
+/// backups, and one that is created anew, perhaps for an empty cluster, does not expire them.
 const UID_LABEL: &str = "lockstep.dev/schedule-uid";
 
 /// How late the next reconcile may be before a failing schedule counts as deleted.
@@ -50,16 +50,19 @@ pub async fn reconcile(
         return Ok(Requeue::await_change());
     };
     let api: Api<SyncBackup> = Api::namespaced(context.client.clone(), namespace);
-    let own = format!("{UID_LABEL}={}", schedule.uid().unwrap_or_default());
+    let uid = first_uid(&schedules, &schedule).await?;
+    let own = format!("{UID_LABEL}={uid}");
     let mut backups = api.list(&ListParams::default().labels(&own)).await?.items;
-    backups.retain(|backup| backup.labels().contains_key(SCHEDULE_LABEL));
+    backups.retain(|backup| {
+        backup.labels().get(SyncBackup::SCHEDULE_LABEL) == schedule.metadata.name.as_ref()
+    });
     let mut status = schedule.status.clone().unwrap_or_default();
     let mut pause = WHILE_WELL;
     let (is_ready, reason, message) = match plan::plan(&schedule, &backups, now) {
         Err(problem) => (false, "InvalidSpec", problem.to_string()),
         Ok(plan) => {
             if let Some(due) = plan.due {
-                create(&api, &schedule, due).await?;
+                create(&api, &schedule, &uid, due).await?;
                 status.last_schedule_time = Some(Time(due));
             }
             for backup in &plan.expired {
@@ -104,10 +107,30 @@ pub async fn reconcile(
     Ok(Requeue::requeue(pause))
 }
 
+/// Reads the annotation [`UID_LABEL`], or writes it.
+async fn first_uid(
+    api: &Api<SyncBackupSchedule>,
+    schedule: &SyncBackupSchedule,
+) -> kube::Result<String> {
+    if let Some(uid) = schedule
+        .annotations()
+        .get(UID_LABEL)
+        .filter(|uid| is_name(uid))
+    {
+        return Ok(uid.clone());
+    }
+    let uid = schedule.uid().unwrap_or_default();
+    let patch = Patch::Merge(json!({"metadata": {"uid": uid, "annotations": {UID_LABEL: uid}}}));
+    api.patch_metadata(&schedule.name_any(), &PatchParams::default(), &patch)
+        .await?;
+    Ok(uid)
+}
+
 /// The backup is named after its time, so creating it twice creates it once.
 async fn create(
     api: &Api<SyncBackup>,
     schedule: &SyncBackupSchedule,
+    uid: &str,
     due: Timestamp,
 ) -> kube::Result<()> {
     let name = format!("{}-{}", schedule.name_any(), due.strftime("%Y%m%d-%H%M"));
@@ -119,9 +142,12 @@ async fn create(
     };
     let mut backup = SyncBackup::new(&name, spec);
     backup.labels_mut().extend([
-        (SCHEDULE_LABEL.to_owned(), schedule.name_any()),
-        (UID_LABEL.to_owned(), schedule.uid().unwrap_or_default()),
+        (SyncBackup::SCHEDULE_LABEL.to_owned(), schedule.name_any()),
+        (UID_LABEL.to_owned(), uid.to_owned()),
     ]);
+    backup
+        .annotations_mut()
+        .insert(BackupRecord::ANNOTATION.to_owned(), String::new());
     match api.create(&PostParams::default(), &backup).await {
         Err(kube::Error::Api(answer)) if answer.code == 409 => Ok(()),
         created => created.map(drop),

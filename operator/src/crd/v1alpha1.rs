@@ -15,6 +15,7 @@
 
 mod auth;
 mod backup;
+mod backup_record;
 mod cache;
 mod external;
 mod jobs;
@@ -46,6 +47,7 @@ pub use backup::{
     BackupPhase, BackupStatus, Retention, ScheduleStatus, SyncBackup, SyncBackupSchedule,
     SyncBackupScheduleSpec, SyncBackupSpec,
 };
+pub(crate) use backup_record::BackupRecord;
 pub use cache::{Backing, Eviction, RedisBacking, SyncCache, SyncCacheSpec, WritePolicy};
 pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRef};
 pub use jobs::{JobResources, Jobs};

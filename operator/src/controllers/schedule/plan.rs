@@ -66,7 +66,7 @@ pub fn plan<'a>(
     });
     let (leaving, mut own): (Vec<_>, Vec<_>) =
         own.partition(|backup| backup.metadata.deletion_timestamp.is_some());
-    own.sort_by_key(|backup| Reverse((backup.creation_timestamp(), backup.name_any())));
+    own.sort_by_cached_key(|backup| Reverse((backup.created(), backup.name_any())));
     let newest =
         |phases: &[BackupPhase]| own.iter().find(|backup| phases.contains(&backup.phase()));
     let last = schedule
@@ -91,8 +91,7 @@ pub fn plan<'a>(
         due: (is_due && unfinished.is_none()).then_some(previous),
         next,
         expired,
-        last_success: newest(&[BackupPhase::Completed])
-            .and_then(|backup| backup.creation_timestamp()),
+        last_success: newest(&[BackupPhase::Completed]).and_then(|backup| backup.created()),
         trouble: overdue
             .or_else(|| failed.map(|backup| ("BackupFailed", backup.name_any())))
             .or_else(|| undeleted(&leaving)),
@@ -159,9 +158,8 @@ fn expired<'a>(
                 "keepLast must be at least 1, and keepFor a time such as 720h",
             ));
         };
-        let age = |backup: &SyncBackup| {
-            Duration::try_from(now.duration_since(backup.creation_timestamp()?.0)).ok()
-        };
+        let age =
+            |backup: &SyncBackup| Duration::try_from(now.duration_since(backup.created()?.0)).ok();
         // A cluster that was lost and created anew is empty: its backups replace none of the old one's.
         let id = |backup: &'a SyncBackup| backup.status.as_ref()?.cluster_id.as_ref();
         let current = of(BackupPhase::Completed).next().and_then(id);
