@@ -17,6 +17,7 @@ pub mod job;
 pub mod kubernetes;
 pub mod lease;
 pub mod limit_range;
+mod managed_fields;
 pub mod members;
 pub mod metrics;
 mod pod_status;

@@ -4,6 +4,7 @@
 //! functions. An invalid spec changes nothing: the last valid one applies. A paused cluster is not
 //! touched. Both yield to what a user says to protect volumes.
 
+pub mod adoption;
 pub mod apply;
 mod autogrow;
 pub mod build;
@@ -162,6 +163,9 @@ async fn steps(
     };
     if let Some(other) = keeper::other(context, seen.keeper.as_deref()).await {
         return Ok(report_other(cluster, context, &other).await);
+    }
+    if let Some(requeue) = Box::pin(adoption::advance(cluster, context, &seen)).await? {
+        return Ok(requeue);
     }
     let (decided, invalid) = match decide(cluster, &seen, context, unread) {
         Ok(decided) => (decided, None),

@@ -6,6 +6,7 @@ mod address;
 mod binding;
 pub mod definition;
 mod gateway;
+mod restored;
 mod service;
 mod tokens;
 

@@ -11,12 +11,12 @@ use crate::{
     world::Shared,
 };
 
-fn store() -> Value {
+pub(crate) fn store() -> Value {
     json!({"s3": {"bucket": "b", "prefix": "p/"}})
 }
 
 /// Ends the Jobs that run; gives the verb and the file of each.
-fn end_jobs(world: &Shared, end: &str) -> Vec<String> {
+pub(crate) fn end_jobs(world: &Shared, end: &str) -> Vec<String> {
     let mut world = world.lock();
     let running = world
         .list("jobs")
@@ -36,7 +36,7 @@ fn end_jobs(world: &Shared, end: &str) -> Vec<String> {
 }
 
 /// New operators reconcile everything at noon of a day, again and again; gives the Jobs that ran.
-async fn day(world: &Shared, client: &Client, day: u32, end: &str) -> Vec<String> {
+pub(crate) async fn day(world: &Shared, client: &Client, day: u32, end: &str) -> Vec<String> {
     let now = format!("2026-01-{day:02}T12:00:00Z").parse().unwrap();
     let mut ran = Vec::new();
     for _ in 0..8 {
@@ -103,12 +103,12 @@ async fn only_a_newer_backup_costs_an_older_its_file() {
     members.abort();
 }
 
-fn bootstrap() -> Value {
+pub(crate) fn bootstrap() -> Value {
     json!({"bootstrap": {"recovery": {"source": {"store": store(), "file": "f"}}}})
 }
 
 #[track_caller]
-fn assert_open(world: &Shared, is_open: bool) {
+pub(crate) fn assert_open(world: &Shared, is_open: bool) {
     let world = world.lock();
     let service = world.get("services", "demo").unwrap();
     assert_eq!(

@@ -18,6 +18,7 @@ mod queues;
 mod random;
 mod releases;
 mod remedies;
+mod restored;
 mod sizes;
 mod states;
 mod tls;

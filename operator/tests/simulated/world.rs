@@ -384,6 +384,13 @@ impl World {
         self.revision += 1;
     }
 
+    /// All volumes are empty, and the cluster that is founded on them gets this id.
+    pub(crate) fn wipe(&mut self, id: &str) {
+        self.members.clear();
+        self.shards.clear();
+        self.recover(id);
+    }
+
     /// Somebody annotates the SyncCluster.
     pub(crate) fn annotate(&mut self, annotation: &str, value: &Value) {
         let mut cluster = self.cluster();

@@ -233,6 +233,7 @@ const OPERATOR: Crate = Crate {
             "health",
             "kubernetes",
             "lease",
+            "managed_fields",
             "metrics",
             "pod_status",
             "secret",

@@ -35,7 +35,7 @@ use super::{
     plan::Release,
     validate::Valid,
 };
-use crate::served::Served;
+use crate::{managed_fields, served::Served};
 
 pub use action::{ActionError, carry_out};
 pub use certificates::retain_authority;
@@ -361,6 +361,11 @@ impl Applier<'_> {
             let name = name.to_owned();
             return Err(ApplyError::Foreign { what, name });
         }
+        let version = managed_fields::reclaim(api, MANAGER, &found, object.meta());
+        let version = Box::pin(version)
+            .await
+            .map_err(refused(what))?
+            .unwrap_or_default();
         // The unique id keeps another of its name from being taken that has come meanwhile.
         let mut object = serde_json::to_value(object)
             .map_err(|error| refused(what)(kube::Error::SerdeError(error)))?;
@@ -371,7 +376,6 @@ impl Applier<'_> {
         // to the next reconcile, for ever.
         let cluster = ObjectRef::new(&self.valid.name).within(&self.valid.namespace);
         let digest = digest(&object);
-        let version = found.resource_version.unwrap_or_default();
         if self
             .memory
             .is_applied(&cluster, (what, name), digest, &version)

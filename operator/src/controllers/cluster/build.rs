@@ -82,6 +82,8 @@ pub const CERTIFICATES_ANNOTATION: &str = "lockstep.dev/certificates";
 pub const NODE_ID_ANNOTATION: &str = "lockstep.dev/node-id";
 /// On a claim whose node speaks TLS: a new SyncCluster on retained volumes goes on as they were.
 pub const TLS_ANNOTATION: &str = "lockstep.dev/tls";
+/// On a claim: the `NAMESPACE/NAME` of the SyncCluster that it has served.
+pub const ORIGIN_ANNOTATION: &str = "lockstep.dev/origin";
 /// On a claim whose node encrypts its data.
 pub const ENCRYPTED_ANNOTATION: &str = "lockstep.dev/encrypted";
 /// On a StatefulSet and its claims, until the backup that they start from is restored.

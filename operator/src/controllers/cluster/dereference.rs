@@ -23,6 +23,7 @@ use k8s_openapi::{
 use kube::{Api, Client, ResourceExt as _, core::PartialObjectMeta, runtime::reflector::ObjectRef};
 
 use super::{
+    adoption::Adoption,
     build::{
         ACCOUNT_ANNOTATION, CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
         MANAGED_BY_LABEL, MANAGER, NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
@@ -72,6 +73,8 @@ pub struct Dereferenced {
     pub volumes: BTreeMap<Ordinal, PersistentVolumeClaim>,
     /// What is left of the restore that the cluster starts from.
     pub restore: Option<Restore>,
+    /// What shows that objects were restored.
+    pub adoption: Adoption,
     /// Pods that are yet to be told their machines' zones.
     pub unzoned: Vec<Unzoned>,
     /// Which operators keep the cluster, if any do.
@@ -144,7 +147,9 @@ pub async fn dereference(
     let offers = tls::offers(set, &pods);
     let last_spec = set.and_then(last_spec);
     let last = last_spec.as_ref();
-    let restore = Box::pin(restore::observe(client, cluster, last, set, &volumes)).await;
+    let adoption = Adoption::read(&live.metadata, set);
+    let restore = restore::observe(client, cluster, last, set, &volumes, &adoption);
+    let restore = Box::pin(restore).await;
     let pinned = noted_cluster(&live);
     let answers = members::ask(&doors, &name, pinned.as_ref()).await;
     let heard = members::hear(answers, &name, pinned.as_ref(), electorate(cluster, set));
@@ -166,6 +171,7 @@ pub async fn dereference(
     Ok(Dereferenced {
         limit_ranges: limit_ranges.map_err(unreadable("the LimitRanges"))?,
         account_name,
+        adoption,
         check_uid,
         certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers, &pods).await?,
         founded,

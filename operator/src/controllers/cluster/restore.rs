@@ -9,6 +9,7 @@ use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PersistentVolumeClaim};
 use kube::{Api, Client, ResourceExt as _, api::ObjectMeta};
 
 use super::{
+    adoption::Adoption,
     apply::ApplyError,
     build::{CLUSTER_ID_ANNOTATION, RESTORING_ANNOTATION, admin_secret, owner, pod_host},
     observed::Ordinal,
@@ -83,10 +84,13 @@ pub(super) async fn observe(
     last: Option<&SyncClusterSpec>,
     set: Option<&StatefulSet>,
     volumes: &Volumes,
+    adoption: &Adoption,
 ) -> kube::Result<Option<Restore>> {
     let mut specs = [Some(&cluster.spec), last].into_iter().flatten();
     let bootstrap = specs.find_map(|spec| spec.bootstrap.as_ref());
-    let Some(bootstrap) = bootstrap.filter(|_| is_unfinished(set, volumes)) else {
+    let Some(bootstrap) =
+        bootstrap.filter(|_| adoption.has_new_volumes() || is_unfinished(set, volumes))
+    else {
         return Ok(None);
     };
     let subject = subject(cluster, volumes);

@@ -32,6 +32,10 @@ pub enum Outcome<'a> {
     Invalid(&'a str),
     /// What there is could not be read, for some time now, in words.
     Unread(&'a str),
+    /// A restored object is not acted upon yet; why, in words.
+    Adopting(&'a str),
+    /// The volumes come from another namespace or name, in words.
+    VolumesMoved(&'a str),
     /// It was acted upon.
     Valid {
         /// The spec.
@@ -93,6 +97,14 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
         Outcome::Unread(why) => {
             UNREADABLE.clone_into(&mut status.phase);
             unknown(UNREADABLE, why)
+        }
+        Outcome::Adopting(why) => {
+            ADOPTING.clone_into(&mut status.phase);
+            adopting(why)
+        }
+        Outcome::VolumesMoved(why) => {
+            VOLUMES_MOVED.clone_into(&mut status.phase);
+            unknown(VOLUMES_MOVED, why)
         }
         Outcome::Valid {
             valid,
@@ -176,6 +188,19 @@ fn date(
 const AS_WANTED: &str = "AsWanted";
 const INVALID: &str = "InvalidSpec";
 const UNREADABLE: &str = "Unreadable";
+const VOLUMES_MOVED: &str = "VolumesMoved";
+pub(super) const ADOPTING: &str = "Adopting";
+
+/// The cluster is not available yet, and nothing is wrong.
+fn adopting(why: &str) -> Vec<Verdict> {
+    let mut verdicts = unknown(ADOPTING, why);
+    for verdict in &mut verdicts {
+        if verdict.kind == ConditionKind::Available || verdict.status != Truth::Unknown {
+            verdict.status = Truth::of(verdict.kind == ConditionKind::Progressing);
+        }
+    }
+    verdicts
+}
 
 /// Nothing is known about the cluster, beyond why.
 fn unknown(reason: &'static str, why: &str) -> Vec<Verdict> {

@@ -16,7 +16,7 @@ use lockstep_model::subject::{Role, Subject};
 use super::{
     address::Address,
     definition::{Definition, name, secret_name},
-    gateway,
+    gateway, restored,
     tokens::{HISTORY_ANNOTATION, History, Tokens},
 };
 use crate::{
@@ -31,6 +31,7 @@ use crate::{
         external::{Scene, SecretError, tenant::cluster_namespace},
     },
     crd::v1alpha1::{Disposal, Proof, Protocols, SyncUser},
+    managed_fields,
     secret::{self, Files},
     token::Token,
 };
@@ -76,6 +77,11 @@ pub(super) async fn write(
             "the Secret {name} is not this user's: set spec.secretName to another"
         )));
     }
+    if found.is_none() && restored::expects_secret(user) {
+        return Err(unusable(format!(
+            "this object was restored: waiting briefly for its Secret {name}, before making a new one"
+        )));
+    }
     let found = found.unwrap_or_default();
     let held = secret::files(found.clone());
     // A token is for one cluster: another one could use it there.
@@ -91,6 +97,7 @@ pub(super) async fn write(
     if tokens.current.is_some() || user.spec.authentication.kind != Proof::Token {
         let files = entries(user, scene, &held, tokens.current.as_ref()).await?;
         store(user, scene, found, files, &tokens.history).await?;
+        restored::note_secret(scene.client, user).await?;
     } else if given.is_none() {
         return Ok(());
     }
@@ -122,10 +129,9 @@ async fn store(
     {
         return Ok(());
     }
-    let secret = Secret {
+    let mut secret = Secret {
         metadata: ObjectMeta {
             name: Some(name.to_owned()),
-            resource_version: found.metadata.resource_version,
             labels: Some([(MANAGED_BY_LABEL.to_owned(), MANAGER.to_owned())].into()),
             annotations: Some(annotations),
             owner_references: Some(owner.into_iter().collect()),
@@ -136,6 +142,8 @@ async fn store(
         ..Secret::default()
     };
     let secrets: Api<Secret> = Api::namespaced(scene.client.clone(), &namespace);
+    secret.metadata.resource_version =
+        managed_fields::reclaim(&secrets, MANAGER, &found.metadata, &secret.metadata).await?;
     secrets
         .patch(
             name,

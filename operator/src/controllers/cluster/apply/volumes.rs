@@ -7,15 +7,16 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{Patch, PatchParams},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{ApplyError, VOLUME_MANAGER, claim_name, refused};
 use crate::{
     controllers::cluster::{
         build::{
             CLUSTER_ID_ANNOTATION, CLUSTER_VERSION_ANNOTATION, ENCRYPTED_ANNOTATION,
-            IMAGE_ANNOTATION, MIGRATING_ANNOTATION, REPLICATION_FACTOR_ANNOTATION,
-            RESTORING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION, selector,
+            IMAGE_ANNOTATION, MIGRATING_ANNOTATION, ORIGIN_ANNOTATION,
+            REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION,
+            selector,
         },
         dereference::Dereferenced,
         identity::{ClusterId, Identity},
@@ -57,9 +58,10 @@ pub async fn retain_volumes(
 fn notes(
     valid: &Valid,
     cluster: Option<ClusterId>,
+    origin: Option<String>,
     record: Option<&Record>,
     found: Option<&PersistentVolumeClaim>,
-) -> [(&'static str, Option<String>); 9] {
+) -> [(&'static str, Option<String>); 10] {
     let or_kept = |key: &'static str, value: Option<String>| {
         (
             key,
@@ -85,6 +87,7 @@ fn notes(
             ),
             None => or_kept(MIGRATING_ANNOTATION, None),
         },
+        or_kept(ORIGIN_ANNOTATION, origin),
         or_kept(IMAGE_ANNOTATION, record.map(|one| one.image.clone())),
         or_kept(SHARDS_ANNOTATION, founding(valid.spec.shards)),
         or_kept(
@@ -107,6 +110,31 @@ fn notes(
     ]
 }
 
+/// Applies a patch, and removes the unwanted annotations that stay because the program that restored the claim owns them.
+async fn apply_claim(
+    claims: &Api<PersistentVolumeClaim>,
+    name: &str,
+    patch: &Value,
+    notes: &[(&'static str, Option<String>)],
+) -> kube::Result<()> {
+    let parameters = PatchParams::apply(VOLUME_MANAGER).force();
+    let applied = claims
+        .patch(name, &parameters, &Patch::Apply(patch))
+        .await?;
+    let stale: BTreeMap<_, _> = notes
+        .iter()
+        .filter(|(key, value)| value.is_none() && applied.annotations().contains_key(*key))
+        .cloned()
+        .collect();
+    if !stale.is_empty() {
+        let patch = Patch::Merge(json!({"metadata": {"uid": applied.uid(), "annotations": stale}}));
+        claims
+            .patch_metadata(name, &PatchParams::default(), &patch)
+            .await?;
+    }
+    Ok(())
+}
+
 /// Has volumes deleted with the cluster, or not, as the user says; found by the cluster's labels; and known by its id,
 /// also where nobody answers.
 pub(super) async fn own_volumes(
@@ -124,7 +152,15 @@ pub(super) async fn own_volumes(
     labels.extend(selector(&valid.name));
     for (ordinal, claim) in &seen.observed.claims {
         let cluster = cluster_on(&seen.observed, *ordinal, claim);
-        let notes = notes(valid, cluster, record.as_ref(), seen.volumes.get(ordinal));
+        let has_served = cluster.is_some() && seen.observed.members.is_some();
+        let origin = has_served.then(|| format!("{}/{}", valid.namespace, valid.name));
+        let notes = notes(
+            valid,
+            cluster,
+            origin,
+            record.as_ref(),
+            seen.volumes.get(ordinal),
+        );
         let is_marked = seen.volumes.get(ordinal).is_some_and(|found| {
             labels
                 .iter()
@@ -144,8 +180,8 @@ pub(super) async fn own_volumes(
             }])
         });
         let annotations: BTreeMap<&str, String> = notes
-            .into_iter()
-            .filter_map(|(key, value)| Some((key, value?)))
+            .iter()
+            .filter_map(|(key, value)| Some((*key, value.clone()?)))
             .collect();
         let name = claim_name(&valid.name, *ordinal);
         // The unique id keeps a claim from being made that was deleted meanwhile.
@@ -157,9 +193,7 @@ pub(super) async fn own_volumes(
                 "ownerReferences": owners.unwrap_or_else(|| json!([])),
             },
         });
-        let parameters = PatchParams::apply(VOLUME_MANAGER).force();
-        let patch = Patch::Apply(&patch);
-        if let Err(error) = claims.patch(&name, &parameters, &patch).await {
+        if let Err(error) = Box::pin(apply_claim(&claims, &name, &patch, &notes)).await {
             // One that has gone meanwhile would have to be made, which is refused: the operator has no right to.
             const WHAT: &str = "labels and owner of a volume";
             let found = claims.get_metadata_opt(&name).await;
