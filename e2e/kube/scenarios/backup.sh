@@ -47,6 +47,7 @@ scenario_backup() {
     restore_elsewhere "$(completed '{store: .spec.store, file: .status.file, sha256: .status.sha256} | tojson' | tail -n 1)"
     k delete syncbackups --all --timeout 60s >/dev/null
     check 'backup: with Retain the file stays' test -n "$(files)"
+    [[ ! -x $PLUGIN ]] || check 'backup: the plugin lists it' grep --line-regexp "e2e/$(list_backups "$store" | head -n 1)" <(files)
     k delete syncqueue/saved secret/s3 secret/backup-keys --timeout 60s >/dev/null
     stop_servers
 }
