@@ -3,6 +3,7 @@
 //! Invariant: a Job's name follows from the unique id of what it works for, so starting it twice starts it once.
 
 mod diagnosis;
+mod listing;
 mod manifest;
 
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
@@ -12,6 +13,7 @@ use kube::{
 };
 
 use crate::limit_range::LimitRanges;
+pub use listing::list_backups;
 pub(crate) use manifest::{Order, Target, selector};
 
 /// Characters of the owner's name in a Job's, which has to fit into a label.
@@ -50,6 +52,7 @@ pub(crate) enum Task {
     Save,
     Restore,
     Delete,
+    List,
 }
 
 impl Task {
@@ -58,6 +61,7 @@ impl Task {
             Self::Save => "save",
             Self::Restore => "restore",
             Self::Delete => "delete",
+            Self::List => "list",
         }
     }
 

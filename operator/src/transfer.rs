@@ -3,17 +3,18 @@
 //! Invariants: a file appears in the store only if `lockstepctl` has succeeded. A restore begins only once the whole
 //! file has arrived with the expected checksum.
 
+mod list;
 mod store;
 
 use std::{path::PathBuf, process::Stdio};
 
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
-use object_store::{ObjectStore, ObjectStoreExt as _, WriteMultipart, path::Path};
+use object_store::{GetResult, ObjectStore, ObjectStoreExt as _, WriteMultipart, path::Path};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     process,
 };
 
@@ -42,6 +43,8 @@ pub enum Command {
     Restore(Options),
     /// Delete a backup from a store.
     Delete(Options),
+    /// List the backups in the folder that --file names.
+    List(Options),
 }
 
 /// Which backup.
@@ -94,6 +97,10 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
             )
             .await
         }
+        Command::List(options) => {
+            let (store, folder) = options.location.open()?;
+            list::print(&*store, &folder, &mut std::io::stdout()).await
+        }
         Command::Delete(options) => {
             options.location.remove_partial_uploads()?;
             let (store, path) = options.location.open()?;
@@ -122,6 +129,12 @@ async fn save(
     path: &Path,
     command: process::Command,
 ) -> anyhow::Result<Receipt> {
+    // A Job that was restored runs again. Other errors than a missing file pass too: credentials may only allow writing.
+    if let Ok(existing) = store.get(path).await {
+        let bytes = i64::try_from(existing.meta.size)?;
+        let sha256 = download(existing, &mut tokio::io::sink()).await?;
+        return Ok(Receipt { bytes, sha256 });
+    }
     let mut upload =
         WriteMultipart::new_with_chunk_size(store.put_multipart(path).await?, PART_BYTES);
     match pump(command, &mut upload).await {
@@ -160,6 +173,18 @@ async fn pump(
     Ok(Receipt { bytes, sha256 })
 }
 
+/// Returns the file's SHA-256.
+async fn download(file: GetResult, to: &mut (impl AsyncWrite + Unpin)) -> anyhow::Result<String> {
+    let mut sum = digest::Context::new(&digest::SHA256);
+    let mut chunks = file.into_stream();
+    while let Some(chunk) = chunks.try_next().await? {
+        sum.update(&chunk);
+        to.write_all(&chunk).await?;
+    }
+    to.flush().await?;
+    Ok(hex::encode(sum.finish().as_ref()))
+}
+
 async fn restore(
     store: &dyn ObjectStore,
     path: &Path,
@@ -168,14 +193,7 @@ async fn restore(
 ) -> anyhow::Result<()> {
     let copy = tempfile::NamedTempFile::new()?;
     let mut file = tokio::fs::File::from_std(copy.reopen()?);
-    let mut sum = digest::Context::new(&digest::SHA256);
-    let mut chunks = store.get(path).await?.into_stream();
-    while let Some(chunk) = chunks.try_next().await? {
-        sum.update(&chunk);
-        file.write_all(&chunk).await?;
-    }
-    file.flush().await?;
-    let found = hex::encode(sum.finish().as_ref());
+    let found = download(store.get(path).await?, &mut file).await?;
     ensure!(
         sha256.is_none_or(|expected| expected == found),
         "{path} has another checksum, {found}: nothing was restored"
@@ -209,6 +227,8 @@ mod tests {
         let (store, path) = (InMemory::new(), Path::from("file"));
         let receipt = save(&store, &path, shell("printf abc")).await.unwrap();
         assert_eq!((receipt.bytes, receipt.sha256.as_str()), (3, ABC));
+        let again = save(&store, &path, shell("printf later")).await.unwrap();
+        assert_eq!(again, receipt);
         restore(&store, &path, Some(ABC), shell("grep -qx abc $1"))
             .await
             .unwrap();

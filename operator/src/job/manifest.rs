@@ -84,6 +84,8 @@ impl Order<'_> {
         let store = &self.source.store;
         labels.extend(store.pod_labels.clone());
         labels.extend(selector(cluster));
+        // Restored, an unfinished Job would run again.
+        labels.insert("velero.io/exclude-from-backup".to_owned(), true.to_string());
         json!({
             "metadata": {
                 "name": self.task.job(self.object), "namespace": self.object.namespace,
@@ -181,8 +183,7 @@ impl Order<'_> {
             inputs.bucket(bucket);
         }
         if let Some(volume) = &store.volume {
-            let claim =
-                json!({"claimName": volume.claim_name, "readOnly": self.task == Task::Restore});
+            let claim = json!({"claimName": volume.claim_name, "readOnly": matches!(self.task, Task::Restore | Task::List)});
             inputs.mount("store", "persistentVolumeClaim", &claim);
             inputs.option("directory", "/store");
         }

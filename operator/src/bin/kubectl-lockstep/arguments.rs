@@ -9,7 +9,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use lockstep_operator::controllers::cluster::ports::HTTP_PORT;
 
 /// The end of the help.
-const OWN: &str = "The plugin's own commands: hibernate on|off, restart, logs, console, report, recover. Each has --help.";
+const OWN: &str = "The plugin's own commands: hibernate on|off, restart, logs, console, report, recover, backups. Each has --help.";
 
 /// Runs lockstepctl on a cluster, found by its SyncCluster, through the Kubernetes API server.
 ///
@@ -87,6 +87,14 @@ pub(crate) enum Own {
         /// The new archive
         #[arg(default_value = "lockstep-report.tar.gz")]
         file: PathBuf,
+    },
+    /// List the backups in a store, with a Job; needs no SyncCluster
+    Backups {
+        /// A backup's spec.store, in YAML or JSON: '{volume: {claimName: backups}}'
+        store: String,
+        /// The operator's image [default: that of the installed operator]
+        #[arg(long)]
+        image: Option<String>,
     },
     /// Make a new cluster of the nodes that are left after a majority was lost for good
     Recover {

@@ -5,6 +5,7 @@
 //! lockstepctl's own, unless the command is the plugin's.
 
 mod arguments;
+mod backups;
 mod change;
 mod find;
 mod logs;
@@ -84,9 +85,16 @@ async fn run(arguments: Arguments) -> anyhow::Result<u8> {
     let client = kubernetes::client(kubernetes::with_proxy_of_environment(config))
         .context("the Kubernetes API cannot be reached")?;
     let clusters = Api::namespaced(client.clone(), &namespace);
-    let cluster = find::cluster(&clusters, &namespace, arguments.cluster.as_deref()).await?;
+    let cluster = if matches!(own, Some(Own::Backups { .. })) {
+        String::new()
+    } else {
+        find::cluster(&clusters, &namespace, arguments.cluster.as_deref()).await?
+    };
     let pods = Api::namespaced(client.clone(), &namespace);
     match own {
+        Some(Own::Backups { store, image }) => {
+            backups::list(&client, &namespace, &store, image.as_deref()).await?;
+        }
         Some(Own::Hibernate { switch }) => change::hibernate(&clusters, &cluster, switch).await?,
         Some(Own::Restart) => change::restart(&clusters, &cluster).await?,
         Some(Own::Logs { follow, tail }) => logs::print(&pods, &cluster, follow, tail).await?,
