@@ -679,8 +679,8 @@ spec:
                 pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$
                 type: string
               maxValueSize:
-                default: 1Mi
-                description: "The largest value, such as `64Ki`: at most `16Mi`, default `1Mi`."
+                description: "The largest value, such as `64Ki`: at most `16Mi`, and by default `1Mi`, or `16Mi` for a Redis database."
+                nullable: true
                 pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$
                 type: string
               nearCache:
@@ -692,7 +692,7 @@ spec:
               oneShard:
                 description: |-
                   Keeps all keys in one shard, so that a transaction may have several. Cannot be changed later. Not with `backing`
-                  or `WriteBackLocal`. Default `false`.
+                  or `WriteBackLocal`. Default: only for a new Redis database, `redis-N` or `NAMESPACE.redis-N`.
                 nullable: true
                 type: boolean
               requireEncryption:
@@ -2022,7 +2022,7 @@ spec:
                 - Never
                 type: string
               imagePullSecrets:
-                description: Secrets with credentials for the image's registry. Default none.
+                description: "Secrets with credentials for the image's registry. Default: the names in the chart's `imagePullSecrets`."
                 items:
                   description: >-
                     LocalObjectReference contains enough information to let you locate the
@@ -2041,6 +2041,41 @@ spec:
                 description: |-
                   Labels for the pods, the volume claims and all objects that the cluster owns. A change restarts the nodes.
                   Default none.
+                type: object
+              jobs:
+                description: >-
+                  The pods that save, restore and delete this cluster's backups. A change applies
+                  to new Jobs.
+                nullable: true
+                properties:
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: "Labels of the machines that they may run on. Default: any machine."
+                    type: object
+                  priorityClassName:
+                    description: Their PriorityClass. Default none.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  resources:
+                    default: {}
+                    description: |-
+                      Their processor and memory. Each amount that you leave out has its default, fitted to the others and to the
+                      namespace's LimitRanges.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: "Limits by resource. Default `cpu: 500m` and `memory: 512Mi`."
+                        type: object
+                      requests:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: "Requested amounts by resource. Default `cpu: 100m` and `memory: 128Mi`."
+                        type: object
+                    type: object
                 type: object
               log:
                 default:
@@ -2491,7 +2526,9 @@ spec:
                     default:
                       cpu: 250m
                       memory: 512Mi
-                    description: "Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default)."
+                    description: |-
+                      Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default). These two amounts are fitted to
+                      the limits and to the namespace's LimitRanges.
                     type: object
                 type: object
               rollout:
@@ -2605,7 +2642,7 @@ spec:
                   reclaimPolicy:
                     default: Retain
                     description: |-
-                      What happens to the volumes when the `SyncCluster` is deleted: `Retain` (default) keeps them for a
+                      What happens to the volumes and the CA when the `SyncCluster` is deleted: `Retain` (default) keeps them for a
                       new one of the same name; `Delete` deletes them. Volumes of nodes that left the cluster in order are
                       always deleted.
                     enum:
@@ -2620,17 +2657,14 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   storageClassName:
-                    description: "The storage class. Default: the Kubernetes cluster's default. Cannot be changed later."
+                    description: |-
+                      The storage class. Default: the Kubernetes cluster's default. Naming another one moves the data there,
+                      node by node, with one extra pod.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                 type: object
-                x-kubernetes-validations:
-                - message: storageClassName is fixed when the cluster is created
-                  rule: >-
-                    has(self.storageClassName) == has(oldSelf.storageClassName) &&
-                    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               tls:
                 description: "Certificates for nodes and clients. Default: as the cluster was created; a new one has TLS."
                 nullable: true
@@ -2643,6 +2677,35 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  clientPorts:
+                    description: >-
+                      Spares clients the cluster's CA on the gRPC, HTTP, SQS and Redis ports. Needs
+                      cluster version 4.
+                    nullable: true
+                    properties:
+                      encryptedByMesh:
+                        default: false
+                        description: |-
+                          Declares that a service mesh encrypts clients' traffic. These ports then also accept tokens in plain text, and
+                          users' Secrets get URLs without TLS. A change restarts the nodes one at a time. Default `false`.
+                        type: boolean
+                      host:
+                        description: |-
+                          The DNS name in users' Secrets. That certificate must cover it, and it must lead to the client Service.
+                          Default: `NAME.NAMESPACE.svc`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with your own certificate for these ports: `tls.crt`, `tls.key`, and `ca.crt` unless its CA is public.
+                          It is read every minute, and a renewal restarts nothing.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
                   hosts:
                     description: |-
                       More names and addresses at which clients reach the nodes, such as a load balancer's, without ports.
@@ -3775,6 +3838,43 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              token:
+                description: "With the type `token`: where the token comes from, and how it is replaced."
+                nullable: true
+                properties:
+                  gracePeriod:
+                    description: |-
+                      How long a replaced token goes on working. It also applies to those that were replaced earlier, so `0s` revokes
+                      them. Default `24h`.
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                  rotation:
+                    description: "Any number: each change has the operator generate a new token. Not with `secretKeyRef`. Default 0."
+                    format: int64
+                    nullable: true
+                    type: integer
+                  secretKeyRef:
+                    description: |-
+                      Your own token: 16 to 1,024 random ASCII characters without spaces. A new value replaces it within a minute.
+                      Default: the operator generates one.
+                    nullable: true
+                    properties:
+                      key:
+                        description: The entry. Default `token`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      name:
+                        description: The Secret. The operator only reads it.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                type: object
             required:
             - clusterRef
             type: object
@@ -3958,7 +4058,7 @@ rules:
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [lockstep.dev]
     resources: [syncbackupschedules]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, patch]
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get, create]
@@ -4000,7 +4100,11 @@ rules:
   - apiGroups: [monitoring.coreos.com]
     resources: [podmonitors]
     verbs: [get, list, watch, create, patch, delete]
-  # Why a StatefulSet's pods are not created is said in events alone.
+  # Default requests and limits are fitted into them.
+  - apiGroups: [""]
+    resources: [limitranges]
+    verbs: [list]
+  # Why a StatefulSet's or a Job's pods are not created is said in events alone.
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
@@ -4276,4 +4380,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 104027160 435191
+# Checksum: 438675525 445697

@@ -127,8 +127,8 @@ spec:
                 pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$
                 type: string
               maxValueSize:
-                default: 1Mi
-                description: "The largest value, such as `64Ki`: at most `16Mi`, default `1Mi`."
+                description: "The largest value, such as `64Ki`: at most `16Mi`, and by default `1Mi`, or `16Mi` for a Redis database."
+                nullable: true
                 pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$
                 type: string
               nearCache:
@@ -140,7 +140,7 @@ spec:
               oneShard:
                 description: |-
                   Keeps all keys in one shard, so that a transaction may have several. Cannot be changed later. Not with `backing`
-                  or `WriteBackLocal`. Default `false`.
+                  or `WriteBackLocal`. Default: only for a new Redis database, `redis-N` or `NAMESPACE.redis-N`.
                 nullable: true
                 type: boolean
               requireEncryption:

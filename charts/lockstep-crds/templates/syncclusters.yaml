@@ -1215,7 +1215,7 @@ spec:
                 - Never
                 type: string
               imagePullSecrets:
-                description: Secrets with credentials for the image's registry. Default none.
+                description: "Secrets with credentials for the image's registry. Default: the names in the chart's `imagePullSecrets`."
                 items:
                   description: >-
                     LocalObjectReference contains enough information to let you locate the
@@ -1234,6 +1234,41 @@ spec:
                 description: |-
                   Labels for the pods, the volume claims and all objects that the cluster owns. A change restarts the nodes.
                   Default none.
+                type: object
+              jobs:
+                description: >-
+                  The pods that save, restore and delete this cluster's backups. A change applies
+                  to new Jobs.
+                nullable: true
+                properties:
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: "Labels of the machines that they may run on. Default: any machine."
+                    type: object
+                  priorityClassName:
+                    description: Their PriorityClass. Default none.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  resources:
+                    default: {}
+                    description: |-
+                      Their processor and memory. Each amount that you leave out has its default, fitted to the others and to the
+                      namespace's LimitRanges.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: "Limits by resource. Default `cpu: 500m` and `memory: 512Mi`."
+                        type: object
+                      requests:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: "Requested amounts by resource. Default `cpu: 100m` and `memory: 128Mi`."
+                        type: object
+                    type: object
                 type: object
               log:
                 default:
@@ -1686,7 +1721,9 @@ spec:
                     default:
                       cpu: 250m
                       memory: 512Mi
-                    description: "Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default)."
+                    description: |-
+                      Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default). These two amounts are fitted to
+                      the limits and to the namespace's LimitRanges.
                     type: object
                 type: object
               rollout:
@@ -1802,7 +1839,7 @@ spec:
                   reclaimPolicy:
                     default: Retain
                     description: |-
-                      What happens to the volumes when the `SyncCluster` is deleted: `Retain` (default) keeps them for a
+                      What happens to the volumes and the CA when the `SyncCluster` is deleted: `Retain` (default) keeps them for a
                       new one of the same name; `Delete` deletes them. Volumes of nodes that left the cluster in order are
                       always deleted.
                     enum:
@@ -1817,19 +1854,14 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   storageClassName:
-                    description: "The storage class. Default: the Kubernetes cluster's default. Cannot be changed later."
+                    description: |-
+                      The storage class. Default: the Kubernetes cluster's default. Naming another one moves the data there,
+                      node by node, with one extra pod.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                 type: object
-{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
-                x-kubernetes-validations:
-                - message: storageClassName is fixed when the cluster is created
-                  rule: >-
-                    has(self.storageClassName) == has(oldSelf.storageClassName) &&
-                    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
-{{- end }}
               tls:
                 description: "Certificates for nodes and clients. Default: as the cluster was created; a new one has TLS."
                 nullable: true
@@ -1842,6 +1874,35 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  clientPorts:
+                    description: >-
+                      Spares clients the cluster's CA on the gRPC, HTTP, SQS and Redis ports. Needs
+                      cluster version 4.
+                    nullable: true
+                    properties:
+                      encryptedByMesh:
+                        default: false
+                        description: |-
+                          Declares that a service mesh encrypts clients' traffic. These ports then also accept tokens in plain text, and
+                          users' Secrets get URLs without TLS. A change restarts the nodes one at a time. Default `false`.
+                        type: boolean
+                      host:
+                        description: |-
+                          The DNS name in users' Secrets. That certificate must cover it, and it must lead to the client Service.
+                          Default: `NAME.NAMESPACE.svc`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with your own certificate for these ports: `tls.crt`, `tls.key`, and `ca.crt` unless its CA is public.
+                          It is read every minute, and a renewal restarts nothing.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
                   hosts:
                     description: |-
                       More names and addresses at which clients reach the nodes, such as a load balancer's, without ports.

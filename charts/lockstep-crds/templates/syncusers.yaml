@@ -153,6 +153,43 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              token:
+                description: "With the type `token`: where the token comes from, and how it is replaced."
+                nullable: true
+                properties:
+                  gracePeriod:
+                    description: |-
+                      How long a replaced token goes on working. It also applies to those that were replaced earlier, so `0s` revokes
+                      them. Default `24h`.
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                  rotation:
+                    description: "Any number: each change has the operator generate a new token. Not with `secretKeyRef`. Default 0."
+                    format: int64
+                    nullable: true
+                    type: integer
+                  secretKeyRef:
+                    description: |-
+                      Your own token: 16 to 1,024 random ASCII characters without spaces. A new value replaces it within a minute.
+                      Default: the operator generates one.
+                    nullable: true
+                    properties:
+                      key:
+                        description: The entry. Default `token`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      name:
+                        description: The Secret. The operator only reads it.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                type: object
             required:
             - clusterRef
             type: object
