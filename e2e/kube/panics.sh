@@ -20,8 +20,7 @@ forget_panics() {
 # Reads pods, and prints `ID NAMESPACE POD CONTAINER [--previous]` for each container of this lane that has a log.
 container_logs() {
     local namespaces=("$namespace" "$namespace-gone" "$tenant" "$elsewhere" "$operator_namespace" "$operator_namespace-2")
-    # These install where the manual says.
-    [[ $scenario != pages && $scenario != example ]] || ! has_kube || namespaces+=(lockstep default)
+    ! follows_pages || namespaces+=(lockstep default)
     jq --unbuffered --raw-output --arg namespaces "${namespaces[*]}" '(.items // [.])[] | .metadata as $pod
         | select($pod.namespace | IN($namespaces | split(" ")[])) | .status | (.initContainerStatuses[]?, .containerStatuses[]?)
         | "\($pod.namespace) \($pod.name) \(.name)" as $container

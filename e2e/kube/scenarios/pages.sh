@@ -30,8 +30,20 @@ scenario_pages() {
     await "$change_limit" 'demo is as wanted' unsettled demo 3
     follow Uninstall
     check 'pages: no command was left out' diff <(commands '.*' | sort) <(sort "$desk/followed")
-    kubectl delete namespace/lockstep clusterrolebinding/lockstep-demo secret/sealed-keys pod/billing pvc/backups \
-        pvc/data-restored-{0,1,2} --ignore-not-found --wait=false >/dev/null
+    clean_up_pages
+}
+
+# Whether the scenario installs where the manual says, which it does only on a Kubernetes of its own.
+follows_pages() { [[ ${scenario:-} == pages || ${scenario:-} == example ]] && has_kube && [[ $OPERATOR_IMAGE == lockstep-operator:dev ]]; }
+clean_up_pages() {
+    local here=default
+    # Before the operator, or their finalizers would hold up the CRDs, and so every later scenario.
+    quietly k delete syncclusters,synctopics,syncqueues,synccaches,syncusers,syncbackupschedules,syncbackups --all --timeout 60s || true
+    quietly kubectl delete namespace shop search platform apps --ignore-not-found --timeout 120s || true
+    quietly k delete clusterrolebinding/lockstep-demo secret/sealed-keys pod/billing {job,configmap}/shop pvc/backups --ignore-not-found --wait=false || true
+    quietly k delete pvc,secrets --selector app.kubernetes.io/name=lockstep --wait=false || true
+    # The charts' objects have the same names, and Helm's records go with the namespace.
+    quietly kubectl delete --filename charts/install.yaml --ignore-not-found --timeout 120s || true
 }
 
 can_follow_pages() {
