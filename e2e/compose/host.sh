@@ -9,7 +9,7 @@ host_cli() {
     timeout 20 "$programs/lockstepctl" --endpoints "$LOCKSTEP_PUBLISH" --only-endpoints \
         --ca "$secrets/admin/ca.crt" --token-file "$secrets/admin/token" "$@"
 }
-https() { curl --silent --fail --max-time 10 --noproxy '*' --cacert "$secrets/admin/ca.crt" "https://$1" "${@:2}"; }
+https() { curl --silent --show-error --fail --max-time 10 --noproxy '*' --cacert "$secrets/admin/ca.crt" "https://$1" "${@:2}"; }
 # host_redis SECONDS COMMAND...: prints the replies, until the connection is closed.
 host_redis() {
     printf '%s\r\n' "AUTH $(token)" "${@:2}" |
@@ -29,9 +29,9 @@ sqs_serves() {
 
 # Prints the first port that fails. Connections go to the nodes in turn, so three in a row would find a broken one.
 failing_port() {
-    local port
+    local port said
     for port in {grpc,console,sqs,redis}{,,}; do
-        quietly "${port}_serves" || { echo "$port" && return; }
+        said=$("${port}_serves" 2>&1) || { echo "$port: exit code $? $said" && return; }
     done
 }
 # check_host WHEN
