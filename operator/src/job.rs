@@ -6,7 +6,10 @@ mod diagnosis;
 mod listing;
 mod manifest;
 
-use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
+use k8s_openapi::api::{
+    batch::v1::Job,
+    core::v1::{Pod, ServiceAccount},
+};
 use kube::{
     Api, Client, ResourceExt as _,
     api::{ListParams, ObjectMeta, PostParams},
@@ -44,6 +47,30 @@ pub struct Images {
     /// Pull secrets of Jobs, and of nodes that name none, comma-separated. Each is looked for in the pod's namespace.
     #[arg(long, env = "LOCKSTEP_OPERATOR_PULL_SECRETS", value_delimiter = ',')]
     pub pull_secrets: Vec<String>,
+}
+
+impl Images {
+    /// The operator's pull secrets for a pod, if it has any, after those of the pod's ServiceAccount: Kubernetes adds
+    /// these only to a pod that names none.
+    pub(crate) async fn pull_secrets_with(
+        &self,
+        client: &Client,
+        namespace: &str,
+        account: &str,
+    ) -> kube::Result<Vec<String>> {
+        if self.pull_secrets.is_empty() || !crate::secret::is_name(account) {
+            return Ok(Vec::new());
+        }
+        let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
+        let found = accounts.get_opt(account).await?;
+        let own = found
+            .and_then(|found| found.image_pull_secrets)
+            .unwrap_or_default();
+        let mut names: Vec<String> = own.into_iter().map(|secret| secret.name).collect();
+        names.retain(|name| !self.pull_secrets.contains(name));
+        names.extend(self.pull_secrets.iter().cloned());
+        Ok(names)
+    }
 }
 
 /// What a Job does with a backup.
@@ -130,8 +157,18 @@ pub(crate) async fn progress(
 pub(crate) async fn start(client: &Client, order: &Order<'_>) -> kube::Result<()> {
     let namespace = order.object.namespace.as_deref().unwrap_or_default();
     let ranges = LimitRanges::read(client, namespace).await?;
-    let job: Job =
-        serde_json::from_value(order.manifest(&ranges)).map_err(kube::Error::SerdeError)?;
+    let account = order
+        .source
+        .store
+        .service_account_name
+        .as_deref()
+        .unwrap_or("default");
+    let secrets = order
+        .images
+        .pull_secrets_with(client, namespace, account)
+        .await?;
+    let job: Job = serde_json::from_value(order.manifest(&ranges, &secrets))
+        .map_err(kube::Error::SerdeError)?;
     let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
     match jobs.create(&PostParams::default(), &job).await {
         Err(kube::Error::Api(answer)) if answer.code == 409 => Ok(()),

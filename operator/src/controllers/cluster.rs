@@ -145,11 +145,7 @@ async fn steps(
         context.sentinel.forget(&this);
         return Ok(Requeue::await_change());
     }
-    let seen = Box::pin(dereference::dereference(
-        &context.client,
-        cluster,
-        &context.memory,
-    ));
+    let seen = Box::pin(dereference::dereference(context, cluster));
     let seen = match seen.instrument(info_span!("dereference")).await {
         Ok(seen) => seen,
         Err(DereferenceError::Gone) => return Ok(Requeue::await_change()),

@@ -76,7 +76,7 @@ pub(crate) fn selector(cluster: &str) -> BTreeMap<String, String> {
 }
 
 impl Order<'_> {
-    pub(super) fn manifest(&self, ranges: &LimitRanges) -> Value {
+    pub(super) fn manifest(&self, ranges: &LimitRanges, pull_secrets: &[String]) -> Value {
         let (cluster, spec) = self.cluster;
         let mut labels = spec
             .map(|spec| spec.inherited_labels.clone())
@@ -95,12 +95,12 @@ impl Order<'_> {
                 "backoffLimit": RETRIES,
                 "activeDeadlineSeconds": self.timeout_seconds,
                 "ttlSecondsAfterFinished": (self.task != Task::Restore).then_some(KEPT_SECONDS),
-                "template": {"metadata": {"labels": labels, "annotations": store.pod_annotations}, "spec": self.pod(ranges)},
+                "template": {"metadata": {"labels": labels, "annotations": store.pod_annotations}, "spec": self.pod(ranges, pull_secrets)},
             },
         })
     }
 
-    fn pod(&self, ranges: &LimitRanges) -> Value {
+    fn pod(&self, ranges: &LimitRanges, pull_secrets: &[String]) -> Value {
         let (_, spec) = self.cluster;
         let user = (!self.assigns_users).then_some(USER);
         let Inputs {
@@ -124,7 +124,7 @@ impl Order<'_> {
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "serviceAccountName": self.source.store.service_account_name,
-            "imagePullSecrets": self.pull_secrets(),
+            "imagePullSecrets": self.pull_secrets(pull_secrets),
             "nodeSelector": settings.node_selector,
             "priorityClassName": settings.priority_class_name,
             "tolerations": spec.map(|spec| &spec.tolerations),
@@ -149,13 +149,10 @@ impl Order<'_> {
     }
 
     /// The cluster's and the operator's: the images are the operator's, whichever registry the nodes use.
-    fn pull_secrets(&self) -> Vec<Value> {
+    fn pull_secrets(&self, of_operator: &[String]) -> Vec<Value> {
         let (_, spec) = self.cluster;
         let own = spec.into_iter().flat_map(|spec| &spec.image_pull_secrets);
-        let names: BTreeSet<&String> = own
-            .map(|secret| &secret.name)
-            .chain(&self.images.pull_secrets)
-            .collect();
+        let names: BTreeSet<&String> = own.map(|secret| &secret.name).chain(of_operator).collect();
         names
             .into_iter()
             .map(|name| json!({"name": name}))

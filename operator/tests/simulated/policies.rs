@@ -264,3 +264,43 @@ async fn a_crash_loop_is_named_in_each_of_its_states() {
     }
     members.abort();
 }
+
+#[tokio::test]
+async fn the_charts_pull_secrets_roll_no_old_node_and_displace_none() {
+    let (world, client, members) = world(11, json!({"image": "third"})).await;
+    settle(&world, &client, "creation").await;
+    let own = json!({"imagePullSecrets": [{"name": "account"}]});
+    for name in ["demo", "default"] {
+        world
+            .lock()
+            .patch("serviceaccounts", name, &own, true, false)
+            .unwrap();
+    }
+    // A Job that is deleted is created again, here by the upgraded operator.
+    back_up(&world, &client).await;
+    let job = world.lock().list("jobs").remove(0);
+    world.lock().uproot(&format!(
+        "jobs/{}",
+        job["metadata"]["name"].as_str().unwrap()
+    ));
+
+    let mut context = operator(&client, &world);
+    Arc::get_mut(&mut context).unwrap().images.pull_secrets = vec!["chart".to_owned()];
+    let both = json!([{"name": "account"}, {"name": "chart"}]);
+    let secrets = |plural: &str| {
+        world.lock().list(plural)[0]["spec"]["template"]["spec"]["imagePullSecrets"].clone()
+    };
+    Box::pin(backup::reconcile("default", "once", &context))
+        .await
+        .unwrap();
+    assert_eq!(secrets("jobs"), both);
+    for (image, expected) in [("third", Value::Null), ("fourth", both)] {
+        world.lock().patch_spec(&json!({"image": image}));
+        let found = serde_json::from_value(world.lock().cluster()).unwrap();
+        Box::pin(cluster::reconcile(Arc::new(found), Arc::clone(&context)))
+            .await
+            .unwrap();
+        assert_eq!(secrets("statefulsets"), expected);
+    }
+    members.abort();
+}

@@ -47,8 +47,7 @@ pub(super) fn decide(
     })?;
     valid.account_name.clone_from(&seen.account_name);
     valid.is_restoring = seen.restore.is_some();
-    valid.limit_ranges = seen.limit_ranges.clone();
-    valid.default_pull_secrets = context.images.pull_secrets.clone();
+    seen.pod_defaults.apply_to(&mut valid);
     autogrow::adjust(&mut valid, &seen.observed);
     valid.has_second_seed = plan::needs_second_seed(&valid.desired, &seen.observed);
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));

@@ -6,6 +6,7 @@
 
 mod belongings;
 mod founded;
+mod pod_defaults;
 mod pods;
 mod releases;
 mod secrets;
@@ -33,18 +34,18 @@ use super::{
     certificates,
     identity::{ClusterId, Electorate},
     machines::{self, Unzoned},
-    memory::Memory,
     observed::{Claim, Observed, Ordinal, Set},
     restore::{self, Restore},
     validate::{Founded, bytes},
 };
 use crate::{
+    context::Context,
     crd::v1alpha1::{SyncCluster, SyncClusterSpec},
-    limit_range::LimitRanges,
     members::{self, Address, Credentials, Door},
 };
 use belongings::belongings;
 use founded::founded;
+use pod_defaults::PodDefaults;
 use pods::Sight;
 pub(crate) use secrets::credentials;
 
@@ -83,8 +84,8 @@ pub struct Dereferenced {
     pub last_spec: Option<SyncClusterSpec>,
     /// What its Secrets hold, if it has or is to have TLS.
     pub certificates: certificates::Seen,
-    /// What its namespace demands of resources.
-    pub limit_ranges: LimitRanges,
+    /// What its pods get where the spec says nothing.
+    pub(crate) pod_defaults: PodDefaults,
 }
 
 /// Why not everything could be read.
@@ -128,11 +129,10 @@ fn unreadable(what: &'static str) -> impl Fn(kube::Error) -> DereferenceError {
 /// # Errors
 /// If something cannot be read, or a name is taken.
 pub async fn dereference(
-    client: &Client,
+    context: &Context,
     cluster: &SyncCluster,
-    memory: &Memory,
 ) -> Result<Dereferenced, DereferenceError> {
-    let name = cluster.name_any();
+    let (client, memory, name) = (&context.client, &context.memory, cluster.name_any());
     let namespace = cluster.namespace().unwrap_or_default();
     let uid = cluster.metadata.uid.clone().unwrap_or_default();
     let live = live(client, cluster).await?;
@@ -162,14 +162,11 @@ pub async fn dereference(
     let mut observed_pods = sight.pods(set, &by_ordinal, &volumes).await;
     let uncreated = sight.uncreated(set, &mut observed_pods).await;
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
-    let claims = volumes
-        .iter()
-        .map(|(at, one)| (*at, observe_claim(one, set)));
-    let claims = claims.collect();
+    let claims = volumes.values().map(|one| observe_claim(one, set));
+    let claims = volumes.keys().copied().zip(claims).collect();
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
-    let limit_ranges = LimitRanges::read(client, &namespace).await;
     Ok(Dereferenced {
-        limit_ranges: limit_ranges.map_err(unreadable("the LimitRanges"))?,
+        pod_defaults: PodDefaults::read(context, cluster, set, &account_name).await?,
         account_name,
         adoption,
         check_uid,
