@@ -41,6 +41,10 @@ pub(crate) fn stuck(status: &PodStatus) -> Option<String> {
         let name = &container.name;
         let hint = match (end.reason.as_deref(), end.message.as_deref()) {
             (Some("OOMKilled"), _) => "it needs a higher memory limit".to_owned(),
+            // The node's own advice does not work here: its peers' addresses have changed too.
+            (_, Some(output)) if output.contains("this node's data belongs to") => {
+                "its data belongs to a SyncCluster of another namespace or name. Restore the volumes there; or set spec.bootstrap to a backup, and delete the StatefulSet, its pods and its claims".to_owned()
+            }
             (_, Some(output)) => format!("its last output: {}", last_lines(output)),
             (_, None) => {
                 format!("see `kubectl logs --previous --container {name}` and the pod's events")
