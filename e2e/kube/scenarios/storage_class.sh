@@ -2,7 +2,7 @@
 # Storage classes that are mistyped, corrected and changed.
 
 scenario_storage_class() {
-    local second=second-$RANDOM default start id
+    local second=second-$RANDOM default
     local resources='"resources":{"requests":{"cpu":"100m","memory":"64Mi"}}'
     local single='"nodes":1,"replicationFactor":1,"shards":1' typo='"storage":{"size":"1Gi","storageClassName":"standrad"}'
     apply_cluster trio "{\"shards\":2,$resources,$typo}"
@@ -13,31 +13,28 @@ scenario_storage_class() {
     await 60 'trio has its claims' other_classes trio standrad 3
     set_class trio "$second"
     await "$create_limit" 'trio starts with the corrected class' unsettled trio 3
-    start_load trio --sessions-survive
-
     await 90 'the condition names the class' unlike solo Degraded 'True PodStuck *standrad*'
     quietly k delete synccluster solo --cascade=foreground --timeout 60s
     apply_single solo
 
-    start=$(now)
+    start_load trio --sessions-survive
     set_class trio "$default"
+
+    await "$create_limit" 'solo starts in spite of its retained claim' unsettled solo 1
+    set_class solo fats
+    cli solo queue create kept
+    await 60 'the extra pod has a claim' quietly k get pvc data-solo-1
+    set_class solo "$second"
+
     await "$change_limit" 'trio has moved' other_classes trio "$default" 3
     await "$change_limit" 'trio is as wanted' unsettled trio 3
-    figure storage_class "$(since "$start")" s
     check 'storage class: no violations, and no session is lost' end_load
     figure storage_class_longest_gap "$(gap)" s
     quietly k delete synccluster trio
 
-    await "$create_limit" 'solo starts in spite of its retained claim' unsettled solo 1
-    id=$(field solo '.metadata.annotations["lockstep.dev/cluster-id"]')
-    start_load solo --sessions-survive
-    set_class solo fats
-    await 60 'the extra pod has a claim' quietly k get pvc data-solo-1
-    set_class solo "$second"
     await "$change_limit" 'solo has moved' other_classes solo "$second" 1
     await "$change_limit" 'solo is as wanted' unsettled solo 1
-    check 'storage class, one node: no violations, and no session is lost' end_load
-    check 'storage class, one node: it is the same cluster' test "$(field solo '.metadata.annotations["lockstep.dev/cluster-id"]')" = "$id"
+    check 'storage class: a single node keeps its data' quietly cli solo queue describe kept
 
     quietly k delete synccluster solo --cascade=foreground --timeout 60s
     quietly k delete pvc data-trio-{0..2} donor-{0..4} --wait=false

@@ -47,6 +47,22 @@ async fn refused_growth_is_undone_or_done_on_another_class() {
 }
 
 #[tokio::test]
+async fn a_stateful_set_that_is_being_deleted_is_not_applied() {
+    let (world, client, members) = settled(174).await;
+    let mut set = world.lock().get("statefulsets", "demo").unwrap();
+    set["metadata"]["finalizers"] = json!(["orphan"]);
+    world.lock().plant("statefulsets/demo", set.clone());
+    world.lock().uproot("statefulsets/demo");
+    world
+        .lock()
+        .patch_spec(&json!({"log": {"filter": "debug"}}));
+    settle(&world, &client, "a set that is going").await;
+    let found = world.lock().get("statefulsets", "demo").unwrap();
+    assert_eq!(found["spec"], set["spec"]);
+    members.abort();
+}
+
+#[tokio::test]
 async fn silent_members_are_heard_once_their_port_is_open() {
     let (world, client, members) = settled(173).await;
     world.lock().is_port_closed = true;

@@ -209,7 +209,13 @@ pub async fn apply(
     missing.extend(Box::pin(check).await.err());
     // Without a set the claims stay as they are: their marks may be all that tells which release wrote them.
     let mut unchanged_set = None;
-    if let Some(stateful_set) = &stateful_set {
+    // One that is being deleted may be gone by now, and would come back with its old claim template.
+    let is_going = seen
+        .observed
+        .set
+        .as_ref()
+        .is_some_and(|set| set.is_terminating);
+    if let Some(stateful_set) = stateful_set.as_ref().filter(|_| !is_going) {
         unchanged_set = match applier.apply("StatefulSet", name, stateful_set).await {
             Err(error) if seen.observed.set.is_none() => return Err(error),
             applied => applied.err(),

@@ -16,9 +16,11 @@ use crate::{
 /// none may ever have started.
 pub(super) fn correct(desired: &Desired, observed: &Observed, set: &Set) -> Option<Action> {
     if set.storage_class != desired.storage_class {
-        // A new set forgets which drain is ours. But that drain may be waiting for a volume.
+        // A new set forgets which drain is ours, and gives every claim a pod. But a scale-down may be waiting for a volume.
         let lacks_volume = observed.claims.values().any(|claim| claim.is_blank);
-        return (set.leaving.is_none() || lacks_volume).then_some(Action::RecreateSet);
+        let is_shrinking =
+            set.leaving.is_some() || observed.claims.range(set.replicas..).next().is_some();
+        return (!is_shrinking || lacks_volume).then_some(Action::RecreateSet);
     }
     // A last pod that is about to be scaled away needs no volume.
     let staying = node_count(desired, observed).max(set.replicas.saturating_sub(1));
@@ -55,7 +57,14 @@ pub(super) fn outdated(desired: &Desired, observed: &Observed) -> Vec<Ordinal> {
 
 /// The wanted nodes, and an extra one while volumes are replaced.
 pub(super) fn node_count(desired: &Desired, observed: &Observed) -> u32 {
-    let extra = u32::from(!outdated(desired, observed).is_empty());
+    // A drained node takes no replicas: it leaves, and a new one comes.
+    let spare = observed
+        .members
+        .as_ref()
+        .and_then(|members| members.of(desired.nodes));
+    let is_drained =
+        spare.is_some_and(|(_, spare)| spare.lifecycle == Lifecycle::Draining && spare.placed == 0);
+    let extra = u32::from(!is_drained && !outdated(desired, observed).is_empty());
     desired.nodes.saturating_add(extra).min(MAX_NODES)
 }
 
@@ -110,13 +119,14 @@ pub(super) fn explain(mut step: Step, desired: &Desired, observed: &Observed) ->
 }
 
 impl Situation<'_> {
-    /// Cancels the drain of a node whose volume is wanted again.
+    /// Cancels the drain of a node whose volume is wanted again, or whose room a scale-down may need.
     pub(super) fn keep_volume(&self) -> Option<Step> {
         let mut claims = self.observed.claims.range(..self.desired.nodes);
         claims.find_map(|(ordinal, claim)| {
             let (node, member) = self.members.of(*ordinal)?;
+            let yields = self.set.replicas > self.desired.nodes && !claim.is_terminating;
             let is_kept = claim.is_retiring
-                && !self.outdated_volumes.contains(ordinal)
+                && (yields || !self.outdated_volumes.contains(ordinal))
                 && member.lifecycle != Lifecycle::Lost;
             is_kept.then_some(Step::Act(Action::KeepVolume {
                 node,
@@ -143,6 +153,13 @@ impl Situation<'_> {
             )
         })?;
         if member.lifecycle == Lifecycle::Active {
+            // Two drains could each wait for the other's room.
+            let mut others = self.members.nodes.values();
+            if others.any(|other| other.lifecycle != Lifecycle::Active && other.placed > 0) {
+                return Some(Step::Wait(Waiting::Balancing(
+                    self.members.obstacles.clone(),
+                )));
+            }
             return Some(if self.observed.steady < self.desired.roll_delay {
                 Step::Wait(Waiting::RolloutDelay)
             } else {
