@@ -14,9 +14,10 @@ readonly sharing_the_operator=(
     'authority'
     'plugin roles queue cache grow user tenants redis accounts backup_volume bad_specs namespace backup'
     'scale roll services kill volume stop'
-    'missing_secret scaled_by_hand sidecar denied_policy quota bad_image deleted_objects foreign foreign_objects remedies'
-    'tls issuer given to_tls manifests report recover protection platform disaster'
-    'node_addresses autogrow full_disk storage_class protocols tokens client_ports'
+    'missing_secret scaled_by_hand sidecar denied_policy quota bad_image deleted_objects foreign foreign_objects'
+    'tls issuer given to_tls manifests report recover protection platform'
+    'disaster remedies storage_class'
+    'node_addresses autogrow full_disk protocols tokens client_ports'
 )
 # These stop, change or watch the operator, so each lane has its own, with `watchNamespaces`.
 readonly with_own_operators=(
