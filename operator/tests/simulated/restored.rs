@@ -42,7 +42,8 @@ fn delete(world: &Shared, plural: &str) {
 
 fn recreate(world: &Shared, plural: &str) {
     edit(world, plural, |object| {
-        object.as_object_mut().unwrap().remove("status");
+        // The default of the CRDs.
+        object["status"] = json!({"observedGeneration": 0});
         let metadata = &mut object["metadata"];
         metadata["uid"] = json!(format!("new-{}", metadata["uid"].as_str().unwrap()));
         metadata["creationTimestamp"] = json!("2026-01-02T06:00:00Z");

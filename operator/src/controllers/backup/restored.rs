@@ -25,7 +25,9 @@ pub(super) fn original(backup: &SyncBackup) -> Option<Original> {
     };
     let Some(record) = backup.record() else {
         let labels = backup.labels();
-        let is_copy = backup.status.is_none()
+        let status = backup.status.as_ref();
+        let is_copy = status
+            .is_none_or(|status| status.conditions.is_empty() && status.cluster_id.is_none())
             && !backup.annotations().contains_key(BackupRecord::ANNOTATION)
             && (labels.contains_key(VELERO_LABEL)
                 || labels.contains_key(SyncBackup::SCHEDULE_LABEL));

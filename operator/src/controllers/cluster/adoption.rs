@@ -19,6 +19,7 @@ use super::{
         CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, ORIGIN_ANNOTATION, RESTORING_ANNOTATION,
         TLS_ANNOTATION,
     },
+    certificates::CLIENTS,
     dereference::Dereferenced,
     identity::{ClusterId, Identity},
     observed::Observed,
@@ -95,7 +96,12 @@ fn plan(cluster: &SyncCluster, seen: &Dereferenced, waited: Duration) -> Option<
     let is_pinned = matches!(observed.identity, Identity::Pinned(_));
     let (is_marked, is_heard) = (adoption.state.is_some(), observed.members.is_some());
     let is_early = waited < GRACE_PERIOD && !adoption.is_set_owned && is_incomplete(cluster, seen);
-    if is_pinned && !is_marked && cluster.status.is_none() && (is_early || !is_heard) {
+    // The CRD gives a new object a status, but no conditions.
+    let is_new = cluster
+        .status
+        .as_ref()
+        .is_none_or(|status| status.conditions.is_empty());
+    if is_pinned && !is_marked && is_new && (is_early || !is_heard) {
         return Some(Step::Mark);
     }
     if cluster.spec.state == DesiredState::Paused {
@@ -139,7 +145,7 @@ fn is_incomplete(cluster: &SyncCluster, seen: &Dereferenced) -> bool {
         .values()
         .any(|claim| claim.annotations().contains_key(TLS_ANNOTATION));
     let has_secrets = secrets.held.seal.is_some()
-        && secrets.held.admin_token.is_some()
+        && secrets.held.clients.len() == CLIENTS.len()
         && (secrets.authority.is_some() || !secrets.given.is_empty());
     seen.volumes.len() < cluster.spec.nodes as usize || (had_tls && !has_secrets)
 }
