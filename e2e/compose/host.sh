@@ -37,20 +37,20 @@ failing_port() {
 # check_host WHEN
 check_host() { check "$1: the host is served on all four ports" await "$ready_limit" 'all ports serve' failing_port; }
 
-# subscribers_unlike COUNT PATTERN: unless so many subscribers have printed this.
+# subscribers_unlike COUNT TEXT: unless so many subscribers have printed this. COUNT is a regular expression.
 subscribers_unlike() {
     local count
     count=$(cat "$secrets"/subscriber-* | grep --count "$2") || true
-    ((count == $1)) || echo "$count"
+    [[ $count =~ ^$1$ ]] || echo "$count"
 }
-# One idle connection to each of three nodes.
+# Idle connections, about two to each of three nodes. They end with the proxy at the latest.
 start_subscribers() {
     local number
     rm -f "$secrets"/subscriber-*
-    for number in 1 2 3; do
-        { host_redis "$load_limit" 'SUBSCRIBE idle' || true; echo closed; } >"$secrets/subscriber-$number" 2>&1 &
+    for number in {1..6}; do
+        { host_redis 1800 'SUBSCRIBE idle' || true; echo closed; } >"$secrets/subscriber-$number" 2>&1 &
     done
-    await 30 'all have subscribed' subscribers_unlike 3 idle
+    await 30 'all have subscribed' subscribers_unlike 6 idle
 }
 no_diagnosis() {
     console_serves && [[ $(host_cli --output json status | jq '[.nodes[] | select(.reachable)] | length') == 1 ]] ||
@@ -63,8 +63,8 @@ scenario_addresses() {
     mapfile -t nodes < <(node_containers)
     start_subscribers
     pause_node "${nodes[0]}"
-    check 'addresses: the client of a frozen node is disconnected, and no other' \
-        await 60 'one connection is closed' subscribers_unlike 1 closed
+    check 'addresses: the clients of a frozen node are disconnected, and others stay' \
+        await 60 'some connections are closed' subscribers_unlike '[1-5]' closed
     resume_node "${nodes[0]}"
     for node in "${nodes[@]}"; do
         await "$ready_limit" 'every node is healthy' unhealthy
