@@ -167,7 +167,7 @@ pub async fn apply(
         secrets,
         news,
         certificate,
-        service_account,
+        service_account: identity,
         peers,
         clients,
         node_services,
@@ -182,19 +182,18 @@ pub async fn apply(
         valid,
         memory,
     };
-    let name = valid.name.as_str();
+    let (name, set) = (valid.name.as_str(), seen.observed.set.as_ref());
+    let account = valid.account_name.as_str();
     let peers_name = peers.metadata.name.as_deref().unwrap_or_default();
     let needed = [
-        applier
-            .apply("ServiceAccount", &valid.account_name, &service_account)
-            .await,
+        applier.apply("ServiceAccount", account, &identity).await,
         applier
             .apply("Service of the nodes", peers_name, &peers)
             .await,
         applier.apply("Service for clients", name, &clients).await,
     ];
     let mut missing: Vec<ApplyError> = needed.into_iter().filter_map(Result::err).collect();
-    if seen.observed.set.is_none() && !missing.is_empty() {
+    if set.is_none() && !missing.is_empty() {
         return Err(missing.swap_remove(0));
     }
     missing.extend(applier.ask_issuer(certificate.as_ref()).await.err());
@@ -210,14 +209,10 @@ pub async fn apply(
     // Without a set the claims stay as they are: their marks may be all that tells which release wrote them.
     let mut unchanged_set = None;
     // One that is being deleted may be gone by now, and would come back with its old claim template.
-    let is_going = seen
-        .observed
-        .set
-        .as_ref()
-        .is_some_and(|set| set.is_terminating);
+    let is_going = set.is_some_and(|set| set.is_terminating);
     if let Some(stateful_set) = stateful_set.as_ref().filter(|_| !is_going) {
         unchanged_set = match applier.apply("StatefulSet", name, stateful_set).await {
-            Err(error) if seen.observed.set.is_none() => return Err(error),
+            Err(error) if set.is_none() => return Err(error),
             applied => applied.err(),
         };
         let record = release.record().filter(|_| unchanged_set.is_none());
