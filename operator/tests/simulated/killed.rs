@@ -66,7 +66,7 @@ impl Cause {
             Self::BadTemplateTakenBack => world.patch_spec(&json!({"image": "bad"})),
             Self::GrowVolumes => world.patch_spec(&json!({"storage": {"size": "20Gi"}})),
             Self::ChangeClass => {
-                world.patch_spec(&json!({"storage": {"storageClassName": "fast"}}))
+                world.patch_spec(&json!({"storage": {"storageClassName": "fast"}}));
             }
             Self::MachineLost => world.lose_machine(1),
             Self::VolumeLost => world.lose_volume(2),

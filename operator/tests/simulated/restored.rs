@@ -36,7 +36,7 @@ fn edit(world: &Shared, plural: &str, change: impl Fn(&mut Value)) {
 
 fn delete(world: &Shared, plural: &str) {
     edit(world, plural, |object| {
-        object["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z")
+        object["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     });
 }
 
@@ -214,7 +214,7 @@ async fn volumes_from_another_namespace_are_refused_by_name() {
             forget(&world, CLAIMS, "lockstep.dev/origin");
         }
         edit(&world, "syncclusters", |moved| {
-            moved["metadata"]["namespace"] = json!("other")
+            moved["metadata"]["namespace"] = json!("other");
         });
         settle(&world, &client, "another namespace").await;
         assert_eq!(degraded(&world.lock().cluster()), Some("VolumesMoved"));
@@ -228,7 +228,7 @@ async fn a_claim_loses_an_annotation_that_another_manager_owns() {
     const TLS: &str = "lockstep.dev/tls";
     let (world, client, members) = cluster(150, json!({})).await;
     edit(&world, CLAIMS, |claim| {
-        claim["metadata"]["annotations"][TLS] = json!("true")
+        claim["metadata"]["annotations"][TLS] = json!("true");
     });
     settle(&world, &client, "a stale annotation").await;
     assert!(world.lock().list(CLAIMS)[0]["metadata"]["annotations"][TLS].is_null());
@@ -246,7 +246,7 @@ async fn a_user_waits_for_its_secret_but_not_for_ever() {
     let fresh = Timestamp::now() + std::time::Duration::from_secs(29);
     for (created, is_made) in [(fresh, false), (Timestamp::UNIX_EPOCH, true)] {
         edit(&world, "syncusers", |user| {
-            user["metadata"]["creationTimestamp"] = json!(created.to_string())
+            user["metadata"]["creationTimestamp"] = json!(created.to_string());
         });
         settle_held::<SyncUser>(&world, &client, "web").await;
         assert_eq!(world.lock().get("secrets", "web").is_ok(), is_made);

@@ -84,7 +84,7 @@ impl Session {
             }
             // A pool would keep a connection from before its user got the right, and be refused for ever.
             Err(error) if error.0.starts_with("NOPERM") && self.has_other_tenant() => {
-                self.close_with(error)
+                self.close_with(error);
             }
             outcome => {
                 let to = self.batch.tail().unwrap_or(&mut self.replies);
