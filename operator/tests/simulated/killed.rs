@@ -34,7 +34,6 @@ enum Cause {
     Start,
     Upgrade,
     FullStop,
-    ChangeClass,
 }
 
 impl Cause {
@@ -49,7 +48,6 @@ impl Cause {
             | Self::ScaleUp
             | Self::Roll
             | Self::BadTemplateTakenBack
-            | Self::ChangeClass
             | Self::GrowVolumes
             | Self::MachineLost
             | Self::VolumeLost
@@ -65,9 +63,6 @@ impl Cause {
             Self::Roll => world.patch_spec(&json!({"log": {"filter": "debug"}})),
             Self::BadTemplateTakenBack => world.patch_spec(&json!({"image": "bad"})),
             Self::GrowVolumes => world.patch_spec(&json!({"storage": {"size": "20Gi"}})),
-            Self::ChangeClass => {
-                world.patch_spec(&json!({"storage": {"storageClassName": "fast"}}));
-            }
             Self::MachineLost => world.lose_machine(1),
             Self::VolumeLost => world.lose_volume(2),
             Self::Stop => world.patch_spec(&json!({"state": "Stopped"})),
@@ -95,7 +90,6 @@ impl Cause {
             | Self::Stop
             | Self::Start
             | Self::Upgrade
-            | Self::ChangeClass
             | Self::FullStop => {}
         }
     }
@@ -216,11 +210,29 @@ kinds! {
     a_cluster_is_rolled: Roll,
     a_bad_template_is_taken_back: BadTemplateTakenBack,
     volumes_grow: GrowVolumes,
-    the_storage_class_changes: ChangeClass,
     a_machine_is_lost: MachineLost,
     a_volume_is_lost: VolumeLost,
     a_cluster_is_stopped: Stop,
     a_cluster_is_started: Start,
     a_cluster_is_upgraded: Upgrade,
     a_cluster_is_upgraded_by_a_full_stop: FullStop,
+}
+
+/// One history for each of its many changes would take minutes, so in this one every operator dies after its first.
+#[tokio::test]
+async fn the_storage_class_changes() {
+    let (world, client, members) = crate::states::settled(175).await;
+    world.lock().kill_each(vec![1; 1_000]);
+    world
+        .lock()
+        .patch_spec(&json!({"storage": {"storageClassName": "fast"}}));
+    settle(&world, &client, "another class").await;
+    let claims = world.lock().list("persistentvolumeclaims");
+    let classes = claims
+        .iter()
+        .map(|claim| claim["spec"]["storageClassName"].clone());
+    assert_eq!(classes.collect::<Vec<_>>(), ["fast"; 3]);
+    assert!(world.lock().is_whole());
+    assert!(world.lock().deaths() > 20);
+    members.abort();
 }
