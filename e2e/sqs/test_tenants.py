@@ -17,7 +17,7 @@ def tenant(cluster: Deployment) -> User:
     return cluster.user("team-a.web", "queue use team-a.*", "queue use common")
 
 
-def test_three_names_mean_one_queue(cluster: Deployment, sqs: Any, tenant: User) -> None:
+def test_only_the_short_and_the_full_name_mean_one_queue(cluster: Deployment, sqs: Any, tenant: User) -> None:
     own = sdk.connect(cluster, tenant)
     sqs.create_queue(QueueName="parcels")
     for name in ["team-a.parcels", "team-a-parcels", "parcels"]:
@@ -27,8 +27,9 @@ def test_three_names_mean_one_queue(cluster: Deployment, sqs: Any, tenant: User)
         assert own.list_queues(QueueNamePrefix=name[:-2])["QueueUrls"] == [url]
         own.send_message(QueueUrl=url, MessageBody=name)
     [message] = own.receive_message(QueueUrl="parcels", WaitTimeSeconds=20)["Messages"]
-    own.delete_message(QueueUrl="team-a-parcels", ReceiptHandle=message["ReceiptHandle"])
-    assert sdk.counts(own, "parcels") == sdk.counts(sqs, "team-a.parcels") == [2, 0, 0]
+    own.delete_message(QueueUrl="team-a.parcels", ReceiptHandle=message["ReceiptHandle"])
+    assert sdk.counts(own, "parcels") == sdk.counts(sqs, "team-a.parcels") == [1, 0, 0]
+    assert sdk.counts(sqs, "team-a.team-a-parcels") == [1, 0, 0]
     assert sdk.counts(sqs, "parcels") == [0, 0, 0]
 
 
@@ -38,12 +39,12 @@ def test_only_names_without_a_right_and_a_dot_are_qualified(cluster: Deployment,
         url = own.create_queue(QueueName=name, Attributes=attributes)["QueueUrl"]
         arn = own.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
         assert arn.endswith(f":{native}")
-    for name, code in [("team-b.q", "AccessDenied"), *((bad, "InvalidParameterValue") for bad in ["team-a-", "a b"])]:
+    for name, code in [("team-b.q", "AccessDenied"), *((bad, "InvalidParameterValue") for bad in ["team-a.", "a b"])]:
         with pytest.raises(ClientError, match=code):
             own.create_queue(QueueName=name)
 
 
-@pytest.mark.parametrize(("name", "native"), [("celery", "team-a.celery"), ("team-a.mail", "team-a.mail")])
+@pytest.mark.parametrize(("name", "native"), [("celery", "team-a.celery"), ("team-a-mail", "team-a.team-a-mail")])
 def test_celerys_transport_finds_a_managed_queue(
     cluster: Deployment, sqs: Any, tenant: User, name: str, native: str
 ) -> None:

@@ -1,5 +1,4 @@
-//! A tenant's names for its queues. SQS allows no dot in a name, so the tenant `shop` may write `shop.orders` as `orders`,
-//! or as `shop-orders`, which is what Celery makes of it.
+//! A tenant's names for its queues. SQS allows no dot in a name, so the tenant `shop` may write `shop.orders` as `orders`.
 //!
 //! Invariant: a name to which the caller has a right always means itself.
 
@@ -34,10 +33,7 @@ impl Call<'_> {
         if has_dot || has_right(&self.caller.access(Service::Queue, "GetQueue")) {
             return name.into();
         }
-        let rest = name
-            .strip_prefix(tenant)
-            .and_then(|rest| rest.strip_prefix('-'));
-        format!("{tenant}.{}", rest.unwrap_or(name)).into()
+        format!("{tenant}.{name}").into()
     }
 
     /// The URL of a queue that was found under the `resolved` prefix. Clients search it for the name that they `asked` for.
