@@ -73,3 +73,15 @@ async fn silent_members_are_heard_once_their_port_is_open() {
     assert_eq!(degraded(&world.lock().cluster()), None);
     members.abort();
 }
+
+#[tokio::test]
+async fn a_class_that_a_webhook_has_put_into_the_template_stays() {
+    let (world, client, members) = settled(175).await;
+    let mut set = world.lock().get("statefulsets", "demo").unwrap();
+    set["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] = json!("theirs");
+    world.lock().plant("statefulsets/demo", set.clone());
+    settle(&world, &client, "a rewritten class").await;
+    let found = world.lock().get("statefulsets", "demo").unwrap();
+    assert_eq!(found["spec"], set["spec"]);
+    members.abort();
+}

@@ -69,6 +69,8 @@ pub const REPLICATION_FACTOR_ANNOTATION: &str = "lockstep.dev/replication-factor
 pub const REPLICAS_ANNOTATION: &str = "lockstep.dev/replicas";
 /// On a StatefulSet: see [`super::observed::Set::leaving`].
 pub const LEAVING_ANNOTATION: &str = "lockstep.dev/leaving";
+/// On a StatefulSet: the class that it was created for, as JSON. A webhook may have put another into its claim template.
+pub const STORAGE_CLASS_ANNOTATION: &str = "lockstep.dev/storage-class";
 /// On a claim: see [`super::observed::Claim::is_retiring`].
 pub const RETIRING_ANNOTATION: &str = "lockstep.dev/retiring";
 /// On a SyncCluster: the id of the cluster, pinned by the operator, and changed by a person after a recovery. On a

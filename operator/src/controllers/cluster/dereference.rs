@@ -28,8 +28,8 @@ use super::{
     build::{
         ACCOUNT_ANNOTATION, CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
         MANAGED_BY_LABEL, MANAGER, NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
-        REPLICATION_FACTOR_ANNOTATION, RETIRING_ANNOTATION, SPEC_ANNOTATION, has_second_seed,
-        peers_name, selector,
+        REPLICATION_FACTOR_ANNOTATION, RETIRING_ANNOTATION, SPEC_ANNOTATION,
+        STORAGE_CLASS_ANNOTATION, has_second_seed, peers_name, selector,
     },
     certificates,
     identity::{ClusterId, Electorate},
@@ -365,6 +365,14 @@ fn storage_class(claim: &PersistentVolumeClaim) -> Option<String> {
     claim.spec.as_ref()?.storage_class_name.clone()
 }
 
+/// Earlier releases did not note it, so their template has to tell.
+fn requested_class(set: &StatefulSet) -> Option<String> {
+    let noted = set.annotations().get(STORAGE_CLASS_ANNOTATION);
+    noted
+        .and_then(|json| serde_json::from_str(json).ok())
+        .unwrap_or_else(|| storage_template(set).and_then(storage_class))
+}
+
 /// What a claim asks for, in bytes.
 pub(super) fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
     bytes(size(claim)?)
@@ -393,7 +401,7 @@ fn observe_set(set: &StatefulSet) -> Set {
                 && status.update_revision.is_some()
         }),
         storage_bytes: storage_template(set).and_then(requested).unwrap_or(0),
-        storage_class: storage_template(set).and_then(storage_class),
+        storage_class: requested_class(set),
         has_second_seed: pod.is_some_and(has_second_seed),
         leaving: annotated(set, LEAVING_ANNOTATION),
         is_terminating: set.metadata.deletion_timestamp.is_some(),

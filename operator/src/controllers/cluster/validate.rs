@@ -55,6 +55,8 @@ pub struct Valid {
     pub template_size: Option<String>,
     /// The class in that template, which cannot either; the wanted one if there is no template.
     pub template_class: Option<String>,
+    /// The class that the template was created for.
+    pub requested_class: Option<String>,
     /// See [`super::plan::needs_second_seed`].
     pub has_second_seed: bool,
     /// What its namespace demands of resources.
@@ -129,6 +131,8 @@ pub fn tls(spec: &SyncClusterSpec, founded: Option<&Founded>) -> Option<Tls> {
 pub struct FoundedStorage {
     /// The class.
     pub class: Option<String>,
+    /// The class that it was created for, before any webhook.
+    pub requested_class: Option<String>,
     /// The size, as Kubernetes spells it.
     pub size: String,
     /// The least that the spec may ask for: the size, or what the largest volume has if none has reached it.
@@ -212,6 +216,7 @@ pub fn validate(
         annotates_claims: storage.is_none_or(|storage| storage.is_annotated),
         template_size: storage.map(|storage| storage.size.clone()),
         template_class: storage.map_or(class, |storage| &storage.class).clone(),
+        requested_class: storage.map_or(class, |it| &it.requested_class).clone(),
         has_second_seed: false,
         tls: tls(spec, founded),
         stage,

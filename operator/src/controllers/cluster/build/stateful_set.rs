@@ -21,7 +21,7 @@ use super::{
     ACCOUNT_ANNOTATION, CLUSTER_VERSION_ANNOTATION, IMAGE_ANNOTATION, LEAVING_ANNOTATION,
     MIGRATING_ANNOTATION, OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION,
     REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION,
-    VOLUME, Valid, label_selector, metadata, peers_name, selector,
+    STORAGE_CLASS_ANNOTATION, VOLUME, Valid, label_selector, metadata, peers_name, selector,
 };
 use crate::controllers::cluster::validate::{bytes, quantity};
 
@@ -70,6 +70,8 @@ fn annotations(valid: &Valid, plan: &Plan, keeper: &str) -> BTreeMap<String, Str
     let mut annotations = founding(valid);
     annotations.insert(REPLICAS_ANNOTATION.to_owned(), plan.replicas.to_string());
     annotations.insert(OPERATOR_ANNOTATION.to_owned(), keeper.to_owned());
+    let class = serde_json::json!(valid.requested_class).to_string();
+    annotations.insert(STORAGE_CLASS_ANNOTATION.to_owned(), class);
     if valid.account_name != valid.name {
         annotations.insert(ACCOUNT_ANNOTATION.to_owned(), valid.account_name.clone());
     }

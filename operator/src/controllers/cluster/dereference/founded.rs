@@ -11,7 +11,10 @@ use k8s_openapi::{
 };
 use kube::ResourceExt as _;
 
-use super::{annotated, capacity, releases, requested, size, storage_class, storage_template, tls};
+use super::{
+    annotated, capacity, releases, requested, requested_class, size, storage_class,
+    storage_template, tls,
+};
 use crate::controllers::cluster::{
     build::{
         ENCRYPTED_ANNOTATION, REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION,
@@ -62,6 +65,7 @@ fn founded_by(set: &StatefulSet, volumes: &BTreeMap<Ordinal, PersistentVolumeCla
         replication_factor: annotated(set, REPLICATION_FACTOR_ANNOTATION),
         storage: Some(FoundedStorage {
             class: template.and_then(storage_class),
+            requested_class: requested_class(set),
             size: template.and_then(size).unwrap_or_default().to_owned(),
             least_bytes: template.and_then(requested).min(largest).unwrap_or(0),
             is_annotated: template.is_none_or(|one| !one.annotations().is_empty()),

@@ -215,6 +215,10 @@ pub(super) fn phase(pod: &KubePod, is_away: bool) -> PodPhase {
     if is_away {
         return PodPhase::NotReady;
     }
+    // The scheduler says nothing for ten minutes while it waits for a volume to be provisioned.
+    if status.phase.as_deref() == Some("Pending") && condition("PodScheduled").is_none() {
+        return PodPhase::Unschedulable("it has not been scheduled yet".to_owned());
+    }
     let mut containers = status.container_statuses.iter().flatten();
     if containers.any(|container| container.name == CONTAINER && container.ready) {
         let why = stuck(status);

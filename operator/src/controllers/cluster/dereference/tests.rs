@@ -34,6 +34,8 @@ fn phases() {
         PodPhase::NotReady
     );
     assert_eq!(read(none.clone(), json!({})), PodPhase::NotReady);
+    let awaits_volume = read(none.clone(), json!({"phase": "Pending"}));
+    assert!(matches!(awaits_volume, PodPhase::Unschedulable(_)));
     let deleted = json!({"deletionTimestamp": "2026-01-01T00:08:00Z"});
     assert_eq!(
         read(deleted, json!({"conditions": ready("True")})),

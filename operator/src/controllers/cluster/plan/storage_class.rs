@@ -102,7 +102,7 @@ pub(super) fn explain(mut step: Step, desired: &Desired, observed: &Observed) ->
     let mut sentences = vec![
         why.trim_end_matches('.').to_owned(),
         format!(
-            "Its claim {name} has no volume yet: check that `kubectl get storageclass` lists {class} (spec.storage.storageClassName)"
+            "Its claim {name} has no volume yet: check that `kubectl get storageclass` lists {class} (spec.storage.storageClassName), and that its provisioner runs"
         ),
     ];
     if claim.cluster.is_some() {

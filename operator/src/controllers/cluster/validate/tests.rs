@@ -73,6 +73,7 @@ fn what_is_for_ever_cannot_change() {
         replication_factor: Some(3),
         storage: Some(FoundedStorage {
             class: None,
+            requested_class: None,
             size: "10Gi".to_owned(),
             least_bytes: 10 << 30,
             is_annotated: true,
