@@ -137,7 +137,9 @@ impl Run<'_> {
                     sha256,
                     ..self.status(BackupPhase::Completed)
                 };
-                self.report(status, "Completed", "it is in its store").await
+                // A restored object repeats this, when its file may have expired.
+                let saved = "it was saved; `kubectl lockstep backups` lists what its store has now";
+                self.report(status, "Completed", saved).await
             }
         }
     }

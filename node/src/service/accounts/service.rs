@@ -58,7 +58,7 @@ impl AuthServer {
             {
                 return Err(Fault::invalid(
                     "sha256",
-                    "is that of another user's token: give each user its own",
+                    "is that of another user's token: give each user its own, or remove a former user with `lockstepctl user rm --force`",
                 ));
             }
         }

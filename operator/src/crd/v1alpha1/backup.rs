@@ -71,7 +71,7 @@ pub struct BackupStatus {
     /// `Pending`, `Running`, `Completed` or `Failed`. The last two are final.
     #[serde(default)]
     pub phase: BackupPhase,
-    /// `Ready`: the backup is in its store.
+    /// `Ready`: the backup was saved to its store.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
