@@ -196,7 +196,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: "`Ready`: the backup is in its store."
+                description: "`Ready`: the backup was saved to its store."
                 items:
                   description: One of the conditions of a cluster.
                   properties:
@@ -4380,4 +4380,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 438675525 445697
+# Checksum: 981677452 445711

@@ -193,7 +193,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: "`Ready`: the backup is in its store."
+                description: "`Ready`: the backup was saved to its store."
                 items:
                   description: One of the conditions of a cluster.
                   properties:
