@@ -221,7 +221,7 @@ kinds! {
 /// One history for each of its many changes would take minutes, so in this one every operator dies after its first.
 #[tokio::test]
 async fn the_storage_class_changes() {
-    let (world, client, members) = crate::states::settled(175).await;
+    let (world, client, members) = crate::states::settled(180).await;
     world.lock().kill_each(vec![1; 1_000]);
     world
         .lock()

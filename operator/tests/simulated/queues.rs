@@ -375,7 +375,7 @@ const OURS: &str = "SyncQueue default/orders";
 
 /// A cluster, and an object of this spec.
 async fn world(last: u8, spec: &Value) -> (Shared, Client, JoinHandle<()>) {
-    let network = Ipv4Addr::new(127, 65, last, 0);
+    let network = Ipv4Addr::new(127, 67, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, json!({}))));
     let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
@@ -598,7 +598,7 @@ async fn what_cannot_be_done_is_named() {
 #[tokio::test]
 async fn a_retained_queue_does_not_go_with_an_object_that_could_not_have_it() {
     let spec = json!({"partitions": 5, "deletionPolicy": "Delete"});
-    let (world, client, members) = world(10, &spec).await;
+    let (world, client, members) = world(13, &spec).await;
     world.lock().queues.plant("orders", OURS, 7);
     settle_queue(&world, &client).await;
     assert_available(&world.lock(), ["False", "Conflict"]);

@@ -247,7 +247,7 @@ async fn the_ca_outlives_its_cluster_if_the_volumes_do() {
         ("Retain", "Paused"),
         ("Delete", "Running"),
     ] {
-        let (world, client, nodes) = secured(140).await;
+        let (world, client, nodes) = secured(6).await;
         let trusted =
             || world.lock().get("secrets", "demo-client-tls").unwrap()["data"]["ca.crt"].take();
         for (policy, state) in [("Delete", "Running"), (policy, state)] {
