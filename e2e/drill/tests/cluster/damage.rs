@@ -90,6 +90,28 @@ async fn consume(client: &Client, except: Option<u64>) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn logged(cluster: &Cluster, at: usize, words: &str) -> anyhow::Result<()> {
+    let done = until(format!("the node logs {words:?}"), SOON, || async {
+        match cluster.said(at, words) {
+            Ok(1..) => Ok(()),
+            said => Err(format!("{said:?}")),
+        }
+    });
+    Ok(done.await?)
+}
+
+/// Waits for a whole pass of a node's scrub. The one under way may be past an entry, and find only its frame damaged.
+async fn scrubbed(cluster: &Cluster, at: usize) -> anyhow::Result<()> {
+    const PASSES: &str = "lockstep_scrub_passes_total";
+    let enough = cluster.metrics(at).await?.sum(PASSES) + 2.0;
+    let done = until("the scrub has read everything", SOON, || async {
+        let samples = cluster.metrics(at).await;
+        let now = samples.map_err(|error| format!("{error:#}"))?.sum(PASSES);
+        (now >= enough).then_some(()).ok_or(now.to_string())
+    });
+    Ok(done.await?)
+}
+
 async fn repaired(cluster: &Cluster, at: usize) -> anyhow::Result<()> {
     let done = until("damage is found and repaired", SOON, || async {
         let samples = cluster
@@ -127,6 +149,7 @@ async fn a_flipped_bit_costs_no_message_an_attempt_and_is_found_on_followers_too
         cluster.wait_converged().await?;
         purge(cluster, &client).await?;
         cluster.flip_bit_in(follower, &value[..32])?;
+        scrubbed(cluster, follower).await?;
         repaired(cluster, follower).await?;
 
         // The damaged frames were in the segments that a restart would have replayed.
@@ -156,18 +179,13 @@ async fn a_replica_that_cannot_be_opened_is_rebuilt_but_not_while_it_may_have_th
         cluster.flip_bit_in(2, &key[16..48])?;
         cluster.spawn(2)?;
         cluster.spawn(0)?;
-        let waits = until("the node waits for a majority", SOON, || async {
-            match cluster.said(2, "a majority without it") {
-                Ok(1..) => Ok(()),
-                said => Err(format!("{said:?}")),
-            }
-        });
-        waits.await?;
+        logged(cluster, 2, "a majority without it").await?;
         ensure!(cluster.said(2, "emptied a damaged replica")? == 0);
 
         cluster.spawn(1)?;
         repaired(cluster, 2).await?;
-        ensure!(cluster.said(2, "emptied a damaged replica")? > 0);
+        // The repair is counted before its tables are dropped, and logged after that.
+        logged(cluster, 2, "emptied a damaged replica").await?;
         cluster.wait_all_ready().await?;
         cluster.make_leader(1, 2).await?;
         ensure!(client.cache(NAME).get(&key).await?.is_some());
@@ -209,13 +227,7 @@ async fn the_only_replica_is_healthy_and_restarts_once_what_it_lost_is_deleted()
         let client = publish(cluster).await?;
         client.cache(NAME).put("key", "kept").await?;
         cluster.flip_bit_in(0, &content(77, 32))?;
-        let is_lost = until("the entry is lost", SOON, || async {
-            match cluster.said(0, "no replica has a good copy") {
-                Ok(1..) => Ok(()),
-                said => Err(format!("{said:?}")),
-            }
-        });
-        is_lost.await?;
+        logged(cluster, 0, "no replica has a good copy").await?;
         client.queues().delete(NAME).await?;
         repaired(cluster, 0).await?;
         cluster.terminate(0).await?;
