@@ -6,6 +6,8 @@ from typing import Any
 
 from cluster import until
 
+from sdk import counts
+
 
 def arn(name: str) -> str:
     """Return a queue's ARN."""
@@ -54,7 +56,7 @@ def fail(sqs: Any, queue: str, dead: str, bodies: Sequence[str]) -> None:
 
 
 def drain(sqs: Any, queue: str) -> list[str]:
-    """Receive and delete all visible messages, and return their bodies."""
+    """Receive and delete all messages, and return their bodies."""
     bodies = []
 
     def is_empty() -> bool:
@@ -62,7 +64,8 @@ def drain(sqs: Any, queue: str) -> list[str]:
             bodies.extend(message["Body"] for message in messages)
             entries = [{"Id": one["MessageId"], "ReceiptHandle": one["ReceiptHandle"]} for one in messages]
             sqs.delete_message_batch(QueueUrl=queue, Entries=entries)
-        return length(sqs, queue) == 0
+        # A message that came too late for this receive is in flight until the node has given it back.
+        return not any(counts(sqs, queue))
 
     until(f"{queue} is empty", is_empty)
     return bodies
