@@ -145,11 +145,12 @@ async fn load_cache(options: ForeignOptions, terminate: Signal) -> anyhow::Resul
 }
 
 async fn load_locks(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
-    let channels = options.endpoints.iter().map(|endpoint| channel(endpoint));
-    let channels: Vec<Channel> = channels.collect::<Result<_, _>>()?;
-    let doors: Vec<Door> = channels.iter().cloned().map(Door::new).collect();
+    let connect = || -> anyhow::Result<Vec<Channel>> {
+        options.endpoints.iter().map(|one| channel(one)).collect()
+    };
+    let channels = connect()?;
     let shards = data_shards(&channels).await?;
-    let first = doors.first().context("no endpoint is given")?.clone();
+    let first = Door::new(channels.first().context("no endpoint is given")?.clone());
     let arena = Arc::new(Arena::spread_behind(first, shards, LOCKS_PER_SHARD).await?);
     let how = LoadOptions::new(options.clients, options.seed);
     let load = Load::start(&arena, &options.endpoints, &how);
@@ -172,6 +173,8 @@ async fn load_locks(options: ForeignOptions, terminate: Signal) -> anyhow::Resul
     for what in failure.into_iter().chain(unserved) {
         verdict.report(Violation::Unmet { what });
     }
+    // Behind a load balancer, an old connection may lead to a node that has been cut off since.
+    let doors: Vec<Door> = connect()?.into_iter().map(Door::new).collect();
     if let Some(left_over) = arena.wait_empty_behind(&doors).await? {
         verdict.report(left_over);
     }
