@@ -70,6 +70,7 @@ services:
       # Counts only where an override turns authentication off.
       LOCKSTEP_ALLOWED_HOSTS: "${LOCKSTEP_ALLOWED_HOSTS:-host.docker.internal},node.${LOCKSTEP_NETWORK:-distributed_net}"
       LOCKSTEP_SHARDS: ${LOCKSTEP_SHARDS:-8}
+      LOCKSTEP_LOCK_SHARDS: ${LOCKSTEP_LOCK_SHARDS:-0}
       LOCKSTEP_REPLACE_LOST_AFTER_SECONDS: ${LOCKSTEP_REPLACE_LOST_AFTER_SECONDS:-300}
       LOCKSTEP_LOG: ${LOCKSTEP_LOG:-info,openraft=warn}
       LOCKSTEP_LOG_FORMAT: ${LOCKSTEP_LOG_FORMAT:-json}

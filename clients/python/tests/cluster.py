@@ -116,6 +116,8 @@ class Cluster:
             "HTTP_LISTEN": http,
             "INITIAL_NODES": ",".join(peers),
             "REPLICATION_FACTOR": str(self._size),
+            # Not the default, so that sessions, watches and deadlocks span shards.
+            "LOCK_SHARDS": self._settings_of(at).get("SHARDS", "8"),
         }
         if self._front_ends:
             settings |= {"SQS_LISTEN": sqs, "REDIS_LISTEN": redis}

@@ -46,7 +46,8 @@ class Deployment(Cluster):
         self.ca = self._pki / "ca.crt"
         self.tls = ssl.create_default_context(cafile=self.ca)
         secure = {"TLS_DIR": str(self._pki / "nodes"), "AUTH_DIR": str(self._pki / "nodes")}
-        super().__init__(directory, nodes, {**secure, **(settings or {})}, front_ends=True)
+        # 0 is the default that users get.
+        super().__init__(directory, nodes, {**secure, "LOCK_SHARDS": "0", **(settings or {})}, front_ends=True)
         ports = (self.endpoints, self.http_addresses, self.sqs_addresses, self.redis_addresses)
         self._balancers = [Balancer(addresses, self._ready.__getitem__) for addresses in ports]
         self.endpoint, self.http_address, self.sqs_address, self.redis_address = (b.address for b in self._balancers)

@@ -165,6 +165,7 @@ def test_nodes_are_shown_and_changes_reach_them(cluster: Cluster) -> None:
         assert {node.lifecycle for node in status.nodes} == {"active"}
         assert max(node.memory_bytes for node in status.nodes) > 0
         assert {len(shard.voters) for shard in status.shards} == {3}
+        assert status.lock_shards == 8
         assert admin.finalize_upgrade() == status.cluster_version
         node = status.nodes[0].id
         admin.activate_node(node)

@@ -195,6 +195,7 @@ impl FakeCluster {
                 })
                 .collect(),
             ring_version: RING_VERSION,
+            lock_shards: SHARDS,
         };
         let shared = Arc::new(Shared {
             state: Mutex::new(State::new()),

@@ -26,6 +26,9 @@ pub(crate) struct Placement {
     ring: Option<Arc<Ring>>,
     /// How many data shards the ring was made for.
     shards: u32,
+    /// The same for locks and sessions, which may live in fewer shards.
+    lock_ring: Option<Arc<Ring>>,
+    lock_shards: u32,
     /// By shard; only where a leader and its address are known.
     leaders: HashMap<u32, Address>,
     /// Every node that can be asked: those of the cluster, then the configured endpoints.
@@ -53,6 +56,8 @@ impl Placement {
         Self {
             ring: None,
             shards: 0,
+            lock_ring: None,
+            lock_shards: 0,
             leaders: HashMap::new(),
             addresses: endpoints.to_vec(),
             followers: BTreeSet::new(),
@@ -75,10 +80,14 @@ impl Placement {
             .filter_map(|shard| Some((shard.shard, nodes.get(&shard.leader)?.clone())))
             .collect();
         let shards = news.shards.iter().map(|s| s.shard).max().unwrap_or(0);
-        let ring = match (&self.ring, news.ring_version == RING_VERSION && shards > 0) {
-            (_, false) => None,
-            (Some(ring), true) if shards == self.shards => Some(Arc::clone(ring)),
-            (_, true) => Some(Arc::new(Ring::new(shards))),
+        let lock_shards = match news.lock_shards {
+            0 => shards,
+            count => count,
+        };
+        let is_known = news.ring_version == RING_VERSION && shards > 0;
+        let ring_of = |count: u32, old: Option<&Arc<Ring>>, old_count: u32| {
+            let kept = old.filter(|_| count == old_count).cloned();
+            is_known.then(|| kept.unwrap_or_else(|| Arc::new(Ring::new(count))))
         };
         let mut addresses: Vec<_> = nodes.into_values().collect();
         addresses.sort_unstable();
@@ -89,8 +98,10 @@ impl Placement {
             }
         }
         Self {
-            ring,
+            ring: ring_of(shards, self.ring.as_ref(), self.shards),
             shards,
+            lock_ring: ring_of(lock_shards, self.lock_ring.as_ref(), self.lock_shards),
+            lock_shards,
             leaders,
             addresses,
             followers: followers(news),
@@ -116,6 +127,7 @@ impl Placement {
     pub(crate) fn routes_as(&self, other: &Self) -> bool {
         self.ring.is_some() == other.ring.is_some()
             && self.shards == other.shards
+            && self.lock_shards == other.lock_shards
             && self.leaders == other.leaders
             && self.addresses == other.addresses
             && self.followers == other.followers
@@ -123,7 +135,7 @@ impl Placement {
 
     /// The shard of a key, where known.
     pub(crate) fn shard_of(&self, key: &Key) -> Option<ShardId> {
-        let ring = self.ring.as_ref()?;
+        let ring = self.lock_ring.as_ref()?;
         match key {
             Key::Lock(name) => Some(ring.shard_of_lock(name)),
             Key::Session(session) => Some(ring.shard_of_session(*session)),
@@ -207,6 +219,7 @@ mod tests {
                 })
                 .collect(),
             ring_version,
+            lock_shards: 0,
         }
     }
 
@@ -227,6 +240,25 @@ mod tests {
             if want.is_some() {
                 assert_eq!(candidates.first(), want.as_ref());
             }
+        }
+    }
+
+    #[test]
+    fn lock_shards_confine_locks_and_sessions_but_not_cached_keys() {
+        let all = Placement::unknown(&[]).learnt(&news(RING_VERSION), &[]);
+        let restored = WatchPlacementResponse {
+            lock_shards: 1,
+            ..news(RING_VERSION)
+        };
+        let one = all.learnt(&restored, &[]);
+        assert!(!one.routes_as(&all));
+        for n in 0..100_u64 {
+            let name = LockName::new(&format!("lock-{n}")).unwrap();
+            for key in [Key::Lock(name), Key::Session(SessionId(n))] {
+                assert_eq!(one.shard_of(&key), Some(ShardId(1)));
+            }
+            let (routing, key) = (KeyRouting::default(), n.to_be_bytes());
+            assert_eq!(one.home_of(routing, &key), all.home_of(routing, &key));
         }
     }
 

@@ -53,6 +53,8 @@ pub struct UpgradeStatus {
     pub health: BTreeMap<NodeId, NodeHealth>,
     /// The nodes whose leadership was transferred away by hand. They lead only what no other node can.
     pub avoiding_leadership: BTreeSet<NodeId>,
+    /// Locks and sessions live in data shards 1 to this number.
+    pub lock_shards: u32,
 }
 
 /// The result of a hand-over of leadership.
@@ -168,6 +170,10 @@ impl From<wire::GetStatusResponse> for UpgradeStatus {
             nodes.filter_map(|node| Some((NodeId(node.node_id), node.health.clone()?.into())));
         let avoiding = status.nodes.iter().filter(|node| node.avoids_leadership);
         Self {
+            lock_shards: match status.lock_shards {
+                0 => status.shards.iter().map(|it| it.shard).max().unwrap_or(0),
+                count => count,
+            },
             health: health.collect(),
             avoiding_leadership: avoiding.map(|node| NodeId(node.node_id)).collect(),
             version: Some(status.cluster_version).filter(|version| *version > 0),

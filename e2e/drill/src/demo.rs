@@ -133,7 +133,7 @@ async fn start(options: &DemoOptions) -> anyhow::Result<Cluster> {
         own_group: true,
         front_ends: true,
         protection: Protection::Tls,
-        ..ClusterOptions::new("demo")
+        ..ClusterOptions::new("demo").with_lock_shards(0)
     };
     if !options.keep {
         for node in 1..=cluster.nodes {

@@ -387,6 +387,11 @@ impl Founded {
     /// Checks each part, and that the parts agree.
     fn check(&self) -> Result<(), DecodeError> {
         self.settings.check()?;
+        if self.settings.lock_shards < self.settings.shards && self.version < ClusterVersion::V4 {
+            return Err(DecodeError::Inconsistent {
+                what: "before cluster version 4, all shards keep locks",
+            });
+        }
         self.placement.check()?;
         check_bounds(
             "the number of nodes",

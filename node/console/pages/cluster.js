@@ -90,6 +90,7 @@ export const Cluster = ({ status }) => html`
       html`. All nodes support version ${status.availableClusterVersion}; raising it rules out a rollback: <${Command} line="lockstepctl upgrade finalize" />`}
     </dd>
     <dt>Replication factor</dt><dd>${status.replicationFactor}</dd>
+    <dt>Locks and sessions</dt><dd>${status.lockShards === 1 ? 'Shard 1' : `Shards 1 to ${status.lockShards}`}</dd>
     <dt>Metadata revision</dt><dd>${count(status.revision)}</dd>
   </dl>
   <${Shards} status=${status} />

@@ -84,6 +84,7 @@ function status(changes = {}) {
     obstacles: [],
     settled: true,
     replicationFactor: 3,
+    lockShards: 8,
     clusterVersion: 3,
     availableClusterVersion: 0,
     ...changes,

@@ -1,4 +1,4 @@
-//! Requests that go to every data shard.
+//! Requests that go to every shard that keeps locks and sessions.
 //!
 //! Invariant: a list with holes would mislead, so there is an answer only if every shard has
 //! answered.
@@ -18,7 +18,7 @@ use crate::{
 pub async fn everywhere(router: &Router, query: &Query) -> Result<Vec<(ShardId, Answer)>, Fault> {
     let asked = router
         .directory()
-        .data_shards()
+        .lock_shards()
         .map(|shard| async move { Ok((shard, router.query(shard, query.clone()).await?)) });
     join_all(asked)
         .await

@@ -15,6 +15,7 @@
     reason = "a command has its kinds of reply; every other one is a peer's mistake"
 )]
 pub mod joining;
+mod lock_shards;
 mod questions;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -34,6 +35,7 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
+use self::lock_shards::LockShardChoice;
 use crate::{
     cluster::status::NotReady,
     net::{peer, transport::Dialer},
@@ -212,6 +214,7 @@ impl Lobby {
             disk_low: self.storage.space().problem().unwrap_or_default(),
             shards: self.config.shards,
             replication_factor: self.config.replication_factor,
+            lock_shards: LockShardChoice::of(&self.config).preferred(),
             cluster_versions: Some(version::SUPPORTED),
             cluster_version: 0,
         }
@@ -252,6 +255,9 @@ impl Lobby {
                 )))
             };
         }
+        LockShardChoice::of(&self.config)
+            .check_plan(identity.plan.settings.lock_shards)
+            .map_err(Status::failed_precondition)?;
         identity
             .save(&self.storage)
             .await
@@ -268,6 +274,12 @@ impl Lobby {
         let peers = self.peers()?;
         let known = self.identity.borrow().clone();
         if let Some(identity) = known.filter(|identity| identity.state == Founding::Active) {
+            let stored = identity.plan.settings.lock_shards;
+            if self.config.lock_shards.is_some_and(|own| own != stored) {
+                tracing::warn!(
+                    "lock_shards is ignored: the cluster was founded with {stored}. To change it, restore a backup into a new cluster"
+                );
+            }
             self.check_only_one(&identity).await?;
             if self.check_same_cluster(&identity, &peers).await? {
                 return Ok(identity);
@@ -435,12 +447,15 @@ impl Lobby {
                 answer.shards, answer.replication_factor
             ));
         }
+        LockShardChoice::of(&self.config).check_peer(address, answer.lock_shards)?;
         Ok(answer)
     }
 
     fn plan(&self, nodes: Vec<pb::ProbeResponse>) -> Result<Identity, FormationError> {
+        let reported = nodes.iter().map(|node| node.lock_shards);
         let settings = Settings {
             shards: self.config.shards,
+            lock_shards: LockShardChoice::of(&self.config).planned(reported),
             replication_factor: self.config.replication_factor,
             ring_version: RING_VERSION,
         };

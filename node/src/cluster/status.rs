@@ -261,6 +261,7 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
         settled: progress.as_ref().is_some_and(|progress| progress.settled),
         obstacles: progress.unwrap_or_default().obstacles,
         replication_factor: directory.settings.replication_factor,
+        lock_shards: directory.settings.lock_shards,
         cluster_version: view.version.0,
         available_cluster_version: available.map_or(0, |version| version.0),
     }

@@ -25,6 +25,7 @@ pub struct Directory {
     /// Fixed at the founding.
     pub settings: Settings,
     ring: Ring,
+    lock_ring: Ring,
     tables: RwLock<Tables>,
     leaders: BTreeMap<ShardId, watch::Sender<Option<NodeId>>>,
     /// The latest term in which each shard is known to have had a leader.
@@ -61,6 +62,7 @@ impl Directory {
             me,
             cluster: view.cluster,
             ring: Ring::new(view.settings.shards),
+            lock_ring: Ring::new(view.settings.lock_shards),
             settings: view.settings,
             tables: RwLock::new(Tables::new(view)),
             leaders,
@@ -101,7 +103,7 @@ impl Directory {
     /// The shard of a lock.
     #[must_use]
     pub fn shard_of_lock(&self, name: &LockName) -> ShardId {
-        self.ring.shard_of_lock(name)
+        self.lock_ring.shard_of_lock(name)
     }
 
     /// The shard of a key of the cache. `one_shard` is its namespace's setting.
@@ -122,7 +124,7 @@ impl Directory {
     /// The home of a session.
     #[must_use]
     pub fn home_of(&self, session: SessionId) -> ShardId {
-        self.ring.shard_of_session(session)
+        self.lock_ring.shard_of_session(session)
     }
 
     /// All shards, the meta shard first.
@@ -133,6 +135,11 @@ impl Directory {
     /// The data shards.
     pub fn data_shards(&self) -> impl Iterator<Item = ShardId> + '_ {
         self.shards().filter(|shard| *shard != ShardId::META)
+    }
+
+    /// The data shards that keep locks and sessions.
+    pub fn lock_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (1..=self.settings.lock_shards).map(ShardId)
     }
 
     /// The nodes that vote in a shard.

@@ -213,6 +213,7 @@ pub(crate) mod tests {
     pub(crate) fn peers() -> Peers {
         let settings = Settings {
             shards: 1,
+            lock_shards: 1,
             replication_factor: 1,
             ring_version: 1,
         };

@@ -85,6 +85,8 @@ pub struct Config {
     pub dial: BTreeMap<String, String>,
     /// Data shards of a cluster that this node founds.
     pub shards: u32,
+    /// How many of them keep locks and sessions, if the owner has chosen.
+    pub lock_shards: Option<u32>,
     /// Replicas a shard of a cluster that this node founds.
     pub replication_factor: u32,
     /// Raft timing.
@@ -287,6 +289,7 @@ impl Checker {
             zone_file: raw.zone_file,
             dial,
             shards: raw.shards,
+            lock_shards: Some(raw.lock_shards).filter(|count| *count != 0),
             replication_factor: raw.replication_factor,
             timing: Timing {
                 election_timeout: Duration::from_millis(raw.election_timeout_ms),
@@ -319,6 +322,10 @@ impl Checker {
 
     fn bounds(&mut self, raw: &Raw) {
         self.bound("shards", u64::from(raw.shards), 1, u64::from(MAX_SHARDS));
+        if raw.lock_shards > raw.shards {
+            let message = format!("must be at most shards, which is {}", raw.shards);
+            self.problem("lock_shards", message);
+        }
         if ![1, 3, 5].contains(&raw.replication_factor) {
             self.problem("replication_factor", "must be 1, 3 or 5".to_owned());
         }

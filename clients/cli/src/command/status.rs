@@ -52,6 +52,10 @@ fn in_words(upgrade: &UpgradeStatus, colour: bool) -> String {
         node_table(upgrade).render(colour),
         shard_table(status).render(colour),
     );
+    text += &match upgrade.lock_shards {
+        1 => "\nlocks and sessions are in shard 1\n".to_owned(),
+        last => format!("\nlocks and sessions are in shards 1 to {last}\n"),
+    };
     let stopped = status
         .shards
         .iter()

@@ -390,6 +390,7 @@ async fn the_status_is_shown_once_or_again_and_again() {
     assert_eq!(status["nodes"][0]["name"], "node-1");
     assert_eq!(status["nodes"].as_array().unwrap().len(), 3);
     assert_eq!(status["shards"][0]["leader"], serde_json::Value::Null);
+    assert_eq!(status["lock_shards"], lockstep_client::fake::SHARDS);
     assert_eq!(
         status["shards"][1],
         serde_json::json!({

@@ -126,6 +126,8 @@ class ClusterStatus:
     cluster_version: int
     available_cluster_version: int
     """What `finalize_upgrade` would raise the version to; 0 if there is nothing to raise."""
+    lock_shards: int = 0
+    """Locks and sessions live in data shards 1 to this number."""
 
 
 @dataclass(frozen=True)
@@ -187,6 +189,7 @@ class Admin:
             obstacles=list(of.obstacles),
             cluster_version=of.cluster_version,
             available_cluster_version=of.available_cluster_version,
+            lock_shards=of.lock_shards or len(of.shards) - 1,
         )
 
     async def drain_node(self, node: int, *, if_revision: int | None = None) -> None:

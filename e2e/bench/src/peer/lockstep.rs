@@ -10,7 +10,7 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Leadership, Protection},
     credentials::client_config,
 };
-use lockstep_model::{LockName, ShardId, ring::Ring};
+use lockstep_model::{LockName, ring::Ring};
 
 use super::{Access, CLIENTS_PER_CONNECTION, Lock, OWN_LOCKS, Peer, PeerClient};
 use crate::{
@@ -20,9 +20,6 @@ use crate::{
 
 /// The lock that all clients want.
 const HOT: &str = "bench/hot";
-/// Names tried for the lock of one shard before giving up: the ring gives a shard at least a third
-/// of its fair share, so a few dozen are enough.
-const TRIES_PER_LOCK: u32 = 10_000;
 
 /// A cluster for a benchmark.
 pub struct Lockstep {
@@ -71,8 +68,7 @@ impl Lockstep {
         let options = ClusterOptions {
             protection,
             own_group: true,
-            shards: OWN_LOCKS,
-            ..ClusterOptions::new("bench")
+            ..ClusterOptions::new("bench").with_lock_shards(0)
         };
         let (cluster, servers) = start_nodes(options).await?;
         let mut clients = Vec::new();
@@ -81,7 +77,7 @@ impl Lockstep {
             clients.push(Client::connect(config).await?);
         }
         Ok(Self {
-            ring: Ring::new(cluster.options().shards),
+            ring: Ring::new(cluster.options().lock_shard_count()),
             cluster,
             clients,
             servers,
@@ -118,26 +114,6 @@ impl Lockstep {
     pub async fn client(&self) -> anyhow::Result<Client> {
         Ok(Client::connect(client_config(self.cluster.endpoints())).await?)
     }
-
-    /// Names for the locks of a client, one on each shard. Where the turns begin differs from
-    /// client to client, so that they do not all use one shard at a time.
-    fn own_locks(&self, number: usize) -> anyhow::Result<Vec<String>> {
-        let shards = 1..=self.cluster.options().shards;
-        let mut names = shards
-            .map(|shard| {
-                let mut tried = (0..TRIES_PER_LOCK).map(|at| format!("bench/{number}/{at}"));
-                let here = |name: &String| {
-                    let name = LockName::new(name);
-                    name.is_ok_and(|name| self.ring.shard_of_lock(&name) == ShardId(shard))
-                };
-                let found = tried.find(here);
-                found.with_context(|| format!("no lock of client {number} is on shard {shard}"))
-            })
-            .collect::<anyhow::Result<Vec<_>>>()?;
-        let first = number % names.len().max(1);
-        names.rotate_left(first);
-        Ok(names)
-    }
 }
 
 impl Peer for Lockstep {
@@ -155,7 +131,9 @@ impl Peer for Lockstep {
         let client = self.clients.get(number / CLIENTS_PER_CONNECTION);
         let client = client.with_context(|| format!("client {number} was not announced"))?;
         let session = client.open_session(SessionOptions::default()).await?;
-        let own = self.own_locks(number)?;
+        let own = (0..OWN_LOCKS)
+            .map(|at| format!("bench/{number}/{at}"))
+            .collect();
         Ok(LockstepClient { session, own })
     }
 

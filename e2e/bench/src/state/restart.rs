@@ -42,7 +42,7 @@ pub async fn run(count: u64, figures: &mut Figures) -> anyhow::Result<()> {
         own_group: true,
         nodes: 1,
         founders: 1,
-        ..ClusterOptions::new("restart")
+        ..ClusterOptions::new("restart").with_lock_shards(0)
     };
     let mut cluster = Cluster::start(options).await?;
     let ran = measure(&mut cluster, count, figures).await;

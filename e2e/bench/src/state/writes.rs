@@ -40,7 +40,7 @@ const LOGGED: &str = "lockstep_storage_log_written_bytes";
 pub async fn run(seconds: u64, mib: u64, figures: &mut Figures) -> anyhow::Result<()> {
     let options = ClusterOptions {
         own_group: true,
-        ..ClusterOptions::new("writes")
+        ..ClusterOptions::new("writes").with_lock_shards(0)
     };
     let (mut cluster, servers) = start_nodes(options).await?;
     let ran = measure(&cluster, &servers, (seconds, mib), figures).await;

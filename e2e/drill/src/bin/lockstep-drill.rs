@@ -29,6 +29,9 @@ struct Cli {
     /// With TLS, authentication and encrypted disks.
     #[arg(long, global = true)]
     protected: bool,
+    /// How many shards keep locks and sessions; 0 is the nodes' default [default: all].
+    #[arg(long, global = true)]
+    lock_shards: Option<u32>,
 }
 
 #[derive(Subcommand)]
@@ -357,6 +360,7 @@ async fn main() -> ExitCode {
 
 async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
     let cluster = |name: &str| ClusterOptions {
+        lock_shards: cli.lock_shards,
         own_group: true,
         protection: if cli.protected {
             Protection::Encrypted

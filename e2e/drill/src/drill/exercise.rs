@@ -139,13 +139,18 @@ impl Exercise {
         }
     }
 
-    /// The longest time without a grant on each of these shards since `from`, in seconds.
+    fn keeps_locks(&self, shard: u32) -> bool {
+        shard <= self.cluster.options().lock_shard_count()
+    }
+
+    /// The longest time without a grant on each lock shard among these since `from`, in seconds.
     #[must_use]
     pub fn gaps(&self, shards: &[u32], from: Moment) -> Vec<f64> {
         let now = self.now();
         let gap = |shard: &u32| self.arena.grants.longest_gap(*shard, from, now);
         shards
             .iter()
+            .filter(|shard| self.keeps_locks(**shard))
             .map(gap)
             .map(|gap| gap.as_secs_f64())
             .collect()
@@ -173,7 +178,7 @@ impl Exercise {
         self.arena.grants.latencies(from, to)
     }
 
-    /// A node that leads data shards, and which; any node if none leads one.
+    /// A node that leads lock shards, and which.
     ///
     /// # Errors
     /// If the shards have no leaders.
@@ -183,7 +188,11 @@ impl Exercise {
             .wait_leaders("every shard has a leader", |_| true);
         let leadership = leadership.await?;
         let nodes = 0..self.cluster.size();
-        let led = nodes.map(|node| (node, leadership.led_by(node)));
+        let led = nodes.map(|node| {
+            let mut led = leadership.led_by(node);
+            led.retain(|shard| self.keeps_locks(*shard));
+            (node, led)
+        });
         let leading: Vec<_> = led.filter(|(_, shards)| !shards.is_empty()).collect();
         let chosen = leading.choose(&mut self.rng).cloned();
         chosen.context("no node leads a data shard")

@@ -149,7 +149,7 @@ async fn load_locks(options: ForeignOptions, terminate: Signal) -> anyhow::Resul
         options.endpoints.iter().map(|one| channel(one)).collect()
     };
     let channels = connect()?;
-    let shards = data_shards(&channels).await?;
+    let shards = lock_shards(&channels).await?;
     let first = Door::new(channels.first().context("no endpoint is given")?.clone());
     let arena = Arc::new(Arena::spread_behind(first, shards, LOCKS_PER_SHARD).await?);
     let how = LoadOptions::new(options.clients, options.seed);
@@ -203,13 +203,17 @@ fn channel(endpoint: &str) -> anyhow::Result<Channel> {
     Ok(credentials::channel(&endpoint.timeout(CALL_LIMIT)))
 }
 
-/// How many data shards there are, as the first node that knows says.
-async fn data_shards(channels: &[Channel]) -> Result<u32, TimedOut> {
+/// How many shards keep locks, as the first node that knows says.
+async fn lock_shards(channels: &[Channel]) -> Result<u32, TimedOut> {
     until("a node says what the shards are", SERVE_LIMIT, || async {
         let mut last = "no endpoint is given".to_owned();
         for channel in channels {
             let mut client = ClusterServiceClient::new(channel.clone());
             match client.get_status(GetStatusRequest {}).await {
+                Ok(status) if status.get_ref().lock_shards > 0 => {
+                    return Ok(status.get_ref().lock_shards);
+                }
+                // Before 0.3.0, all do.
                 Ok(status) => {
                     let shards = status.into_inner().shards;
                     // Shard 0 is the cluster's own.

@@ -66,7 +66,12 @@ impl Arena {
     /// # Errors
     /// If the cluster does not say where a lock is, or leaves a shard out.
     pub async fn spread(cluster: &Cluster, per_shard: usize) -> anyhow::Result<Self> {
-        Self::spread_behind(cluster.locks(0)?, cluster.options().shards, per_shard).await
+        Self::spread_behind(
+            cluster.locks(0)?,
+            cluster.options().lock_shard_count(),
+            per_shard,
+        )
+        .await
     }
 
     /// Like [`Self::spread`], on a cluster with `shards` data shards of which one node is known.

@@ -16,7 +16,7 @@ async fn every_example_that_is_to_run_runs() -> anyhow::Result<()> {
     examples.retain(|example| example.tag == Some(Tag::Run) && example.language == "sh");
     ensure!(!examples.is_empty(), "no examples were found");
     let dir = tempfile::tempdir()?;
-    let options = ClusterOptions::new("test-documents");
+    let options = ClusterOptions::new("test-documents").with_lock_shards(0);
     with_cluster(options, LIMIT, async |cluster| {
         let http = cluster.addresses(0)?.http.to_string();
         for example in &examples {
@@ -42,7 +42,7 @@ async fn rust_that_is_to_run_is_part_of_a_program_that_runs() -> anyhow::Result<
             example.line
         );
     }
-    let options = ClusterOptions::new("test-first-hour");
+    let options = ClusterOptions::new("test-first-hour").with_lock_shards(0);
     with_cluster(options, LIMIT, async |cluster| {
         let script = r#""$(dirname "$(command -v lockstep-node)")/examples/first_hour""#;
         let said = cluster.script(script, &root).await?;

@@ -36,6 +36,12 @@ async fn kill9_under_load() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn kill9_of_the_only_lock_leader() -> anyhow::Result<()> {
+    let cluster = ClusterOptions::new("test-kill9-default").with_lock_shards(0);
+    clean(&kill(options(1), cluster).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_handover_loses_no_back_local_write() -> anyhow::Result<()> {
     let cluster = ClusterOptions::new("test-handover");
     let outcome = cache(

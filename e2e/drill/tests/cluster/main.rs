@@ -21,6 +21,7 @@ mod expiry;
 mod faults;
 mod health;
 mod lanes;
+mod lock_shards;
 mod missing_nodes;
 mod namespace_changes;
 mod near_cache;

@@ -195,9 +195,11 @@ async fn says(cluster: &Cluster, at: usize, words: &str) -> anyhow::Result<()> {
 async fn founders_that_disagree_say_in_what() -> anyhow::Result<()> {
     for (setting, words) in [
         (("LOCKSTEP_SHARDS", "3"), "the same shards"),
+        (("LOCKSTEP_LOCK_SHARDS", "2"), "the same lock_shards"),
         (("LOCKSTEP_NAME", "node-2"), "are both called"),
     ] {
-        let mut cluster = Cluster::prepare(ClusterOptions::new("test-disagree")).await?;
+        let options = ClusterOptions::new("test-disagree").with_lock_shards(0);
+        let mut cluster = Cluster::prepare(options).await?;
         cluster.spawn_with(2, &[setting])?;
         cluster.spawn_all()?;
         says(&cluster, 0, words).await?;

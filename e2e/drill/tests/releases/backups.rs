@@ -36,9 +36,11 @@ async fn a_backup_at_version_2_has_its_format_and_no_password() -> anyhow::Resul
     let cluster = Recorded::new("d300cc9", "plain").open().await?;
     cluster.script(SAVE, files.path()).await?;
     drop(cluster);
-    with_cluster(ClusterOptions::new("restored"), LIMIT, async |cluster| {
-        cluster.script(RESTORE, files.path()).await.map(drop)
-    })
+    with_cluster(
+        ClusterOptions::new("restored").with_lock_shards(0),
+        LIMIT,
+        async |cluster| cluster.script(RESTORE, files.path()).await.map(drop),
+    )
     .await
 }
 

@@ -48,6 +48,7 @@ impl Recorded {
     pub(crate) async fn open(&self) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster::prepare(
             ClusterOptions::new("stored")
+                .with_lock_shards(0)
                 .with_shards(4)
                 .with_front_ends(),
         )

@@ -37,6 +37,8 @@ pub struct ClusterOptions {
     pub founders: usize,
     /// Data shards.
     pub shards: u32,
+    /// The nodes' setting of this name, where 0 is their default. None: all data shards keep locks.
+    pub lock_shards: Option<u32>,
     /// Whether a proxy lies on each peer link, so that it can be cut.
     pub links: bool,
     /// Whether the nodes serve the protocols of SQS and Redis too.
@@ -65,7 +67,8 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// Three nodes with eight shards, as a new cluster has by default.
+    /// Three nodes with eight shards, as a new cluster has by default. Unlike there, all shards keep locks, so that
+    /// sessions and deadlocks span shards, and a load of locks notices any shard that stops.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self {
@@ -73,6 +76,7 @@ impl ClusterOptions {
             nodes: 3,
             founders: 3,
             shards: 8,
+            lock_shards: None,
             links: false,
             front_ends: false,
             own_clocks: false,
@@ -137,6 +141,25 @@ impl ClusterOptions {
         self
     }
 
+    /// With locks and sessions in so many shards; 0 is the default that users get.
+    #[must_use]
+    pub const fn with_lock_shards(mut self, lock_shards: u32) -> Self {
+        self.lock_shards = Some(lock_shards);
+        self
+    }
+
+    /// How many shards will keep locks and sessions.
+    #[must_use]
+    pub fn lock_shard_count(&self) -> u32 {
+        match self.lock_shards {
+            None => self.shards,
+            Some(0) => {
+                u32::try_from(self.founders / 3).map_or(1, |count| count.clamp(1, self.shards))
+            }
+            Some(count) => count,
+        }
+    }
+
     /// With nodes that may have so many files open.
     #[must_use]
     pub const fn with_descriptors(mut self, descriptors: u64) -> Self {
@@ -179,6 +202,8 @@ pub(super) fn node_env(
     }
     set("INITIAL_NODES", founders.join(","));
     set("SHARDS", options.shards.to_string());
+    let lock_shards = options.lock_shards.unwrap_or(options.shards);
+    set("LOCK_SHARDS", lock_shards.to_string());
     set("REPLICATION_FACTOR", founders.len().min(3).to_string());
     set("LOG", "info".to_owned());
     let dialled = peers.iter().enumerate().filter_map(|(to, peer)| {

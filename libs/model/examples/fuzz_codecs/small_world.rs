@@ -373,8 +373,10 @@ fn founded(rng: &mut TestRng) -> Machine {
             version: "0.1.0".to_owned(),
         })
         .collect();
+    let shards = rng.random_range(1..12);
     let settings = Settings {
-        shards: rng.random_range(1..12),
+        shards,
+        lock_shards: shards,
         replication_factor: if count < 3 { 1 } else { 3 },
         ring_version: RING_VERSION,
     };

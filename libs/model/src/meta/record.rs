@@ -30,6 +30,8 @@ pub const MAX_VERSION_BYTES: usize = 64;
 pub struct Settings {
     /// Data shards, [`MIN_SHARDS`]..=[`MAX_SHARDS`]; their ids are 1..=`shards`.
     pub shards: u32,
+    /// Locks and sessions live in data shards 1..=`lock_shards`. Fewer than `shards` need cluster version 4.
+    pub lock_shards: u32,
     /// Replicas of each data shard: 1, 3 or 5.
     pub replication_factor: u32,
     /// How keys are mapped to shards: [`crate::types::ring::RING_VERSION`] when the cluster was founded.
@@ -88,6 +90,8 @@ impl Settings {
             u64::from(MIN_SHARDS),
             u64::from(MAX_SHARDS),
         )?;
+        let (lock_shards, most) = (self.lock_shards.into(), self.shards.into());
+        check_bounds("the number of lock shards", lock_shards, 1, most)?;
         match self.replication_factor {
             1 | 3 | 5 => Ok(()),
             _ => Err(DecodeError::Inconsistent {
@@ -192,7 +196,44 @@ fn check_length(what: &'static str, text: &str, min: usize, max: usize) -> Resul
     check_bounds(what, text.len() as u64, min as u64, max as u64)
 }
 
-fields!(Settings { shards, replication_factor, ring_version } check Self::check);
+/// Announces `lock_shards`, in the place of the number of shards. Older releases refuse it, so none can look for a lock
+/// in the wrong shard.
+const LOCK_SHARDS_FOLLOW: u32 = 0;
+
+impl Encode for Settings {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        if self.lock_shards != self.shards {
+            LOCK_SHARDS_FOLLOW.encode_into(out);
+            self.lock_shards.encode_into(out);
+        }
+        self.shards.encode_into(out);
+        self.replication_factor.encode_into(out);
+        self.ring_version.encode_into(out);
+    }
+}
+
+impl Decode for Settings {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let first = u32::decode_from(input)?;
+        let (lock_shards, shards) = match first {
+            LOCK_SHARDS_FOLLOW => (u32::decode_from(input)?, u32::decode_from(input)?),
+            shards => (shards, shards),
+        };
+        if first == LOCK_SHARDS_FOLLOW && lock_shards == shards {
+            return Err(DecodeError::Inconsistent {
+                what: "the number of lock shards is written although all shards keep locks",
+            });
+        }
+        let settings = Self {
+            shards,
+            lock_shards,
+            replication_factor: Decode::decode_from(input)?,
+            ring_version: Decode::decode_from(input)?,
+        };
+        settings.check()?;
+        Ok(settings)
+    }
+}
 
 impl NodeRecord {
     /// The encoding of all but the id.

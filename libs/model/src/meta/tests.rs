@@ -19,6 +19,7 @@ const CLUSTER: ClusterId = ClusterId([7; 16]);
 fn settings() -> Settings {
     Settings {
         shards: 4,
+        lock_shards: 4,
         replication_factor: 3,
         ring_version: 1,
     }
@@ -106,9 +107,13 @@ fn the_first_founding_counts_and_a_second_changes_nothing() {
 #[test]
 fn a_founding_that_contradicts_itself_is_refused() {
     type Damage = fn(&mut Settings, &mut Vec<NodeRecord>, &mut Placement);
-    let damages: [Damage; 9] = [
+    let damages: [Damage; 12] = [
         |settings, _, _| settings.shards = 0,
-        |settings, _, _| settings.shards = 5,
+        |settings, _, _| (settings.shards, settings.lock_shards) = (5, 5),
+        |settings, _, _| settings.lock_shards = 0,
+        |settings, _, _| settings.lock_shards = 5,
+        // Needs cluster version 4.
+        |settings, _, _| settings.lock_shards = 1,
         |settings, _, _| settings.replication_factor = 2,
         |_, nodes, _| nodes[1] = node(1),
         |_, nodes, _| nodes[1] = node(0),
@@ -132,6 +137,32 @@ fn a_founding_that_contradicts_itself_is_refused() {
             version: ClusterVersion::V2,
         };
         refuses_as_malformed(&mut Meta::new(), command);
+    }
+}
+
+#[test]
+fn lock_shards_are_encoded_only_if_they_are_fewer() {
+    let bytes = |numbers: &[u32]| {
+        let mut bytes = encode_versioned(&numbers[0]);
+        for number in &numbers[1..] {
+            crate::codec::Encode::encode_into(number, &mut bytes);
+        }
+        bytes
+    };
+    let few = Settings {
+        lock_shards: 2,
+        ..settings()
+    };
+    for (settings, bytes) in [
+        (settings(), bytes(&[4, 3, 1])),
+        (few, bytes(&[0, 2, 4, 3, 1])),
+    ] {
+        assert_eq!(encode_versioned(&settings), bytes);
+        assert_eq!(decode_versioned(&bytes), Ok(settings));
+    }
+    for lock_shards in [0, 4, 5] {
+        let decoded: Result<Settings, _> = decode_versioned(&bytes(&[0, lock_shards, 4, 3, 1]));
+        assert!(decoded.is_err(), "{decoded:?}");
     }
 }
 

@@ -25,6 +25,8 @@
 //! has it. The tags keep the kinds of key independent of each other: that a lock's name spells a
 //! session's id says nothing about where either lives.
 //!
+//! Locks and sessions use the ring of the cluster's `lock_shards`, and cached keys that of all its shards.
+//!
 //! Source: Karger et al., "Consistent Hashing and Random Trees", 1997.
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};

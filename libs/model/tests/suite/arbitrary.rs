@@ -193,13 +193,15 @@ fn locks() -> impl Strategy<Value = Vec<LockSpec>> {
 
 fn settings() -> impl Strategy<Value = Settings> {
     let factor = prop_oneof![Just(1), Just(3), Just(5)];
-    (1..=1_024_u32, factor, any::<u32>()).prop_map(|(shards, replication_factor, ring_version)| {
-        Settings {
+    let numbers = (1..=1_024_u32, 1..=1_024_u32, factor, any::<u32>());
+    numbers.prop_map(
+        |(shards, lock_shards, replication_factor, ring_version)| Settings {
             shards,
+            lock_shards: lock_shards.min(shards),
             replication_factor,
             ring_version,
-        }
-    })
+        },
+    )
 }
 
 fn node() -> impl Strategy<Value = NodeRecord> {

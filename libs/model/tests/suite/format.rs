@@ -419,6 +419,7 @@ fn every_command() -> Batch {
             version: lockstep_model::ClusterVersion::V2,
             settings: Settings {
                 shards: 8,
+                lock_shards: 8,
                 replication_factor: 3,
                 ring_version: 1,
             },

@@ -31,6 +31,9 @@ pub struct GetStatusResponse {
     /// What RaiseClusterVersion would raise it to now; 0 if there is nothing to raise, or a node does not answer.
     #[prost(uint32, tag = "10")]
     pub available_cluster_version: u32,
+    /// Locks and sessions live in data shards 1 to this number. 0, from a release before 0.3.0, means all.
+    #[prost(uint32, tag = "11")]
+    pub lock_shards: u32,
 }
 /// The cluster versions that a node's release supports.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -315,6 +318,9 @@ pub struct WatchPlacementResponse {
     /// How keys are mapped to shards; a client that does not know this version lets the nodes route.
     #[prost(uint32, tag = "4")]
     pub ring_version: u32,
+    /// Locks and sessions live in data shards 1 to this number. 0, from a release before 0.3.0, means all.
+    #[prost(uint32, tag = "5")]
+    pub lock_shards: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeEndpoint {

@@ -1029,6 +1029,9 @@ pub struct ProbeResponse {
     pub shards: u32,
     #[prost(uint32, tag = "14")]
     pub replication_factor: u32,
+    /// Likewise, with the default filled in. 0 from a release before 0.3.0, which keeps locks in all shards.
+    #[prost(uint32, tag = "20")]
+    pub lock_shards: u32,
     #[prost(message, optional, tag = "15")]
     pub security: ::core::option::Option<super::super::cluster::v1::NodeSecurity>,
     /// Free space on the callee's volume, and the volume's size.

@@ -72,6 +72,7 @@ mod tests {
             cluster: ClusterId([1; 16]),
             settings: Settings {
                 shards: 1,
+                lock_shards: 1,
                 replication_factor: 1,
                 ring_version: 1,
             },

@@ -87,6 +87,9 @@ keys! {
     dial["ADVERTISED=ACTUAL,..."]: Vec<String> = Vec::new();
     /// Data shards of a cluster that this node founds; cannot change later [default: 8]
     shards["SHARDS"]: u32 = 8;
+    /// How many of those shards keep locks and sessions; cannot change later [default: 0, which
+    /// means one for every three initial nodes]
+    lock_shards["N"]: u32 = 0;
     /// Replicas of each shard of a cluster that this node founds: 1, 3 or 5 [default: 3]
     replication_factor["REPLICATION_FACTOR"]: u32 = 3;
     /// A follower that hears nothing for 0.7 to 1 times this stands for election [default: 1500]

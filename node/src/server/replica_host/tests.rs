@@ -51,6 +51,7 @@ fn host(storage: &Arc<Storage>, node: u64, holders: usize) -> ReplicaHost {
 fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> ReplicaHost {
     let settings = Settings {
         shards: 1,
+        lock_shards: 1,
         replication_factor: u32::try_from(holders).unwrap(),
         ring_version: 1,
     };

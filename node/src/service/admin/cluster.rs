@@ -310,5 +310,6 @@ fn placement(directory: &Directory) -> pb::WatchPlacementResponse {
             })
             .collect(),
         ring_version: directory.settings.ring_version,
+        lock_shards: directory.settings.lock_shards,
     }
 }

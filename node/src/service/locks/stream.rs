@@ -381,7 +381,7 @@ async fn give_up(
     serial: Serial,
     shards: Option<Vec<ShardId>>,
 ) -> Event {
-    let shards = shards.unwrap_or_else(|| router.directory().data_shards().collect());
+    let shards = shards.unwrap_or_else(|| router.directory().lock_shards().collect());
     let cancelled = operation::cancel(&router, session, serial, shards).await;
     if let Err(fault) = cancelled {
         tracing::debug!(%session, %serial, reason = %fault.reason, "cancellation failed");

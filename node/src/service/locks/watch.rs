@@ -39,6 +39,7 @@ pub fn serve(
     let directory = router.directory();
     let shards: Vec<ShardId> = match &target {
         Target::Name(name) => vec![directory.shard_of_lock(name)],
+        // Also those without locks: applications wait until every data shard has caught up.
         Target::Prefix(_) => directory.data_shards().collect(),
     };
     let after = positions(directory.cluster, &shards, &request.after)?;

@@ -37,6 +37,7 @@ const TTL: Millis = Millis(30_000);
 fn tables() -> ClusterView {
     let settings = Settings {
         shards: 1,
+        lock_shards: 1,
         replication_factor: 3,
         ring_version: 1,
     };

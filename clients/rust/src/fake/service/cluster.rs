@@ -66,6 +66,8 @@ impl Node {
             obstacles: Vec::new(),
             settled: true,
             replication_factor: 3,
+            // As releases before 0.3.0 answer.
+            lock_shards: 0,
             cluster_version: 2,
             available_cluster_version: 3,
         })

@@ -409,6 +409,7 @@ fn led_by(leader: u64) -> Arc<Placement> {
             })
             .collect(),
         ring_version: RING_VERSION,
+        lock_shards: 8,
     };
     Arc::new(Placement::unknown(&[]).learnt(&news, &[]))
 }

@@ -120,10 +120,8 @@ impl Parties {
 
 /// Names of locks on every shard.
 async fn locks(client: &Client) -> anyhow::Result<BTreeMap<u32, Vec<String>>> {
-    let status = client.status().await?;
-    let shards = status.shards.iter().filter(|shard| shard.id.0 > 0);
-    let mut locks: BTreeMap<u32, Vec<String>> =
-        shards.map(|shard| (shard.id.0, Vec::new())).collect();
+    let shards = 1..=client.upgrade_status().await?.lock_shards;
+    let mut locks: BTreeMap<u32, Vec<String>> = shards.map(|shard| (shard, Vec::new())).collect();
     for number in 0_u32.. {
         if locks.values().all(|names| names.len() >= LOCKS_PER_SHARD) {
             break;

@@ -73,7 +73,7 @@ impl DeadClient {
 }
 
 async fn hold(cluster: &Cluster, homes: &Homes, locks: &[String]) -> anyhow::Result<()> {
-    let shards = cluster.options().shards;
+    let shards = cluster.options().lock_shard_count();
     let (ring, mut sessions) = (Ring::new(shards), cluster.sessions(0)?);
     let open = OpenSessionRequest {
         ttl_ms: u64::try_from(TTL.as_millis())?,

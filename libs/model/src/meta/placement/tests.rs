@@ -16,6 +16,7 @@ fn node(id: u64, zone: &str) -> NodeRecord {
 fn settings(shards: u32, replication_factor: u32) -> Settings {
     Settings {
         shards,
+        lock_shards: shards,
         replication_factor,
         ring_version: 1,
     }

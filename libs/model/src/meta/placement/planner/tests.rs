@@ -13,6 +13,7 @@ use world::{Fate, Random, World};
 fn settings(shards: u32, replication_factor: u32) -> Settings {
     Settings {
         shards,
+        lock_shards: shards,
         replication_factor,
         ring_version: 1,
     }
