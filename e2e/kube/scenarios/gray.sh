@@ -62,7 +62,7 @@ scenario_isolated() {
 
 create_gray() {
     local database of='"clusterRef":{"name":"gray"}'
-    apply_cluster gray "{\"protocols\":{\"sqs\":true,\"redis\":true},$small}"
+    apply_cluster gray "{\"lockShards\":8,\"protocols\":{\"sqs\":true,\"redis\":true},$small}"
     apply SyncUser gray-app "{$of,"'"permissions":[{"service":"cache","verbs":["use"]},{"service":"queue","verbs":["use"]}]}'
     apply SyncQueue gray-jobs "{$of,"'"deadLetter":{"maxDeliveries":1000}}'
     for ((database = 0; database < gray_databases; database++)); do

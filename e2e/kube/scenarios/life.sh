@@ -48,7 +48,8 @@ scenario_create() {
     k get synccluster demo
 }
 
-apply_demo() { apply_cluster demo "{\"replaceLostNodesAfter\":\"20s\",$small}"; }
+# With locks in all shards, their load notices any shard that stops.
+apply_demo() { apply_cluster demo "{\"lockShards\":8,\"replaceLostNodesAfter\":\"20s\",$small}"; }
 create_demo() {
     apply_demo
     await "$create_limit" 'demo is as wanted' unsettled demo 3

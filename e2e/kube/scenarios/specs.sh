@@ -12,10 +12,12 @@ scenario_bad_specs() {
         fi
         check "bad spec: $name: condition" await 30 "$name is reported" unlike demo Degraded 'True InvalidSpec *'
         check "bad spec: $name: event" await 15 "$name has an event" eventless demo
-        patch_cluster demo '{"nodes":3,"shards":8,"replicationFactor":3,"storage":{"size":"'"$size"'","storageClassName":null},"podTemplate":null,"raft":{"heartbeatMs":250}}'
+        patch_cluster demo '{"nodes":3,"shards":8,"lockShards":8,"replicationFactor":3,"storage":{"size":"'"$size"'","storageClassName":null},"podTemplate":null,"raft":{"heartbeatMs":250}}'
         await 60 'demo is well again' unlike demo Degraded 'False *'
     done <<'SPECS'
 shards {"shards":16}
+lock-shards {"lockShards":2}
+no-lock-shards {"lockShards":null}
 replication-factor {"replicationFactor":1}
 even-replication-factor {"replicationFactor":2}
 too-few-nodes {"nodes":2}

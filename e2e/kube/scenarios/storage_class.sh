@@ -5,7 +5,7 @@ scenario_storage_class() {
     local second=second-$RANDOM default
     local resources='"resources":{"requests":{"cpu":"100m","memory":"64Mi"}}'
     local single='"nodes":1,"replicationFactor":1,"shards":1' typo='"storage":{"size":"1Gi","storageClassName":"standrad"}'
-    apply_cluster trio "{\"shards\":2,$resources,$typo}"
+    apply_cluster trio "{\"shards\":2,\"lockShards\":2,$resources,$typo}"
     apply_cluster solo "{$single,$resources,$typo}"
     provide_volumes "$second" 5
     default=$(k get pvc donor-0 --output 'jsonpath={.spec.storageClassName}')

@@ -162,6 +162,13 @@ pub struct SyncClusterSpec {
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("shards are fixed when the cluster is created"))]
     pub shards: u32,
+    /// How many of the data shards keep locks and sessions. Default 1, which is fastest until locks keep one node
+    /// busy. A cluster that is created with an image before 0.3.0 keeps them in all shards. Cannot be set, changed or
+    /// removed later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1024))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("lockShards is fixed when the cluster is created"))]
+    pub lock_shards: Option<u32>,
     /// Replicas of each shard: 1, 3 (default) or 5. A shard survives as long as more than half of its
     /// replicas do. Cannot be changed later.
     #[serde(default = "default::replication_factor")]

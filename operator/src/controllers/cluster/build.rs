@@ -63,6 +63,8 @@ pub const OPERATOR_ANNOTATION: &str = "lockstep.dev/operator";
 pub const SPEC_ANNOTATION: &str = "lockstep.dev/spec";
 /// On a StatefulSet and its claims: the data shards that the cluster was made with.
 pub const SHARDS_ANNOTATION: &str = "lockstep.dev/shards";
+/// On a StatefulSet and its claims: the `lockShards` that the cluster was made with, if it had any.
+pub const LOCK_SHARDS_ANNOTATION: &str = "lockstep.dev/lock-shards";
 /// On a StatefulSet and its claims: the replication factor that the cluster was made with.
 pub const REPLICATION_FACTOR_ANNOTATION: &str = "lockstep.dev/replication-factor";
 /// On a StatefulSet: see [`super::observed::Set::recorded`].

@@ -98,6 +98,8 @@ impl Valid {
 pub struct Founded {
     /// Data shards.
     pub shards: Option<u32>,
+    /// `spec.lockShards`; none if that was not set.
+    pub lock_shards: Option<u32>,
     /// Replicas of each.
     pub replication_factor: Option<u32>,
     /// Of the volumes' template, if there is one.
@@ -309,6 +311,16 @@ impl Checker {
     fn counts(&mut self, spec: &SyncClusterSpec) {
         self.bound("spec.nodes", spec.nodes, 1, MAX_NODES);
         self.bound("spec.shards", spec.shards, 1, MAX_SHARDS);
+        if let Some(count) = spec
+            .lock_shards
+            .filter(|count| !(1..=spec.shards).contains(count))
+        {
+            let message = format!(
+                "is {count}; must be 1 to spec.shards, which is {}",
+                spec.shards
+            );
+            self.problem("spec.lockShards", message);
+        }
         if ![1, 3, 5].contains(&spec.replication_factor) {
             self.problem(
                 "spec.replicationFactor",
@@ -420,6 +432,14 @@ impl Checker {
     fn unchanged(&mut self, spec: &SyncClusterSpec, founded: &Founded, storage_bytes: u64) {
         if let Some(was) = founded.shards.filter(|was| *was != spec.shards) {
             self.problem("spec.shards", format!("is {}, and was {was} when the cluster was created; it is immutable: set it back to {was}", spec.shards));
+        }
+        if founded.lock_shards != spec.lock_shards {
+            let remedy = founded.lock_shards.map_or_else(
+                || "remove it".to_owned(),
+                |was| format!("set it back to {was}"),
+            );
+            let message = format!("is fixed when the cluster is created: {remedy}");
+            self.problem("spec.lockShards", message);
         }
         if let Some(was) = founded
             .replication_factor

@@ -14,7 +14,7 @@ use crate::{
     controllers::cluster::{
         build::{
             CLUSTER_ID_ANNOTATION, CLUSTER_VERSION_ANNOTATION, ENCRYPTED_ANNOTATION,
-            IMAGE_ANNOTATION, MIGRATING_ANNOTATION, ORIGIN_ANNOTATION,
+            IMAGE_ANNOTATION, LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION, ORIGIN_ANNOTATION,
             REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION,
             selector,
         },
@@ -61,7 +61,7 @@ fn notes(
     origin: Option<String>,
     record: Option<&Record>,
     found: Option<&PersistentVolumeClaim>,
-) -> [(&'static str, Option<String>); 10] {
+) -> [(&'static str, Option<String>); 11] {
     let or_kept = |key: &'static str, value: Option<String>| {
         (
             key,
@@ -90,6 +90,10 @@ fn notes(
         or_kept(ORIGIN_ANNOTATION, origin),
         or_kept(IMAGE_ANNOTATION, record.map(|one| one.image.clone())),
         or_kept(SHARDS_ANNOTATION, founding(valid.spec.shards)),
+        or_kept(
+            LOCK_SHARDS_ANNOTATION,
+            valid.spec.lock_shards.and_then(founding),
+        ),
         or_kept(
             REPLICATION_FACTOR_ANNOTATION,
             founding(valid.spec.replication_factor),

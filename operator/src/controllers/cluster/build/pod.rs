@@ -373,6 +373,7 @@ fn environment(valid: &Valid, release: &Release, served: Served) -> Vec<EnvVar> 
         let variable = format!("LOCKSTEP_{}_LISTEN", name.to_uppercase());
         value(&variable, format!("{any}:{port}"))
     }));
+    environment.extend(defaults::variable("LOCKSTEP_LOCK_SHARDS", spec.lock_shards));
     environment.extend(tls::environment(valid));
     environment.extend(encryption::environment(valid));
     environment.extend(oidc::environment(valid));

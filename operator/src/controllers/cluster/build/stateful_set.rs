@@ -19,7 +19,7 @@ use k8s_openapi::{
 
 use super::{
     ACCOUNT_ANNOTATION, CLUSTER_VERSION_ANNOTATION, IMAGE_ANNOTATION, LEAVING_ANNOTATION,
-    MIGRATING_ANNOTATION, OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION,
+    LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION, OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION,
     REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION,
     STORAGE_CLASS_ANNOTATION, VOLUME, Valid, label_selector, metadata, peers_name, selector,
 };
@@ -57,13 +57,17 @@ pub(super) fn stateful_set(
 
 /// What is for ever: volumes that are left have it too.
 fn founding(valid: &Valid) -> BTreeMap<String, String> {
-    BTreeMap::from([
+    let mut annotations = BTreeMap::from([
         (SHARDS_ANNOTATION.to_owned(), valid.spec.shards.to_string()),
         (
             REPLICATION_FACTOR_ANNOTATION.to_owned(),
             valid.spec.replication_factor.to_string(),
         ),
-    ])
+    ]);
+    if let Some(count) = valid.spec.lock_shards {
+        annotations.insert(LOCK_SHARDS_ANNOTATION.to_owned(), count.to_string());
+    }
+    annotations
 }
 
 fn annotations(valid: &Valid, plan: &Plan, keeper: &str) -> BTreeMap<String, String> {

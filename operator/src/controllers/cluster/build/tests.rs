@@ -61,6 +61,15 @@ fn environment(objects: &Objects, name: &str) -> String {
     found["value"].as_str().unwrap().to_owned()
 }
 
+/// Otherwise an upgrade of the operator would roll every cluster.
+#[test]
+fn lock_shards_are_in_the_template_only_if_set() {
+    let unset = pod(&objects(json!({})).unwrap()).to_string();
+    assert!(!unset.contains("LOCK_SHARDS"), "{unset}");
+    let set = objects(json!({"lockShards": 3})).unwrap();
+    assert_eq!(environment(&set, "LOCKSTEP_LOCK_SHARDS"), "3");
+}
+
 #[test]
 fn founders_are_as_many_as_replicas_and_the_same_for_every_size() {
     let three = objects(json!({})).unwrap();

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::controllers::cluster::{
     build::{
-        ENCRYPTED_ANNOTATION, REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION,
-        encrypts,
+        ENCRYPTED_ANNOTATION, LOCK_SHARDS_ANNOTATION, REPLICATION_FACTOR_ANNOTATION,
+        SHARDS_ANNOTATION, TLS_ANNOTATION, encrypts,
     },
     observed::{ClusterVersion, Ordinal},
     stage::{Progress, Stage},
@@ -62,6 +62,7 @@ fn founded_by(set: &StatefulSet, volumes: &BTreeMap<Ordinal, PersistentVolumeCla
         .and_then(|spec| spec.template.spec.as_ref());
     Founded {
         shards: annotated(set, SHARDS_ANNOTATION),
+        lock_shards: annotated(set, LOCK_SHARDS_ANNOTATION),
         replication_factor: annotated(set, REPLICATION_FACTOR_ANNOTATION),
         storage: Some(FoundedStorage {
             class: template.and_then(storage_class),
@@ -86,6 +87,7 @@ fn founded_on(volume: &PersistentVolumeClaim) -> Founded {
     };
     Founded {
         shards: annotated(volume, SHARDS_ANNOTATION),
+        lock_shards: annotated(volume, LOCK_SHARDS_ANNOTATION),
         replication_factor: annotated(volume, REPLICATION_FACTOR_ANNOTATION),
         storage: None,
         tls: Some(Progress::stopped(stage)),

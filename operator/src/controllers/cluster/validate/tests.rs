@@ -70,6 +70,7 @@ fn a_resource_that_is_no_quantity_is_named() {
 fn what_is_for_ever_cannot_change() {
     let founded = Founded {
         shards: Some(8),
+        lock_shards: None,
         replication_factor: Some(3),
         storage: Some(FoundedStorage {
             class: None,
@@ -94,6 +95,21 @@ fn what_is_for_ever_cannot_change() {
     });
     let expected = ["spec.shards", "spec.replicationFactor", "spec.storage.size"];
     assert_eq!(fields(bad, Some(&founded)), expected);
+    for (was, now, is_valid) in [
+        (Some(2), Some(2), true),
+        (Some(2), Some(3), false),
+        (Some(2), None, false),
+        (None, Some(1), false),
+        (Some(9), Some(9), false),
+    ] {
+        let founded = Founded {
+            lock_shards: was,
+            ..founded.clone()
+        };
+        let refused = fields(serde_json::json!({"lockShards": now}), Some(&founded));
+        let expected: &[&str] = if is_valid { &[] } else { &["spec.lockShards"] };
+        assert_eq!(refused, expected, "{was:?} to {now:?}");
+    }
 }
 
 #[test]
@@ -196,6 +212,7 @@ fn options_that_cannot_work_are_refused() {
     use serde_json::json;
     let plain = Founded {
         shards: None,
+        lock_shards: None,
         replication_factor: None,
         storage: None,
         tls: Some(super::Progress::stopped(super::Stage::Plain)),
