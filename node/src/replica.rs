@@ -498,7 +498,7 @@ pub struct Leading {
 impl Leading {
     /// Empty: nothing is led yet.
     #[must_use]
-    pub fn new(shard: ShardId) -> Self {
+    pub fn new(shard: ShardId, lock_shards: usize) -> Self {
         let shard_time = Arc::<ShardClock>::default();
         Self {
             shard,
@@ -507,7 +507,7 @@ impl Leading {
             waiters: Arc::new(Waiters::default()),
             consumers: Arc::default(),
             clock: Arc::new(SessionClock::default()),
-            history: Arc::new(History::default()),
+            history: Arc::new(History::new(lock_shards)),
             confirmations: Arc::default(),
         }
     }

@@ -30,10 +30,10 @@ const CHECKPOINT_STEP: (Duration, Duration) = (Duration::from_secs(1), Duration:
 /// entries.
 const SILENCE: Duration = Duration::from_secs(30);
 /// Most sessions that are checkpointed in one tick.
-const MAX_PER_TICK: usize = 1_000;
-/// Most sessions whose expiry is under way: far fewer than a leader queues commands, so that those of callers
-/// find room while the log is slow.
-const MAX_ENDING: usize = 1_000;
+const MAX_PER_TICK: usize = 8_000;
+/// Most sessions whose expiry is under way: half as many as a leader queues commands, so that those of callers
+/// find room while the log is slow. A cluster's only lock shard thus ends up to 20,000 a second.
+const MAX_ENDING: usize = 4_000;
 /// A longer gap between two ticks means that the process did not run: sessions get that time back.
 const OUTAGE: Duration = Duration::from_millis(1_000);
 

@@ -9,11 +9,13 @@ use lockstep_model::{Revision, locks::change::Change};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Most changes that a shard keeps: those of three seconds at 2,500 a second, the rate of a busy
-/// shard. Moving to another node takes less.
-pub const MAX_CHANGES: usize = 8_192;
+/// Most changes that a cluster's only lock shard keeps: those of three seconds at 20,000 a second. Moving to another node
+/// takes less.
+pub const MAX_CHANGES: usize = 65_536;
 /// Most bytes of names and values among them.
-pub const MAX_BYTES: usize = 4 << 20;
+pub const MAX_BYTES: usize = 32 << 20;
+/// Several lock shards share these bounds, but each gets at least an eighth: one lock may have most of the changes.
+const MAX_SHARES: usize = 8;
 
 /// The changes after a revision are forgotten, or the shard has never reached it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +27,8 @@ pub struct Compacted;
 pub struct History {
     kept: Mutex<Kept>,
     latest: watch::Sender<Revision>,
+    /// What the bounds are divided by.
+    shares: usize,
 }
 
 #[derive(Debug, Default)]
@@ -35,20 +39,21 @@ struct Kept {
     bytes: usize,
 }
 
-impl Default for History {
-    fn default() -> Self {
-        Self {
-            kept: Mutex::default(),
-            latest: watch::Sender::new(Revision(0)),
-        }
-    }
-}
-
 fn size(change: &Change) -> usize {
     change.name.as_str().len() + change.owner.as_str().len() + change.value.as_bytes().len()
 }
 
 impl History {
+    /// The empty history of a shard, in a cluster with so many lock shards.
+    #[must_use]
+    pub fn new(lock_shards: usize) -> Self {
+        Self {
+            kept: Mutex::default(),
+            latest: watch::Sender::new(Revision(0)),
+            shares: lock_shards.clamp(1, MAX_SHARES),
+        }
+    }
+
     /// Starts over after a revision.
     pub fn restart(&self, revision: Revision) {
         *self.kept.lock() = Kept {
@@ -65,14 +70,17 @@ impl History {
         };
         {
             let mut kept = self.kept.lock();
-            kept.bytes += changes.iter().map(size).sum::<usize>();
-            kept.changes.extend(changes);
-            while kept.changes.len() > MAX_CHANGES || kept.bytes > MAX_BYTES {
-                let Some(oldest) = kept.changes.pop_front() else {
-                    break;
-                };
-                kept.base = oldest.revision;
-                kept.bytes -= size(&oldest);
+            let (max_changes, max_bytes) = (MAX_CHANGES / self.shares, MAX_BYTES / self.shares);
+            for change in changes {
+                kept.bytes += size(&change);
+                // Making room first keeps the buffer from doubling once more.
+                while (kept.changes.len() >= max_changes || kept.bytes > max_bytes)
+                    && let Some(oldest) = kept.changes.pop_front()
+                {
+                    kept.base = oldest.revision;
+                    kept.bytes -= size(&oldest);
+                }
+                kept.changes.push_back(change);
             }
         }
         self.latest.send_replace(last);
@@ -131,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_watch_goes_on_where_it_was_or_hears_that_it_cannot() {
-        let history = History::default();
+        let history = History::new(1);
         history.restart(Revision(10));
         history.append((11..=14).map(|revision| change(revision, b"")).collect());
         assert_eq!(revisions(&history, 10, 9), Ok(vec![11, 12, 13, 14]));
@@ -146,20 +154,26 @@ mod tests {
 
     #[test]
     fn what_is_kept_is_bounded() {
-        let history = History::default();
-        let last = MAX_CHANGES as u64 + 5;
+        assert_keeps(&History::new(1), 65_536, 32 << 20);
+        assert_keeps(&History::new(16), 8_192, 4 << 20);
+    }
+
+    fn assert_keeps(history: &History, changes: u64, bytes: usize) {
+        let last = changes + 5;
         for revision in 1..=last {
             history.append(vec![change(revision, b"")]);
         }
-        assert_eq!(revisions(&history, 4, 1), Err(Compacted));
-        assert_eq!(revisions(&history, 5, 1), Ok(vec![6]));
+        assert_eq!(revisions(history, 4, 1), Err(Compacted));
+        assert_eq!(revisions(history, 5, 1), Ok(vec![6]));
         let large = [7; 4_096];
-        let count = (MAX_BYTES / large.len()) as u64;
+        let count = (bytes / large.len()) as u64;
         let more = (1..=count)
             .map(|more| change(last + more, &large))
             .collect();
         history.append(more);
-        assert!(revisions(&history, last + 1, 1).is_ok());
-        assert_eq!(revisions(&history, last - 1, 1), Err(Compacted));
+        // Names and owners count too.
+        let fitting = (bytes / size(&change(0, &large))) as u64;
+        assert!(revisions(history, last + count - fitting, 1).is_ok());
+        assert_eq!(revisions(history, last - 1, 1), Err(Compacted));
     }
 }

@@ -17,7 +17,7 @@ use crate::{
 
 /// Most records that clients can create in a shard: every checkpoint writes them all. A restore into fewer shards may
 /// bring more.
-const MAX_RECORDS: usize = 16_384;
+const MAX_RECORDS: usize = 131_072;
 
 /// The tag of the records in a snapshot.
 const SECTION: u8 = 61;

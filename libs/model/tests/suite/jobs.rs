@@ -157,7 +157,7 @@ fn only_the_exclusive_holder_completes_and_only_what_has_begun() {
 
 #[test]
 fn records_are_bounded() {
-    let (world, limit) = (&mut World::new(), 16_384);
+    let (world, limit) = (&mut World::new(), 131_072);
     for number in (0..limit).chain([0]) {
         let name = name(&number.to_string());
         assert_eq!(

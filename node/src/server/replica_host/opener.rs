@@ -50,7 +50,7 @@ impl Opener {
 
     async fn try_open(&self, shard: ShardId) -> anyhow::Result<Replica> {
         let floor = Arc::<LogFloor>::default();
-        let leading = Leading::new(shard);
+        let leading = Leading::new(shard, self.router.directory().lock_shards().count());
         let network = Network {
             router: Arc::clone(&self.router),
             shard,
