@@ -34,6 +34,7 @@ mod restore;
 pub mod schedule;
 mod settle;
 mod succeed;
+mod uncontended;
 mod view;
 mod wait;
 mod withdraw;

@@ -9,7 +9,10 @@
 //! one branch.
 
 use std::{
-    collections::{BTreeMap, btree_map::Range},
+    collections::{
+        BTreeMap,
+        btree_map::{Entry, Range},
+    },
     iter::Peekable,
     mem,
     ops::Bound,
@@ -127,6 +130,21 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         match self {
             Self::Plain(map) => map.remove(key),
             Self::Layered(layers) => layers.remove(key),
+        }
+    }
+
+    /// Removes a key if its value meets a condition. A plain map is searched only once.
+    pub(crate) fn remove_if(&mut self, key: &K, condition: impl FnOnce(&V) -> bool) -> Option<V> {
+        self.fold();
+        match self {
+            Self::Plain(map) => match map.entry(key.clone()) {
+                Entry::Occupied(entry) => condition(entry.get()).then(|| entry.remove()),
+                Entry::Vacant(_) => None,
+            },
+            Self::Layered(layers) => match condition(layers.get(key)?) {
+                true => layers.remove(key),
+                false => None,
+            },
         }
     }
 

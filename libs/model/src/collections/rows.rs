@@ -101,6 +101,12 @@ impl<K: Ord + Clone, V: Clone> Rows<K, V> {
         self.map.remove(key)
     }
 
+    pub(crate) fn remove_if(&mut self, key: &K, condition: impl FnOnce(&V) -> bool) -> Option<V> {
+        let removed = self.map.remove_if(key, condition)?;
+        self.mark(key);
+        Some(removed)
+    }
+
     fn mark(&mut self, key: &K) {
         if let Some(changed) = &mut self.changed
             && changed.insert(key.clone())

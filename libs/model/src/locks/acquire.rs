@@ -95,6 +95,13 @@ impl Locks {
         // Whoever names no owner is one of its own: the next unnamed acquisition waits for it.
         let owner = owner.or_of(serial);
         self.once(kernel, request, fingerprint, wait, |locks, kernel| {
+            // A grant under a node's serial may have to be noted: see `hand_over`.
+            if let [spec] = specs.as_slice()
+                && !serial.is_ephemeral()
+                && let Some(grant) = locks.acquire_idle(kernel, session, &owner, spec, &value)
+            {
+                return Step::Done(Reply::Lock(LockReply::Granted(vec![grant])));
+            }
             let Some(acquisition) = Acquisition::new(owner, specs, value) else {
                 let what = "an acquisition takes 1 to 64 locks of distinct names, or one barrier"
                     .to_owned();

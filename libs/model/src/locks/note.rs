@@ -1,6 +1,6 @@
 //! Telling those who watch.
 //!
-//! Invariant: a hold is removed in one place, and every way in which holds change is noted once.
+//! Invariant: a hold is removed here or by the fast path, and every way in which holds change is noted once.
 
 use super::{Locks, reply::Kernel};
 use crate::{
@@ -95,7 +95,7 @@ impl Locks {
         Some(hold)
     }
 
-    fn change(
+    pub(super) fn change(
         &self,
         kernel: &Kernel,
         kind: ChangeKind,
@@ -117,7 +117,7 @@ impl Locks {
         }
     }
 
-    fn publish(&mut self, change: Change) {
+    pub(super) fn publish(&mut self, change: Change) {
         self.revision = self.revision.next();
         let revision = self.revision;
         self.changes.push(Change { revision, ..change });

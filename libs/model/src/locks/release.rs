@@ -36,6 +36,9 @@ impl Locks {
     ) -> Outcome {
         let fingerprint = fingerprint(Kind::Release, &[&name, &token]);
         self.once(kernel, request, fingerprint, Wait::Try, |locks, kernel| {
+            if locks.release_last(kernel, request.session, &name, token) {
+                return Step::Done(Reply::Lock(LockReply::Released { holds: 0 }));
+            }
             Step::Done(match locks.granted_hold(request.session, &name, token) {
                 Ok((hold, _)) => {
                     hold.granted = hold.granted.saturating_sub(1);
