@@ -68,8 +68,9 @@ impl Acked {
         news
     }
 
-    fn raise(&mut self, below: Serial) {
-        self.below = self.below.max(below);
+    /// Raises the floor, at most to the serials that nodes assign.
+    pub(crate) fn raise(&mut self, below: Serial) {
+        self.below = self.below.max(below.min(Serial::FIRST_EPHEMERAL));
         while let Some(first) = self.ranges.first_entry() {
             if *first.key() > self.below {
                 return;

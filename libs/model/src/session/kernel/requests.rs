@@ -199,6 +199,16 @@ impl<R: Stored> Requests<R> {
 
     /// Forgets the answers that the client has.
     fn forget(&mut self, below: Serial, ranges: AckedRanges) {
+        // Most requests only raise the floor, which needs no list and no search.
+        if ranges.iter().next().is_none() {
+            self.acked.raise(below);
+            while let Some(oldest) = self.answers.first_entry()
+                && *oldest.key() < self.acked.below
+            {
+                oldest.remove();
+            }
+            return;
+        }
         for SerialRange { from, below } in self.acked.acknowledge(below, ranges) {
             while let Some((&serial, _)) = self.answers.range(from..below).next() {
                 self.answers.remove(&serial);
