@@ -7,7 +7,7 @@ pub(crate) mod follow;
 pub(crate) mod silent;
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
@@ -30,7 +30,7 @@ pub(crate) struct Placement {
     lock_ring: Option<Arc<Ring>>,
     lock_shards: u32,
     /// By shard; only where a leader and its address are known.
-    leaders: HashMap<u32, Address>,
+    leaders: BTreeMap<u32, Address>,
     /// Every node that can be asked: those of the cluster, then the configured endpoints.
     addresses: Vec<Address>,
     /// Nodes that lead no shard.
@@ -58,7 +58,7 @@ impl Placement {
             shards: 0,
             lock_ring: None,
             lock_shards: 0,
-            leaders: HashMap::new(),
+            leaders: BTreeMap::new(),
             addresses: endpoints.to_vec(),
             followers: BTreeSet::new(),
         }
@@ -66,7 +66,7 @@ impl Placement {
 
     /// What a node has told, and the configured endpoints.
     pub(crate) fn learnt(&self, news: &WatchPlacementResponse, endpoints: &[Address]) -> Self {
-        let nodes: HashMap<u64, Address> = news
+        let nodes: BTreeMap<u64, Address> = news
             .nodes
             .iter()
             .filter_map(|node| {
@@ -111,7 +111,7 @@ impl Placement {
     /// The same, for a client that connects to its endpoints only.
     pub(crate) fn confined_to(self, endpoints: &[Address]) -> Self {
         Self {
-            leaders: HashMap::new(),
+            leaders: BTreeMap::new(),
             addresses: endpoints.to_vec(),
             ..self
         }

@@ -112,6 +112,10 @@ impl Ring {
     /// The shard that keeps a lock.
     #[must_use]
     pub fn shard_of_lock(&self, name: &LockName) -> ShardId {
+        // Most clusters have one lock shard.
+        if self.points.len() <= VIRTUAL_NODES as usize {
+            return ShardId(1);
+        }
         self.shard_at(hash(Kind::Lock, &[name.as_str().as_bytes()]))
     }
 

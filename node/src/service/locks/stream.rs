@@ -5,7 +5,7 @@
 //! gets its answer.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeMap,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -107,7 +107,7 @@ pub struct SessionStream<Requests> {
     pending: FuturesUnordered<Pending>,
     /// The shards in which an operation may be waiting, so that a cancellation need not ask all of
     /// them.
-    blocked_in: HashMap<Serial, Vec<ShardId>>,
+    blocked_in: BTreeMap<Serial, Vec<ShardId>>,
     phase: Phase,
     /// Known once the stream is attached.
     api: Api,
@@ -172,7 +172,7 @@ impl<Requests> SessionStream<Requests> {
             access,
             requests,
             pending: FuturesUnordered::from_iter([stopped]),
-            blocked_in: HashMap::new(),
+            blocked_in: BTreeMap::new(),
             phase: Phase::Unattached,
             api: Api::Current,
         }
@@ -429,13 +429,14 @@ fn names_of(operation: &pb::Operation) -> impl Iterator<Item = &str> + Clone {
     names.map(String::as_str)
 }
 
-/// Where an operation can be blocked, each shard once.
+/// Where an operation can be blocked, each shard once. Empty if there is only one to ask anyway.
 fn shards_of(router: &Router, operation: &pb::Operation) -> Vec<ShardId> {
     use pb::operation::Operation;
-    if !matches!(
+    let may_block = matches!(
         operation.operation,
         Some(Operation::Acquire(_) | Operation::Upgrade(_))
-    ) {
+    );
+    if !may_block || router.directory().settings.lock_shards == 1 {
         return Vec::new();
     }
     let mut shards: Vec<_> = names_of(operation)
