@@ -4,22 +4,23 @@
 //! nothing leaves the view but one [`Transaction`], which expects of every key what the view began with.
 
 mod collections;
+mod index;
 mod journal;
 mod keyspace;
 mod round;
 mod undo;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeSet;
 
 pub use keyspace::Keyspace;
 pub use round::{Finished, Found, Value};
 pub use undo::Savepoint;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::journal::{Journal, Lineage};
+use self::{
+    index::SlotIndex,
+    journal::{Journal, Lineage},
+};
 use super::{
     collection::{Collection, legacy::MAX_HASH_BYTES},
     id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
@@ -133,8 +134,7 @@ pub struct View {
     unix_ms: u64,
     cluster_version: ClusterVersion,
     slots: Vec<Slot>,
-    /// The slot of each name.
-    places: BTreeMap<Arc<[u8]>, usize>,
+    index: SlotIndex,
     /// So many slots are of reserved keys. The present run has added the others provisionally.
     reserved: usize,
     keyspace: Option<Box<dyn Keyspace>>,

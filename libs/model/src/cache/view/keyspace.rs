@@ -67,7 +67,7 @@ impl View {
         let has_all = self
             .undeclared
             .iter()
-            .all(|key| self.places.contains_key(key.name()));
+            .all(|key| self.index.find(&self.slots, key.name()).is_some());
         if has_all {
             self.reserved = self.slots.len();
         }
@@ -77,8 +77,8 @@ impl View {
     /// True if the view was made or extended with this key.
     #[must_use]
     pub fn contains(&self, key: &CacheKey) -> bool {
-        let at = self.places.get(key.name());
-        at.is_some_and(|at| *at < self.reserved)
+        let at = self.index.find(&self.slots, key.name());
+        at.is_some_and(|at| at < self.reserved)
     }
 
     /// The next keys with a prefix that have a value, ascending; fewer than `limit` only at the end.
@@ -93,14 +93,11 @@ impl View {
             let last = last.map(|(key, _)| key.clone());
             let from = after.as_ref().map(CacheKey::name);
             let from = from.map_or(Bound::Included(prefix), Bound::Excluded);
-            let own = self.places.range::<[u8], _>((from, Bound::Unbounded));
-            let own = own.filter_map(|(_, at)| self.slots.get(*at));
-            let own = own.take_while(|slot| {
-                slot.key.name().starts_with(prefix)
-                    && last.as_ref().is_none_or(|last| slot.key <= *last)
+            let own = self.index.range(&self.slots, from, |name| {
+                name.starts_with(prefix) && last.as_ref().is_none_or(|last| name <= last.name())
             });
             let mut merged: BTreeMap<_, _> = page.iter().map(|(key, it)| (key, it)).collect();
-            merged.extend(own.map(|slot| (&slot.key, &slot.state.found)));
+            merged.extend(own.into_iter().map(|slot| (&slot.key, &slot.state.found)));
             let live = merged.into_iter().filter(|(_, it)| !it.is_over(self.now));
             keys.extend(
                 live.filter_map(|(key, it)| Some((key.clone(), it.value.as_ref()?.kind()))),
@@ -118,7 +115,7 @@ impl View {
     pub(super) fn declared(&mut self, name: &[u8]) -> Result<usize, Undeclared> {
         let program = self.version.sequence;
         let is_open = self.keyspace.as_ref().is_some_and(|it| it.is_complete());
-        if let Some(at) = self.places.get(name).copied()
+        if let Some(at) = self.index.find(&self.slots, name)
             && (is_open || self.slot(at)?.declared_by == program)
         {
             return Ok(at);

@@ -2,13 +2,11 @@
 //!
 //! Invariant: a value that has expired is deleted by the transaction, so nobody finds it after a program has missed it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, btree_map},
-    sync::Arc,
-};
+use std::collections::BTreeSet;
 
 use super::{
     Change, Cost, Savepoint, Slot, State, View,
+    index::SlotIndex,
     journal::{Journal, Lineage},
 };
 use crate::{
@@ -105,6 +103,8 @@ impl View {
         now: ShardTime,
         unix_ms: u64,
     ) -> Self {
+        let keys = keys.into_iter();
+        let (count, _) = keys.size_hint();
         let mut view = Self {
             namespace,
             default_ttl: definition.default_ttl,
@@ -112,8 +112,8 @@ impl View {
             now,
             unix_ms,
             cluster_version: ClusterVersion::V4,
-            slots: Vec::new(),
-            places: BTreeMap::new(),
+            slots: Vec::with_capacity(count),
+            index: SlotIndex::with_capacity(count),
             reserved: 0,
             keyspace: None,
             journal: Journal::default(),
@@ -160,10 +160,10 @@ impl View {
     }
 
     pub(super) fn add_slot(&mut self, key: CacheKey, mut found: Found) {
-        let btree_map::Entry::Vacant(place) = self.places.entry(Arc::clone(&key.name)) else {
+        if !self.index.insert(&self.slots, &key) {
             return;
-        };
-        let at = *place.insert(self.slots.len());
+        }
+        let at = self.slots.len();
         let expected = found.value.as_ref().map(|_| found.version);
         let (mut change, mut lineage) = (Change::None, None);
         if found.is_over(self.now) {
@@ -193,7 +193,8 @@ impl View {
     }
 
     fn slot_of(&mut self, key: &CacheKey) -> Option<&mut Slot> {
-        self.slots.get_mut(*self.places.get(key.name())?)
+        let at = self.index.find(&self.slots, key.name())?;
+        self.slots.get_mut(at)
     }
 
     /// The next program begins, with these keys. What the one before has written stands.
@@ -293,11 +294,9 @@ impl View {
     pub fn finish(mut self, checksum: impl Fn(&[u8]) -> u32) -> Finished {
         self.discard_provisional();
         let is_legacy = self.is_legacy();
-        let mut by_slot: Vec<(usize, usize)> = self.places.values().copied().zip(0..).collect();
-        by_slot.sort_unstable();
-        let step_of = |at: usize| by_slot.get(at).map_or(usize::MAX, |(_, step)| *step);
-        self.slots.sort_by(|one, other| one.key.cmp(&other.key));
+        let step_of = self.index.sort(&mut self.slots);
         let (mut finished, mut steps) = (Finished::default(), Vec::with_capacity(self.reserved));
+        finished.written.reserve(self.reserved);
         for (step, slot) in self.slots.into_iter().enumerate() {
             let (mut state, expected) = (slot.state, slot.expected);
             if is_legacy && let Some(Value::Collection(hash)) = &state.found.value {

@@ -38,9 +38,7 @@ impl View {
     /// Undoes all writes of the present program.
     pub fn discard(&mut self) {
         self.rollback(self.start);
-        for slot in self.slots.drain(self.reserved..) {
-            self.places.remove(slot.key.name());
-        }
+        self.index.truncate(&mut self.slots, self.reserved);
     }
 
     /// Every write ends here. After a new value, the caller fills in the rest of the state.
