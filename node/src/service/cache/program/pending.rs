@@ -1,99 +1,71 @@
-//! What a runner knows beyond the replicated state: the writes under way, and the values of counters.
+//! The writes that a runner has proposed, and that may not be applied yet.
 //!
-//! Invariant: a write leaves only once it is applied, or is not to be relied on.
+//! Invariants: a commit's writes leave only once they are applied, or are not to be relied on. Commits may leave in any
+//! order, so a write counts only while it is newer than the applied state.
 
-use std::collections::{HashMap, hash_map::Entry};
+use lockstep_model::cache::{id::CacheKey, view::Found};
 
-use lockstep_model::cache::{
-    Memory,
-    id::{CacheKey, CacheValue, Version},
-    view::{Found, Value},
-};
-use tokio::sync::Semaphore;
-
-/// The longest value that is taken for a counter: a 64-bit integer.
-const MAX_DIGITS: usize = 20;
-/// What a counter costs beside its name.
-const COUNTER_BYTES: usize = 160;
-/// Bytes of counters that all runners of a node keep. An idle runner ends, and frees its share.
-static COUNTER_ROOM: Semaphore = Semaphore::const_new(32 << 20);
+/// What a commit's keys hold afterwards, by ascending key.
+type Writes = Vec<(CacheKey, Found)>;
 
 #[derive(Default)]
 pub(super) struct Pending {
-    writes: HashMap<CacheKey, Found>,
-    /// Reading a counter back from the log would cost several times as much as its increment.
-    counters: HashMap<CacheKey, (Version, CacheValue)>,
-    counter_bytes: usize,
+    /// Numbered, oldest first. A queue has at most two under way.
+    commits: Vec<(u64, Writes)>,
+    last: u64,
 }
 
 impl Pending {
     pub(super) fn has_writes(&self) -> bool {
-        !self.writes.is_empty()
+        self.commits.iter().any(|(_, writes)| !writes.is_empty())
     }
 
-    /// What a key will hold, and true if that is not committed yet.
-    pub(super) fn find(&self, memory: &Memory, key: &CacheKey) -> (Found, bool) {
-        if let Some(found) = self.writes.get(key) {
-            return (found.clone(), true);
-        }
-        let mut found = memory.found(key);
-        if matches!(found.value, Some(Value::Stored(..)))
-            && let Some((version, value)) = self.counters.get(key)
-            && *version == found.version
-        {
-            found.value = Some(Value::Loaded(value.clone()));
-        }
-        (found, false)
+    /// What a key will hold, if that is newer than what is `applied`.
+    pub(super) fn find(&self, key: &CacheKey, applied: &Found) -> Option<&Found> {
+        let (_, latest) = self.commits.iter().rev().find_map(|(_, writes)| {
+            writes.get(writes.binary_search_by(|(other, _)| other.cmp(key)).ok()?)
+        })?;
+        (latest.version > applied.version).then_some(latest)
     }
 
     /// These writes are proposed. Returns what [`Self::remove`] takes.
-    pub(super) fn add(&mut self, written: Vec<(CacheKey, Found)>) -> Vec<(CacheKey, Version)> {
-        let versions = written.iter().map(|(key, it)| (key.clone(), it.version));
-        let versions = versions.collect();
-        self.writes.extend(written);
-        versions
+    pub(super) fn add(&mut self, writes: Writes) -> u64 {
+        self.last += 1;
+        self.commits.push((self.last, writes));
+        self.last
     }
 
-    pub(super) fn remove(&mut self, written: Vec<(CacheKey, Version)>) {
-        for (key, version) in written {
-            if let Entry::Occupied(write) = self.writes.entry(key)
-                && write.get().version == version
-                && let (key, found) = write.remove_entry()
-                && let Some(Value::Loaded(value)) = found.value
-                && is_counter(value.as_bytes())
-            {
-                self.keep_counter(key, version, value);
-            }
-        }
-    }
-
-    fn keep_counter(&mut self, key: CacheKey, version: Version, value: CacheValue) {
-        let bytes = key.name().len() + COUNTER_BYTES;
-        if self.counters.insert(key, (version, value)).is_some() {
-            return;
-        }
-        match COUNTER_ROOM.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)) {
-            Ok(room) => {
-                room.forget();
-                self.counter_bytes += bytes;
-            }
-            // Those in use come back with their next write.
-            Err(_) => self.clear_counters(),
-        }
-    }
-
-    fn clear_counters(&mut self) {
-        self.counters = HashMap::new();
-        COUNTER_ROOM.add_permits(std::mem::take(&mut self.counter_bytes));
+    /// Returns the commit's writes, to be freed outside the lock.
+    pub(super) fn remove(&mut self, commit: u64) -> Option<Writes> {
+        let at = self.commits.iter().position(|(it, _)| *it == commit)?;
+        Some(self.commits.remove(at).1)
     }
 }
 
-impl Drop for Pending {
-    fn drop(&mut self) {
-        self.clear_counters();
-    }
-}
+#[cfg(test)]
+mod tests {
+    use lockstep_model::cache::id::{NamespaceId, Version};
 
-fn is_counter(value: &[u8]) -> bool {
-    value.len() <= MAX_DIGITS && value.iter().all(|it| it.is_ascii_digit() || *it == b'-')
+    use super::*;
+
+    #[test]
+    fn a_commit_that_leaves_late_hides_no_newer_write() {
+        let key = CacheKey::new(NamespaceId(1), b"key").unwrap();
+        let found = |sequence| Found {
+            version: Version {
+                sequence,
+                ..Version::NONE
+            },
+            ..Found::default()
+        };
+        let mut pending = Pending::default();
+        let first = pending.add(vec![(key.clone(), found(1))]);
+        let second = pending.add(vec![(key.clone(), found(2))]);
+        assert_eq!(pending.find(&key, &found(0)), Some(&found(2)));
+        pending.remove(second);
+        assert_eq!(pending.find(&key, &found(2)), None, "it was applied");
+        assert_eq!(pending.find(&key, &found(0)), Some(&found(1)), "it failed");
+        pending.remove(first);
+        assert!(!pending.has_writes());
+    }
 }

@@ -120,6 +120,7 @@ impl Runner {
         let ids = jobs.iter().find_map(|job| job.task.id);
         let version = context.directory().version();
         view.set_cluster_version(ids.map_or(version, |_| version.max(ClusterVersion::V4)));
+        batch.ran.reserve(jobs.len());
         let began = Instant::now();
         while let Some(job) = jobs.pop_front() {
             if let Some(outcome) = batch.earlier_outcome(&job.task) {
@@ -190,7 +191,7 @@ impl Runner {
         let Ok(proposed) = reservation.propose(commit, finished.values) else {
             return batch.answer(Some(&Failure::NotDone));
         };
-        let written = self.pending.lock().add(finished.written);
+        let number = self.pending.lock().add(finished.written);
         tokio::spawn(async move {
             let failure = match proposed.wait().await {
                 Ok(Reply::Cache(_)) => None,
@@ -198,9 +199,9 @@ impl Runner {
                 Err(RequestError::NotLeader { .. }) => Some(Failure::NotDone),
                 Ok(_) | Err(_) => Some(Failure::Unknown),
             };
-            batch.execution.source.pending.lock().remove(written);
+            let written = batch.execution.source.pending.lock().remove(number);
             batch.answer(failure.as_ref());
-            drop((turn, under_way));
+            drop((turn, under_way, written));
             if matches!(failure, Some(Failure::Unknown)) {
                 batch.execution.reservation.settle().await;
             }

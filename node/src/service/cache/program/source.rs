@@ -54,8 +54,9 @@ impl Source {
             let pending = self.pending.lock();
             self.home.memory(|memory| {
                 for key in keys {
-                    let (found, is_pending) = pending.find(memory, key);
-                    if is_pending {
+                    let mut found = memory.found(key);
+                    if let Some(newer) = pending.find(key, &found) {
+                        found = newer.clone();
                         self.is_speculative.store(true, Relaxed);
                     }
                     all.push((key.clone(), found));
