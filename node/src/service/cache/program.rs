@@ -15,6 +15,7 @@ mod remote;
 mod runner;
 mod source;
 mod submit;
+mod window;
 
 pub use lockstep_model::cache::{
     memory::transact::MAX_KEYS,

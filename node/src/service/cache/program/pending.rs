@@ -10,7 +10,7 @@ type Writes = Vec<(CacheKey, Found)>;
 
 #[derive(Default)]
 pub(super) struct Pending {
-    /// Numbered, oldest first. A queue has at most two under way.
+    /// Numbered, oldest first. The queue's window bounds them.
     commits: Vec<(u64, Writes)>,
     last: u64,
 }

@@ -17,11 +17,12 @@ use lockstep_model::{
     meta::NamespaceRecord,
 };
 use lockstep_proto::raft::v1::{self as wire, cache_program_outcome::Outcome as Wire};
-use tokio::{sync::OwnedSemaphorePermit, time::Instant};
+use tokio::time::Instant;
 
 use super::{
     check,
     submit::{attempt, shard_of},
+    window::WindowPermit,
 };
 use crate::{
     error::fault::Fault,
@@ -44,7 +45,7 @@ pub(super) fn start(
     context: &Arc<NodeContext>,
     shard: ShardId,
     batch: VecDeque<Job>,
-    turn: OwnedSemaphorePermit,
+    turn: WindowPermit,
 ) {
     let home = forward::remote_home(context, shard);
     let mut jobs = Vec::with_capacity(batch.len());

@@ -24,16 +24,14 @@ use lockstep_model::{
     },
 };
 use parking_lot::Mutex;
-use tokio::{
-    sync::{OwnedSemaphorePermit, RwLock},
-    time::Instant,
-};
+use tokio::{sync::RwLock, time::Instant};
 
 use super::{
     budget::{Account, Budget, Short},
     execution::Execution,
     pending::Pending,
     source::{SharedSource, Source},
+    window::WindowPermit,
 };
 use crate::{
     net::request::RequestError,
@@ -100,7 +98,7 @@ impl Runner {
         context: &Arc<NodeContext>,
         home: &Arc<ShardHome>,
         mut jobs: VecDeque<Job>,
-        turn: OwnedSemaphorePermit,
+        mut turn: WindowPermit,
     ) -> VecDeque<Job> {
         let keys = jobs.iter().flat_map(|job| &job.task.keys);
         let mut keys: Vec<_> = keys.cloned().collect();
@@ -141,6 +139,7 @@ impl Runner {
                 break;
             }
         }
+        turn.leave_out(jobs.len());
         self.commit(batch, view.finish(crc32fast::hash), turn).await;
         jobs
     }
@@ -172,7 +171,7 @@ impl Runner {
         Ok((batch, view))
     }
 
-    async fn commit(&self, mut batch: Batch, finished: Finished, turn: OwnedSemaphorePermit) {
+    async fn commit(&self, mut batch: Batch, finished: Finished, turn: WindowPermit) {
         if let Some(budget) = &mut batch.budget {
             budget.close();
         }

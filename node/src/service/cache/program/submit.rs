@@ -1,6 +1,6 @@
 //! Queues programs, repeats them, and serves the queues.
 //!
-//! Invariant: a queue has at most [`MAX_IN_FLIGHT`] batches under way, and what comes meanwhile joins the next one.
+//! Invariant: a queue has only the batches under way that its [`Window`] allows, and what comes meanwhile joins the next one.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -14,12 +14,11 @@ use lockstep_model::{
     },
 };
 use tokio::{
-    sync::Semaphore,
     task::yield_now,
     time::{Instant, sleep, timeout},
 };
 
-use super::{check::checked, remote, runner::Runner};
+use super::{check::checked, remote, runner::Runner, window::Window};
 use crate::{
     cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
@@ -38,8 +37,6 @@ use crate::{
     },
 };
 
-/// One batch is committed while the next is run and proposed. More would only make log entries smaller.
-const MAX_IN_FLIGHT: usize = 2;
 /// Bytes after which a batch takes no more programs.
 const MAX_BATCH_BYTES: usize = 2 << 20;
 /// Most declared keys of a batch of several programs.
@@ -143,7 +140,7 @@ pub(super) fn attempt(
 
 async fn serve_queue(context: Arc<NodeContext>, name: (ShardId, NamespaceId), mut queue: Queue) {
     let (shard, namespace) = name;
-    let turns = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+    let window = Arc::<Window>::default();
     let runner = Runner::new(namespace);
     let mut waiting = VecDeque::new();
     loop {
@@ -154,9 +151,7 @@ async fn serve_queue(context: Arc<NodeContext>, name: (ShardId, NamespaceId), mu
                 Ok(None) | Err(_) => return,
             }
         }
-        let Ok(turn) = Arc::clone(&turns).acquire_owned().await else {
-            return;
-        };
+        window.gather(&mut queue, &mut waiting).await;
         // Connections whose requests have already arrived join the same batch.
         yield_now().await;
         while let Ok(job) = queue.try_recv() {
@@ -166,6 +161,7 @@ async fn serve_queue(context: Arc<NodeContext>, name: (ShardId, NamespaceId), mu
         if batch.is_empty() {
             continue;
         }
+        let turn = window.start(batch.len());
         match context.cache.homes.get(shard).filter(|it| it.is_serving()) {
             Some(home) => {
                 let left = runner.run(&context, &home, batch, turn).await;
