@@ -8,6 +8,7 @@ mod departures;
 mod expiry;
 mod leases;
 mod limits;
+mod proposals;
 mod saving;
 mod transactions;
 mod wakeups;
@@ -43,6 +44,7 @@ use self::{
     departures::Departures,
     leases::EarlierLeases,
     limits::Limits,
+    proposals::ProposalTask,
     saving::{Loaded, Savers},
     transactions::Reservations,
     wakeups::WaitTable,
@@ -88,6 +90,7 @@ pub struct ShardHome {
     savers: Savers,
     /// What holds namespaces to their limits.
     limits: Limits,
+    proposals: ProposalTask,
     /// Transactions that wait for their keys.
     reservations: Reservations,
     /// Clients that wait for elements. Locked before the state machine.
@@ -156,6 +159,7 @@ pub async fn run(
         savers: Savers::default(),
         directory,
         limits: Limits::default(),
+        proposals: ProposalTask::start(),
         reservations: Reservations::default(),
         waits: Mutex::default(),
         departures: Arc::clone(&homes.departures),
@@ -264,7 +268,15 @@ impl ShardHome {
 
     /// Something happens to the home of a term; nothing does if it is not here any more.
     fn step(self: &Arc<Self>, term: Term, event: HomeEvent) -> bool {
-        let confirmed = self.confirmed();
+        // Only leases depend on it, and finding it takes three locks.
+        let is_renewal = matches!(
+            event,
+            HomeEvent::Receive {
+                message: ToHome::Renew(..),
+                ..
+            }
+        );
+        let confirmed = if is_renewal { self.confirmed() } else { None };
         let effects = {
             let mut home = self.home.lock();
             let Some(home) = home.as_mut().filter(|home| home.term() == term) else {
@@ -301,7 +313,8 @@ impl ShardHome {
                     tokio::spawn(Arc::clone(self).grant(term, key, granted));
                 }
                 HomeEffect::Propose(proposal) => {
-                    tokio::spawn(Arc::clone(self).propose(term, proposal));
+                    self.proposals
+                        .run(Box::pin(Arc::clone(self).propose(term, proposal)));
                 }
                 HomeEffect::Reserved(id, base) => self.reservations.complete(id, base),
             }
