@@ -24,7 +24,7 @@ use lockstep_proto::cache::v1::{
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch},
-    task::AbortHandle,
+    task::{AbortHandle, yield_now},
     time::{Instant, sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -321,23 +321,25 @@ impl Task {
         let stands_in = self.home.as_ref().is_some_and(|home| *home != link.address);
         // Set again only when it has gone off, or is too late: most turns then cost no timer.
         let mut timer = pin!(sleep(Duration::ZERO));
-        let mut set_for = None;
+        let (mut set_for, mut has_yielded) = (None, false);
         // A home that dies takes an election and a lease to replace. Another node would wait as long, and
         // would not have the keys; but this one may be cut off from the others.
         let patience = self.shared.common.limit / 2;
         loop {
             let now = LeaseTime::now();
-            let (due, waits_since) = {
+            let (due, waits_since, gathers) = {
                 let mut outbox = self.shared.outbox.lock();
                 outbox.expire(now);
                 if stands_in && outbox.is_empty() {
                     return None;
                 }
-                while let Some(message) = outbox.next(now) {
+                // The first caller wakes this task ahead of all that are ready to run. Let them join its message.
+                let gathers = !std::mem::take(&mut has_yielded) && outbox.expects_more();
+                while !gathers && let Some(message) = outbox.next(now) {
                     // There is room for all that may be under way. A stream that has ended says so below.
                     let _ended = link.requests.try_send(message);
                 }
-                (outbox.due(), outbox.waits_since())
+                (outbox.due(), outbox.waits_since(), gathers)
             };
             let silent = waits_since.map(|since| since + patience);
             if silent.is_some_and(|silent| silent <= now) {
@@ -365,8 +367,9 @@ impl Task {
                         return Some(format!("{}: {}", link.address, ServerError::from_status(&status)));
                     }
                 },
-                () = self.shared.wake.notified() => {}
-                () = &mut timer, if set_for.is_some() => set_for = None,
+                () = yield_now(), if gathers => has_yielded = true,
+                () = self.shared.wake.notified(), if !gathers => {}
+                () = &mut timer, if set_for.is_some() && !gathers => set_for = None,
             }
         }
     }

@@ -30,6 +30,8 @@ use crate::{
 pub(super) const WINDOW: usize = 16;
 /// Most operations of a message that the cluster takes.
 const MAX_OPERATIONS: usize = 1_000;
+/// Most operations for which a message gets room at once: they may turn out to be of other namespaces.
+const RESERVED_OPERATIONS: usize = 64;
 /// Most bytes of a message's keys and values; an operation that is larger goes alone.
 const MAX_BYTES: usize = 1 << 20;
 /// After so many refusals for want of a leader, another node may know better.
@@ -67,6 +69,8 @@ enum Trouble {
     Refused(ServerError),
     /// Nobody said anything.
     Silence(String),
+    /// It has not failed yet.
+    Unsent,
 }
 
 /// What shares messages.
@@ -107,6 +111,8 @@ pub(super) struct Outbox {
     resting: BTreeSet<(LeaseTime, u64)>,
     /// Of the node to which messages go; none if there is no stream.
     clock: Option<NodeClock>,
+    /// Operations that were answered since the last message was sent.
+    concluded: usize,
 }
 
 impl Outbox {
@@ -123,6 +129,7 @@ impl Outbox {
             under_way: BTreeMap::new(),
             resting: BTreeSet::new(),
             clock: None,
+            concluded: 0,
         }
     }
 
@@ -149,7 +156,7 @@ impl Outbox {
                 in_doubt: false,
                 failures: 0,
                 is_suspect: false,
-                last: Trouble::Silence("it was not sent".to_owned()),
+                last: Trouble::Unsent,
             },
         );
     }
@@ -176,6 +183,13 @@ impl Outbox {
         Some(oldest.sent)
     }
 
+    /// True if a message could be sent, and other callers may be about to add to it.
+    pub(super) fn expects_more(&self) -> bool {
+        let is_ready = |lane: &Waiting| !lane.serials.is_empty() && lane.under_way < WINDOW;
+        (self.pending.len() > 1 || self.concluded > 1)
+            && (is_ready(&self.reads) || is_ready(&self.writes))
+    }
+
     /// The next message, if there is one to be sent now.
     pub(super) fn next(&mut self, now: LeaseTime) -> Option<ExecuteStreamRequest> {
         while let Some((until, serial)) = self.resting.first().copied()
@@ -190,6 +204,7 @@ impl Outbox {
         let (lane, serials, execute) = message.or_else(|| self.gather(Lane::Writes, now))?;
         let request_id = self.next_request;
         self.next_request += 1;
+        self.concluded = 0;
         self.waiting(lane).under_way += 1;
         let message = Message {
             lane,
@@ -216,6 +231,9 @@ impl Outbox {
         }
         let mut serials = Vec::new();
         let mut execute = ExecuteRequest::default();
+        execute
+            .operations
+            .reserve(waiting.serials.len().min(RESERVED_OPERATIONS));
         let (mut bytes, mut most) = (0, MAX_OPERATIONS);
         while let Some(serial) = waiting.serials.front().copied() {
             let Some(next) = pending.get(&serial) else {
@@ -427,6 +445,7 @@ impl Outbox {
 
     fn conclude(&mut self, serial: u64, result: Result<Answer, CacheError>) {
         if let Some(pending) = self.pending.remove(&serial) {
+            self.concluded += 1;
             pending.submission.conclude(result);
         }
     }
@@ -488,7 +507,10 @@ impl Pending {
                 last: last.into_words(),
             },
             (false, Trouble::Refused(error)) => CacheError::Refused(error),
-            (false, Trouble::Silence(last)) => CacheError::Unreachable { after, last },
+            (false, last @ (Trouble::Silence(_) | Trouble::Unsent)) => CacheError::Unreachable {
+                after,
+                last: last.into_words(),
+            },
         };
         self.submission.conclude(Err(error));
     }
@@ -498,7 +520,7 @@ impl Trouble {
     fn retry_after(&self) -> Duration {
         match self {
             Self::Refused(error) => error.retry_after.unwrap_or_default(),
-            Self::Silence(_) => Duration::ZERO,
+            Self::Silence(_) | Self::Unsent => Duration::ZERO,
         }
     }
 
@@ -506,6 +528,7 @@ impl Trouble {
         match self {
             Self::Refused(error) => error.to_string(),
             Self::Silence(words) => words,
+            Self::Unsent => "it was not sent".to_owned(),
         }
     }
 }

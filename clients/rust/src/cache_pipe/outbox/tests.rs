@@ -256,3 +256,18 @@ fn an_answer_in_parts_ends_each_operation_by_itself_and_only_the_rest_is_sent_ag
     test.now = test.now + Duration::from_secs(2);
     assert_eq!(test.next().unwrap().1, fresh(&["c"]));
 }
+
+#[test]
+fn only_a_caller_with_company_waits_for_more() {
+    let mut test = Test::new();
+    let _first = test.get("a");
+    assert!(!test.outbox.expects_more());
+    let _second = test.get("b");
+    assert!(test.outbox.expects_more());
+    let mut callers = Vec::new();
+    while test.next().is_some() {
+        assert!(!test.outbox.expects_more(), "all is sent");
+        callers.push(test.get("c"));
+    }
+    assert!(!test.outbox.expects_more(), "the window is full");
+}
