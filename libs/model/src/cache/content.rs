@@ -151,14 +151,16 @@ impl Answers {
 
     /// Keeps those of a later write too.
     pub fn merge(&mut self, later: &Self) {
-        // Most rows have a single answer, and a vector would make room for four.
-        self.kept.reserve_exact(later.kept.len());
-        self.kept.extend_from_slice(&later.kept);
-        let over = self.kept.len().saturating_sub(MAX_ANSWERS);
-        let oldest: Vec<KeptAnswer> = self.kept.drain(..over).collect();
-        for answer in oldest {
+        let mut kept = std::mem::take(&mut self.kept);
+        let over = (kept.len() + later.kept.len()).saturating_sub(MAX_ANSWERS);
+        // First, so that a full list is not moved to a larger allocation.
+        for answer in kept.drain(..over.min(kept.len())) {
             self.drop_one(answer.client, answer.serial);
         }
+        // Most rows have a single answer, and a vector would make room for four.
+        kept.reserve_exact(later.kept.len());
+        kept.extend_from_slice(&later.kept);
+        self.kept = kept;
         for dropped in &later.dropped {
             self.drop_one(dropped.client, dropped.serial);
         }
