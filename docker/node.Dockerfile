@@ -16,11 +16,8 @@ WORKDIR /src
 COPY . .
 # The build context has no .git.
 ARG LOCKSTEP_COMMIT
-# Optimized as a whole, a node takes an eighth less processor time. Cargo.toml does not ask for this, because every
-# test would then take minutes to link.
-ENV CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
 # Paths in the program do not depend on where cargo keeps its registry.
-ENV RUSTFLAGS=--remap-path-prefix=/usr/local/cargo=/cargo CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false
+ENV RUSTFLAGS=--remap-path-prefix=/usr/local/cargo=/cargo
 # All images and platforms share one cache, so each architecture needs its own directory.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,id=lockstep-target,target=/target,sharing=locked \
@@ -29,8 +26,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     && export XDG_CACHE_HOME="$CARGO_TARGET_DIR" \
     && .ci/rocksdb \
     && export ROCKSDB_LIB_DIR="$(.ci/rocksdb --dir)" ROCKSDB_STATIC=1 \
-    && cargo build --release --locked --package lockstep-node --bin lockstep-node \
-    && strip --strip-debug -o /lockstep-node "$CARGO_TARGET_DIR/release/lockstep-node"
+    && cargo build --profile shipped --locked --package lockstep-node --bin lockstep-node \
+    && strip --strip-debug -o /lockstep-node "$CARGO_TARGET_DIR/shipped/lockstep-node"
 
 FROM scratch AS prebuilt
 COPY docker/prebuilt/lockstep-node /lockstep-node
