@@ -241,7 +241,7 @@ e2e-sqs-fairness: sqs-clients ## Measure each partition's share of 24 jobs of 40
 	@$(WITH_SQS) e2e/sqs/drills.py fairness $(ARGS)
 
 bench-sqs: benchmarks ## Measure SQS's protocol beside gRPC, and idle long polls, about 3 minutes (ARGS="--polls 0")
-	@'$(BIN)/bench-sqs' $(ARGS)
+	@$(BENCH)
 
 .PHONY: test-interfaces record-interfaces
 test-interfaces: build operator python-client go-tools ## Compare the interfaces with those of every release
@@ -316,33 +316,49 @@ compose-down: ## Stop it; its data stays
 compose-scale: ## Scale it to N=5 nodes; nodes that leave are emptied first
 	@docker/scale '$(N)'
 
-.PHONY: benchmarks test-bench
+# Benchmarks measure the image's node, unless LOCKSTEP_NODE_BIN names another. ZONES=1 imitates three zones.
+SHIPPED := $(CARGO_TARGET_DIR)/shipped
+BENCH = LOCKSTEP_NODE_BIN='$(or $(LOCKSTEP_NODE_BIN),$(SHIPPED)/lockstep-node)' $(if $(filter 1,$(ZONES)),e2e/bench/zones/run) '$(BIN)/$@' $(ARGS)
+WITH_ETCD := LOCKSTEP_ETCD="$${LOCKSTEP_ETCD:-$$(e2e/bench/peer etcd '$(PEERS)')}"
+WITH_REDIS_8 := LOCKSTEP_REDIS="$${LOCKSTEP_REDIS:-$$(e2e/bench/redis8 '$(PEERS)')}"
+WITH_BROKERS := LOCKSTEP_NATS="$${LOCKSTEP_NATS:-$$(e2e/bench/peer nats '$(PEERS)')}" \
+	LOCKSTEP_RABBITMQ="$${LOCKSTEP_RABBITMQ:-$$(e2e/bench/peer rabbitmq '$(PEERS)')}" PATH="$$PATH:$(PEERS)/usr/lib/erlang/bin"
+BENCHMARKS := $(notdir $(basename $(wildcard e2e/bench/src/bin/*.rs)))
+
+# Only those that are asked for. The harness looks for lockstepctl beside the node.
+.PHONY: benchmarks test-bench bench-table
 benchmarks: rocksdb
 	@[ '$(PROFILE)' = release ] || { echo 'benchmarks measure the optimized build: leave ASSERTIONS out'; exit 2; }
-	$(ONLY) $(foreach name,lockstep-node lockstepctl $(notdir $(basename $(wildcard e2e/bench/src/bin/*.rs))),--bin $(name))
+	$(ONLY) $(foreach name,lockstepctl $(or $(filter $(BENCHMARKS),$(MAKECMDGOALS)),$(BENCHMARKS)),--bin $(name))
+ifeq ($(LOCKSTEP_NODE_BIN),)
+	cargo build --profile shipped --locked --package lockstep-node --bin lockstep-node
+	@ln -sf ../release/lockstepctl '$(SHIPPED)/lockstepctl'
+endif
+
+bench-table: benchmarks ## Measure the headline figures against their goals, about 10 minutes (ZONES=1; ARGS="--rows locks --rounds 1")
+	@$(WITH_ETCD) $(WITH_REDIS_8) $(WITH_BROKERS) $(BENCH)
 
 test-bench: setup ## Test the benchmarks' own code
 	cargo test --locked --package lockstep-bench --lib $(ARGS)
 
 # Debian's etcd is fetched where there is none; where that fails, Lockstep is measured alone.
 bench-locks: benchmarks ## Measure locks beside etcd's, about 12 minutes; figures and picture: e2e/bench/results/ (ARGS)
-	@LOCKSTEP_ETCD="$$(e2e/bench/peer etcd '$(PEERS)')" '$(BIN)/bench-locks' $(ARGS)
+	@$(WITH_ETCD) $(BENCH)
 
 # Debian's JetStream and RabbitMQ are fetched where there are none, and left out where that fails. A newer
 # nats-server in the PATH is compared with its log synced, too.
 bench-queue: benchmarks ## Measure queues beside JetStream's and RabbitMQ's, about 9 minutes; results as above (ARGS)
-	@LOCKSTEP_NATS="$$(e2e/bench/peer nats '$(PEERS)')" LOCKSTEP_RABBITMQ="$$(e2e/bench/peer rabbitmq '$(PEERS)')" \
-		PATH="$$PATH:$(PEERS)/usr/lib/erlang/bin" '$(BIN)/bench-queue' $(ARGS)
+	@$(WITH_BROKERS) $(BENCH)
 
 # WAITAOF needs Redis 7.2 or later, which Debian 12 lacks.
 bench-cache: benchmarks ## Measure the cache beside Redis 8, about 15 minutes; figures: e2e/bench/results/ (ARGS)
-	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-cache' $(ARGS)
+	@$(WITH_REDIS_8) $(BENCH)
 
 bench-redis: benchmarks ## Measure the Redis port beside Redis 8, about 15 minutes; figures: e2e/bench/results/ (ARGS="--parts members,size")
-	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-redis' $(ARGS)
+	@$(WITH_REDIS_8) $(BENCH)
 
 bench-state: benchmarks ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
-	@'$(BIN)/bench-state' $(ARGS)
+	@$(BENCH)
 
 fault-tools:
 	@.ci/setup.sh faults

@@ -1,5 +1,6 @@
 //! Measures locks, queues and caches on real processes on this machine, side by side with other systems.
 //!
+//! - [`table`]: the headline figures and their goals, from the workloads below.
 //! - [`peer`]: what is measured; [`scenario`]: what its clients want; [`workload`]: how they ask for
 //!   it; [`mod@bench`]: in which order and how often.
 //! - [`herd`]: what it costs to release one lock that ten thousand wait for.
@@ -32,5 +33,6 @@ pub mod scrape;
 pub mod servers;
 pub mod sqs;
 pub mod state;
+pub mod table;
 pub mod usage;
 pub mod workload;

@@ -87,7 +87,7 @@ impl Window {
 }
 
 /// Waits until then. No client ends before by itself.
-async fn undisturbed(clients: &mut Clients, until: Instant) -> anyhow::Result<()> {
+pub(crate) async fn undisturbed(clients: &mut Clients, until: Instant) -> anyhow::Result<()> {
     tokio::select! {
         () = sleep_until(until) => Ok(()),
         Some(ended) = clients.join_next() => {

@@ -2,11 +2,12 @@
 //!
 //! Invariant: a signal ends a benchmark in order, so that whatever it started ends with it.
 
-use std::{future::Future, process::ExitCode};
+use std::{env, future::Future, process::ExitCode};
 
 use anyhow::{Context, bail};
 use lockstep_harness::{
     console::say,
+    figure::Figures,
     violation::{Violated, catch},
 };
 use tokio::signal::unix::{SignalKind, signal};
@@ -23,17 +24,34 @@ pub async fn end(run: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
     });
     match ran.await {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.is::<Violated>() => {
-            say(error);
-            ExitCode::FAILURE
-        }
-        Err(error) => {
-            say(format_args!(
-                "the benchmark could not be carried out: {error:#}"
-            ));
-            ExitCode::from(2)
-        }
+        Err(error) => fail(&error),
     }
+}
+
+/// Reports an error, and returns its exit code.
+#[must_use]
+pub fn fail(error: &anyhow::Error) -> ExitCode {
+    if error.is::<Violated>() {
+        say(error);
+        return ExitCode::FAILURE;
+    }
+    say(format_args!(
+        "the benchmark could not be carried out: {error:#}"
+    ));
+    ExitCode::from(2)
+}
+
+/// Whether `e2e/bench/zones/run` has started this program.
+#[must_use]
+pub fn is_in_zones() -> bool {
+    env::var_os("BENCH_ZONES").is_some()
+}
+
+/// No figures yet. Those of three zones get a file of their own.
+#[must_use]
+pub fn figures(name: &str) -> Figures {
+    let suffix = if is_in_zones() { "-zones" } else { "" };
+    Figures::new(&format!("{name}{suffix}"))
 }
 
 async fn stopped() -> anyhow::Result<()> {

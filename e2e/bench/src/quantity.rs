@@ -58,7 +58,7 @@ const HOT: [Quantity; 4] = [HANDOVERS, WAIT_P50, WAIT_P99, UNFAIRNESS];
 const READERS_WRITERS: [Quantity; 4] = [PAIRS, WAIT_P50, WAIT_P99, UNFAIRNESS];
 
 /// At what cost: of all.
-const COST: [Quantity; 8] = [
+const COST: [Quantity; 9] = [
     compared(
         "node CPU",
         "server_cpu_per_1000_pairs",
@@ -66,6 +66,9 @@ const COST: [Quantity; 8] = [
         3,
         Measured::server_seconds,
     ),
+    compared("busiest node us", "busiest_cpu", "us", 1, |run| {
+        run.usage.busiest() * 1e6 / run.pairs.len() as f64
+    }),
     compared(
         "load CPU",
         "load_cpu_per_1000_pairs",
@@ -176,6 +179,7 @@ mod tests {
                 servers: 1.0,
                 load: 0.5,
                 machine: 2.5,
+                ..Usage::default()
             },
             counters: Counters {
                 syncs: 100.0,
@@ -260,6 +264,6 @@ mod tests {
             assert!(line.starts_with(start), "{table}");
         }
         let etcd = lines[1].split_whitespace().collect::<Vec<_>>();
-        assert_eq!(etcd[10], "-", "{table}");
+        assert_eq!(etcd[11], "-", "{table}");
     }
 }

@@ -3,7 +3,7 @@
 //! Invariant: a ratio is of two figures that one load generator measured in one run.
 
 pub mod cost;
-mod load;
+pub(crate) mod load;
 pub mod throughput;
 
 use std::time::Duration;
@@ -26,7 +26,7 @@ const SYNC_LIMIT: Duration = Duration::from_secs(60);
 pub struct Lockstep {
     cluster: Cluster,
     client: Client,
-    processes: Vec<ProcessId>,
+    pub(crate) processes: Vec<ProcessId>,
 }
 
 impl Lockstep {
@@ -60,7 +60,7 @@ impl Lockstep {
     }
 
     /// The node that leads the database's shard, and another one.
-    async fn targets(&self) -> anyhow::Result<[Target; 2]> {
+    pub(crate) async fn targets(&self) -> anyhow::Result<[Target; 2]> {
         let home = self.client.cache("redis-0").inspect("key").await?.home;
         let number = home
             .strip_prefix("node-")
@@ -87,8 +87,10 @@ impl Lockstep {
 pub struct Peers {
     /// Such as `8.2.1`.
     pub version: String,
-    single: RedisServer,
-    primary: RedisServer,
+    pub(crate) single: RedisServer,
+    pub(crate) primary: RedisServer,
+    /// Of all four. Those without load use next to no CPU time.
+    pub(crate) processes: Vec<ProcessId>,
     _replicas: [RedisServer; 2],
 }
 
@@ -98,6 +100,7 @@ impl Peers {
     /// # Errors
     /// If there is no Redis, or it is too old.
     pub async fn start() -> anyhow::Result<Self> {
+        let before = children()?;
         let (single, primary) = (synced_redis().await?, synced_redis().await?);
         ensure!(
             primary.confirms_writes().await?,
@@ -106,9 +109,13 @@ impl Peers {
         let version = single
             .ask(&["EVAL", "return redis.REDIS_VERSION", "0"])
             .await?;
+        let replicas = [replica_of(&primary).await?, replica_of(&primary).await?];
+        let mut processes = children()?;
+        processes.retain(|process| !before.contains(process));
         Ok(Self {
             version: version.unwrap_or_default(),
-            _replicas: [replica_of(&primary).await?, replica_of(&primary).await?],
+            _replicas: replicas,
+            processes,
             single,
             primary,
         })

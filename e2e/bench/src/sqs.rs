@@ -151,7 +151,7 @@ async fn measure(
         let addresses = (0..size.polls).map(address).collect::<Result<_, _>>()?;
         idle(servers, addresses, figures).await?;
     }
-    let (mut native_rates, mut sqs_rates) = (Vec::new(), Vec::new());
+    let (mut native_runs, mut sqs_runs) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let (mut native, mut sqs) = (Vec::new(), Vec::new());
         for client in 0..size.clients {
@@ -159,13 +159,25 @@ async fn measure(
             native.push(Client::Native(QueueServiceClient::new(channel)));
             sqs.push(Client::Sqs(Sqs::new(address(client)?)));
         }
-        native_rates.push(rate(native, size.run).await?);
-        sqs_rates.push(rate(sqs, size.run).await?);
+        native_runs.push(Usage::during(servers, rate(native, size.run)).await?);
+        sqs_runs.push(Usage::during(servers, rate(sqs, size.run)).await?);
     }
-    let (native, sqs) = (quantile(&native_rates, 0.5), quantile(&sqs_rates, 0.5));
     figures.set("clients", size.clients);
-    figures.note("native_batches_of_ten", native, "messages/s");
-    figures.note("sqs_batches_of_ten", sqs, "messages/s");
+    let [native, sqs] = [("native", native_runs), ("sqs", sqs_runs)].map(|(name, runs)| {
+        let (rates, costs): (Vec<_>, Vec<_>) = runs
+            .into_iter()
+            .map(|(rate, usage)| {
+                (
+                    rate,
+                    usage.busiest() * 1e6 / (rate * size.run.as_secs_f64()),
+                )
+            })
+            .unzip();
+        let rate = quantile(&rates, 0.5);
+        figures.note(&format!("{name}_batches_of_ten"), rate, "messages/s");
+        figures.note(&format!("{name}_busiest_cpu"), quantile(&costs, 0.5), "us");
+        rate
+    });
     figures.judge("sqs_to_native", sqs / native, "ratio", RATIO_GOAL);
     Ok(())
 }

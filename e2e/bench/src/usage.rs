@@ -14,11 +14,16 @@ pub struct ProcessId(pub u32);
 /// and the same wherever this program runs (proc(5), time(7)).
 const TICKS_PER_SECOND: f64 = 100.0;
 
+/// As many as the harness has ports for.
+const MAX_SERVERS: usize = 10;
+
 /// Processor time at one moment, in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Usage {
     /// Of the servers, all threads, user and system.
     pub servers: f64,
+    /// Of each of them; the rest is zero.
+    pub each: [f64; MAX_SERVERS],
     /// Of this process, which makes the load.
     pub load: f64,
     /// Of all processes and the kernel.
@@ -31,12 +36,17 @@ impl Usage {
     /// # Errors
     /// If one of the processes has ended.
     pub fn now(servers: &[ProcessId]) -> anyhow::Result<Self> {
-        let mut sum = 0.0;
-        for server in servers {
-            sum += processor_seconds(&server.0.to_string())?;
+        ensure!(
+            servers.len() <= MAX_SERVERS,
+            "at most {MAX_SERVERS} servers can be measured"
+        );
+        let mut each = [0.0; MAX_SERVERS];
+        for (seconds, server) in each.iter_mut().zip(servers) {
+            *seconds = processor_seconds(&server.0.to_string())?;
         }
         Ok(Self {
-            servers: sum,
+            servers: each.iter().sum(),
+            each,
             load: processor_seconds("self")?,
             machine: machine_seconds()?,
         })
@@ -45,11 +55,35 @@ impl Usage {
     /// The times since an earlier moment.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
+        let mut each = self.each;
+        for (seconds, before) in each.iter_mut().zip(earlier.each) {
+            *seconds -= before;
+        }
         Self {
             servers: self.servers - earlier.servers,
+            each,
             load: self.load - earlier.load,
             machine: self.machine - earlier.machine,
         }
+    }
+
+    /// The result of some work, and the times that were used meanwhile.
+    ///
+    /// # Errors
+    /// If the work fails, or as [`Self::now`].
+    pub async fn during<T>(
+        servers: &[ProcessId],
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<(T, Self)> {
+        let before = Self::now(servers)?;
+        let result = work.await?;
+        Ok((result, Self::now(servers)?.since(before)))
+    }
+
+    /// Of the server that used most, which bounds a cluster on separate machines.
+    #[must_use]
+    pub fn busiest(self) -> f64 {
+        self.each.into_iter().fold(0.0, f64::max)
     }
 
     /// What neither the servers nor the load used: other programs, and the kernel on nobody's
@@ -179,6 +213,14 @@ mod tests {
         let stat = Stat::parse(line).unwrap();
         assert_eq!(stat.fields[1], "7");
         assert_eq!(stat.processor_seconds(), Some(3.0));
+    }
+
+    #[test]
+    fn the_busiest_server_is_that_of_the_measured_time() {
+        let (mut before, mut after) = (Usage::default(), Usage::default());
+        before.each[..2].copy_from_slice(&[50.0, 1.0]);
+        after.each[..2].copy_from_slice(&[51.0, 4.0]);
+        assert_eq!(after.since(before).busiest(), 3.0);
     }
 
     #[test]

@@ -21,11 +21,7 @@ use lockstep_bench::{
     program,
     report::{self, Agreed, agreed},
 };
-use lockstep_harness::{
-    cluster::ClusterOptions,
-    console::say,
-    figure::{Figures, Goal},
-};
+use lockstep_harness::{cluster::ClusterOptions, console::say, figure::Goal};
 
 /// The runs, and what each store guarantees.
 #[derive(Default)]
@@ -34,45 +30,8 @@ struct Book {
     guarantees: BTreeMap<&'static str, &'static str>,
 }
 
-/// What was agreed.
-const GOALS: [Agreed; 14] = [
-    agreed(
-        "lockstep_mix95_64_nodes_3_ops_over_redis_synced",
-        Goal::at_least(0.6),
-    ),
-    agreed(
-        "lockstep_mix50_64_nodes_3_ops_over_redis_synced",
-        Goal::at_least(0.3),
-    ),
-    agreed(
-        "lockstep_mix95_64_nodes_3_ops_over_redis_replicated",
-        Goal::at_least(1.0),
-    ),
-    agreed(
-        "lockstep_mix50_64_nodes_3_ops_over_redis_replicated",
-        Goal::at_least(1.0),
-    ),
-    agreed(
-        "lockstep_reads_64_nodes_3_ops_over_redis_synced",
-        Goal::at_least(0.9),
-    ),
-    agreed(
-        "lockstep_reads_1_nodes_1_read_p50_over_redis_synced",
-        Goal::at_most(2.0),
-    ),
-    agreed(
-        "back_reads_64_nodes_9_server_cpu_over_one_node",
-        Goal::at_most(1.25),
-    ),
-    agreed("back_reads_1_nodes_1_read_p50", Goal::at_most(150.0)),
-    agreed(
-        "back_reads_64_nodes_3_server_cpu_over_one_node",
-        Goal::at_most(1.25),
-    ),
-    agreed(
-        "local_writes_64_nodes_1_ops_over_through",
-        Goal::at_least(20.0),
-    ),
+/// The goals for speed are those of `bench-table`.
+const GOALS: [Agreed; 4] = [
     agreed(
         "back_writes_64_nodes_1_entries_per_write",
         Goal::at_most(0.1),
@@ -129,14 +88,15 @@ struct Cli {
         default_value = "lockstep,one-shard,back,local,through,near"
     )]
     policies: Vec<Policy>,
-    /// What to measure, as MIX:CLIENTS/NODES: reads, writes (of 16 keys), hot (writes of one), mix95 or mix50 (zipf).
+    /// What to measure, as MIX:CLIENTS/NODES: reads, writes (of 16 keys), hot (writes of one), mix95 or mix50 (zipf),
+    /// or uniform95 (100,000 keys).
     /// With @RATE so many requests are due a second, whether or not earlier ones are answered. The cluster has as many
     /// nodes as the largest NODES, 3 to 9.
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "reads:1/1,reads:64/1,reads:64/3,writes:64/1,writes:64/3,mix95:64/3,mix50:64/3,\
-                         mix95:64/3@2000,hot:64/1"
+                         mix95:64/3@2000,uniform95:64/3,hot:64/1"
     )]
     scenarios: Vec<Scenario>,
     /// How long each measurement takes, in seconds.
@@ -145,8 +105,8 @@ struct Cli {
     /// How often each is made; the median counts.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// How long the load runs before each, in seconds.
-    #[arg(long, default_value_t = 1)]
+    /// How long the load runs before each, in seconds. That hides first reads.
+    #[arg(long, default_value_t = 0)]
     warmup: u64,
     /// With how many keys memory and growth are measured, and a cache of 64 MiB overfilled.
     #[arg(long, default_value_t = 300_000)]
@@ -165,7 +125,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     ensure!(cli.rounds > 0, "--rounds must be 1 or more");
     ensure!(cli.seconds > 0, "--seconds must be 1 or more");
     ensure!(cli.keys > 0, "--keys must be 1 or more");
-    let mut figures = Figures::new("cache");
+    let mut figures = program::figures("cache");
     figures.set("seconds", cli.seconds);
     figures.set("rounds", cli.rounds);
     figures.set("warmup", cli.warmup);

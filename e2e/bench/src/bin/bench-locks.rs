@@ -33,28 +33,10 @@ type Book = report::Book<Scenario>;
 /// The load of the long run.
 const LONG: Scenario = Scenario::Distinct(256);
 
-/// What was agreed.
-const GOALS: [Agreed; 15] = [
-    agreed("lockstep_1_pair_p50", Goal::at_most(1.5)),
-    agreed("lockstep_256_pairs", Goal::at_least(10_000.0)),
-    agreed("lockstep_256_pairs_over_etcd", Goal::at_least(7.0)),
-    agreed("lockstep_1024_pairs_over_etcd", Goal::at_least(6.0)),
-    agreed("lockstep_256_server_cpu_per_entry", Goal::at_most(0.4)),
-    agreed("lockstep_256_pair_p99_over_etcd", Goal::at_most(0.25)),
-    agreed("lockstep_1_pair_p50_over_etcd", Goal::at_most(0.55)),
-    agreed("lockstep_hot_16_handovers_over_etcd", Goal::at_least(6.0)),
-    agreed(
-        "lockstep_paced_256_2000_p50_over_idle_p50",
-        Goal::at_most(2.5),
-    ),
-    agreed(
-        "lockstep_paced_256_2000_server_cpu_over_peak",
-        Goal::at_most(1.0 / 3.0),
-    ),
-    agreed("long_lockstep_pairs_over_etcd", Goal::at_least(7.0)),
-    agreed("long_lockstep_pair_p99_over_etcd", Goal::at_most(0.25)),
-    // One on each replica of each data shard, or the run was too short to show what they cost.
-    agreed("long_lockstep_snapshots", Goal::at_least(24.0)),
+/// The goals for speed are those of `bench-table`.
+const GOALS: [Agreed; 3] = [
+    // One on each replica of the shard of the locks, or the run was too short to show what they cost.
+    agreed("long_lockstep_snapshots", Goal::at_least(3.0)),
     // No herd: what a release costs does not depend on how many wait. Messages are exact; processor
     // time is counted in hundredths of a second and disturbed by caches.
     agreed("herd_messages_first_over_last", Goal::exactly(1.0)),
@@ -133,7 +115,7 @@ async fn main() -> ExitCode {
 async fn run(cli: &Cli) -> anyhow::Result<()> {
     let plan = cli.plan()?;
     let etcd = Other::find(cli).await?;
-    let mut figures = Figures::new("locks");
+    let mut figures = program::figures("locks");
     figures.set("seconds", cli.seconds);
     figures.set("rounds", cli.rounds);
     figures.set("warmup", cli.warmup);

@@ -29,34 +29,11 @@ use lockstep_harness::{
 
 type Book = report::Book<Scenario>;
 
-/// What was agreed.
-const GOALS: [Agreed; 10] = [
-    agreed("lockstep_rate_2000_p50_over_idle_p50", Goal::at_most(2.5)),
-    agreed(
-        "lockstep_rate_2000_server_cpu_over_peak",
-        Goal::at_most(1.0 / 3.0),
-    ),
-    agreed(
-        "lockstep_512_confirmed_over_jetstream_synced",
-        Goal::at_least(4.0),
-    ),
-    agreed("lockstep_512_confirmed_over_jetstream", Goal::at_least(1.5)),
-    agreed("lockstep_512_confirmed_over_rabbitmq", Goal::at_least(5.0)),
-    agreed(
-        "lockstep_512_confirm_p99_over_jetstream_synced",
-        Goal::at_most(0.5),
-    ),
-    agreed(
-        "lockstep_512_confirm_p99_over_jetstream",
-        Goal::at_most(0.5),
-    ),
-    agreed("lockstep_512_confirm_p99_over_rabbitmq", Goal::at_most(0.5)),
-    agreed(
-        "lockstep_1_confirm_p50_over_jetstream_synced",
-        Goal::at_most(0.7),
-    ),
-    agreed("lockstep_512_disk_bytes_per_byte", Goal::at_most(1.3)),
-];
+/// The goals for speed are those of `bench-table`.
+const GOALS: [Agreed; 1] = [agreed(
+    "lockstep_512_disk_bytes_per_byte",
+    Goal::at_most(1.3),
+)];
 
 /// Starts three nodes of each service in turn, and measures how fast messages are published and consumed, with
 /// the same load from one other process.
@@ -256,7 +233,7 @@ async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result
             quantity::table(book, services)
         ));
     }
-    let mut figures = Figures::new("queues");
+    let mut figures = program::figures("queues");
     figures.set("seconds", cli.seconds);
     figures.set("rounds", cli.rounds);
     figures.set("warmup", cli.warmup);

@@ -53,7 +53,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         options.rounds > 0 && options.requests > 0 && options.connections > 0,
         "--rounds, --requests and --connections must be 1 or more"
     );
-    let mut figures = Figures::new("redis");
+    let mut figures = program::figures("redis");
     figures.set("rounds", options.rounds);
     figures.set("requests", options.requests);
     figures.set("connections", options.connections);

@@ -10,7 +10,6 @@ use lockstep_bench::{
     program,
     sqs::{self, Size},
 };
-use lockstep_harness::figure::Figures;
 
 /// Measures batches of ten through SQS beside the same calls in gRPC, and the CPU time of idle long polls.
 #[derive(Parser)]
@@ -42,7 +41,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         run: Duration::from_secs(cli.seconds),
         polls: cli.polls,
     };
-    let mut figures = Figures::new("sqs");
+    let mut figures = program::figures("sqs");
     figures.set("lockstep", env!("CARGO_PKG_VERSION"));
     Box::pin(sqs::run(size, &mut figures)).await?;
     figures.publish()

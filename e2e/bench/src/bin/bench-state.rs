@@ -10,7 +10,7 @@ use lockstep_bench::{
     program,
     state::{idle, restart, transfer, writes},
 };
-use lockstep_harness::{console::say, figure::Figures};
+use lockstep_harness::console::say;
 
 /// Measures bytes written, restarts, memory, and a move of a large shard, each on nodes of its own.
 ///
@@ -76,7 +76,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
             format!("state-{name}")
         });
         say(format_args!("{name}:"));
-        let mut figures = Figures::new(&name);
+        let mut figures = program::figures(&name);
         figures.set("lockstep", env!("CARGO_PKG_VERSION"));
         match part {
             Part::Writes => writes::run(cli.seconds, cli.messages_mib, &mut figures).await?,

@@ -18,7 +18,7 @@ pub const COMPARISONS: [Comparison; 6] = [
     ("local", "through"),
 ];
 
-const QUANTITIES: [Quantity<Measured>; 10] = [
+const QUANTITIES: [Quantity<Measured>; 11] = [
     compared("ops/s", "ops", "ops/s", 0, |run| run.count() / run.seconds),
     compared("read p50 us", "read_p50", "us", 0, |run| {
         us(&run.reads, 0.5)
@@ -42,6 +42,9 @@ const QUANTITIES: [Quantity<Measured>; 10] = [
         run.per_write(run.counts.syncs)
     }),
     detail("server CPU us", "server_cpu", "us", 1, Measured::server_us),
+    compared("busiest node us", "busiest_cpu", "us", 1, |run| {
+        run.usage.busiest() * 1e6 / run.count()
+    }),
     detail("load CPU us", "load_cpu", "us", 1, |run| {
         run.usage.load * 1e6 / run.count()
     }),

@@ -14,6 +14,8 @@ const READ_KEYS: usize = 1_000;
 const HOT_KEYS: usize = 16;
 /// Keys of the mixes.
 const MIXED_KEYS: usize = 10_000;
+/// Keys of the uniform mix: so many that most reads of a short run are first reads.
+const UNIFORM_KEYS: usize = 100_000;
 /// How unevenly the mixes use their keys: what YCSB has, after Gray et al., "Quickly Generating Billion-Record
 /// Synthetic Databases", SIGMOD 1994.
 const SKEW: f64 = 0.99;
@@ -45,6 +47,8 @@ pub enum Mix {
     Mostly,
     /// As many reads as writes, some keys far more often than others.
     Half,
+    /// 95 reads to 5 writes, of many keys alike.
+    Uniform,
 }
 
 /// One request.
@@ -65,21 +69,23 @@ pub struct Keys {
 }
 
 impl Mix {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Reads,
         Self::Writes,
         Self::Hot,
         Self::Mostly,
         Self::Half,
+        Self::Uniform,
     ];
 
-    const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Reads => "reads",
             Self::Writes => "writes",
             Self::Hot => "hot",
             Self::Mostly => "mix95",
             Self::Half => "mix50",
+            Self::Uniform => "uniform95",
         }
     }
 
@@ -92,6 +98,7 @@ impl Mix {
             Self::Hot => "writes of one key",
             Self::Mostly => "95 reads : 5 writes, zipf",
             Self::Half => "50 reads : 50 writes, zipf",
+            Self::Uniform => "95 reads : 5 writes, 100,000 keys",
         }
     }
 
@@ -104,6 +111,7 @@ impl Mix {
             Self::Hot => (0.0, 1, 0.0),
             Self::Mostly => (0.95, MIXED_KEYS, SKEW),
             Self::Half => (0.5, MIXED_KEYS, SKEW),
+            Self::Uniform => (0.95, UNIFORM_KEYS, 0.0),
         };
         let weights = (1..=count).map(|rank| (rank as f64).powf(-skew));
         let sums = weights.scan(0.0, |sum, weight| {
@@ -180,7 +188,7 @@ impl FromStr for Scenario {
                 rate,
             })
         };
-        let help = "write MIX:CLIENTS/NODES or MIX:CLIENTS/NODES@RATE; MIX is reads, writes, hot, mix95 or mix50, and \
+        let help = "write MIX:CLIENTS/NODES or MIX:CLIENTS/NODES@RATE; MIX is reads, writes, hot, mix95, mix50 or uniform95, and \
                     NODES 1 to 9";
         parse().ok_or_else(|| help.to_owned())
     }

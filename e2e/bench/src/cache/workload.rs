@@ -17,12 +17,12 @@ use super::{
     store::{Counts, Store, StoreClient},
 };
 use crate::{
-    load::{Span, Times, Window, times},
+    load::{Span, Times, Window, times, undisturbed},
     usage::Usage,
 };
 
 /// Clients that write all keys before a run.
-const FILLING: usize = 64;
+const FILLING: usize = 256;
 
 /// What one run gave.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ struct Shared {
     scenario: Scenario,
     keys: Keys,
     window: Window,
-    /// Reads and writes, of the clients that have ended.
+    /// Reads and writes.
     times: Mutex<(Times, Times)>,
 }
 
@@ -57,8 +57,21 @@ pub async fn run<S: Store>(
     span: Span,
     seed: u64,
 ) -> anyhow::Result<Measured> {
+    fill(store, scenario.mix.keys().count()).await?;
+    run_filled(store, scenario, span, seed).await
+}
+
+/// The same, on keys that have values.
+pub(crate) async fn run_filled<S: Store>(
+    store: &S,
+    scenario: Scenario,
+    span: Span,
+    seed: u64,
+) -> anyhow::Result<Measured> {
     let keys = scenario.mix.keys();
-    fill(store, keys.count()).await?;
+    let sample = async || anyhow::Ok((Usage::now(store.servers())?, store.counts().await?));
+    // Without a warm-up the first requests count, and so must their cost.
+    let at_start = sample().await?;
     let window = Window::from_now(span);
     let times = Mutex::new((times()?, times()?));
     let shared = Arc::new(Shared {
@@ -73,8 +86,13 @@ pub async fn run<S: Store>(
         let random = StdRng::seed_from_u64(seed.wrapping_add(number as u64));
         clients.spawn(work(Arc::clone(&shared), number, client, random));
     }
-    let sample = async || Ok((Usage::now(store.servers())?, store.counts().await?));
-    let (seconds, before, after) = window.measure(&mut clients, sample).await?;
+    let (seconds, before, after) = match span.warmup.is_zero() {
+        true => {
+            undisturbed(&mut clients, window.end).await?;
+            (span.measured.as_secs_f64(), at_start, sample().await?)
+        }
+        false => window.measure(&mut clients, sample).await?,
+    };
     window.finish(&mut clients).await?;
     let (reads, writes) = shared.times.lock().clone();
     ensure!(!reads.is_empty() || !writes.is_empty(), "nothing was done");
@@ -88,7 +106,7 @@ pub async fn run<S: Store>(
 }
 
 /// Gives every key a value.
-async fn fill<S: Store>(store: &S, keys: usize) -> anyhow::Result<()> {
+pub(crate) async fn fill<S: Store>(store: &S, keys: usize) -> anyhow::Result<()> {
     let mut filling = JoinSet::new();
     for first in 0..FILLING {
         let mut client = store.client(0)?;
@@ -111,7 +129,6 @@ async fn work<C: StoreClient>(
     mut client: C,
     mut random: StdRng,
 ) -> anyhow::Result<()> {
-    let (mut reads, mut writes) = (times()?, times()?);
     for turn in 0.. {
         let asked = match shared.due(number, turn) {
             Some(due) if due <= Instant::now() => due,
@@ -125,22 +142,20 @@ async fn work<C: StoreClient>(
         if asked >= shared.window.end {
             break;
         }
-        let times = match shared.keys.request(&mut random) {
-            Request::Get(key) => {
-                client.get(key).await?;
-                &mut reads
-            }
-            Request::Put(key) => {
-                client.put(key).await?;
-                &mut writes
-            }
-        };
+        let request = shared.keys.request(&mut random);
+        match request {
+            Request::Get(key) => client.get(key).await?,
+            Request::Put(key) => client.put(key).await?,
+        }
         let now = Instant::now();
+        let (reads, writes) = &mut *shared.times.lock();
+        let times = match request {
+            Request::Get(_) => reads,
+            Request::Put(_) => writes,
+        };
         shared.window.record(times, now, now - asked);
     }
-    let mut all = shared.times.lock();
-    all.0.add(&reads)?;
-    Ok(all.1.add(&writes)?)
+    Ok(())
 }
 
 impl Shared {

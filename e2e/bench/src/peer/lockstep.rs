@@ -70,6 +70,13 @@ impl Lockstep {
             own_group: true,
             ..ClusterOptions::new("bench").with_lock_shards(0)
         };
+        Self::with_options(most_clients, options).await
+    }
+
+    pub(crate) async fn with_options(
+        most_clients: usize,
+        options: ClusterOptions,
+    ) -> anyhow::Result<Self> {
         let (cluster, servers) = start_nodes(options).await?;
         let mut clients = Vec::new();
         for _ in 0..most_clients.div_ceil(CLIENTS_PER_CONNECTION) {

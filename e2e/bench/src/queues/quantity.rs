@@ -31,7 +31,7 @@ pub struct Service {
     pub fsync: &'static str,
 }
 
-const QUANTITIES: [Quantity<Measured>; 11] = [
+const QUANTITIES: [Quantity<Measured>; 12] = [
     compared("confirmed/s", "confirmed", "messages/s", 0, |run| {
         run.confirmed.len() as f64 / run.seconds
     }),
@@ -52,6 +52,9 @@ const QUANTITIES: [Quantity<Measured>; 11] = [
     }),
     compared("server CPU s", "server_cpu_per_1000", "s", 3, |run| {
         run.usage.servers * 1e3 / run.confirmed.len() as f64
+    }),
+    compared("busiest node us", "busiest_cpu", "us", 1, |run| {
+        run.usage.busiest() * 1e6 / run.confirmed.len() as f64
     }),
     compared(
         "disk bytes/byte",

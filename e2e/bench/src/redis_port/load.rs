@@ -15,6 +15,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use futures::future::try_join_all;
+use lockstep_harness::redis::RedisServer;
 use rand::Rng as _;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
@@ -24,7 +25,7 @@ use tokio::{
 };
 
 /// Of every Redis here.
-pub(super) const PASSWORD: &str = "bench";
+pub(crate) const PASSWORD: &str = "bench";
 /// On the primary's disk and one replica's: two of three, as in Lockstep.
 const WAIT: &str = "WAITAOF 1 1 0";
 /// After this, a measurement counts as stuck.
@@ -32,32 +33,42 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// A server under load.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Target {
-    pub(super) name: &'static str,
-    pub(super) address: SocketAddr,
-    pub(super) is_redis: bool,
+pub(crate) struct Target {
+    pub(crate) name: &'static str,
+    pub(crate) address: SocketAddr,
+    pub(crate) is_redis: bool,
+}
+
+impl Target {
+    pub(crate) fn redis(name: &'static str, server: &RedisServer) -> Self {
+        Self {
+            name,
+            address: server.address(),
+            is_redis: true,
+        }
+    }
 }
 
 /// What clients do.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Load {
-    pub(super) connections: usize,
+pub(crate) struct Load {
+    pub(crate) connections: usize,
     /// Requests that each sends before it reads their replies.
-    pub(super) pipeline: usize,
+    pub(crate) pipeline: usize,
     /// How often each does that.
-    pub(super) turns: usize,
+    pub(crate) turns: usize,
     /// `__rand_int__` at the end of a word stands for a number below this, and `__same__` for the last such number.
-    pub(super) range: u32,
+    pub(crate) range: u32,
 }
 
 impl Load {
-    pub(super) const fn requests(self) -> usize {
+    pub(crate) const fn requests(self) -> usize {
         self.connections * self.pipeline * self.turns
     }
 }
 
 /// Runs `redis-benchmark` with one command, and returns the rate a second.
-pub(super) async fn redis_benchmark(
+pub(crate) async fn redis_benchmark(
     target: Target,
     load: Load,
     request: &str,
@@ -92,7 +103,7 @@ fn rate(csv: &str) -> Option<f64> {
 
 /// The same for a request that may have several commands, with `;` between them. A Redis has to confirm each pipeline
 /// with `WAITAOF`.
-pub(super) async fn own_load(target: Target, load: Load, request: &str) -> anyhow::Result<f64> {
+pub(crate) async fn own_load(target: Target, load: Load, request: &str) -> anyhow::Result<f64> {
     let connections = try_join_all((0..load.connections).map(|_| Connection::open(target))).await?;
     let began = Instant::now();
     let clients = connections.into_iter().map(|mut connection| async move {
@@ -111,7 +122,7 @@ pub(super) async fn own_load(target: Target, load: Load, request: &str) -> anyho
     Ok(load.requests() as f64 / began.elapsed().as_secs_f64())
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     stream: BufReader<TcpStream>,
     queued: Vec<u8>,
     /// Replies that are due, and items of those that are arrays.
@@ -119,7 +130,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(target: Target) -> anyhow::Result<Self> {
+    pub(crate) async fn open(target: Target) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(target.address).await?;
         stream.set_nodelay(true)?;
         let mut connection = Self {
@@ -134,9 +145,31 @@ impl Connection {
     }
 
     /// The last line of the reply.
-    pub(super) async fn call(&mut self, request: &str) -> anyhow::Result<String> {
+    pub(crate) async fn call(&mut self, request: &str) -> anyhow::Result<String> {
         self.queue(request, 1)?;
         timeout(LIMIT, self.flush()).await?
+    }
+
+    /// Advances a cursor by one `SCAN`, and returns the number of keys.
+    pub(crate) async fn scan(
+        &mut self,
+        cursor: &mut String,
+        count: usize,
+    ) -> anyhow::Result<usize> {
+        self.queue(&format!("SCAN {cursor} COUNT {count}"), 1)?;
+        self.stream.write_all(&self.queued).await?;
+        self.queued.clear();
+        let mut lines = <[String; 4]>::default();
+        for line in &mut lines {
+            timeout(LIMIT, self.stream.read_line(line)).await??;
+            ensure!(!line.starts_with('-'), "the server says {line:?}");
+        }
+        let [_pair, _length, next, keys] = lines;
+        next.trim_end().clone_into(cursor);
+        let keys = keys.trim_end().trim_start_matches('*').parse()?;
+        self.due = keys;
+        timeout(LIMIT, self.flush()).await??;
+        Ok(keys)
     }
 
     fn queue(&mut self, request: &str, range: u32) -> anyhow::Result<()> {

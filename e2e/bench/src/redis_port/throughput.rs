@@ -7,14 +7,17 @@ use std::collections::BTreeMap;
 
 use lockstep_harness::{
     console::say,
-    figure::{Figures, Goal, quantile},
+    figure::{Figures, quantile},
 };
 
 use super::{
     Lockstep, Peers,
     load::{Connection, Load, Target, own_load, redis_benchmark},
 };
-use crate::program::tolerate;
+use crate::{
+    program::tolerate,
+    usage::{ProcessId, Usage},
+};
 
 /// Named commands, each of which runs on what the one before has left.
 pub type Sequence = &'static [(&'static str, &'static str)];
@@ -91,20 +94,25 @@ pub async fn measure(
         for sequence in sequences {
             let [home, other] = nodes.targets().await?;
             for (server, waits) in [(&peers.single, false), (&peers.primary, true)] {
-                let redis = Target {
-                    name: "redis",
-                    address: server.address(),
-                    is_redis: true,
-                };
-                for target in [redis, home, other] {
-                    let ran = rates.run(target, load, sequence, waits).await;
+                let redis = Target::redis("redis", server);
+                for (target, processes) in [
+                    (redis, &peers.processes),
+                    (home, &nodes.processes),
+                    (other, &nodes.processes),
+                ] {
+                    let ran = rates.run(target, processes, load, sequence, waits).await;
                     failed += usize::from(tolerate(target.name, ran).is_none());
                 }
             }
         }
     }
-    for name in rates.0.keys() {
+    for (name, rounds) in &rates.0 {
         figures.note(name, rates.median(name), "ops/s");
+        figures.note(
+            &format!("{name}_busiest_cpu"),
+            quantile(&rounds.busiest_us, 0.5),
+            "us",
+        );
     }
     for (command, _) in sequences.iter().copied().flatten() {
         rates.add_ratios(command, figures);
@@ -115,18 +123,26 @@ pub async fn measure(
 
 /// Rates a second by the name of their figure, one for each round.
 #[derive(Default)]
-struct Rates(BTreeMap<String, Vec<f64>>);
+struct Rates(BTreeMap<String, Rounds>);
+
+#[derive(Default)]
+struct Rounds {
+    rates: Vec<f64>,
+    busiest_us: Vec<f64>,
+}
 
 impl Rates {
     async fn run(
         &mut self,
         target: Target,
+        processes: &[ProcessId],
         load: Load,
         sequence: Sequence,
         waits: bool,
     ) -> anyhow::Result<()> {
         Connection::open(target).await?.call("FLUSHDB").await?;
         for (command, request) in sequence {
+            let before = Usage::now(processes)?;
             let (prefix, rate) = match waits {
                 true if *command == GET => continue,
                 true => ("waited_", own_load(target, load, request).await?),
@@ -134,7 +150,12 @@ impl Rates {
             };
             let name = format!("{prefix}{command}_p{}_{}", load.pipeline, target.name);
             say(format_args!("{name}: {rate:.0} a second"));
-            self.0.entry(name).or_default().push(rate);
+            let busiest = Usage::now(processes)?.since(before).busiest();
+            let rounds = self.0.entry(name).or_default();
+            rounds.rates.push(rate);
+            rounds
+                .busiest_us
+                .push(busiest * 1e6 / load.requests() as f64);
         }
         Ok(())
     }
@@ -142,7 +163,7 @@ impl Rates {
     fn median(&self, name: &str) -> f64 {
         self.0
             .get(name)
-            .map_or(f64::NAN, |rates| quantile(rates, 0.5))
+            .map_or(f64::NAN, |rounds| quantile(&rounds.rates, 0.5))
     }
 
     fn add_ratios(&self, command: &str, figures: &mut Figures) {
@@ -152,16 +173,10 @@ impl Rates {
                     self.median(&format!("{prefix}{test}_{node}"))
                         / self.median(&format!("{prefix}{test}_redis"))
                 };
-                let goal = (command == GET).then_some(Goal::at_least(0.8));
-                figures.push(
-                    &format!("{test}_{node}_to_single_redis"),
-                    ratio(""),
-                    "x",
-                    goal,
-                );
+                figures.note(&format!("{test}_{node}_to_single_redis"), ratio(""), "x");
                 if command != GET {
                     let name = format!("{test}_{node}_to_replicated_redis");
-                    figures.judge(&name, ratio("waited_"), "x", Goal::at_least(1.0));
+                    figures.note(&name, ratio("waited_"), "x");
                 }
             }
         }

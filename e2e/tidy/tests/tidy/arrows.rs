@@ -214,7 +214,7 @@ const BENCH: Crate = Crate {
         &["quantity"],
         &["picture"],
         &["cache", "herd", "queues", "redis_port"],
-        &["sqs", "state"],
+        &["sqs", "state", "table"],
     ],
 };
 

@@ -1,0 +1,91 @@
+//! Capacity by the number of nodes. On one machine rates cannot grow with them, so the busiest node's CPU time counts.
+//!
+//! Invariant: every set-up has as many callers for each node, as if each were used to the same degree.
+
+use std::{fmt, str::FromStr, time::Duration};
+
+use lockstep_harness::cluster::ClusterOptions;
+
+use super::{Options, cache, queues, samples::Samples};
+use crate::{
+    cache::{
+        scenario::{Mix, Scenario},
+        store::lockstep::{Lockstep, Policy},
+        workload,
+    },
+    peer,
+    queues::scenario::{Load, Scenario as QueueScenario},
+};
+
+/// The size of a cluster, written as `NODES:SHARDS`.
+#[derive(Clone, Copy, Debug)]
+pub struct Setup {
+    pub(super) nodes: usize,
+    shards: u32,
+}
+
+impl Setup {
+    fn cluster(self) -> ClusterOptions {
+        ClusterOptions {
+            nodes: self.nodes,
+            founders: self.nodes,
+            shards: self.shards,
+            own_group: true,
+            ..ClusterOptions::new("bench-scale")
+        }
+    }
+}
+
+impl FromStr for Setup {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (nodes, shards) = text.split_once(':').unwrap_or_default();
+        match (nodes.parse(), shards.parse()) {
+            (Ok(nodes @ (3 | 6 | 9)), Ok(shards @ 1..)) => Ok(Self { nodes, shards }),
+            _ => Err("write NODES:SHARDS, with 3, 6 or 9 nodes and one shard or more"),
+        }
+    }
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}_nodes_{}_shards", self.nodes, self.shards)
+    }
+}
+
+pub(super) async fn of_queues(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
+    for setup in &options.setups {
+        let mut lockstep = peer::Lockstep::with_options(0, setup.cluster()).await?;
+        let scenario = QueueScenario {
+            load: Load::Producers(usize::from(options.callers) * setup.nodes),
+            queues: 16,
+            ..queues::SCENARIO
+        };
+        let name = format!("scale_queues_{setup}");
+        for round in 0..options.rounds {
+            queues::run(&mut lockstep, &name, scenario, round, options, samples).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn of_cache(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
+    for setup in &options.setups {
+        let lockstep = Lockstep::start(setup.cluster()).await?;
+        let store = lockstep.namespace(Policy::Lockstep);
+        let scenario = Scenario {
+            mix: Mix::Uniform,
+            clients: usize::from(options.callers) * setup.nodes,
+            nodes: setup.nodes,
+            rate: None,
+        };
+        workload::fill(&store, scenario.mix.keys().count()).await?;
+        let span = options.span(Duration::ZERO);
+        for round in 0..options.rounds {
+            let run = workload::run_filled(&store, scenario, span, cache::seed(round)).await?;
+            cache::record(samples, &format!("scale_cache_{setup}"), &run);
+        }
+    }
+    Ok(())
+}
