@@ -39,7 +39,7 @@ use crate::{
         accounts::following,
         admin::{backup::frozen, cluster_version, nodes},
         broker,
-        cache::{blocking, coherence::downlink, convert, inspect, renewal, through},
+        cache::{blocking, coherence::downlink, convert, direct, inspect, renewal, through},
         context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
         queues::partition,
@@ -90,6 +90,7 @@ impl PeerService for PeerServer {
     type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
     type AwaitCacheKeysStream = blocking::Notices;
+    type ReadCacheKeysStream = Answers<pb::ReadCacheKeysResponse>;
     type ExecuteStream = Served<pb::ExecuteResponse>;
     type FreezeShardStream = frozen::Answers;
     type ReadShardStream = shard_state::Parts;
@@ -357,6 +358,17 @@ impl PeerService for PeerServer {
         self.addressed(request.to.take())?;
         let served = crate::service::cache::program::serve(&self.context()?, request).await?;
         Ok(Response::new(served))
+    }
+
+    async fn read_cache_keys(
+        &self,
+        request: Request<Streaming<pb::ReadCacheKeysRequest>>,
+    ) -> Result<Response<Self::ReadCacheKeysStream>, Status> {
+        let mut requests = request.into_inner();
+        self.addressed(requests.message().await?.and_then(|first| first.to))?;
+        let cache = Arc::clone(&self.context()?.cache);
+        let answers = requests.map(move |request| request.map(|it| direct::serve(&cache, &it)));
+        Ok(Response::new(Box::pin(answers)))
     }
 
     async fn write_cache_back(

@@ -4,7 +4,7 @@
 //! `execute` hands operations to this node's agent (`here`), or to the agent where the home
 //! is (`through`); a `stream` brings many requests. An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
 //! caches `borrow` lines. A `program` changes several keys at once; `transact` is the native one.
-//! Both reach another node through `forward`.
+//! Both reach another node through `forward`. A `direct` read takes no line.
 //!
 //! Invariant: it keeps no lines and decides about none.
 
@@ -14,6 +14,7 @@ pub mod coherence;
 pub mod convert;
 mod declare;
 pub mod definitions;
+pub mod direct;
 mod elements;
 pub mod entry;
 pub mod execute;

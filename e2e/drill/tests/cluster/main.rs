@@ -15,6 +15,7 @@ mod consumers;
 mod damage;
 mod dead_letters;
 mod digests;
+mod direct_reads;
 mod disk_use;
 mod documents;
 mod expiry;

@@ -186,6 +186,17 @@ impl Home {
         self.has_entry(key) || reserved.any(|keys| keys.binary_search(key).is_ok())
     }
 
+    /// False if no agent can have acknowledged a write of the key that is not applied, whatever its write policy.
+    #[must_use]
+    pub fn may_be_dirty(&self, now: BootTime, key: &CacheKey) -> bool {
+        self.is_waiting(now)
+            || self
+                .busy
+                .get(key)
+                .is_some_and(DirectoryEntry::expects_write)
+            || self.holders(now, key).any(|it| it.mode == Mode::Exclusive)
+    }
+
     fn has_entry(&self, key: &CacheKey) -> bool {
         self.busy.contains_key(key) || self.idle.contains_key(key)
     }

@@ -75,6 +75,38 @@ fn only_what_nobody_has_is_released() {
     assert!(home.step(NOW, release()).is_empty());
 }
 
+/// A read without a line would miss what a `back-local` owner has acknowledged.
+#[test]
+fn a_key_may_be_dirty_from_its_claim_until_its_owner_yields() {
+    let key = CacheKey::new(NamespaceId(1), b"key").unwrap();
+    let other = CacheKey::new(NamespaceId(1), b"other").unwrap();
+    let dirty = |home: &Home| [&key, &other].map(|key| home.may_be_dirty(NOW, key));
+    let mut home = Home::new(Term(1), TIMING, NOW, BTreeSet::from([AGENT]));
+    home.step(NOW, HomeEvent::Confirmed(BootTime(1_000)));
+    assert_eq!(dirty(&home), [true, true]);
+    let (lease, grant) = (LeaseNumber(1), GrantNumber(1));
+    let renewal = Renewal {
+        term: Term(1),
+        lease,
+        sent: BootTime(0),
+    };
+    hear(&mut home, lease, ToHome::Renew(renewal, vec![key.clone()]));
+    let ask = LineToHome::Ask {
+        request: RequestNumber(1),
+        mode: Mode::Exclusive,
+        known: None,
+    };
+    let downgrade = LineToHome::Yield {
+        grant,
+        keeps_reading: true,
+    };
+    for message in [ask, LineToHome::Confirm { grant }, downgrade] {
+        assert_eq!(dirty(&home), [true, false], "before {message:?}");
+        hear(&mut home, lease, ToHome::Line(key.clone(), message));
+    }
+    assert_eq!(dirty(&home), [false, false]);
+}
+
 /// Agents lose their leases now and then, and may never use their keys again: nothing of those stays.
 #[test]
 fn a_lost_lease_leaves_nothing_behind() {

@@ -793,6 +793,41 @@ pub struct RunCacheProgramsRequest {
     #[prost(message, repeated, tag = "3")]
     pub programs: ::prost::alloc::vec::Vec<CacheProgram>,
 }
+/// ReadCacheKeysRequest has the reads that waited together. Each but the first gets one response, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadCacheKeysRequest {
+    /// The first message has only this.
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(message, repeated, tag = "2")]
+    pub reads: ::prost::alloc::vec::Vec<CacheRead>,
+}
+/// CacheRead reads the state that a shard's leader has applied.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheRead {
+    #[prost(enumeration = "CacheReadKind", tag = "1")]
+    pub kind: i32,
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    #[prost(uint64, tag = "3")]
+    pub namespace_id: u64,
+    /// As its kind says.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub keys: ::prost::bytes::Bytes,
+    /// Where a scan continues.
+    #[prost(uint64, tag = "5")]
+    pub cursor: u64,
+    /// Most keys of a scan.
+    #[prost(uint32, tag = "6")]
+    pub limit: u32,
+}
+/// ReadCacheKeysResponse answers the reads of one request.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadCacheKeysResponse {
+    /// One for each, in the model's encoding. Empty if the callee declines it.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
 /// CacheProgram reads and writes keys of one shard atomically.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheProgram {
@@ -1573,6 +1608,42 @@ pub struct BrokerSnapshot {
     /// All that the sender knows.
     #[prost(message, repeated, tag = "2")]
     pub scripts: ::prost::alloc::vec::Vec<BrokerScript>,
+}
+/// CacheReadKind says what a read's `keys` and its answer are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CacheReadKind {
+    Unspecified = 0,
+    /// One key; its entry.
+    Key = 1,
+    /// Keys, each after its length in two big-endian bytes; their entries at one moment.
+    Snapshot = 2,
+    /// A prefix; the next cursor, and keys with their kinds.
+    Scan = 3,
+}
+impl CacheReadKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CACHE_READ_KIND_UNSPECIFIED",
+            Self::Key => "CACHE_READ_KIND_KEY",
+            Self::Snapshot => "CACHE_READ_KIND_SNAPSHOT",
+            Self::Scan => "CACHE_READ_KIND_SCAN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CACHE_READ_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "CACHE_READ_KIND_KEY" => Some(Self::Key),
+            "CACHE_READ_KIND_SNAPSHOT" => Some(Self::Snapshot),
+            "CACHE_READ_KIND_SCAN" => Some(Self::Scan),
+            _ => None,
+        }
+    }
 }
 /// CacheLanguage says who understands a program's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2405,6 +2476,35 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Reads keys whose home is on the callee, without lines. From cluster version 4 on.
+        pub async fn read_cache_keys(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::ReadCacheKeysRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadCacheKeysResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ReadCacheKeys",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadCacheKeys"),
+                );
+            self.inner.streaming(req, path, codec).await
+        }
         /// Has the callee's cache agent commit all that it has acknowledged before.
         pub async fn write_cache_back(
             &mut self,
@@ -3090,6 +3190,20 @@ pub mod peer_service_server {
             request: tonic::Request<super::RunCacheProgramsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RunCacheProgramsResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ReadCacheKeys method.
+        type ReadCacheKeysStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadCacheKeysResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Reads keys whose home is on the callee, without lines. From cluster version 4 on.
+        async fn read_cache_keys(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ReadCacheKeysRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ReadCacheKeysStream>,
             tonic::Status,
         >;
         /// Has the callee's cache agent commit all that it has acknowledged before.
@@ -4333,6 +4447,54 @@ pub mod peer_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ReadCacheKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadCacheKeysSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::StreamingService<super::ReadCacheKeysRequest>
+                    for ReadCacheKeysSvc<T> {
+                        type Response = super::ReadCacheKeysResponse;
+                        type ResponseStream = T::ReadCacheKeysStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ReadCacheKeysRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::read_cache_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadCacheKeysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

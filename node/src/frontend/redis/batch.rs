@@ -264,7 +264,11 @@ pub(super) async fn run(
     let began = Instant::now();
     let may_block = calls(steps).any(|call| call.command.uses_lua());
     let mut keys: Vec<Bytes> = steps.iter().flat_map(Step::keys).cloned().collect();
-    let is_read = keys.len() <= MAX_KEYS && !calls(steps).any(|call| call.command.needs_leader());
+    // A line may show an absent key with a higher version than the home showed to `WATCH`.
+    let has_watches = steps.iter().any(|step| !step.watched().is_empty());
+    let is_read = keys.len() <= MAX_KEYS
+        && !has_watches
+        && !calls(steps).any(|call| call.command.needs_leader());
     for _ in 0..=MAX_DISCOVERIES {
         keys.sort_unstable();
         keys.dedup();

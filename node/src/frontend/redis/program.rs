@@ -89,7 +89,7 @@ impl Step {
         }
     }
 
-    fn watched(&self) -> &[Watched] {
+    pub(super) fn watched(&self) -> &[Watched] {
         match self {
             Self::Single(_) => &[],
             Self::Transaction { watched, .. } => watched,
@@ -245,6 +245,14 @@ pub struct RedisInterpreter {
 }
 
 impl Interpreter for RedisInterpreter {
+    fn find_cursor(&self, namespace: NamespaceId, cursor: u64) -> Option<Arc<[u8]>> {
+        self.cursors.find(namespace, cursor)
+    }
+
+    fn save_cursor(&self, namespace: NamespaceId, after: &[u8]) -> u64 {
+        self.cursors.save(namespace, after)
+    }
+
     fn run(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Vec<u8>> {
         if thread == Thread::Worker && code.len() > MAX_WORKER_CODE_BYTES {
             return None;

@@ -117,6 +117,7 @@ impl Borrower {
             let words = "the namespace refuses near caches: read without one, or `cache ns update --near-cache true`";
             return Err(Fault::failed(Reason::NearCacheOff, words.to_owned()));
         }
+        namespace.set_borrowed();
         Ok(namespace)
     }
 

@@ -6,6 +6,7 @@
 //!
 //! Invariant: nothing here decides about a line but the model, and nothing changes what keys hold but the log.
 
+pub mod admission;
 pub mod agent;
 pub mod children;
 pub mod counts;
@@ -18,6 +19,7 @@ pub mod message;
 pub mod namespaces;
 pub mod outbox;
 pub mod programs;
+pub mod read_streams;
 pub mod redis;
 pub mod reports;
 pub mod waiters;
@@ -30,8 +32,8 @@ use lockstep_model::{
 };
 
 use self::{
-    agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespaces, programs::Programs,
-    waiters::Waiters,
+    admission::Admission, agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespaces,
+    programs::Programs, read_streams::ReadStreams, waiters::Waiters,
 };
 
 /// How long an agent's lease is: a writer waits for so long for a reader that is gone.
@@ -55,6 +57,10 @@ pub struct Cache {
     pub namespaces: Namespaces,
     /// Programs that wait.
     pub programs: Programs,
+    /// Which reads take a line.
+    pub admission: Admission,
+    /// Carry the other reads to their homes.
+    pub read_streams: ReadStreams,
 }
 
 impl Cache {
@@ -78,6 +84,8 @@ impl Cache {
             downlinks: Arc::default(),
             namespaces: Namespaces::default(),
             programs: Programs::default(),
+            admission: Admission::default(),
+            read_streams: ReadStreams::default(),
         }
     }
 }

@@ -2,7 +2,12 @@
 //!
 //! Invariant: the operations of a request on one key take effect in their order.
 
-use futures::future::{join_all, try_join_all};
+use std::collections::BTreeMap;
+
+use futures::{
+    FutureExt as _,
+    future::{Shared, join_all, try_join_all},
+};
 use lockstep_model::cache::{
     id::{BootTime, CacheKey},
     operation::{CallReply, Operation},
@@ -10,7 +15,10 @@ use lockstep_model::cache::{
 use lockstep_proto::cache::v1::operation_result::Result as Outcome;
 use tokio::task::yield_now;
 
-use super::convert::{self, Asked, Checked};
+use super::{
+    convert::{self, Asked, Checked},
+    direct::{self, RemoteRead},
+};
 use crate::{
     error::fault::Fault,
     service::{
@@ -28,12 +36,24 @@ use crate::{
 enum Placed {
     Hit(CallReply),
     Enqueued(Pending),
+    Remote(CacheKey, Shared<RemoteRead>),
+}
+
+/// What a read may do if it finds no line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnMiss {
+    TakeLine,
+    /// Its request also writes, so it is answered at once or queues in the line.
+    KeepOrder,
+    /// It need not wait for writes under way: none of those is of its own request.
+    Overtake,
 }
 
 /// An operation that is done, or under way.
 pub(super) enum Begun {
     Done(Result<Outcome, Fault>),
     Waiting(Pending, Asked),
+    Remote(Shared<RemoteRead>),
 }
 
 impl Begun {
@@ -42,6 +62,7 @@ impl Begun {
         match self {
             Self::Done(result) => result,
             Self::Waiting(pending, asked) => convert::reply(asked, pending.wait().await?),
+            Self::Remote(read) => convert::reply(Asked::Get, read.await?),
         }
     }
 }
@@ -68,9 +89,22 @@ pub(super) async fn begin_here(
     let writes = operations
         .iter()
         .any(|(one, _)| !one.operation.only_reads());
+    let on_miss = if writes {
+        OnMiss::KeepOrder
+    } else {
+        OnMiss::Overtake
+    };
+    // Reads of one key share an answer, or the later one could show an older value.
+    let mut remote = BTreeMap::<CacheKey, Shared<RemoteRead>>::new();
     // All have their places before the first is carried out: else it would be committed alone, and the rest after it.
     let begun = operations.into_iter().map(|(checked, asked)| {
-        match place(context, namespace, checked, sent, !writes) {
+        if let Some(read) = remote.get(&checked.key) {
+            return Begun::Remote(read.clone());
+        }
+        match place(context, namespace, checked, sent, on_miss) {
+            Ok(Placed::Remote(key, read)) => {
+                Begun::Remote(remote.entry(key).or_insert(read).clone())
+            }
             Ok(Placed::Hit(reply)) => Begun::Done(convert::reply(asked, reply)),
             Ok(Placed::Enqueued(pending)) => Begun::Waiting(pending, asked),
             Err(error) => Begun::Done(Err(error.into())),
@@ -83,7 +117,7 @@ pub(super) async fn begin_here(
     }
     agent.start(begun.iter().filter_map(|begun| match begun {
         Begun::Waiting(pending, _) => Some(pending),
-        Begun::Done(_) => None,
+        Begun::Done(_) | Begun::Remote(_) => None,
     }));
     begun
 }
@@ -101,7 +135,7 @@ pub(super) async fn fetch(
             identity: None,
             operation: Operation::Get,
         };
-        if let Placed::Enqueued(pending) = place(context, namespace, get, sent, false)? {
+        if let Placed::Enqueued(pending) = place(context, namespace, get, sent, OnMiss::TakeLine)? {
             context.cache.agent.start([&pending]);
             misses.push(pending.wait());
         }
@@ -109,13 +143,12 @@ pub(super) async fn fetch(
     try_join_all(misses).await.map(drop)
 }
 
-/// A read that `may_overtake` does not wait for writes under way. None of those may be of its own request.
 fn place(
     context: &NodeContext,
     namespace: &Namespace,
     checked: Checked,
     sent: BootTime,
-    may_overtake: bool,
+    on_miss: OnMiss,
 ) -> Result<Placed, CallError> {
     let Checked {
         key,
@@ -133,7 +166,24 @@ fn place(
     }
     let one_shard = namespace.record.definition.one_shard;
     let shard = context.directory().shard_of_cache_key(&key, one_shard);
-    if may_overtake
+    let may_skip_line = on_miss != OnMiss::TakeLine && operation.only_reads();
+    let is_busy = may_skip_line && agent.is_busy(&key);
+    if may_skip_line
+        && !is_busy
+        && !namespace.needs_lines()
+        && !context.cache.admission.admits_miss(now())
+    {
+        if let Some(reply) = direct::key_local(context, shard, &key) {
+            return Ok(Placed::Hit(reply));
+        }
+        if on_miss == OnMiss::Overtake
+            && let Some(read) = direct::key_remote(context, shard, namespace, &key)
+        {
+            return Ok(Placed::Remote(key, read.shared()));
+        }
+    }
+    if is_busy
+        && on_miss == OnMiss::Overtake
         && let Some(home) = context.cache.homes.get(shard)
         && let Some((term, version)) = home.applied_version(&key)
         && let Some(value) = agent.hit_applied(&key, term, version)

@@ -163,7 +163,7 @@ pub(super) async fn entry(
     keys_only: bool,
 ) -> Result<Option<pb::KeyValue>, Fault> {
     let ((key, view), (shard, now)) = row;
-    let mut view = view.clone();
+    let (mut view, local) = (view.clone(), context.cache.homes.get(*shard));
     for _ in 0..MAX_TRIES {
         let is_expired = view.expires.is_some_and(|at| at <= *now);
         if is_expired || !view.has_value() {
@@ -171,7 +171,10 @@ pub(super) async fn entry(
         }
         let is_collection = view.kind != Kind::Bytes;
         let value = match view.body.filter(|_| !keys_only && !is_collection) {
-            Some(body) => context.read_body(*shard, &body).await?,
+            Some(body) => match local.as_ref().and_then(|it| it.inline_value(key, body)) {
+                Some(value) => Some(convert::value(value)),
+                None => Box::pin(context.read_body(*shard, &body)).await?,
+            },
             None => Some(bytes::Bytes::new()),
         };
         if let Some(value) = value {

@@ -168,7 +168,9 @@ fn answers(
     for (index, begun) in (0..).zip(operations) {
         match begun {
             Begun::Done(outcome) => done.push((index, result(outcome))),
-            Begun::Waiting(..) => waiting.push(begun.result().map(move |it| (index, result(it)))),
+            Begun::Waiting(..) | Begun::Remote(_) => {
+                waiting.push(begun.result().map(move |it| (index, result(it))));
+            }
         }
     }
     let held = (charge, timer);

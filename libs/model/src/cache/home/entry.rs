@@ -120,6 +120,16 @@ impl DirectoryEntry {
             || !self.reserved.is_empty()
     }
 
+    /// True if an agent's write is proposed, or an agent that has lost the line may be about to repeat one.
+    pub(super) fn expects_write(&self) -> bool {
+        self.writing.is_some()
+            || self.requests.iter().any(|request| match request {
+                Request::Ask { mode, .. } => *mode == Mode::Exclusive,
+                Request::Claim { .. } => true,
+                Request::Expire(_) | Request::Release(_) | Request::Reserve(_) => false,
+            })
+    }
+
     /// Since when an agent with a lease owes an answer.
     pub(super) fn recalled(
         &self,

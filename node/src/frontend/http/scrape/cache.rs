@@ -74,7 +74,7 @@ impl Cache {
         for (name, help, gauge) in [
             (
                 "cache_misses",
-                "Requests for lines to the homes of their keys so far",
+                "Requests for lines, and keys read at their home on another node, so far",
                 &self.misses,
             ),
             (
@@ -186,9 +186,11 @@ impl Cache {
         let Some(node) = node else { return };
         let agent = &node.cache.agent;
         let holding = agent.holding();
+        let home_hits = agent.counts.home_hits.load(Ordering::Relaxed);
         for (gauge, state, value) in [
             (&self.hits, "exclusive", holding.hits_exclusive),
             (&self.hits, "shared", holding.hits_shared),
+            (&self.hits, "home", home_hits),
             (&self.lines, "modified", holding.modified),
             (&self.lines, "exclusive", holding.exclusive),
             (&self.lines, "shared", holding.shared),

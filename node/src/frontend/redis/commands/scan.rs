@@ -138,7 +138,7 @@ impl<'a> Options<'a> {
     }
 }
 
-pub(super) fn reply(next: u64, found: Vec<Reply>) -> Reply {
+pub(in crate::frontend::redis) fn reply(next: u64, found: Vec<Reply>) -> Reply {
     Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(found)])
 }
 

@@ -27,7 +27,7 @@ use crate::{
     service::cache::program::{Database, Page, Program},
 };
 
-/// The keys that one `SCAN` looks at. Its `COUNT` is a hint, and each page costs up to three round trips.
+/// The keys that one `SCAN` looks at. Its `COUNT` is a hint, and each page costs a round trip to the leader.
 const PAGE_KEYS: std::ops::RangeInclusive<usize> = 100..=1_000;
 
 /// The database that `SELECT` names.
@@ -208,12 +208,20 @@ impl Session {
         let ([cursor], options) = split(args)?;
         let (cursor, options) = (scan::cursor(cursor)?, scan::Options::parse(options)?);
         let database = self.database().await?;
+        let limit = options.count.clamp(*PAGE_KEYS.start(), *PAGE_KEYS.end());
+        let prefix = options.pattern.prefix();
+        if let Some((next, keys)) = database.scan_direct(prefix, cursor, limit).await {
+            let found = keys
+                .iter()
+                .filter(|(key, kind)| options.selects(key.name(), *kind));
+            let found = found.map(|(key, _)| Reply::copy(key.name()));
+            return Ok(scan::reply(next, found.collect()));
+        }
         // A lost cursor starts over: `SCAN` may return a key twice.
         let after = match cursor {
             0 => Vec::new(),
             cursor => ask_leader(&database, program::find_cursor(cursor)).await?,
         };
-        let limit = options.count.clamp(*PAGE_KEYS.start(), *PAGE_KEYS.end());
         let page = page(&database, options.pattern, &after, limit).await?;
         let mut next = 0;
         if let Some(after) = page.next {
@@ -226,10 +234,7 @@ impl Session {
             .into_iter()
             .filter(|(key, kind)| options.selects(key, *kind));
         let found = found.map(|(key, _)| Reply::bulk(key)).collect();
-        Ok(Reply::Array(vec![
-            Reply::bulk(next.to_string()),
-            Reply::Array(found),
-        ]))
+        Ok(scan::reply(next, found))
     }
 
     /// Answers a command that [`runs_in_pieces`].

@@ -252,6 +252,28 @@ impl Agent {
         Some(value.clone())
     }
 
+    /// True if a key's line has calls or writes under way.
+    #[must_use]
+    pub fn is_busy(&self, key: &CacheKey) -> bool {
+        let hash = self.hash_of(key);
+        let segment = self.segment(hash).read();
+        let slot = segment.get(hash, key.namespace(), key.name());
+        slot.and_then(Slot::as_open)
+            .is_some_and(|open| open.line.is_busy())
+    }
+
+    /// Asks for a line without waiting for it: the request outlives its call.
+    pub fn prefetch(self: &Arc<Self>, read: Asked) {
+        drop(self.begin(read));
+    }
+
+    /// Keeps a lease from a shard's home even without lines, because its renewals bring the news of namespaces.
+    pub fn want_lease(&self, shard: ShardId) {
+        if self.lease(shard).is_some_and(Lease::want) {
+            self.wanted.notify_waiters();
+        }
+    }
+
     /// A home says something about a line.
     pub fn receive(self: &Arc<Self>, letter: Letter<LineToAgent>) {
         let hash = self.hash_of(&letter.key);

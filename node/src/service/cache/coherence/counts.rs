@@ -12,7 +12,9 @@ use lockstep_model::cache::{
 /// What it did, since the start.
 #[derive(Default)]
 pub struct Counts {
-    /// Requests for lines: reads and writes that found too little here.
+    /// Direct reads of keys whose home is on this node.
+    pub home_hits: AtomicU64,
+    /// Requests for lines, and direct reads at other nodes.
     pub misses: AtomicU64,
     /// Lines that homes wanted back, wholly or in part.
     pub recalls: AtomicU64,

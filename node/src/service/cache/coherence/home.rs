@@ -9,6 +9,7 @@ mod expiry;
 mod leases;
 mod limits;
 mod proposals;
+mod reads;
 mod saving;
 mod transactions;
 mod wakeups;
@@ -418,7 +419,7 @@ impl ShardHome {
             return Ok(None);
         }
         let value = match view.body {
-            Some(body) => Some(self.value(&body).await?.with_kind(view.kind)),
+            Some(body) => Some(self.value(key, &body).await?.with_kind(view.kind)),
             None => view
                 .collection
                 .map(|_| CacheValue::default().with_kind(view.kind)),
@@ -431,11 +432,15 @@ impl ShardHome {
         }))
     }
 
-    /// A value, from the log.
-    async fn value(&self, body: &BodyRef) -> Result<CacheValue, String> {
+    /// A key's value, from its row or the log.
+    async fn value(&self, key: &CacheKey, body: &BodyRef) -> Result<CacheValue, String> {
+        if let Some(value) = self.inline_value(key, *body) {
+            return Ok(value);
+        }
         let bytes = self.replica.bodies.body(body).await;
         let bytes = bytes.map_err(|error| error.to_string())?;
         let bytes = bytes.ok_or("its log entry is missing")?;
+        self.replica.keep_inline(key, *body, &bytes);
         CacheValue::new(&bytes).map_err(|error| error.to_string())
     }
 

@@ -40,6 +40,8 @@ pub struct Namespace {
     since: Instant,
     /// True while it is looked at again.
     is_checked: AtomicBool,
+    /// Set by near caches with each renewal, so it lapses with this record.
+    is_borrowed: AtomicBool,
 }
 
 impl Namespace {
@@ -50,6 +52,7 @@ impl Namespace {
             record,
             since: Instant::now(),
             is_checked: AtomicBool::new(false),
+            is_borrowed: AtomicBool::new(false),
         }
     }
 
@@ -76,6 +79,17 @@ impl Namespace {
     #[must_use]
     pub fn evicts(&self) -> bool {
         self.record.definition.eviction == Eviction::Lru
+    }
+
+    /// A near cache uses it.
+    pub fn set_borrowed(&self) {
+        self.is_borrowed.store(true, Ordering::Relaxed);
+    }
+
+    /// True if every miss takes a line: near caches borrow it afterwards, or it keeps what was loaded from Redis.
+    #[must_use]
+    pub fn needs_lines(&self) -> bool {
+        self.is_borrowed.load(Ordering::Relaxed) || self.record.definition.redis.is_some()
     }
 
     /// True for the one who is to look at it again.

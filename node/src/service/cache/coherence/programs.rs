@@ -39,6 +39,12 @@ pub trait Interpreter: Send + Sync + 'static {
     /// Runs a program, and returns its reply. A program may run several times, and only the last run counts. None if it
     /// takes too long for a [`Thread::Worker`].
     fn run(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Vec<u8>>;
+
+    /// The key after which a scan continues, if its cursor is known.
+    fn find_cursor(&self, namespace: NamespaceId, cursor: u64) -> Option<Arc<[u8]>>;
+
+    /// The cursor of a scan that continues after a key. Never 0.
+    fn save_cursor(&self, namespace: NamespaceId, after: &[u8]) -> u64;
 }
 
 /// Where a program runs.

@@ -2,7 +2,13 @@
 //!
 //! Invariants: a read of several keys shows them at one moment; no key is read or written without the caller's right.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -10,6 +16,7 @@ use lockstep_model::{
     Answer, CacheAnswer, CacheQuery, ClusterVersion, Query, ShardId,
     cache::{
         id::{CacheKey, Kind, MAX_KEY_BYTES, max_key_bytes},
+        memory::MAX_INLINE_BYTES,
         view::{Entry, View},
     },
     codec::decode_versioned,
@@ -30,7 +37,9 @@ use crate::{
         cache::{
             blocking,
             coherence::{namespaces::Namespace, programs::Language, waiters::Waiter},
-            definitions, here, scan,
+            definitions,
+            direct::{self, ScanPage},
+            here, scan,
         },
         context::NodeContext,
     },
@@ -64,6 +73,10 @@ pub struct Database {
     context: Arc<NodeContext>,
     namespace: Arc<Namespace>,
     access: Arc<Access>,
+    /// Its only shard, if it has `one_shard`.
+    shard: Option<ShardId>,
+    /// Saves the read that follows a declined one a second round trip.
+    was_declined: Arc<AtomicBool>,
 }
 
 impl Database {
@@ -80,7 +93,12 @@ impl Database {
         check_supported(&namespace)?;
         let context = Arc::clone(context);
         let access = Arc::new(caller.access(Service::Cache, "Transact"));
+        let shard = context
+            .directory()
+            .shard_of_namespace(namespace.record.namespace);
         Ok(Self {
+            shard: namespace.record.definition.one_shard.then_some(shard),
+            was_declined: Arc::default(),
             context,
             namespace,
             access,
@@ -125,6 +143,44 @@ impl Database {
         Some(entry)
     }
 
+    /// Reads the first keys, in order, as far as this node can at once. Also returns the others, unless it has stopped
+    /// behind a large value.
+    #[must_use]
+    pub fn read_local<'a>(&self, keys: &'a [&'a [u8]]) -> (Vec<Entry>, &'a [&'a [u8]]) {
+        let mut entries = Vec::new();
+        if !self.allows(Verb::Read) {
+            return (entries, keys);
+        }
+        if let Some(all) = self.snapshot_local(keys) {
+            return (all, &[]);
+        }
+        for entry in keys.iter().map_while(|key| self.line(key)) {
+            let bytes = entry.value.as_ref().map_or(0, |it| it.as_bytes().len());
+            entries.push(entry);
+            if bytes > MAX_INLINE_BYTES {
+                return (entries, &[]);
+            }
+        }
+        let missed = keys.get(entries.len()..).unwrap_or_default();
+        (entries, missed)
+    }
+
+    fn snapshot_local(&self, keys: &[&[u8]]) -> Option<Vec<Entry>> {
+        let namespace = self.namespace.record.namespace;
+        direct::snapshot_local(&self.context, self.shard?, namespace, keys)
+    }
+
+    /// Reads keys at one moment, at their home on another node. None if it takes [`Self::read`].
+    pub async fn read_remote(&self, keys: &[&[u8]]) -> Option<Vec<Entry>> {
+        let shard = self.shard.filter(|_| self.allows(Verb::Read))?;
+        if self.was_declined.load(Relaxed) {
+            return None;
+        }
+        let entries = direct::snapshot_remote(&self.context, shard, &self.namespace, keys).await;
+        self.was_declined.store(entries.is_none(), Relaxed);
+        entries
+    }
+
     /// Reads keys, all at one moment.
     ///
     /// # Errors
@@ -163,6 +219,15 @@ impl Database {
     }
 
     async fn fetch(&self, keys: &[CacheKey]) -> Result<Vec<Entry>, Fault> {
+        let names: Vec<_> = keys.iter().map(CacheKey::name).collect();
+        let found = match self.snapshot_local(&names) {
+            None => self.read_remote(&names).await,
+            found => found,
+        };
+        self.was_declined.store(false, Relaxed);
+        if let Some(entries) = found {
+            return Ok(entries);
+        }
         here::fetch(&self.context, &self.namespace, keys).await?;
         if let Some(entries) = self.hits(keys) {
             return Ok(entries);
@@ -225,6 +290,13 @@ impl Database {
     #[must_use]
     pub fn evicts(&self) -> bool {
         self.namespace.evicts()
+    }
+
+    /// Up to `limit` keys that begin with `prefix` and follow a cursor, in one step. None if it takes [`Self::scan`].
+    pub async fn scan_direct(&self, prefix: &[u8], cursor: u64, limit: usize) -> Option<ScanPage> {
+        let shard = self.shard.filter(|_| self.allows(Verb::Read))?;
+        let home = (shard, self.namespace.record.namespace);
+        direct::scan(&self.context, home, prefix, cursor, limit).await
     }
 
     /// Up to `limit` keys that begin with `prefix` and are greater than `after`.

@@ -271,7 +271,7 @@ impl Work {
         let Some(body) = of.body else {
             return Ok(Some(Change { name, value: None }));
         };
-        let error = match self.home.value(&body).await {
+        let error = match self.home.value(&of.key, &body).await {
             Ok(value) => {
                 let now = self.home.replica.time.now();
                 let value = Some((value, of.expires.map(|at| at.since(now))));

@@ -1,0 +1,155 @@
+//! Reads of the leader's applied state, which take no line.
+//!
+//! They are linearizable, because:
+//!
+//! - A durable write is acknowledged or shown only after the leader has applied it, and all other copies of its key were
+//!   recalled before. So it takes effect when the leader applies it. A follower may apply it earlier or later.
+//! - The home exists before the read, so all entries of earlier terms are applied. The leader's lease holds after the
+//!   read, so no later term had begun.
+//! - `back-local` acknowledges earlier, and an agent may go by a newer or an older policy than the shard. So the directory
+//!   decides whether a key may be dirty, not the policy. Only a `one_shard` namespace can never be `back-local`.
+//! - An expired value is not reported as absent: its deletion has to be committed first.
+//!
+//! Invariant: whatever cannot be answered at once and for sure is declined, and its reader takes a line.
+
+use std::sync::Arc;
+
+use lockstep_model::{
+    Millis, ShardTime,
+    body::BodyRef,
+    cache::{
+        Memory,
+        id::{CacheKey, CacheValue, Kind, NamespaceId},
+        memory::RowRef,
+        view::Entry,
+    },
+};
+
+use super::ShardHome;
+use crate::service::cache::coherence::now;
+
+/// Bytes of keys after which a page ends: many pages share a message.
+const MAX_PAGE_BYTES: usize = 256 << 10;
+
+impl ShardHome {
+    /// What keys of a `one_shard` namespace hold at one moment, with the versions that a program would see.
+    pub fn read_snapshot(
+        self: &Arc<Self>,
+        namespace: NamespaceId,
+        names: &[&[u8]],
+    ) -> Option<Vec<Entry>> {
+        let (entries, evicts) = self.read_leased(|memory, time| {
+            memory
+                .definition(namespace)
+                .ok()
+                .filter(|it| it.one_shard)?;
+            let mut entries = Vec::with_capacity(names.len());
+            for name in names {
+                entries.push(match memory.row(namespace, name) {
+                    Some(row) => entry(row, time)?,
+                    None => Entry::default(),
+                });
+            }
+            Some((entries, memory.evicts(namespace)))
+        })?;
+        if evicts {
+            self.used(
+                names
+                    .iter()
+                    .flat_map(|name| CacheKey::long(namespace, name)),
+            );
+        }
+        Some(entries)
+    }
+
+    /// What a key holds, with the version that its line would show.
+    pub fn read_key(self: &Arc<Self>, key: &CacheKey) -> Option<Entry> {
+        let (namespace, floor) = (key.namespace(), self.memory(Memory::floor)?);
+        // Before the state: whatever was acknowledged by now is applied, unless the key may be dirty.
+        let (term, is_used, may_be_dirty) = {
+            let home = self.home.lock();
+            let home = home.as_ref()?;
+            (
+                home.term(),
+                home.is_used(key),
+                home.may_be_dirty(now(), key),
+            )
+        };
+        let (found, evicts) = self.read_leased(|memory, time| {
+            let definition = memory.definition(namespace).ok()?;
+            if definition.redis.is_some() || (may_be_dirty && !definition.one_shard) {
+                return None;
+            }
+            let found = match memory.row(namespace, key.name()) {
+                Some(row) => entry(row, time)?,
+                // Whoever got the key before the floor rose writes versions below it.
+                None if is_used || memory.floor() != floor => return None,
+                None => Entry {
+                    version: floor,
+                    ..Entry::default()
+                },
+            };
+            Some((found, memory.evicts(namespace)))
+        })?;
+        if evicts {
+            self.used(std::iter::once(key.clone()));
+        }
+        (self.term() == Some(term)).then_some(found)
+    }
+
+    /// Up to `limit` keys that have a value, ascending, and whether more follow.
+    #[must_use]
+    pub fn read_page(
+        &self,
+        namespace: NamespaceId,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Option<(Vec<(CacheKey, Kind)>, bool)> {
+        self.read_leased(|memory, time| {
+            memory.definition(namespace).ok()?;
+            let (mut keys, mut bytes) = (Vec::with_capacity(limit), 0);
+            let rows = memory.scan(namespace, prefix, after);
+            for row in rows.filter(|it| it.has_value() && it.expires.is_none_or(|at| time < at)) {
+                if keys.len() == limit || bytes > MAX_PAGE_BYTES {
+                    return Some((keys, true));
+                }
+                bytes += row.name.len();
+                keys.push((CacheKey::long(namespace, row.name).ok()?, row.kind));
+            }
+            Some((keys, false))
+        })
+    }
+
+    /// A body that this replica has in its key's row. It need not lead: a committed body never changes.
+    #[must_use]
+    pub fn inline_value(&self, key: &CacheKey, body: BodyRef) -> Option<CacheValue> {
+        self.memory(|memory| {
+            let row = memory.row(key.namespace(), key.name());
+            row.filter(|row| row.body == Some(body))?.value()
+        })?
+    }
+
+    fn read_leased<T>(&self, read: impl FnOnce(&Memory, ShardTime) -> Option<T>) -> Option<T> {
+        let (term, time) = (self.term()?, self.replica.time.now());
+        let found = self.memory(|memory| read(memory, time))??;
+        (self.replica.leads() && self.led_term() == Some(term)).then_some(found)
+    }
+}
+
+/// None if the value has expired, or is only on the disk.
+fn entry(row: RowRef<'_>, time: ShardTime) -> Option<Entry> {
+    // Rounded down, as for a line: the present millisecond has begun.
+    let ttl = row.expires.map(|at| at.since(time.plus(Millis(1))));
+    let value = match row.body {
+        Some(_) => Some(row.value()?),
+        None => row
+            .has_value()
+            .then(|| CacheValue::default().with_kind(row.kind)),
+    };
+    (ttl != Some(Millis(0))).then_some(Entry {
+        value,
+        version: row.version,
+        ttl,
+    })
+}

@@ -1,0 +1,214 @@
+//! Direct reads: answered by the key's home from its applied state, without a line.
+//!
+//! `coherence/home/reads.rs` argues their safety. This module finds the home, and `serve` answers there.
+//!
+//! Invariant: a direct read never fails. It is answered or declined, and then its caller takes the way that handles errors.
+
+mod serve;
+
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use bytes::Bytes;
+use futures::{FutureExt as _, future::BoxFuture};
+use lockstep_model::{
+    ClusterVersion, ShardId,
+    cache::{
+        id::{CacheKey, Kind, NamespaceId},
+        operation::{CallReply, Operation},
+        view::Entry,
+    },
+    codec::decode_versioned,
+};
+use lockstep_proto::raft::v1 as pb;
+use tokio::sync::oneshot;
+
+pub use self::serve::serve;
+use super::{
+    coherence::{
+        agent::{Asked, CallError},
+        counts::Counts,
+        namespaces::Namespace,
+        now,
+        read_streams::ReadAnswer,
+    },
+    forward::remote_home,
+};
+use crate::service::context::NodeContext;
+
+/// The cursor that continues a scan, or 0 at its end; and a page of keys.
+pub type ScanPage = (u64, Vec<(CacheKey, Kind)>);
+
+/// A read of one key on its way to another node.
+pub(super) type RemoteRead = BoxFuture<'static, Result<CallReply, CallError>>;
+
+/// Reads keys of a `one_shard` namespace at one moment, if their home is on this node.
+pub(super) fn snapshot_local(
+    context: &NodeContext,
+    shard: ShardId,
+    namespace: NamespaceId,
+    names: &[&[u8]],
+) -> Option<Vec<Entry>> {
+    let cache = &context.cache;
+    let entries = cache.homes.get(shard)?.read_snapshot(namespace, names)?;
+    cache.agent.want_lease(shard);
+    let hits = &cache.agent.counts.home_hits;
+    hits.fetch_add(names.len() as u64, Relaxed);
+    Some(entries)
+}
+
+/// The same if it is on another node. Keys that prove hot get their lines afterwards.
+pub(super) async fn snapshot_remote(
+    context: &NodeContext,
+    shard: ShardId,
+    namespace: &Namespace,
+    names: &[&[u8]],
+) -> Option<Vec<Entry>> {
+    let (cache, id) = (&context.cache, namespace.record.namespace);
+    let read = request(pb::CacheReadKind::Snapshot, shard, id, pack(names)?);
+    let answer = send(context, read, names.len())?.await.ok()?;
+    let entries: Vec<Entry> = decode_versioned(&answer.bytes).ok()?;
+    let (now, misses) = (now(), &cache.agent.counts.misses);
+    misses.fetch_add(names.len() as u64, Relaxed);
+    for (&name, entry) in names.iter().zip(&entries) {
+        if cache
+            .admission
+            .admits_hot(now, (id, name), entry.version, answer.batch)
+        {
+            let key = CacheKey::long(id, name).ok()?;
+            cache.agent.prefetch(line_read(shard, namespace, key));
+        }
+    }
+    (entries.len() == names.len()).then_some(entries)
+}
+
+/// Reads a key, if its home is on this node.
+pub(super) fn key_local(
+    context: &NodeContext,
+    shard: ShardId,
+    key: &CacheKey,
+) -> Option<CallReply> {
+    let Entry { value, version, .. } = context.cache.homes.get(shard)?.read_key(key)?;
+    context.cache.agent.want_lease(shard);
+    Counts::count(&context.cache.agent.counts.home_hits);
+    Some(CallReply::Value { value, version })
+}
+
+/// Starts to read a key whose home is on another node. If that declines, the read takes the line.
+pub(super) fn key_remote(
+    context: &NodeContext,
+    shard: ShardId,
+    namespace: &Namespace,
+    key: &CacheKey,
+) -> Option<RemoteRead> {
+    let name = Bytes::copy_from_slice(key.name());
+    let read = request(pb::CacheReadKind::Key, shard, key.namespace(), name);
+    let answered = send(context, read, 1)?;
+    let (cache, key, evicts) = (Arc::clone(&context.cache), key.clone(), namespace.evicts());
+    let asked = line_read(shard, namespace, key.clone());
+    let read = async move {
+        if let Ok(answer) = answered.await
+            && let Ok(Entry { value, version, .. }) = decode_versioned::<Entry>(&answer.bytes)
+        {
+            Counts::count(&cache.agent.counts.misses);
+            let key = (key.namespace(), key.name());
+            if cache
+                .admission
+                .admits_hot(now(), key, version, answer.batch)
+            {
+                cache.agent.prefetch(asked);
+            }
+            return Ok(CallReply::Value { value, version });
+        }
+        let pending = cache.agent.begin(asked)?;
+        if evicts {
+            cache.agent.note_use(key.namespace(), key.name());
+        }
+        Box::pin(pending.wait()).await
+    };
+    Some(read.boxed())
+}
+
+/// The keys of a `one_shard` namespace that follow a cursor of the Redis port.
+pub(super) async fn scan(
+    context: &NodeContext,
+    (shard, namespace): (ShardId, NamespaceId),
+    prefix: &[u8],
+    cursor: u64,
+    limit: usize,
+) -> Option<ScanPage> {
+    let prefix = Bytes::copy_from_slice(prefix);
+    let read = pb::CacheRead {
+        cursor,
+        limit: u32::try_from(limit).ok()?,
+        ..request(pb::CacheReadKind::Scan, shard, namespace, prefix)
+    };
+    if remote_home(context, shard).is_none() {
+        return serve::scan(&context.cache, &read);
+    }
+    let answer = send(context, read, limit)?.await.ok()?;
+    decode_versioned(&answer.bytes).ok()
+}
+
+fn request(
+    kind: pb::CacheReadKind,
+    shard: ShardId,
+    namespace: NamespaceId,
+    keys: Bytes,
+) -> pb::CacheRead {
+    pb::CacheRead {
+        kind: kind.into(),
+        shard: shard.0,
+        namespace_id: namespace.0,
+        keys,
+        ..pb::CacheRead::default()
+    }
+}
+
+fn send(
+    context: &NodeContext,
+    read: pb::CacheRead,
+    keys: usize,
+) -> Option<oneshot::Receiver<ReadAnswer>> {
+    let (shard, directory, peers) = (ShardId(read.shard), context.directory(), context.peers());
+    let home = remote_home(context, shard).filter(|_| directory.version() >= ClusterVersion::V4)?;
+    context.cache.agent.want_lease(shard);
+    context.cache.read_streams.send(home, read, keys, || {
+        // On the shared connection, reads would wait behind log entries.
+        let client = peers
+            .apart(home, &directory.node(home)?.peer_address)
+            .ok()?;
+        Some((client, peers.addressee(home, ShardId::META)))
+    })
+}
+
+fn line_read(shard: ShardId, namespace: &Namespace, key: CacheKey) -> Asked {
+    Asked {
+        key,
+        shard,
+        policy: namespace.policy(),
+        limit: namespace.limit(),
+        identity: None,
+        sent: now(),
+        operation: Operation::Get,
+    }
+}
+
+/// One buffer for all names, so that neither node allocates for each.
+fn pack(names: &[&[u8]]) -> Option<Bytes> {
+    let mut packed = Vec::with_capacity(names.iter().map(|name| 2 + name.len()).sum());
+    for name in names {
+        packed.extend_from_slice(&u16::try_from(name.len()).ok()?.to_be_bytes());
+        packed.extend_from_slice(name);
+    }
+    Some(packed.into())
+}
+
+fn unpack(mut packed: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut names = Vec::new();
+    while let Some((length, rest)) = packed.split_first_chunk() {
+        let (name, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
+        names.push(name);
+        packed = rest;
+    }
+    packed.is_empty().then_some(names)
+}
