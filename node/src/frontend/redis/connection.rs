@@ -143,6 +143,9 @@ impl Link {
         if !self.session.replies.is_empty() || self.session.is_closing {
             return false;
         }
+        if !self.parser.is_inside_command() && self.session.answer_gets(&mut self.input).await {
+            return self.input.is_empty();
+        }
         let mut has_input = true;
         while has_input && self.session.takes_commands() && self.session.replies.len() < WRITE_BYTES
         {

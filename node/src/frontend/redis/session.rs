@@ -4,6 +4,7 @@
 
 mod blocking;
 mod describe;
+mod gets;
 mod handshake;
 mod info;
 mod keyspace;

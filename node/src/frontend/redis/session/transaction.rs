@@ -89,7 +89,7 @@ impl Transaction {
         }
     }
 
-    const fn is_open(&self) -> bool {
+    pub(super) const fn is_open(&self) -> bool {
         !matches!(self.state, State::Closed)
     }
 
