@@ -42,6 +42,16 @@ impl FromIterator<BodyRef> for LiveBodies {
             }
         }
         runs.sort_unstable();
+        // The cache's values come by key, so neighbours in an entry meet only now.
+        runs.dedup_by(|next, run| {
+            let follows = run.index == next.index && run.end() == next.first;
+            if follows {
+                run.count = run.count.saturating_add(next.count);
+                run.bytes = run.bytes.saturating_add(next.bytes);
+            }
+            follows
+        });
+        runs.shrink_to_fit();
         Self(runs)
     }
 }
