@@ -1,6 +1,7 @@
 //! Collections that keep much state cheaply.
 
 pub(crate) mod cow_map;
+pub(crate) mod cow_tree;
 pub mod live_bodies;
 pub(crate) mod rows;
 pub(crate) mod sequence_set;

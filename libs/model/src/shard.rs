@@ -30,6 +30,7 @@ use crate::{
         reply::{Refusal, Reply},
     },
     types::{
+        body::{BodySource, NoBodies},
         clock::{Clock, ClockCommand},
         id::{LogIndex, ShardId, ShardTime},
     },
@@ -90,6 +91,16 @@ impl Shard {
 
     /// Applies the committed batch that the log has at `index`: one outcome per command, in order.
     pub fn apply(&mut self, index: LogIndex, batch: Batch) -> Applied {
+        self.apply_with_bodies(index, batch, &NoBodies)
+    }
+
+    /// As [`Self::apply`]; the cache keeps those small values in memory that `bodies` has.
+    pub fn apply_with_bodies(
+        &mut self,
+        index: LogIndex,
+        batch: Batch,
+        bodies: &dyn BodySource,
+    ) -> Applied {
         // In case nobody has taken that of the batch before.
         self.cache.take_garbage();
         self.kernel.begin(batch.at, batch.wall);
@@ -100,7 +111,7 @@ impl Shard {
         let deadline = self.next_deadline();
         let commands = batch.commands.into_iter();
         let outcomes = commands
-            .map(|command| self.execute(index, command))
+            .map(|command| self.execute(index, command, bodies))
             .collect();
         let next_deadline = self.next_deadline();
         let mut effects: Vec<Effect> = self.kernel.take_effects().map(Effect::from).collect();
@@ -115,7 +126,7 @@ impl Shard {
         }
     }
 
-    fn execute(&mut self, index: LogIndex, command: Command) -> Outcome {
+    fn execute(&mut self, index: LogIndex, command: Command, bodies: &dyn BodySource) -> Outcome {
         self.note_use(&command);
         let at = self.expiry_time();
         let Self {
@@ -145,7 +156,7 @@ impl Shard {
                     ordinal: queues.count_bodies(command.bodies().count()),
                     at,
                 };
-                let reply = cache.execute(place, command);
+                let reply = cache.execute_with_bodies(place, command, bodies);
                 Outcome::Done(reply.map_or_else(Reply::from, Reply::Cache))
             }
             Command::Clock(ClockCommand::Advance { time }) => {

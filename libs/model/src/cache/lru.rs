@@ -125,8 +125,8 @@ impl Lru {
         let rows = memory.written_after(self.namespace, after);
         for (seen, (key, written)) in (1..).zip(rows) {
             if let Some(index) = written
-                && !self.stamps.contains_key(key)
-                && !self.leaving.contains_key(key)
+                && !self.stamps.contains_key(&key)
+                && !self.leaving.contains_key(&key)
             {
                 // What a later scan finds has only just come.
                 self.last_use += 1;
@@ -138,7 +138,7 @@ impl Lru {
                 self.insert(key.clone(), stamp);
             }
             if seen == MAX_SCANNED {
-                return Some(key.clone());
+                return Some(key);
             }
         }
         None

@@ -5,8 +5,8 @@
 //! value; no value is deleted because of another one's age; and what the Redis behind a namespace may lack is here
 //! ([`saving`]).
 //!
-//! Only collections are held here. Other values never enter the machine: it knows where each is ([`crate::types::body::BodyRef`]). Who holds which line is no part of
-//! this state: see [`super::home`].
+//! Only collections are part of this state. Of other values it knows where they are ([`crate::types::body::BodyRef`]), and
+//! may have a copy (`inline`). Who holds which line is no part of it either: see [`super::home`].
 
 pub mod backup;
 pub mod command;
@@ -15,7 +15,9 @@ mod define;
 pub mod definition;
 mod expire;
 pub mod history;
+mod inline;
 pub mod limit;
+mod packed;
 pub mod query;
 pub mod receipt;
 pub mod redis;
@@ -23,28 +25,32 @@ pub mod reply;
 mod row;
 pub mod saving;
 mod snapshot;
+mod table;
 pub mod transact;
 mod view;
 mod write;
 
 pub use command::CacheCommand;
 pub use definition::{Definition, Eviction, WritePolicy};
+pub use inline::{ALWAYS_INLINE_BYTES, MAX_INLINE_BYTES};
+pub use packed::RowRef;
 pub use query::{CacheAnswer, CacheQuery};
 pub use reply::{CacheRefusal, CacheReply};
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    collection::Collection,
-    id::{AgentId, CacheKey, Change, NamespaceId, Term, Version},
-};
+use super::id::{AgentId, CacheKey, Change, NamespaceId, Term, Version};
 use crate::{
     collections::{cow_map::CowMap, sequence_set::SequenceSet},
-    types::id::{LogIndex, Millis, ShardTime},
+    types::{
+        body::{BodySource, NoBodies},
+        id::{LogIndex, Millis, ShardTime},
+    },
 };
+use commit::Garbage;
 use history::History;
 use receipt::{Receipts, SlotId};
-use row::Row;
+use table::RowTable;
 
 /// How long answers are kept for those who ask again. Clients give up before.
 pub const REPEAT_LIFE: Millis = Millis(60_000);
@@ -58,7 +64,7 @@ pub struct Memory {
     namespaces: CowMap<NamespaceId, Known>,
     /// Ids of namespaces that were removed.
     gone: SequenceSet,
-    rows: CowMap<CacheKey, Row>,
+    rows: RowTable,
     /// Agents that may have leases.
     agents: BTreeSet<AgentId>,
     /// Above the version of every key that has no row.
@@ -72,7 +78,9 @@ pub struct Memory {
     index: Index,
     history: History,
     /// See [`Self::take_garbage`].
-    garbage: Vec<Collection>,
+    garbage: Garbage,
+    /// The last key that [`Self::evict_inline`] has looked at.
+    eviction_cursor: Option<CacheKey>,
 }
 
 /// A definition that came.
@@ -89,8 +97,6 @@ struct Index {
     ages: BTreeSet<(ShardTime, CacheKey)>,
     /// What is due otherwise.
     due: BTreeSet<(ShardTime, Due)>,
-    /// How many values each entry of the log brought that are still there.
-    bodies: BTreeMap<LogIndex, u32>,
     usage: BTreeMap<NamespaceId, Usage>,
     /// Namespaces that have a Redis behind them.
     backed: BTreeSet<NamespaceId>,
@@ -148,6 +154,19 @@ impl Memory {
         place: Place,
         command: CacheCommand,
     ) -> Result<CacheReply, CacheRefusal> {
+        self.execute_with_bodies(place, command, &NoBodies)
+    }
+
+    /// As [`Self::execute`], and keeps those small values inline that `bodies` has.
+    ///
+    /// # Errors
+    /// As [`Self::execute`].
+    pub fn execute_with_bodies(
+        &mut self,
+        place: Place,
+        command: CacheCommand,
+        bodies: &dyn BodySource,
+    ) -> Result<CacheReply, CacheRefusal> {
         self.history.reach(place.index);
         match command {
             CacheCommand::Set {
@@ -156,7 +175,7 @@ impl Memory {
                 definition,
             } => self.set(namespace, revision, definition)?,
             CacheCommand::Remove { namespace } => self.remove(namespace),
-            CacheCommand::Write { key, write } => self.write(place, key, &write)?,
+            CacheCommand::Write { key, write } => self.write(place, &key, &write, bodies)?,
             CacheCommand::Expire { key, version, then } => {
                 if self.expire_value(&key, version, then, place.at) {
                     self.change(&key, 0);
@@ -174,11 +193,13 @@ impl Memory {
                 self.agents.remove(&agent);
             }
             CacheCommand::Forget => return Ok(self.forget(place.at)),
-            CacheCommand::Load { key, load } => self.load(place, key, &load),
+            CacheCommand::Load { key, load } => self.load(place, &key, &load, bodies),
             CacheCommand::Saved { namespace, to } => return Ok(self.saved(namespace, to)),
             CacheCommand::Release { key, version } => self.release(&key, version),
-            CacheCommand::Transact(transaction) => self.transact(place, transaction, Vec::new())?,
-            CacheCommand::Commit(commit) => self.commit(place, *commit)?,
+            CacheCommand::Transact(transaction) => {
+                self.transact(place, transaction, Vec::new(), bodies)?;
+            }
+            CacheCommand::Commit(commit) => self.commit(place, *commit, bodies)?,
         }
         Ok(CacheReply::Done)
     }

@@ -5,11 +5,14 @@
 //! [`Machine::snapshot`].
 
 use crate::{
-    cache::collection::Collection,
+    cache::{collection::Collection, id::CacheKey},
     collections::live_bodies::LiveBodies,
     meta::Meta,
     shard::{Shard, applied::Applied, command::Batch},
-    types::id::{LogIndex, ShardTime},
+    types::{
+        body::{BodyRef, BodySource, NoBodies},
+        id::{LogIndex, ShardTime},
+    },
 };
 
 /// The state machine of one replica.
@@ -28,9 +31,19 @@ pub enum Machine {
 impl Machine {
     /// Applies the committed batch that the log has at `index`.
     pub fn apply(&mut self, index: LogIndex, batch: Batch) -> Applied {
+        self.apply_with_bodies(index, batch, &NoBodies)
+    }
+
+    /// As [`Self::apply`]; the cache keeps those small values in memory that `bodies` has.
+    pub fn apply_with_bodies(
+        &mut self,
+        index: LogIndex,
+        batch: Batch,
+        bodies: &dyn BodySource,
+    ) -> Applied {
         match self {
             Self::Meta(meta) => meta.apply(batch),
-            Self::Data(shard) => shard.apply(index, batch),
+            Self::Data(shard) => shard.apply_with_bodies(index, batch, bodies),
         }
     }
 
@@ -39,6 +52,21 @@ impl Machine {
         match self {
             Self::Meta(_) => Vec::new(),
             Self::Data(shard) => shard.cache.take_garbage(),
+        }
+    }
+
+    /// See [`crate::cache::Memory::keep_inline`]. The replicated state stays as it is.
+    pub fn keep_inline(&mut self, key: &CacheKey, body: BodyRef, bytes: &[u8]) {
+        if let Self::Data(shard) = self {
+            shard.cache.keep_inline(key, body, bytes);
+        }
+    }
+
+    /// See [`crate::cache::Memory::evict_inline`]. The replicated state stays as it is.
+    pub fn evict_inline(&mut self) -> bool {
+        match self {
+            Self::Meta(_) => false,
+            Self::Data(shard) => shard.cache.evict_inline(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Bodies: the bytes of messages and values, which the machine never sees.
+//! Bodies: the bytes of messages and values, on which no command depends.
 //!
 //! Invariant: a body has one place for as long as it is alive: the log entry that brought it, and how
 //! many bodies come before it in that entry. Entries are the same on all replicas, so the place is too.
@@ -26,6 +26,22 @@ pub struct BodyRef {
     pub ordinal: u32,
     /// In bytes.
     pub length: u32,
+}
+
+/// The bodies of the entry that is being applied, for the cache to copy. Replicas may give different ones.
+pub trait BodySource {
+    /// A body's bytes; none if no copy is to be kept.
+    fn bytes(&self, body: BodyRef) -> Option<&[u8]>;
+}
+
+/// A source that has none.
+#[derive(Clone, Copy, Debug)]
+pub struct NoBodies;
+
+impl BodySource for NoBodies {
+    fn bytes(&self, _: BodyRef) -> Option<&[u8]> {
+        None
+    }
 }
 
 fields!(Body { length, checksum });

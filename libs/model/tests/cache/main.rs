@@ -10,6 +10,8 @@ mod history;
 #[cfg(test)]
 mod homes;
 #[cfg(test)]
+mod inline;
+#[cfg(test)]
 mod limits;
 #[cfg(test)]
 mod memory;

@@ -309,9 +309,7 @@ impl World {
             Step::Release => {
                 let rows = self.memory.releasable_after(NAMESPACE, None, KEYS);
                 let rows = rows.filter(|(.., may_go)| *may_go);
-                let rows: Vec<_> = rows
-                    .map(|(key, version, _)| (key.clone(), version))
-                    .collect();
+                let rows: Vec<_> = rows.map(|(key, version, _)| (key, version)).collect();
                 for (key, version) in rows {
                     self.apply(CacheCommand::Release { key, version });
                 }

@@ -77,7 +77,12 @@ impl Digests {
             diverge(machine, index);
         }
         let mut frozen = self.frozen.lock();
-        frozen.take_if(|frozen| is_marker || frozen.at.elapsed() > FROZEN_TIMEOUT);
+        // It alone holds the rows that were replaced since, and the shard should not wait while they are freed.
+        if let Some(old) = frozen.take_if(|it| is_marker || it.at.elapsed() > FROZEN_TIMEOUT)
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn_blocking(move || drop(old));
+        }
         if is_marker {
             *frozen = Some(Dated::now(index.0, machine.point()));
         }

@@ -79,9 +79,9 @@ impl Memory {
             let Some(key) = self.key_after(namespace, after.as_ref()) else {
                 return (values, None);
             };
-            let row = self.rows.get(key);
-            let body = row.and_then(Row::body);
-            if body.is_some() || self.unsaved.contains_key(key) {
+            let row = self.rows.get(&key);
+            let body = row.and_then(|row| row.body);
+            if body.is_some() || self.unsaved.contains_key(&key) {
                 bytes += key.name().len() + body.map_or(0, |body| body.length as usize);
                 if bytes > MAX_PAGE_BYTES && !values.is_empty() {
                     break;
@@ -90,23 +90,24 @@ impl Memory {
                     key: key.clone(),
                     version: row.map_or(Version::NONE, |row| row.version),
                     body,
-                    kind: row.map_or(Kind::Bytes, Row::kind),
+                    kind: row.map_or(Kind::Bytes, |row| row.kind),
                     expires: row.and_then(|row| row.expires),
                 });
             }
-            after = Some(key.clone());
+            after = Some(key);
         }
         (values, after)
     }
 
     /// The next key that has a row or an unsaved change.
-    fn key_after(&self, namespace: NamespaceId, after: Option<&CacheKey>) -> Option<&CacheKey> {
+    fn key_after(&self, namespace: NamespaceId, after: Option<&CacheKey>) -> Option<CacheKey> {
         self.namespaces.get(&namespace)?;
         let first = CacheKey::from_prefix(namespace, &[]);
         let from = after.map_or(Bound::Included(&first), Bound::Excluded);
-        let row = self.rows.range_from(from).next().map(|(key, _)| key);
+        let row = self.rows.after(namespace, after).next();
+        let row = row.map(|row| row.key(namespace));
         let unsaved = self.unsaved.range_from(from).next().map(|(key, _)| key);
-        let next = row.into_iter().chain(unsaved).min();
+        let next = row.into_iter().chain(unsaved.cloned()).min();
         next.filter(|key| key.namespace() == namespace)
     }
 
@@ -158,7 +159,7 @@ impl Memory {
                     expires,
                     remembered: None,
                 };
-                self.replace(value.key, row);
+                self.replace(&value.key, row);
             }
         }
     }

@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use super::{
     CacheCommand, CacheRefusal, Memory, Place,
     receipt::{MAX_SLOTS, Receipt, SlotId},
-    row::{Row, Stored},
+    row::Stored,
     transact::{MAX_KEYS, MAX_KEYS_V3, Transaction},
 };
 use crate::{
     cache::{
         collection::{Collection, Edit, Edits},
-        id::{CacheKey, Kind, Version},
+        id::{Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
+    types::body::BodySource,
 };
 
 /// A collection above this size is not freed while the shard waits.
@@ -79,12 +80,17 @@ impl Commit {
 }
 
 impl Memory {
-    pub(super) fn commit(&mut self, place: Place, commit: Commit) -> Result<(), CacheRefusal> {
+    pub(super) fn commit(
+        &mut self,
+        place: Place,
+        commit: Commit,
+        bodies: &dyn BodySource,
+    ) -> Result<(), CacheRefusal> {
         if !self.receipts.are_new(&commit.receipts) {
             let version = Version::NONE;
             return Err(CacheRefusal::Outdated { version });
         }
-        self.transact(place, commit.transaction, commit.collections)?;
+        self.transact(place, commit.transaction, commit.collections, bodies)?;
         for (slot, receipt) in commit.receipts {
             self.store_receipt(place.at, slot, receipt);
         }
@@ -97,6 +103,9 @@ impl Memory {
         transaction: &Transaction,
         writes: Vec<CollectionWrite>,
     ) -> BTreeMap<usize, (Option<Collection>, Edits)> {
+        if writes.is_empty() {
+            return BTreeMap::new();
+        }
         let steps: Vec<_> = transaction.0.iter().collect();
         let held = |step: usize| self.rows.get(steps.get(step)?.0)?.collection();
         let resolved = writes.into_iter().filter_map(|write| {
@@ -115,13 +124,17 @@ impl Memory {
         resolved.collect()
     }
 
-    /// Takes a key's row out, so that its collection is not shared while it is edited.
-    pub(super) fn take_row(&mut self, key: &CacheKey) -> Option<Row> {
-        let row = self.rows.remove(key)?;
-        self.index.note(key, &row, false);
-        Some(row)
+    /// The large collections that commands have dropped, to be freed where nobody waits for it.
+    pub fn take_garbage(&mut self) -> Vec<Collection> {
+        std::mem::take(&mut self.garbage.0)
     }
+}
 
+/// Collections that are too large to free while the shard waits.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Garbage(Vec<Collection>);
+
+impl Garbage {
     /// Applies edits to a collection, or to an empty one of this kind. None if nothing is left.
     pub(super) fn edit(
         &mut self,
@@ -135,23 +148,18 @@ impl Memory {
             if let Edit::RemoveRange { start, end } = edit
                 && (start..end.min(collection.len())).len() > MAX_FREED_ELEMENTS
             {
-                self.garbage.push(collection.clone());
+                self.0.push(collection.clone());
             }
             collection.apply(edit);
         }
         (!collection.is_empty()).then_some(Stored::Collection(collection, place.index))
     }
 
-    /// Drops a value, but leaves a large collection to [`Self::take_garbage`].
+    /// Drops a value, but leaves a large collection to [`Memory::take_garbage`].
     pub(super) fn retire(&mut self, value: Option<Stored>) {
         let collection = value.and_then(Stored::into_collection);
-        self.garbage
+        self.0
             .extend(collection.filter(|it| it.bytes() > MAX_FREED_BYTES));
-    }
-
-    /// The large collections that commands have dropped, to be freed where nobody waits for it.
-    pub fn take_garbage(&mut self) -> Vec<Collection> {
-        std::mem::take(&mut self.garbage)
     }
 }
 

@@ -3,8 +3,6 @@
 //! Invariants: a shard goes by the latest revision; a namespace that was removed never comes back. Its keys
 //! are dropped in steps, by [`super::CacheCommand::Forget`]; nothing of them can be seen meanwhile.
 
-use std::ops::Bound;
-
 use super::{CacheRefusal, Definition, Due, Eviction, Known, Memory};
 use crate::{
     cache::id::{CacheKey, NamespaceId},
@@ -88,13 +86,11 @@ impl Memory {
 
     /// True if a namespace that was removed has left something.
     pub(super) fn has_left(&self, namespace: NamespaceId) -> bool {
-        self.first_key(namespace).is_some() || self.first_unsaved(namespace).is_some()
+        self.rows.has_rows(namespace) || self.first_unsaved(namespace).is_some()
     }
 
     /// The first key of a namespace that has a row.
     pub(super) fn first_key(&self, namespace: NamespaceId) -> Option<CacheKey> {
-        let from = CacheKey::from_prefix(namespace, &[]);
-        let (key, _) = self.rows.range_from(Bound::Included(&from)).next()?;
-        (key.namespace() == namespace).then(|| key.clone())
+        Some(self.rows.after(namespace, None).next()?.key(namespace))
     }
 }

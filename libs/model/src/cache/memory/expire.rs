@@ -6,7 +6,7 @@
 use super::{CacheReply, Due, Memory, command::MAX_FORGOTTEN, define::AT_ONCE, row::Row};
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
-    types::id::ShardTime,
+    types::{body::NoBodies, id::ShardTime},
 };
 
 impl Memory {
@@ -52,17 +52,14 @@ impl Memory {
         // A key that is written all the time never has the version that was due when its home looked; what was
         // written since may be as old.
         let is_due = row.version == version || row.expires.is_some_and(|at| at <= now);
-        if !is_due || row.value.is_none() || then <= row.version {
+        if !is_due || !row.has_value() || then <= row.version {
             return false;
         }
-        let row = Row {
-            version: then,
-            value: None,
-            expires: None,
-            remembered: row.remembered.clone(),
-        };
         self.history.record(key, false);
-        self.replace(key.clone(), row);
+        self.update_row(key, &NoBodies, |row, garbage| {
+            garbage.retire(row.value.take());
+            (row.version, row.expires) = (then, None);
+        });
         true
     }
 
@@ -89,9 +86,7 @@ impl Memory {
     fn sweep_one(&mut self, namespace: NamespaceId) {
         let key = self.first_key(namespace);
         if let Some(key) = key.or_else(|| self.first_unsaved(namespace)) {
-            if let Some(row) = self.take_row(&key) {
-                self.retire(row.value);
-            }
+            self.replace(&key, Row::default());
             self.settle(&key);
         }
         if !self.has_left(namespace) {
@@ -100,12 +95,6 @@ impl Memory {
     }
 
     fn forget_answers(&mut self, key: &CacheKey) {
-        if let Some(row) = self.rows.get(key) {
-            let row = Row {
-                remembered: None,
-                ..row.clone()
-            };
-            self.replace(key.clone(), row);
-        }
+        self.update_row(key, &NoBodies, |row, _| row.remembered = None);
     }
 }

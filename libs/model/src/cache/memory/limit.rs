@@ -2,9 +2,7 @@
 //!
 //! Invariant: nothing here changes the memory. An evicted key is deleted as an expired one is.
 
-use std::ops::Bound;
-
-use super::{Eviction, Memory, row::Stored};
+use super::{Eviction, Memory};
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
     types::id::{LogIndex, ShardTime},
@@ -59,7 +57,7 @@ impl Memory {
     #[must_use]
     pub fn stored(&self, key: &CacheKey) -> Option<(Version, u64)> {
         let row = self.rows.get(key)?;
-        let bytes = key.name().len() as u64 + row.value.as_ref()?.bytes();
+        let bytes = key.name().len() as u64 + row.value_bytes()?;
         Some((row.version, bytes))
     }
 
@@ -78,11 +76,8 @@ impl Memory {
         &self,
         namespace: NamespaceId,
         after: Option<&CacheKey>,
-    ) -> impl Iterator<Item = (&CacheKey, Option<LogIndex>)> {
-        let first = CacheKey::from_prefix(namespace, &[]);
-        let from = after.map_or(Bound::Included(&first), Bound::Excluded);
-        let rows = self.rows.range_from(from);
-        rows.take_while(move |(key, _)| key.namespace() == namespace)
-            .map(|(key, row)| (key, row.value.as_ref().map(Stored::written_at)))
+    ) -> impl Iterator<Item = (CacheKey, Option<LogIndex>)> {
+        let rows = self.rows.after(namespace, after);
+        rows.map(move |row| (row.key(namespace), row.written_at))
     }
 }

@@ -3,7 +3,10 @@
 //! Invariants: a row holds a value or answers that are still remembered, or else it is none; and the index
 //! says of each row what the row says.
 
-use super::{Due, Index, Memory, REPEAT_LIFE, Usage, define::AT_ONCE};
+use super::{
+    Due, Index, Memory, REPEAT_LIFE, RowRef, Usage, commit::Garbage, define::AT_ONCE,
+    inline::Inline,
+};
 use crate::{
     cache::{
         collection::Collection,
@@ -12,13 +15,13 @@ use crate::{
     },
     codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put},
     types::{
-        body::BodyRef,
+        body::{BodyRef, BodySource, NoBodies},
         id::{LogIndex, ShardTime},
     },
 };
 
-/// See the module.
-#[derive(Clone, Debug)]
+/// A key's state while it is changed. The default is that of a key without a row.
+#[derive(Debug, Default)]
 pub(super) struct Row {
     pub(super) version: Version,
     pub(super) value: Option<Stored>,
@@ -87,30 +90,12 @@ impl Row {
         }
     }
 
-    pub(super) const fn collection(&self) -> Option<&Collection> {
-        match &self.value {
-            Some(Stored::Collection(collection, _)) => Some(collection),
-            Some(Stored::Bytes(_) | Stored::LegacyHash(_)) | None => None,
+    fn indexed(&self) -> Indexed {
+        Indexed {
+            expires: self.expires.filter(|_| !self.is_empty()),
+            remembered_until: self.remembered.as_ref().map(|it| it.until),
+            value_bytes: self.value.as_ref().map(Stored::bytes),
         }
-    }
-
-    /// [`Kind::Bytes`] without a value.
-    pub(super) fn kind(&self) -> Kind {
-        match &self.value {
-            Some(Stored::Bytes(_)) | None => Kind::Bytes,
-            Some(Stored::LegacyHash(_)) => Kind::Hash,
-            Some(Stored::Collection(collection, _)) => collection.kind(),
-        }
-    }
-
-    pub(super) fn answers(&self) -> Answers {
-        let remembered = self.remembered.as_ref();
-        remembered.map_or_else(Answers::default, |it| it.answers.clone())
-    }
-
-    pub(super) fn is_loading(&self) -> bool {
-        let remembered = self.remembered.as_ref();
-        self.value.is_none() && remembered.is_some_and(|it| it.answers.is_loading(self.version))
     }
 
     /// Keeps more answers, and all of them longer.
@@ -132,63 +117,75 @@ impl Row {
     }
 }
 
-impl Memory {
-    /// Gives a key another row. What is left of an empty one is that versions go on above it.
-    pub(super) fn replace(&mut self, key: CacheKey, row: Row) {
-        if let Some(before) = self.rows.get(&key) {
-            self.index.note(&key, before, false);
-            self.retire(before.value.clone());
-        }
-        self.put_row(key, row);
-    }
+/// What the index knows of a row.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Indexed {
+    expires: Option<ShardTime>,
+    remembered_until: Option<ShardTime>,
+    value_bytes: Option<u64>,
+}
 
-    /// As [`Self::replace`], where the index has nothing of the key.
-    pub(super) fn put_row(&mut self, key: CacheKey, row: Row) {
-        if row.is_empty() {
-            self.floor = self.floor.max(row.version);
-            self.rows.remove(&key);
+impl Memory {
+    /// Changes a key's row, and the index with it. What is left of an empty one is that versions go on above it.
+    pub(super) fn update_row(
+        &mut self,
+        key: &CacheKey,
+        bodies: &dyn BodySource,
+        change: impl FnOnce(&mut Row, &mut Garbage),
+    ) {
+        let mut removed = None;
+        self.rows.update(key, Inline::From(bodies), |key, row| {
+            let before = row.indexed();
+            change(row, &mut self.garbage);
+            self.index.update(key, before, row.indexed());
+            removed = row.is_empty().then_some(row.version);
+        });
+        if let Some(version) = removed {
+            self.floor = self.floor.max(version);
             let namespace = key.namespace();
             if self.gone.contains(namespace.0) && !self.has_left(namespace) {
                 self.index.set_due(AT_ONCE, Due::Sweep(namespace), false);
             }
-        } else {
-            self.index.note(&key, &row, true);
-            self.rows.insert(key, row);
         }
+    }
+
+    /// Gives a key another row.
+    pub(super) fn replace(&mut self, key: &CacheKey, new: Row) {
+        self.update_row(key, &NoBodies, |row, garbage| {
+            garbage.retire(std::mem::replace(row, new).value);
+        });
     }
 }
 
 impl Index {
-    /// A row is there, or is not any more.
-    pub(super) fn note(&mut self, key: &CacheKey, row: &Row, is_in: bool) {
-        if let Some(expires) = row.expires {
-            let age = (expires, key.clone());
-            if is_in {
-                self.ages.insert(age);
-            } else {
-                self.ages.remove(&age);
+    pub(super) fn update(&mut self, key: &CacheKey, old: Indexed, new: Indexed) {
+        if old.expires != new.expires {
+            if let Some(at) = old.expires {
+                self.ages.remove(&(at, key.clone()));
+            }
+            if let Some(at) = new.expires {
+                self.ages.insert((at, key.clone()));
             }
         }
-        if let Some(remembered) = &row.remembered {
-            self.set_due(remembered.until, Due::Answers(key.clone()), is_in);
-        }
-        if let Some(body) = row.body() {
-            let bodies = self.bodies.entry(body.index).or_default();
-            *bodies = if is_in { *bodies + 1 } else { *bodies - 1 };
-            if *bodies == 0 {
-                self.bodies.remove(&body.index);
+        if old.remembered_until != new.remembered_until {
+            for (until, is_in) in [(old.remembered_until, false), (new.remembered_until, true)] {
+                if let Some(until) = until {
+                    self.set_due(until, Due::Answers(key.clone()), is_in);
+                }
             }
         }
-        let Some(value) = &row.value else { return };
-        let usage = self.usage.entry(key.namespace()).or_default();
-        let bytes = key.name().len() as u64 + value.bytes();
-        if is_in {
-            usage.keys += 1;
-            usage.bytes += bytes;
+        if old.value_bytes == new.value_bytes {
             return;
         }
-        usage.keys -= 1;
-        usage.bytes -= bytes;
+        let usage = self.usage.entry(key.namespace()).or_default();
+        if let Some(bytes) = old.value_bytes {
+            usage.keys -= 1;
+            usage.bytes -= key.name().len() as u64 + bytes;
+        }
+        if let Some(bytes) = new.value_bytes {
+            usage.keys += 1;
+            usage.bytes += key.name().len() as u64 + bytes;
+        }
         if *usage == Usage::default() {
             self.usage.remove(&key.namespace());
         }
@@ -231,28 +228,30 @@ pub(super) fn take_body(
     Ok((Some(Decode::decode_from(input)?), kind))
 }
 
-impl Encode for Row {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        let Self {
-            version,
-            value,
-            expires,
-            remembered,
-        } = self;
-        version.encode_into(out);
-        match value {
-            Some(Stored::Collection(collection, index)) => {
-                put(out, COLLECTION, &[collection, index]);
-            }
-            Some(Stored::Bytes(_) | Stored::LegacyHash(_)) | None => {
-                put_body(out, self.body(), self.kind());
-            }
+impl RowRef<'_> {
+    /// What its value counts towards limits.
+    pub(super) fn value_bytes(&self) -> Option<u64> {
+        let in_log = self.body.map(|body| body.length.into());
+        in_log.or_else(|| self.collection().map(Collection::bytes))
+    }
+
+    pub(super) fn indexed(&self) -> Indexed {
+        Indexed {
+            expires: self.expires,
+            remembered_until: self.remembered().map(|it| it.until),
+            value_bytes: self.value_bytes(),
         }
-        expires.encode_into(out);
-        remembered.is_some().encode_into(out);
-        if let Some(remembered) = remembered {
-            remembered.encode_into(out);
+    }
+
+    /// Appends what a [`Row`] is decoded from.
+    pub(super) fn encode_row(&self, out: &mut dyn Sink) {
+        self.version.encode_into(out);
+        match self.collection().zip(self.written_at) {
+            Some((collection, index)) => put(out, COLLECTION, &[collection, &index]),
+            None => put_body(out, self.body, self.kind),
         }
+        self.expires.encode_into(out);
+        self.remembered().encode_into(out);
     }
 }
 

@@ -11,7 +11,7 @@
 use std::ops::Bound;
 
 use super::{
-    CacheReply, Memory, Place, Usage,
+    CacheReply, Memory, Place, RowRef, Usage,
     command::{Load, MAX_FORGOTTEN},
     redis::Redis,
     row::{Row, Stored},
@@ -20,7 +20,7 @@ use crate::{
     cache::id::{CacheKey, Change, NamespaceId, Version},
     codec::DecodeError,
     types::{
-        body::BodyRef,
+        body::{BodyRef, BodySource},
         id::{Millis, ShardTime},
     },
 };
@@ -67,7 +67,7 @@ impl Memory {
     #[must_use]
     pub fn is_elsewhere(&self, key: &CacheKey) -> bool {
         self.index.backed.contains(&key.namespace())
-            && !self.rows.contains_key(key)
+            && self.rows.get(key).is_none()
             && !self.unsaved.contains_key(key)
     }
 
@@ -85,7 +85,7 @@ impl Memory {
             Unsaved {
                 change: *change,
                 key: key.clone(),
-                body: row.and_then(Row::body),
+                body: row.and_then(|row| row.body),
                 expires: row.and_then(|row| row.expires),
             }
         })
@@ -122,17 +122,19 @@ impl Memory {
         namespace: NamespaceId,
         after: Option<&CacheKey>,
         limit: usize,
-    ) -> impl Iterator<Item = (&CacheKey, Version, bool)> {
-        let first = CacheKey::from_prefix(namespace, &[]);
-        let from = after.map_or(Bound::Included(&first), Bound::Excluded);
-        let rows = self.rows.range_from(from);
-        let rows = rows.take_while(move |(key, _)| key.namespace() == namespace);
-        rows.take(limit)
-            .map(|(key, row)| (key, row.version, self.is_releasable(key, row)))
+    ) -> impl Iterator<Item = (CacheKey, Version, bool)> {
+        self.rows
+            .after(namespace, after)
+            .take(limit)
+            .map(move |row| {
+                let key = row.key(namespace);
+                let is_releasable = self.is_releasable(&key, &row);
+                (key, row.version, is_releasable)
+            })
     }
 
-    fn is_releasable(&self, key: &CacheKey, row: &Row) -> bool {
-        row.remembered.is_none() && !self.unsaved.contains_key(key)
+    fn is_releasable(&self, key: &CacheKey, row: &RowRef<'_>) -> bool {
+        row.remembered().is_none() && !self.unsaved.contains_key(key)
     }
 
     /// A key changes: its value has so many bytes then.
@@ -158,10 +160,9 @@ impl Memory {
 
     /// Redis may lack all that was written here. What was only read from there is not the cluster's to write.
     pub(super) fn change_all(&mut self) {
-        let is_backed = |key: &CacheKey| self.index.backed.contains(&key.namespace());
         let rows = self.rows.iter();
-        let rows = rows.filter(|(key, row)| is_backed(key) && row.version.sequence > 0);
-        let rows = rows.map(|(key, row)| (key.clone(), row.body().map_or(0, |body| body.length)));
+        let rows = rows.filter(|(id, row)| self.is_backed(*id) && row.version.sequence > 0);
+        let rows = rows.map(|(id, row)| (row.key(id), row.body.map_or(0, |body| body.length)));
         for (key, length) in rows.collect::<Vec<_>>() {
             self.change(&key, length);
         }
@@ -225,9 +226,15 @@ impl Memory {
         CacheReply::Forgotten { count, more }
     }
 
-    pub(super) fn load(&mut self, place: Place, key: CacheKey, load: &Load) {
+    pub(super) fn load(
+        &mut self,
+        place: Place,
+        key: &CacheKey,
+        load: &Load,
+        bodies: &dyn BodySource,
+    ) {
         let is_late = place.at.since(load.at) > LOAD_LIFE;
-        if !self.is_elsewhere(&key) || is_late || load.version == Version::NONE {
+        if !self.is_elsewhere(key) || is_late || load.version == Version::NONE {
             return;
         }
         let row = Row {
@@ -240,7 +247,7 @@ impl Memory {
             expires: load.left.map(|left| place.at.plus(left)),
             remembered: None,
         };
-        self.replace(key, row);
+        self.update_row(key, bodies, |new, _| *new = row);
     }
 
     pub(super) fn release(&mut self, key: &CacheKey, version: Version) {
@@ -248,10 +255,12 @@ impl Memory {
         let Some(row) = self.rows.get(key) else {
             return;
         };
-        if is_backed && row.version == version && self.is_releasable(key, row) {
-            self.floor = self.floor.max(version);
-            self.index.note(key, row, false);
-            self.rows.remove(key);
+        if is_backed && row.version == version && self.is_releasable(key, &row) {
+            let empty = Row {
+                version,
+                ..Row::default()
+            };
+            self.replace(key, empty);
         }
     }
 
@@ -269,7 +278,7 @@ impl Memory {
             let namespace = key.namespace();
             let is_gone = self.gone.contains(namespace.0);
             let is_known = is_gone || self.namespaces.contains_key(&namespace);
-            let body = self.rows.get(&key).and_then(Row::body);
+            let body = self.rows.get(&key).and_then(|row| row.body);
             let length = body.map_or(0, |body| body.length);
             let is_new = self.note_unsaved(key, change, length);
             if !is_known || !is_new || change > self.last_change || change == Change(0) {

@@ -3,9 +3,8 @@
 //! Invariants: each fact is written once, and the index is rebuilt; a state that is restored keeps every
 //! invariant of [`Memory`], or it is refused.
 
-use super::{Due, Eviction, Known, Memory, define::AT_ONCE};
+use super::{Due, Eviction, Known, Memory, define::AT_ONCE, row::Indexed};
 use crate::{
-    cache::id::Version,
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
     types::number::LAST_COUNT,
 };
@@ -31,6 +30,7 @@ impl Encode for Memory {
             index: _,
             history: _,
             garbage: _,
+            eviction_cursor: _,
         } = self;
         namespaces.encode_into(out);
         gone.encode_into(out);
@@ -68,13 +68,13 @@ const fn wrong<T>(what: &'static str) -> Result<T, DecodeError> {
 
 impl Memory {
     /// What there is now of all that is written, apart from the memory: its encoding is that of the memory
-    /// at this moment. Takes the same time however much there is.
+    /// at this moment. Takes the same time however many keys there are.
     #[must_use]
     pub fn point(&mut self) -> Self {
         Self {
             namespaces: self.namespaces.freeze(),
             gone: self.gone.clone(),
-            rows: self.rows.freeze(),
+            rows: self.rows.clone(),
             agents: self.agents.clone(),
             floor: self.floor,
             terms_before: self.terms_before,
@@ -90,12 +90,8 @@ impl Memory {
         if self.namespaces.iter().any(|(id, _)| is_gone(id.0)) {
             return wrong("a namespace that is there and was removed");
         }
-        for (key, row) in &self.rows {
-            let namespace = key.namespace();
-            if row.is_empty() || row.version == Version::NONE {
-                return wrong("a key that holds nothing");
-            }
-            if row.expires.is_some() && row.value.is_none() {
+        for (namespace, row) in self.rows.iter() {
+            if row.expires.is_some() && !row.has_value() {
                 return wrong("an age without a value");
             }
             if is_gone(namespace.0) {
@@ -103,7 +99,8 @@ impl Memory {
             } else if !self.namespaces.contains_key(&namespace) {
                 return wrong("a key of no namespace");
             }
-            self.index.note(key, row, true);
+            self.index
+                .update(&row.key(namespace), Indexed::default(), row.indexed());
         }
         for (namespace, known) in &self.namespaces {
             if known.definition.redis.is_some() {

@@ -9,7 +9,7 @@ use super::{
     CacheRefusal, Memory, Place, REPEAT_LIFE,
     command::ValueWrite,
     commit::CollectionWrite,
-    row::{Remembered, Row, Stored},
+    row::{Remembered, Stored},
 };
 use crate::{
     cache::{
@@ -19,7 +19,7 @@ use crate::{
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields},
     types::{
-        body::{Body, BodyRef},
+        body::{Body, BodyRef, BodySource},
         cluster_version::ClusterVersion,
         id::ShardTime,
     },
@@ -99,12 +99,13 @@ impl Memory {
         mut place: Place,
         transaction: Transaction,
         collections: Vec<CollectionWrite>,
+        bodies: &dyn BodySource,
     ) -> Result<(), CacheRefusal> {
         for (key, step) in &transaction.0 {
             self.check_namespace(key.namespace())?;
             let row = self.rows.get(key);
             let version = row.map_or(Version::NONE, |row| row.version);
-            let found = row.and_then(|row| row.value.as_ref()).map(|_| version);
+            let found = row.is_some_and(|row| row.has_value()).then_some(version);
             if found != step.expected || step.write.is_some_and(|it| it.version <= version) {
                 return Err(CacheRefusal::Outdated { version });
             }
@@ -112,7 +113,7 @@ impl Memory {
         let mut collections = self.resolve_origins(&transaction, collections);
         for (at, (key, step)) in transaction.0.into_iter().enumerate() {
             if let Some(write) = step.write {
-                self.write_step(&mut place, key, write, collections.remove(&at));
+                self.write_step(&mut place, &key, write, collections.remove(&at), bodies);
             }
         }
         Ok(())
@@ -121,49 +122,48 @@ impl Memory {
     fn write_step(
         &mut self,
         place: &mut Place,
-        key: CacheKey,
+        key: &CacheKey,
         write: KeyWrite,
         edited: Option<(Option<Collection>, Edits)>,
+        bodies: &dyn BodySource,
     ) {
-        let before = self.take_row(&key);
-        let (mut old, remembered) = before.map_or((None, None), |row| (row.value, row.remembered));
-        let had_value = old.is_some();
-        let value = match (write.value, edited) {
-            (ValueWrite::Keep, None) => old.take(),
-            (ValueWrite::Keep, Some((start, edits))) => {
-                let start = start.or_else(|| old.take()?.into_collection());
-                self.edit(*place, start, write.kind, &edits)
+        let (mut had_value, mut has_value, mut body) = (false, false, None);
+        self.update_row(key, bodies, |row, garbage| {
+            let mut old = row.value.take();
+            had_value = old.is_some();
+            row.value = match (write.value, edited) {
+                (ValueWrite::Keep, None) => old.take(),
+                (ValueWrite::Keep, Some((start, edits))) => {
+                    let start = start.or_else(|| old.take()?.into_collection());
+                    garbage.edit(*place, start, write.kind, &edits)
+                }
+                (ValueWrite::Put(body), _) => {
+                    let body = BodyRef {
+                        index: place.index,
+                        ordinal: place.ordinal,
+                        length: body.length,
+                    };
+                    place.ordinal = place.ordinal.saturating_add(1);
+                    Some(Stored::in_log(body, write.kind))
+                }
+                (ValueWrite::Remove, _) => None,
+            };
+            garbage.retire(old);
+            (has_value, body) = (row.value.is_some(), row.body());
+            row.version = write.version;
+            row.expires = write.expires.filter(|_| has_value);
+            if !has_value {
+                let remembered = row.remembered.take();
+                row.remembered = Some(Box::new(Remembered {
+                    answers: remembered.map_or_else(Answers::default, |it| it.answers),
+                    until: place.at.plus(REPEAT_LIFE),
+                }));
             }
-            (ValueWrite::Put(body), _) => {
-                let body = BodyRef {
-                    index: place.index,
-                    ordinal: place.ordinal,
-                    length: body.length,
-                };
-                place.ordinal = place.ordinal.saturating_add(1);
-                Some(Stored::in_log(body, write.kind))
-            }
-            (ValueWrite::Remove, _) => None,
-        };
-        self.retire(old);
-        let remembered = match value {
-            Some(_) => remembered,
-            None => Some(Box::new(Remembered {
-                answers: remembered.map_or_else(Answers::default, |it| it.answers),
-                until: place.at.plus(REPEAT_LIFE),
-            })),
-        };
-        if value.is_some() || had_value {
-            self.history.record(&key, value.is_some());
+        });
+        if has_value || had_value {
+            self.history.record(key, has_value);
         }
-        let row = Row {
-            version: write.version,
-            expires: write.expires.filter(|_| value.is_some()),
-            value,
-            remembered,
-        };
-        self.change(&key, row.body().map_or(0, |body| body.length));
-        self.put_row(key, row);
+        self.change(key, body.map_or(0, |body| body.length));
     }
 }
 

@@ -6,15 +6,14 @@
 use std::ops::Bound;
 
 use super::{
-    CacheAnswer, CacheQuery, CacheRefusal, Definition, Known, Memory,
+    CacheAnswer, CacheQuery, CacheRefusal, Definition, Known, Memory, RowRef,
     query::{KeyView, NamespaceView},
-    row::{Row, Stored},
 };
 use crate::{
     cache::{
         collection::Size,
         content::Answers,
-        id::{CacheKey, Kind, NamespaceId},
+        id::{CacheKey, CacheValue, Kind, NamespaceId},
         view::{Found, Value},
     },
     types::{
@@ -23,6 +22,9 @@ use crate::{
         page::MAX_PAGE,
     },
 };
+
+/// Largest value that [`Memory::found`] copies unasked: 32 MiB for the keys of the largest transaction.
+const MAX_PRELOADED_BYTES: usize = 128;
 
 impl Memory {
     /// Answers a question from the present state.
@@ -52,10 +54,10 @@ impl Memory {
                 after,
                 limit,
             } => {
-                let keys = self.scan(*namespace, prefix, after.as_ref());
-                let keys = keys.filter(|(_, row)| row.value.is_some());
-                let keys = keys.map(|(key, row)| (key.clone(), row.view()));
-                let keys = keys.filter(|(_, view)| view.expires.is_none_or(|at| now < at));
+                let rows = self.scan_after(*namespace, prefix, after.as_ref());
+                let rows =
+                    rows.filter(|row| row.has_value() && row.expires.is_none_or(|at| now < at));
+                let keys = rows.map(|row| (row.key(*namespace), row.view()));
                 CacheAnswer::Keys {
                     now,
                     keys: keys.take(page(*limit)).collect(),
@@ -73,12 +75,17 @@ impl Memory {
         }
     }
 
+    /// A key's row; none if it has none, or its namespace is not here.
+    #[must_use]
+    pub fn row(&self, namespace: NamespaceId, name: &[u8]) -> Option<RowRef<'_>> {
+        self.namespaces.get(&namespace)?;
+        self.rows.find(namespace, name)
+    }
+
     /// What a key holds.
     #[must_use]
     pub fn get(&self, key: &CacheKey) -> KeyView {
-        let is_there = self.namespaces.contains_key(&key.namespace());
-        let row = self.rows.get(key).filter(|_| is_there);
-        row.map_or_else(
+        self.row(key.namespace(), key.name()).map_or_else(
             || KeyView {
                 version: self.floor,
                 body: None,
@@ -87,25 +94,31 @@ impl Memory {
                 expires: None,
                 answers: Answers::default(),
             },
-            Row::view,
+            |row| row.view(),
         )
     }
 
-    /// What a program finds in a key.
+    /// What a program finds in a key. A short value is loaded if it is inline.
     #[must_use]
     pub fn found(&self, key: &CacheKey) -> Found {
-        self.rows.get(key).map(Row::found).unwrap_or_default()
+        self.rows.get(key).map_or_else(Found::default, |mut row| {
+            row.inline = row.inline.filter(|it| it.len() <= MAX_PRELOADED_BYTES);
+            row.found()
+        })
     }
 
-    /// The same for the keys with a prefix, ascending. Those that were deleted lately or are being loaded are among them.
+    /// The keys with a prefix, ascending and not loaded. Those that were deleted lately or are being loaded are among them.
     pub fn list<'a>(
         &'a self,
         namespace: NamespaceId,
         prefix: &'a [u8],
         after: Option<&CacheKey>,
     ) -> impl Iterator<Item = (CacheKey, Found)> + use<'a> {
-        let rows = self.scan(namespace, prefix, after);
-        rows.map(|(key, row)| (key.clone(), row.found()))
+        let rows = self.scan_after(namespace, prefix, after);
+        rows.map(move |mut row| {
+            row.inline = None;
+            (row.key(namespace), row.found())
+        })
     }
 
     /// The definition of a namespace.
@@ -119,21 +132,31 @@ impl Memory {
         definition.ok_or(CacheRefusal::NoNamespace { namespace })
     }
 
-    fn scan<'a>(
+    /// The rows with a prefix after a name, ascending. Those without a value are among them.
+    pub fn scan<'a>(
+        &'a self,
+        namespace: NamespaceId,
+        prefix: &'a [u8],
+        after: Option<&[u8]>,
+    ) -> impl Iterator<Item = RowRef<'a>> + use<'a> {
+        let after = after.filter(|after| *after >= prefix);
+        let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
+        let is_there = self.namespaces.contains_key(&namespace);
+        let rows = self.rows.range(namespace, from);
+        rows.take_while(move |row| is_there && row.name.starts_with(prefix))
+    }
+
+    /// As [`Self::scan`], after a key that may be of another namespace.
+    fn scan_after<'a>(
         &'a self,
         namespace: NamespaceId,
         prefix: &'a [u8],
         after: Option<&CacheKey>,
-    ) -> impl Iterator<Item = (&'a CacheKey, &'a Row)> + use<'a> {
-        let first = CacheKey::from_prefix(namespace, prefix);
-        let from = match after {
-            Some(after) if *after >= first => Bound::Excluded(after),
-            Some(_) | None => Bound::Included(&first),
-        };
-        let is_there = self.namespaces.contains_key(&namespace);
-        self.rows.range_from(from).take_while(move |(key, _)| {
-            is_there && key.namespace() == namespace && key.name().starts_with(prefix)
-        })
+    ) -> impl Iterator<Item = RowRef<'a>> + use<'a> {
+        let is_past = after.is_some_and(|key| key.namespace() > namespace);
+        let after = after.filter(|key| key.namespace() == namespace);
+        let rows = self.scan(namespace, prefix, after.map(CacheKey::name));
+        rows.take_while(move |_| !is_past)
     }
 
     fn view_namespace(&self, namespace: NamespaceId, known: &Known) -> NamespaceView {
@@ -150,7 +173,7 @@ impl Memory {
     /// The values that entries after `after` brought and that are alive: what a checkpoint copies. By key,
     /// not by their place.
     pub fn bodies_after(&self, after: LogIndex) -> impl Iterator<Item = BodyRef> + '_ {
-        let bodies = self.rows.iter().filter_map(|(_, row)| row.body());
+        let bodies = self.rows.iter().filter_map(|(_, row)| row.body);
         bodies.filter(move |body| body.index > after)
     }
 
@@ -165,35 +188,65 @@ impl Memory {
         self.rows.len()
     }
 
-    /// The first entry of which a value is alive: what all entries before it brought is dead.
+    /// The first entry of which a value is alive: what all entries before it brought is dead. Looks at every row.
     #[must_use]
     pub fn oldest_body(&self) -> Option<LogIndex> {
-        self.index.bodies.keys().next().copied()
+        self.rows
+            .iter()
+            .filter_map(|(_, row)| Some(row.body?.index))
+            .min()
     }
 }
 
-impl Row {
-    fn found(&self) -> Found {
+impl RowRef<'_> {
+    /// A copy of its inline value.
+    #[must_use]
+    pub fn value(&self) -> Option<CacheValue> {
+        CacheValue::new(self.inline?).ok()
+    }
+
+    /// What its writers were told.
+    #[must_use]
+    pub fn answers(&self) -> Answers {
+        let remembered = self.remembered();
+        remembered.map_or_else(Answers::default, |it| it.answers.clone())
+    }
+
+    /// True if it has no value, and a client is loading one.
+    #[must_use]
+    pub fn is_loading(&self) -> bool {
+        !self.has_value()
+            && self
+                .remembered()
+                .is_some_and(|it| it.answers.is_loading(self.version))
+    }
+
+    /// What a program finds in it. An inline value is loaded.
+    #[must_use]
+    pub fn found(&self) -> Found {
         Found {
             version: self.version,
-            value: self.value.as_ref().map(|value| match value {
-                Stored::Bytes(body) | Stored::LegacyHash(body) => Value::Stored(*body, self.kind()),
-                Stored::Collection(collection, _) => Value::Collection(collection.clone()),
-            }),
+            value: match (self.value(), self.body) {
+                (Some(value), _) => Some(Value::Loaded(value)),
+                (None, Some(body)) => Some(Value::Stored(body, self.kind)),
+                (None, None) => self.collection().cloned().map(Value::Collection),
+            },
             expires: self.expires,
             is_loading: self.is_loading(),
         }
     }
 
-    fn view(&self) -> KeyView {
+    /// What a query is told of it.
+    #[must_use]
+    pub fn view(&self) -> KeyView {
         KeyView {
             version: self.version,
-            body: self.body(),
+            body: self.body,
             collection: self.collection().map(|it| Size {
                 len: it.len() as u64,
                 bytes: it.bytes(),
             }),
-            kind: self.kind(),
+            kind: self.kind,
             expires: self.expires,
             answers: self.answers(),
         }

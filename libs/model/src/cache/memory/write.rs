@@ -6,24 +6,25 @@
 use super::{
     CacheRefusal, Memory, Place,
     command::{MAX_TTL, RowWrite, ValueWrite},
-    row::{Row, Stored},
+    row::Stored,
 };
 use crate::{
     cache::{id::CacheKey, operation::Ttl},
-    types::body::BodyRef,
+    types::body::{BodyRef, BodySource},
 };
 
 impl Memory {
     pub(super) fn write(
         &mut self,
         place: Place,
-        key: CacheKey,
+        key: &CacheKey,
         write: &RowWrite,
+        bodies: &dyn BodySource,
     ) -> Result<(), CacheRefusal> {
         self.check_namespace(key.namespace())?;
         let known = self.namespaces.get(&key.namespace());
         let usual = known.and_then(|known| known.definition.default_ttl);
-        let before = self.rows.get(&key);
+        let before = self.rows.get(key);
         let present = before.map_or(self.floor, |row| row.version);
         if before.is_some() && present == write.version {
             return Ok(());
@@ -36,36 +37,36 @@ impl Memory {
         if !is_on_it || write.version <= write.base {
             return Err(CacheRefusal::Outdated { version: present });
         }
-        let value = match write.value {
-            ValueWrite::Keep => before.and_then(|row| row.value.clone()),
-            ValueWrite::Put(body) => Some(Stored::Bytes(BodyRef {
-                index: place.index,
-                ordinal: place.ordinal,
-                length: body.length,
-            })),
-            ValueWrite::Remove => None,
-        };
+        let had_value = before.is_some_and(|row| row.has_value());
         let expires = match write.ttl {
-            Ttl::Unchanged | Ttl::IfNew(_) if before.is_some_and(|row| row.value.is_some()) => {
-                before.and_then(|row| row.expires)
-            }
+            Ttl::Unchanged | Ttl::IfNew(_) if had_value => before.and_then(|row| row.expires),
             Ttl::Unchanged | Ttl::Usual => usual.map(|span| place.at.plus(span)),
             Ttl::Never => None,
             Ttl::After(span) | Ttl::IfNew(span) => Some(place.at.plus(span)),
             Ttl::Until(end) => Some(end.min(place.at.plus(MAX_TTL))),
         };
-        let mut row = Row {
-            version: write.version,
-            expires: expires.filter(|_| value.is_some()),
-            value,
-            remembered: before.and_then(|row| row.remembered.clone()),
-        };
-        if row.value.is_some() || before.is_some_and(|row| row.value.is_some()) {
-            self.history.record(&key, row.value.is_some());
+        let (mut has_value, mut body) = (false, None);
+        self.update_row(key, bodies, |row, garbage| {
+            match write.value {
+                ValueWrite::Keep => {}
+                ValueWrite::Put(body) => {
+                    garbage.retire(row.value.replace(Stored::Bytes(BodyRef {
+                        index: place.index,
+                        ordinal: place.ordinal,
+                        length: body.length,
+                    })));
+                }
+                ValueWrite::Remove => garbage.retire(row.value.take()),
+            }
+            (has_value, body) = (row.value.is_some(), row.body());
+            row.version = write.version;
+            row.expires = expires.filter(|_| has_value);
+            row.remember(&write.answers, place.at);
+        });
+        if has_value || had_value {
+            self.history.record(key, has_value);
         }
-        row.remember(&write.answers, place.at);
-        self.change(&key, row.body().map_or(0, |body| body.length));
-        self.replace(key, row);
+        self.change(key, body.map_or(0, |body| body.length));
         Ok(())
     }
 }

@@ -9,10 +9,13 @@ use crate::{
     cache::{
         collection::{Collection, Edit, Edits},
         id::{CacheKey, Kind, NamespaceId, Version},
-        memory::{Memory, Place, row::Row},
+        memory::{
+            Memory, Place,
+            row::{Row, Stored},
+        },
     },
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    types::{id::ShardTime, page::MAX_PAGE_BYTES},
+    types::{body::NoBodies, id::ShardTime, page::MAX_PAGE_BYTES},
 };
 
 /// Most elements of a page: bounds how long loading it holds the shard.
@@ -54,13 +57,13 @@ impl Memory {
     ) -> (Vec<SavedPart>, Option<(CacheKey, usize)>) {
         let (first, mut rank) = from.unwrap_or_else(|| (CacheKey::from_prefix(namespace, &[]), 0));
         let is_there = self.namespaces.contains_key(&namespace);
-        let rows = self.rows.range_from(Bound::Included(&first));
-        let rows = rows.take_while(|(key, _)| is_there && key.namespace() == namespace);
+        let rows = self.rows.range(namespace, Bound::Included(first.name()));
+        let rows = rows.take_while(|_| is_there);
         let (mut parts, mut bytes, mut count) = (Vec::new(), 0, 0);
         let is_full = |bytes, count| bytes >= MAX_PAGE_BYTES || count >= MAX_ELEMENTS;
-        for (seen, (key, row)) in rows.enumerate() {
+        for (seen, row) in rows.enumerate() {
             if seen == MAX_KEYS || is_full(bytes, count) {
-                return (parts, Some((key.clone(), 0)));
+                return (parts, Some((row.key(namespace), 0)));
             }
             if let Some(collection) = row.collection() {
                 let (kind, offset, mut edits) = (collection.kind(), rank, Edits::default());
@@ -71,9 +74,9 @@ impl Memory {
                         break;
                     }
                 }
-                bytes += key.name().len() + edits.bytes();
+                bytes += row.name.len() + edits.bytes();
                 parts.push(SavedPart {
-                    key: key.clone(),
+                    key: row.key(namespace),
                     version: row.version,
                     kind,
                     expires: row.expires,
@@ -81,7 +84,7 @@ impl Memory {
                     edits,
                 });
                 if rank < collection.len() {
-                    return (parts, Some((key.clone(), rank)));
+                    return (parts, Some((row.key(namespace), rank)));
                 }
             }
             rank = 0;
@@ -105,22 +108,22 @@ impl Memory {
     ) {
         self.history.reach(place.index);
         for part in parts {
-            let held = self.rows.get(&part.key).and_then(Row::collection);
+            let held = self.rows.get(&part.key).and_then(|row| row.collection());
             let expires = part.expires.map(&convert);
             let is_over = held.is_none() && expires.is_some_and(|at| at <= place.at);
             // The earlier parts may have expired or been evicted meanwhile.
             if is_over || held.map_or(0, Collection::len) != part.offset {
                 continue;
             }
-            let before = self.take_row(&part.key);
-            let start = before.and_then(|row| row.value?.into_collection());
-            let row = Row {
-                version: part.version,
-                value: self.edit(place, start, part.kind, &part.edits),
-                expires,
-                remembered: None,
-            };
-            self.replace(part.key, row);
+            self.update_row(&part.key, &NoBodies, |row, garbage| {
+                let start = row.value.take().and_then(Stored::into_collection);
+                *row = Row {
+                    version: part.version,
+                    value: garbage.edit(place, start, part.kind, &part.edits),
+                    expires,
+                    remembered: None,
+                };
+            });
         }
     }
 }

@@ -38,7 +38,6 @@ impl Releasing {
         let rows = work.home.memory(|memory| {
             let after = self.looked_at.as_ref();
             let rows = memory.releasable_after(work.namespace, after, MAX_LOOKED_AT);
-            let rows = rows.map(|(key, version, may_go)| (key.clone(), version, may_go));
             rows.collect::<Vec<_>>()
         });
         let mut rows = rows.unwrap_or_default();

@@ -1,0 +1,158 @@
+//! The rows of a shard: a tree for each namespace.
+//!
+//! Invariants: no row and no tree is empty. The encoding is that of a map from keys to rows, without inline values.
+
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+
+use super::{
+    inline::{Inline, budgeted_bytes},
+    packed::{PackedRow, RowRef},
+    row::Row,
+};
+use crate::{
+    cache::id::{CacheKey, NamespaceId, Version},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, put_count},
+    collections::cow_tree::CowTree,
+};
+
+/// A clone shares all rows.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RowTable {
+    trees: BTreeMap<NamespaceId, CowTree<PackedRow>>,
+    len: usize,
+    inline_bytes: u64,
+    /// Counts the clones.
+    clones: Arc<()>,
+    buffer: Vec<u8>,
+}
+
+impl RowTable {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) const fn inline_bytes(&self) -> u64 {
+        self.inline_bytes
+    }
+
+    /// True while a clone keeps replaced rows alive.
+    pub(super) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.clones) > 1
+    }
+
+    #[inline]
+    pub(super) fn find(&self, namespace: NamespaceId, name: &[u8]) -> Option<RowRef<'_>> {
+        Some(self.trees.get(&namespace)?.get(name)?.read())
+    }
+
+    pub(super) fn get(&self, key: &CacheKey) -> Option<RowRef<'_>> {
+        self.find(key.namespace(), key.name())
+    }
+
+    pub(super) fn has_rows(&self, namespace: NamespaceId) -> bool {
+        self.trees.contains_key(&namespace)
+    }
+
+    /// A namespace's rows from a name on.
+    pub(super) fn range<'a>(
+        &'a self,
+        namespace: NamespaceId,
+        from: Bound<&[u8]>,
+    ) -> impl Iterator<Item = RowRef<'a>> + use<'a> {
+        let leaves = self.trees.get(&namespace).map(|it| it.leaves_from(from));
+        let leaves = leaves.into_iter().flatten().enumerate();
+        leaves.flat_map(|(nth, leaf)| {
+            // Many callers want only the first row.
+            if nth > 0 {
+                PackedRow::prefetch(leaf);
+            }
+            leaf.iter().map(PackedRow::read)
+        })
+    }
+
+    /// A namespace's rows that are greater than a key, which may be of another namespace.
+    pub(super) fn after<'a>(
+        &'a self,
+        namespace: NamespaceId,
+        after: Option<&CacheKey>,
+    ) -> impl Iterator<Item = RowRef<'a>> + use<'a> {
+        let is_past = after.is_some_and(|key| key.namespace() > namespace);
+        let after = after.filter(|key| key.namespace() == namespace);
+        let from = after.map_or(Bound::Unbounded, |key| Bound::Excluded(key.name()));
+        self.range(namespace, from).take_while(move |_| !is_past)
+    }
+
+    /// The rows of all namespaces after a key, ascending.
+    pub(super) fn all_after<'a>(
+        &'a self,
+        after: Option<&'a CacheKey>,
+    ) -> impl Iterator<Item = (NamespaceId, RowRef<'a>)> {
+        let first = after.map(CacheKey::namespace).unwrap_or_default();
+        let namespaces = self.trees.range(first..).map(|(id, _)| *id);
+        namespaces.flat_map(move |id| self.after(id, after).map(move |row| (id, row)))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (NamespaceId, RowRef<'_>)> {
+        self.all_after(None)
+    }
+
+    /// Changes a key's row. A missing row starts empty, and one that ends empty is removed. `change` gets the copy of the
+    /// key that indexes should share.
+    pub(super) fn update(
+        &mut self,
+        key: &CacheKey,
+        inline: Inline<'_>,
+        change: impl FnOnce(&CacheKey, &mut Row),
+    ) {
+        let tree = self.trees.entry(key.namespace()).or_default();
+        tree.update(key.name(), |old| {
+            self.len -= usize::from(old.is_some());
+            let (mut row, old_bytes, shared_key) = old.map(PackedRow::take).unwrap_or_default();
+            self.inline_bytes -= budgeted_bytes(old_bytes);
+            let (key, old_body) = (shared_key.as_ref().unwrap_or(key), row.body());
+            change(key, &mut row);
+            if row.is_empty() {
+                return None;
+            }
+            let bytes = inline.choose(&row, old_body, old_bytes);
+            self.len += 1;
+            self.inline_bytes += budgeted_bytes(bytes);
+            Some(PackedRow::new(key, row, bytes, &mut self.buffer))
+        });
+        if tree.is_empty() {
+            self.trees.remove(&key.namespace());
+        }
+    }
+}
+
+impl Encode for RowTable {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        put_count(out, self.len);
+        for (namespace, row) in self.iter() {
+            namespace.encode_into(out);
+            put_count(out, row.name.len());
+            out.extend_from_slice(row.name);
+            row.encode_row(out);
+        }
+    }
+}
+
+impl Decode for RowTable {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (mut table, mut last) = (Self::default(), None);
+        for _ in 0..input.count()? {
+            let key = CacheKey::decode_from(input)?;
+            if last.as_ref() >= Some(&key) {
+                return Err(DecodeError::NotAscending);
+            }
+            let row = Row::decode_from(input)?;
+            if row.is_empty() || row.version == Version::NONE {
+                let what = "a key that holds nothing";
+                return Err(DecodeError::Inconsistent { what });
+            }
+            table.update(&key, Inline::Replace(None), |_, new| *new = row);
+            last = Some(key);
+        }
+        Ok(table)
+    }
+}
