@@ -35,6 +35,7 @@ use crate::{
     storage::{Beat, BodyStore, EffectSink, MachineStore, Space},
 };
 
+pub mod cache_values;
 pub mod clock;
 pub mod closed;
 pub mod consumers;

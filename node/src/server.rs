@@ -38,6 +38,7 @@ use crate::{
         memory::{self, Memory, Share},
     },
     raft::snapshot_pace::Pace,
+    replica::cache_values,
     server::replica_host::ReplicaHost,
     service::{
         Services,
@@ -396,7 +397,10 @@ fn maintain_storage(
 
 /// Watches the node's memory, and has what only saves time give way, until cancelled.
 async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
-    let fit = |memory: &Memory, share: &mut Share| node.cache.agent.fit(memory, share);
+    let fit = |memory: &Memory, share: &mut Share| {
+        node.cache.agent.fit(memory, share);
+        cache_values::fit(&node.replicas(), &node.storage, memory, share);
+    };
     let forget_old = || {
         for replica in node.replicas() {
             replica.bodies.forget_old();

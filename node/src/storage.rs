@@ -96,6 +96,7 @@ pub use self::{
 use self::{
     bodies::{
         collector::{Collector, Shards},
+        inline::InlineAllowance,
         kept_entries::KeptEntries,
     },
     claim::{Claims, Part},
@@ -141,6 +142,7 @@ pub(crate) struct Shared {
     /// Where table files are written before the database adopts them.
     scratch: PathBuf,
     marked: Marked,
+    inline: InlineAllowance,
 }
 
 impl Shared {

@@ -11,7 +11,7 @@
 //! count u32, with its highest bit set | for each body: end u32, checksum u32 | for each body: ordinal u32 | bodies
 //! ```
 //!
-//! Invariants: whoever applies the batch looks at no body, and whoever reads a body decodes no batch; a body
+//! Invariants: what a batch does depends on no body, and whoever reads a body decodes no batch; a body
 //! is given out only if its checksum is right.
 
 use std::{cmp::Ordering, collections::BTreeMap, fmt, ops::Range};
@@ -112,6 +112,13 @@ impl BatchBytes {
         } else {
             Err(BadContent::Damaged { ordinal })
         }
+    }
+
+    /// As [`Self::body`], borrowed; none if it is not there, or damaged.
+    #[must_use]
+    pub fn body_slice(&self, ordinal: u32) -> Option<&[u8]> {
+        let (at, checksum) = self.locate(ordinal).ok()?;
+        self.0.get(at).filter(|it| crc32fast::hash(it) == checksum)
     }
 
     /// How many bodies a content has that begins with these bytes.

@@ -4,6 +4,7 @@ pub(super) mod body_store;
 pub(super) mod collector;
 pub(super) mod entry_ranges;
 pub(super) mod garbage;
+pub(super) mod inline;
 pub(super) mod kept_entries;
 pub(super) mod pin;
 pub(super) mod recent_entries;

@@ -219,7 +219,8 @@ impl Core {
         let is_marker = batch.as_ref().is_some_and(digest::is_marker);
         let applied = batch.map(|batch| {
             let acks = acks_in(&batch.commands);
-            let mut applied = machine.apply(index, batch);
+            let bodies = self.shared.inline.bodies_of(&entry.payload);
+            let mut applied = machine.apply_with_bodies(index, batch, &bodies);
             recent.confirm(&acks, &mut applied.outcomes);
             applied
         });

@@ -238,6 +238,7 @@ impl Storage {
             shards,
             scratch: layout.scratch,
             marked,
+            inline: super::InlineAllowance::new(),
         };
         Ok(Self {
             shared: Arc::new(shared),

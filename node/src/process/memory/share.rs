@@ -1,4 +1,5 @@
-//! How much of the node's memory the cache's lines may take: what everything else leaves of half of it.
+//! How much of the node's memory the cache's lines may take: what everything else leaves of half of it. Inline
+//! values give way before they do.
 //!
 //! Invariant: memory that lines have given up is not demanded of them again while the allocator still holds it.
 
@@ -13,6 +14,14 @@ const SHRINK: u64 = 54;
 const FLOOR: u64 = 1;
 /// For how many looks freed memory may stay resident: the allocator returns it after a second.
 const RESIDENT_LOOKS: usize = 25;
+/// Most that inline values take, in percent.
+const INLINE: u64 = 20;
+/// The same in bytes, where the node knows no limit.
+const INLINE_WITHOUT_LIMIT: u64 = 256 << 20;
+/// They are added while all but the lines stays below this share, in percent.
+const INLINE_UNTIL: u64 = 40;
+/// Above this one they are evicted, in percent. That is early, because their pages come free only towards the end.
+const INLINE_EVICTION: u64 = 45;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -35,11 +44,35 @@ impl Share {
             .clamp(beside(TARGET, lines), beside(SHRINK, peak));
         self.capacity.max(limit / 100 * FLOOR)
     }
+
+    /// By how many bytes inline values may grow, where they take `inline` now. None: they are to be evicted.
+    #[must_use]
+    pub fn inline_room(&self, limit: u64, used: u64, inline: u64) -> Option<u64> {
+        if limit == 0 {
+            return Some(INLINE_WITHOUT_LIMIT.saturating_sub(inline));
+        }
+        let used = used.saturating_sub(self.recent.iter().copied().max().unwrap_or(0));
+        let below = |mark: u64, bytes: u64| (limit / 100 * mark).saturating_sub(bytes);
+        let room = below(INLINE, inline).min(below(INLINE_UNTIL, used));
+        (below(INLINE_EVICTION, used) > 0).then_some(room)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn inline_values_keep_to_their_share_and_give_way_to_all_but_lines() {
+        let mut share = Share::default();
+        share.capacity(1_000, 400, 300);
+        let at = |used, inline| share.inline_room(1_000, used, inline);
+        assert_eq!([at(400, 0), at(550, 150)], [Some(200), Some(50)]);
+        assert_eq!(
+            [at(690, 9), at(720, 9), at(760, 9)],
+            [Some(10), Some(0), None]
+        );
+    }
 
     #[test]
     fn lines_give_up_what_is_needed_once_and_get_it_back() {

@@ -154,6 +154,12 @@ impl BodyStore {
         slice(last.0.as_ref().map(|(_, content)| content), body)
     }
 
+    /// Takes room for an inline copy of a body that was read. False if the node has none.
+    #[must_use]
+    pub fn admit_inline(&self, body: BodyRef) -> bool {
+        self.shared.upgrade().is_some_and(|it| it.inline.take(body))
+    }
+
     /// True if a body's entry is damaged here and on every other replica.
     #[must_use]
     pub fn is_lost(&self, body: &BodyRef) -> bool {
