@@ -119,7 +119,10 @@ pub trait Decode: Sized {
 /// The version byte and the encoding of a top-level value.
 #[must_use]
 pub fn encode_versioned(value: &impl Encode) -> Vec<u8> {
-    let mut out = vec![FORMAT_VERSION];
+    /// Most commands and replies fit, so their buffer never grows.
+    const CAPACITY: usize = 128;
+    let mut out = Vec::with_capacity(CAPACITY);
+    out.push(FORMAT_VERSION);
     value.encode_into(&mut out);
     out
 }
@@ -185,13 +188,8 @@ pub fn check_count(
 }
 
 /// Appends a varint.
-pub fn put_varint(out: &mut dyn Sink, mut value: u64) {
-    while value >= 0x80 {
-        // The low seven bits and the continuation bit; the cast keeps exactly these.
-        out.push(((value & 0x7f) | 0x80) as u8);
-        value >>= 7;
-    }
-    out.push(value as u8);
+pub fn put_varint(out: &mut dyn Sink, value: u64) {
+    out.push_varint(value);
 }
 
 /// Appends a length or count. Lengths in memory always fit 64 bits.

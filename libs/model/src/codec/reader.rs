@@ -118,7 +118,16 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// If the input ends, the number is over 64 bits, or it is not in its shortest form.
+    #[inline]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
+        if let [byte @ 0..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(u64::from(*byte));
+        }
+        self.varint_bytewise()
+    }
+
+    fn varint_bytewise(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0_u64;
         for shift in (0..u64::BITS).step_by(7) {
             let byte = self.byte()?;

@@ -16,6 +16,16 @@ pub trait Sink {
     fn push(&mut self, byte: u8) {
         self.extend_from_slice(&[byte]);
     }
+
+    /// Appends a varint. As a method it takes one dynamic call, not one for each byte.
+    fn push_varint(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            // The low seven bits and the continuation bit; the cast keeps exactly these.
+            self.push(((value & 0x7f) | 0x80) as u8);
+            value >>= 7;
+        }
+        self.push(value as u8);
+    }
 }
 
 impl Sink for Vec<u8> {
