@@ -32,7 +32,7 @@ use crate::{
         confirmations::Confirmations,
         types::{TypeConfig, Vote},
     },
-    storage::{Beat, BodyStore, EffectSink, MachineStore, Space},
+    storage::{Beat, BodyStore, DecodedBatches, EffectSink, MachineStore, Space},
 };
 
 pub mod cache_values;
@@ -137,7 +137,7 @@ impl Replica {
     ) -> Self {
         Self {
             shard,
-            proposer: Proposer::start(shard, raft.clone(), leading, storing.beat),
+            proposer: Proposer::start(shard, raft.clone(), leading, &storing),
             raft,
             machine: storing.machine,
             keeper: storing.keeper,
@@ -468,6 +468,8 @@ pub struct Storing {
     pub space: Arc<Space>,
     /// The pace of its node's syncs.
     pub beat: Arc<Beat>,
+    /// Batches that the machine need not decode.
+    pub decoded: Arc<DecodedBatches>,
     /// The bodies of its messages.
     pub bodies: BodyStore,
     /// What its node uses of its memory.

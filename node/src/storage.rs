@@ -77,8 +77,8 @@ pub use self::{
         tail::Hole,
     },
     machine::{
-        Digest, EffectSink, MachineHandle, MachineStore, OutOfOrder, OutdatedSnapshot,
-        SnapshotBuilder, UnreadableBatch, UnreadableSnapshot,
+        DecodedBatches, DecodedGuard, Digest, EffectSink, MachineHandle, MachineStore, OutOfOrder,
+        OutdatedSnapshot, SnapshotBuilder, UnreadableBatch, UnreadableSnapshot,
     },
     open::OpenError,
     repair::{LocalReplicas, MissingEntry, TableError},

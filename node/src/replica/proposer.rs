@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use super::{
-    Group, Leading,
+    Group, Leading, Storing,
     consumers::{Consumers, MAX_OFFERED, Offers},
     expiry_clock::ExpiryClock,
     freeze::Gate,
@@ -37,7 +37,7 @@ use crate::{
         responder::OnComplete,
         types::{BatchBytes, TypeConfig},
     },
-    storage::Beat,
+    storage::{Beat, DecodedBatches},
     telemetry::{metrics, traces::Span},
 };
 use acks::Riding;
@@ -131,7 +131,7 @@ impl Callers {
 impl Proposer {
     /// Starts the worker; it ends when the last handle is dropped.
     #[must_use]
-    pub fn start(shard: ShardId, raft: Group, leading: &Leading, beat: Arc<Beat>) -> Self {
+    pub fn start(shard: ShardId, raft: Group, leading: &Leading, storing: &Storing) -> Self {
         let (queue, queued) = mpsc::channel(MAX_QUEUED);
         let gate = Arc::<Gate>::default();
         tokio::spawn(
@@ -143,7 +143,8 @@ impl Proposer {
                 waiters: Arc::clone(&leading.waiters),
                 consumers: Arc::clone(&leading.consumers),
                 queued,
-                beat,
+                beat: Arc::clone(&storing.beat),
+                decoded: Arc::clone(&storing.decoded),
                 gate: Arc::clone(&gate),
             }
             .run(),
@@ -246,6 +247,7 @@ struct Worker {
     consumers: Arc<Consumers>,
     queued: mpsc::Receiver<Proposal>,
     beat: Arc<Beat>,
+    decoded: Arc<DecodedBatches>,
     gate: Arc<Gate>,
 }
 
@@ -348,13 +350,17 @@ impl Worker {
             commands,
         };
         let content = BatchBytes::new(&batch, &bodies);
+        drop(batch);
         // What cannot be read would stop every replica for good, so it never gets into the log.
-        if let Err(error) = Batch::decode(content.batch().unwrap_or_default()) {
-            tracing::error!(shard = %self.shard, %error, "a batch cannot be read back");
-            let what = error.to_string();
-            return callers.tell(Err(RequestError::Malformed { what }));
-        }
-        let number = in_flight.add(callers, fill);
+        let decoded = match self.decoded.decode(&content) {
+            Ok(decoded) => decoded,
+            Err(error) => {
+                tracing::error!(shard = %self.shard, %error, "a batch cannot be read back");
+                let what = error.to_string();
+                return callers.tell(Err(RequestError::Malformed { what }));
+            }
+        };
+        let number = in_flight.add(callers, fill, decoded);
         let told = Arc::clone(in_flight);
         let responder = OnComplete::new(move |result: WriteResult| {
             drop(span);

@@ -1,6 +1,6 @@
 //! What a leader answers beside its log, on a node alone.
 
-use lockstep_model::{Command, SessionCommand, SessionId};
+use lockstep_model::{Command, Millis, Priority, SessionCommand, SessionId};
 
 use crate::{net::request::RequestError, server::replica_host::tests::Alone};
 
@@ -15,4 +15,22 @@ async fn a_session_whose_expiry_is_under_way_is_not_resumed() {
     assert_eq!(alone.expired(), [session]);
     let resumed = alone.command(resume()).await;
     assert_eq!(resumed, Err(RequestError::NoSession));
+}
+
+#[tokio::test]
+async fn a_command_that_replicas_could_not_read_is_not_logged() {
+    let alone = Alone::start().await;
+    let open = Command::Session(SessionCommand::Open {
+        session: SessionId(1),
+        ttl: Millis(10_000),
+        priority: Priority::default(),
+        labels: [("host".to_owned(), "a".repeat(100_000))].into(),
+    });
+    assert!(Command::decode(&open.encode()).is_err());
+    let refused = alone.command(open).await;
+    assert!(
+        matches!(refused, Err(RequestError::Malformed { .. })),
+        "{refused:?}"
+    );
+    alone.open_session(SessionId(1)).await;
 }

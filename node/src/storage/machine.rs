@@ -8,6 +8,7 @@
 
 mod catch_up;
 mod checkpoint;
+mod decoded;
 mod digest;
 mod install;
 mod recent_acks;
@@ -31,7 +32,11 @@ use parking_lot::{Mutex, RwLock};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-pub use self::{checkpoint::SnapshotBuilder, digest::Digest};
+pub use self::{
+    checkpoint::SnapshotBuilder,
+    decoded::{DecodedBatches, DecodedGuard},
+    digest::Digest,
+};
 use self::{
     checkpoint::Written,
     digest::Digests,
@@ -159,6 +164,7 @@ struct Core {
     written: Mutex<Option<Written>>,
     kept: Arc<KeptEntries>,
     digests: Digests,
+    decoded: Arc<DecodedBatches>,
     shared: Arc<Shared>,
     /// Cancelled once nothing is applied any more.
     ended: CancellationToken,
@@ -260,6 +266,9 @@ impl Core {
     }
 
     fn decode(&self, index: u64, content: &BatchBytes) -> Result<Batch, UnreadableBatch> {
+        if let Some(batch) = self.decoded.take(content) {
+            return Ok(batch);
+        }
         let unreadable = |what: String| UnreadableBatch {
             shard: self.shard,
             index,
@@ -335,6 +344,7 @@ impl MachineStore {
             snapshots,
             kept,
             digests: Digests::default(),
+            decoded: Arc::default(),
             shared: Arc::clone(&storage.shared),
             ended: CancellationToken::new(),
         });
@@ -352,6 +362,12 @@ impl MachineStore {
     #[must_use]
     pub fn ended(&self) -> CancellationToken {
         self.ended.token().clone()
+    }
+
+    /// Where the proposer leaves the batches that it has decoded.
+    #[must_use]
+    pub fn decoded(&self) -> Arc<DecodedBatches> {
+        Arc::clone(&self.core.decoded)
     }
 
     /// What its snapshots take, and hold up.

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Callers;
+use crate::storage::DecodedGuard;
 
 /// Batches under way at once.
 const MAX_IN_FLIGHT: usize = 2;
@@ -60,6 +61,7 @@ struct Batch {
     since: Instant,
     fill: Fill,
     callers: Callers,
+    _decoded: DecodedGuard,
 }
 
 /// True if another batch may follow those.
@@ -76,7 +78,7 @@ impl InFlight {
     }
 
     /// Adds a batch, and gives its number.
-    pub(super) fn add(&self, callers: Callers, fill: Fill) -> u64 {
+    pub(super) fn add(&self, callers: Callers, fill: Fill, decoded: DecodedGuard) -> u64 {
         let mut batches = self.batches.lock();
         let number = batches.next;
         batches.next += 1;
@@ -84,6 +86,7 @@ impl InFlight {
             since: Instant::now(),
             fill,
             callers,
+            _decoded: decoded,
         };
         batches.callers.insert(number, batch);
         number

@@ -70,6 +70,7 @@ impl Opener {
         let effects = Arc::new(Effects::new(&leading));
         let machine_store = MachineStore::open(&self.storage, shard, effects).await?;
         let (machine, inert) = (machine_store.machine(), machine_store.ended());
+        let decoded = machine_store.decoded();
         let entries = self.config.snapshot_entries;
         let bodies = log.bodies();
         let keeper = LogKeeper::new(log.usage(), machine_store.snapshots(), floor, entries);
@@ -81,6 +82,7 @@ impl Opener {
             keeper,
             space: self.storage.space(),
             beat: self.storage.beat(),
+            decoded,
             bodies,
             memory: Arc::clone(&self.memory),
             inert,
