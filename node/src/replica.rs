@@ -438,7 +438,7 @@ impl Replica {
             (true, None) => None,
         };
         if let Some(over) = over {
-            self.waiters.finish((session, END), &over);
+            self.waiters.finish((session, END), over);
         }
         answered.await.unwrap_or(Err(RequestError::UnknownOutcome))
     }

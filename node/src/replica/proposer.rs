@@ -66,7 +66,7 @@ struct Proposal {
     answer: Answer,
     span: Span,
     /// Its share of [`MAX_QUEUED_BYTES`].
-    _room: OwnedSemaphorePermit,
+    _room: Option<OwnedSemaphorePermit>,
 }
 
 /// A command that has its place in the log's order.
@@ -219,14 +219,14 @@ impl Proposer {
             RequestError::Busy
         };
         let bytes = u32::try_from(bodies.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
-        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes);
+        let room = (bytes > 0).then(|| Arc::clone(&self.room).try_acquire_many_owned(bytes));
         let (answer, answered) = oneshot::channel();
         let proposal = Proposal {
             command,
             bodies,
             answer,
             span: Span::current(),
-            _room: room.map_err(|_| busy())?,
+            _room: room.transpose().map_err(|_| busy())?,
         };
         match self.queue.try_send(proposal) {
             Ok(()) => Ok(Enqueued(answered)),
@@ -396,23 +396,20 @@ impl Worker {
 
     /// Separates commands from where their answers go; those that may block are registered.
     fn slots(&self, proposals: Vec<Proposal>) -> (Vec<Command>, Vec<Slot>) {
-        proposals
-            .into_iter()
-            .map(
-                |Proposal {
-                     command, answer, ..
-                 }| {
-                    let slot = match command.waits() {
-                        Some(key) => {
-                            self.waiters.register(key, answer);
-                            Slot::Waiting(key)
-                        }
-                        None => Slot::Direct(answer),
-                    };
-                    (command, slot)
-                },
-            )
-            .unzip()
+        // With room for the clock's command and an offer.
+        let mut commands = Vec::with_capacity(proposals.len() + 2);
+        let mut slots = Vec::with_capacity(commands.capacity());
+        for proposal in proposals {
+            slots.push(match proposal.command.waits() {
+                Some(key) => {
+                    self.waiters.register(key, proposal.answer);
+                    Slot::Waiting(key)
+                }
+                None => Slot::Direct(proposal.answer),
+            });
+            commands.push(proposal.command);
+        }
+        (commands, slots)
     }
 }
 
@@ -457,6 +454,7 @@ impl Gathered {
 
     /// Takes what is there now.
     fn top_up(&mut self, queued: &mut mpsc::Receiver<Proposal>) {
+        self.proposals.reserve(queued.len().min(MAX_PROPOSALS));
         while !self.is_full()
             && let Ok(next) = queued.try_recv()
         {
@@ -471,7 +469,7 @@ impl Slot {
             (Self::Direct(answer), Outcome::Done(reply)) => {
                 let _ = answer.send(Ok(reply));
             }
-            (Self::Waiting(key), Outcome::Done(reply)) => waiters.finish(key, &Ok(reply)),
+            (Self::Waiting(key), Outcome::Done(reply)) => waiters.finish(key, Ok(reply)),
             (Self::Waiting(_), Outcome::Pending) | (Self::Nobody, _) => {}
             (Self::Offers(offers), Outcome::Done(reply)) => {
                 consumers.answered(&offers, Some(&reply));
@@ -489,7 +487,7 @@ impl Slot {
             Self::Direct(answer) => {
                 let _ = answer.send(Err(error.clone()));
             }
-            Self::Waiting(key) => waiters.finish(key, &Err(error.clone())),
+            Self::Waiting(key) => waiters.finish(key, Err(error.clone())),
             Self::Offers(offers) => consumers.answered(&offers, None),
             Self::Nobody => {}
         }

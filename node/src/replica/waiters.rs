@@ -4,7 +4,7 @@
 //! for it. Every waiter is answered or dropped once. A dropped caller learns that the outcome is
 //! unknown, and may repeat the command, which is de-duplicated.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, iter::repeat_n};
 
 use lockstep_model::{Reply, Serial, SessionId};
 use parking_lot::Mutex;
@@ -46,14 +46,16 @@ impl Waiters {
 
     /// Answers a request, if it waits here.
     pub fn complete(&self, session: SessionId, serial: Serial, reply: Reply) {
-        self.finish((session, serial), &Ok(reply));
+        self.finish((session, serial), Ok(reply));
     }
 
     /// Answers or fails a request, if it waits here.
-    pub fn finish(&self, key: Key, result: &Result<Reply, RequestError>) {
+    pub fn finish(&self, key: Key, result: Result<Reply, RequestError>) {
         let answers = self.waiting.lock().remove(&key);
-        for answer in answers.into_iter().flatten() {
-            let _ = answer.send(result.clone());
+        let answers = answers.unwrap_or_default();
+        // The last one, usually the only one, gets the original.
+        for (result, answer) in repeat_n(result, answers.len()).zip(answers) {
+            let _ = answer.send(result);
         }
     }
 
@@ -87,7 +89,7 @@ mod tests {
                 answered
             })
             .collect();
-        waiters.finish(key, &Ok(Reply::Done));
+        waiters.finish(key, Ok(Reply::Done));
         for mut answered in nodes {
             assert_eq!(answered.try_recv(), Ok(Ok(Reply::Done)));
         }
