@@ -7,6 +7,7 @@ pub mod crash;
 pub mod keygen;
 pub mod memory;
 pub mod reload;
+pub mod repoll;
 pub mod signals;
 pub(crate) mod text_file;
 pub mod version;

@@ -33,6 +33,7 @@ use crate::{
     },
     error::fault::Fault,
     net::{peer::sender::Sender, request::RequestError, served::Served, transport::origin::Remote},
+    process::repoll::Repoll,
     raft::{together::together, wire},
     replica::members,
     service::{
@@ -85,13 +86,13 @@ impl PeerServer {
 
 #[tonic::async_trait]
 impl PeerService for PeerServer {
-    type ReplicateStream = Replicating;
+    type ReplicateStream = Repoll<Replicating>;
     type HeartbeatStream = Answers<pb::HeartbeatResponse>;
     type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
     type AwaitCacheKeysStream = blocking::Notices;
     type ReadCacheKeysStream = Answers<pb::ReadCacheKeysResponse>;
-    type ExecuteStream = Served<pb::ExecuteResponse>;
+    type ExecuteStream = Repoll<Served<pb::ExecuteResponse>>;
     type FreezeShardStream = frozen::Answers;
     type ReadShardStream = shard_state::Parts;
     type WatchShardStream = ReceiverStream<Result<pb::WatchShardResponse, Status>>;
@@ -100,9 +101,9 @@ impl PeerService for PeerServer {
     async fn replicate(
         &self,
         request: Request<Streaming<pb::ReplicateRequest>>,
-    ) -> Result<Response<Replicating>, Status> {
+    ) -> Result<Response<Self::ReplicateStream>, Status> {
         let sender = Sender::of(&request);
-        let answers = Replicating::new(self.clone(), sender, request.into_inner());
+        let answers = Repoll::new(Replicating::new(self.clone(), sender, request.into_inner()));
         Ok(Response::new(answers))
     }
 
@@ -412,7 +413,7 @@ impl PeerService for PeerServer {
         let router = self.router()?;
         let server = self.clone();
         let check = move |to| server.addressed(to).map(|_| ());
-        let answers = execute::serve(router, check, request.into_inner());
+        let answers = Repoll::new(execute::serve(router, check, request.into_inner()));
         Ok(Response::new(answers))
     }
 
