@@ -11,6 +11,7 @@ pub mod responder;
 pub mod runtime;
 pub mod snapshot_content;
 pub mod snapshot_pace;
+pub mod task_group;
 pub mod together;
 pub mod types;
 pub mod wire;

@@ -3,11 +3,23 @@
 //! Invariant: every promise that Raft makes for a time (a follower's vote, a leader's lease) is
 //! counted by [`BootTime`], which keeps counting while the machine sleeps.
 
-use std::{future::Future, time::Duration};
+use std::{any::type_name, future::Future, time::Duration};
 
 use openraft::{AsyncRuntime, OptionalSend, impls::TokioRuntime};
 
+use super::task_group;
 use crate::process::boot_time::BootTime;
+
+/// openraft's tasks that only pass messages, and so share their replica's [task group](task_group). Nothing but the names
+/// of their types tells them apart. Any other runs alone: applying entries or sending a snapshot must not delay heartbeats.
+const GROUPED: [&str; 6] = [
+    "RaftCore",
+    "ReplicationCore",
+    "HeartbeatWorker",
+    "DeadlineNotifier",
+    "StepDownWatcher",
+    "io_completion_forwarder",
+];
 
 impl openraft::Instant for BootTime {
     fn now() -> Self {
@@ -28,8 +40,8 @@ impl openraft::Instant for BootTime {
 pub struct Runtime(TokioRuntime);
 
 impl AsyncRuntime for Runtime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = task_group::JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = task_group::JoinHandle<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = BootTime;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
@@ -46,7 +58,11 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        if GROUPED.iter().any(|name| type_name::<T>().contains(name)) {
+            task_group::spawn(Box::pin(future))
+        } else {
+            task_group::spawn_alone(Box::pin(future))
+        }
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -72,7 +88,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(join_error)
+        *join_error == task_group::JoinError::Panicked
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

@@ -1,8 +1,9 @@
 //! What a leader answers beside its log, on a node alone.
 
 use lockstep_model::{Command, Millis, Priority, SessionCommand, SessionId};
+use tokio::task::id;
 
-use crate::{net::request::RequestError, server::replica_host::tests::Alone};
+use crate::{net::request::RequestError, raft::task_group, server::replica_host::tests::Alone};
 
 /// Its end would be in the log right after the resumption, whose answer promises a whole TTL.
 #[tokio::test]
@@ -33,4 +34,16 @@ async fn a_command_that_replicas_could_not_read_is_not_logged() {
         "{refused:?}"
     );
     alone.open_session(SessionId(1)).await;
+}
+
+/// A slow apply must not delay heartbeats.
+#[tokio::test]
+async fn the_core_is_in_a_task_group_and_the_state_machine_is_not() {
+    let alone = Alone::start().await;
+    let raft = &alone.replica.raft;
+    let in_core = raft.with_raft_state(|_| (id(), task_group::spawn(Box::pin(async { id() }))));
+    let (core, member) = in_core.await.unwrap();
+    assert_eq!(member.await, Ok(core));
+    let machine = raft.with_state_machine(|_| Box::pin(async { id() }));
+    assert_ne!(machine.await.unwrap(), core);
 }

@@ -10,7 +10,7 @@ use openraft::{Raft, RaftLogReader as _, storage::RaftLogStorage as _};
 use crate::{
     cluster::{replication::network::Network, router::Router},
     process::{config::Config, memory::Memory},
-    raft::{config as raft_config, log_floor::LogFloor},
+    raft::{config as raft_config, log_floor::LogFloor, task_group},
     replica::{
         Effects, Leading, Replica, Storing,
         eligibility::{Eligibility, Promise},
@@ -75,7 +75,7 @@ impl Opener {
         let bodies = log.bodies();
         let keeper = LogKeeper::new(log.usage(), machine_store.snapshots(), floor, entries);
         let config = raft_config::config(shard, timing, entries)?;
-        let raft = Raft::new(me, config, network, log, machine_store).await?;
+        let raft = Raft::build(me, config, network, log, machine_store).await?;
         let lease = timing.relied_lease();
         let storing = Storing {
             machine,
@@ -87,7 +87,9 @@ impl Opener {
             memory: Arc::clone(&self.memory),
             inert,
         };
-        let replica = Replica::new(shard, raft, storing, &leading, eligibility, lease);
-        Ok(replica)
+        Ok(task_group::start(|| {
+            raft.run();
+            Replica::new(shard, raft, storing, &leading, eligibility, lease)
+        }))
     }
 }
