@@ -49,6 +49,7 @@ pub mod leader_contact;
 pub mod log_keeper;
 pub mod members;
 pub mod proposer;
+pub mod role;
 pub mod room;
 pub mod shard_clock;
 pub mod staleness;
@@ -116,6 +117,7 @@ pub struct Replica {
     memory: Arc<Memory>,
     /// What the other voters have left of disk space and memory.
     pub voters_room: room::VotersRoom,
+    role: role::RoleWatch,
     lease: Duration,
     confirmations: Arc<Confirmations>,
     /// The vote under which the lead was last handed over.
@@ -138,6 +140,7 @@ impl Replica {
         Self {
             shard,
             proposer: Proposer::start(shard, raft.clone(), leading, &storing),
+            role: role::watch(raft.server_metrics()),
             raft,
             machine: storing.machine,
             keeper: storing.keeper,
@@ -206,6 +209,12 @@ impl Replica {
         let vote = self.raft.metrics().borrow_watched().vote;
         *self.surrendered.lock() = Some(vote);
         self.raft.trigger().transfer_leader(to.0).await
+    }
+
+    /// Wakes when its state, vote, leader or members change.
+    #[must_use]
+    pub fn role(&self) -> role::RoleWatch {
+        self.role.clone()
     }
 
     /// The term that this replica is in.

@@ -56,7 +56,7 @@ pub fn reading(replica: &Replica) -> pb::ReadClockResponse {
 }
 
 async fn keep(replica: &Replica, router: &Router) {
-    let mut metrics = replica.raft.server_metrics();
+    let mut metrics = replica.role();
     let mut ticks = interval(RETRY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut checked: Option<Instant> = None;

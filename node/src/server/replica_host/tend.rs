@@ -44,7 +44,12 @@ pub async fn tend(
     // If it goes without being told to, by a panic too, the replica is of no use.
     let ended = replica.untended.clone().drop_guard();
     crash::part("what looks after a replica");
-    let mut metrics = replica.raft.server_metrics();
+    // A follower of the meta shard looks at its tables whenever it hears from the leader.
+    let mut metrics = if replica.shard == ShardId::META {
+        replica.raft.server_metrics()
+    } else {
+        replica.role()
+    };
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut lead = Lead::Follows;

@@ -167,7 +167,7 @@ pub async fn run(
         replica,
     });
     homes.homes.write().insert(shard, Arc::clone(&home));
-    let mut metrics = home.replica.raft.server_metrics();
+    let mut metrics = home.replica.role();
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
