@@ -1,5 +1,6 @@
 //! The process and its host: configuration, clocks, memory, signals and files.
 
+pub mod adaptive_yield;
 pub mod boot_time;
 pub mod clock;
 pub mod config;

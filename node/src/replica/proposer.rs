@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     net::request::RequestError,
-    process::{clock, crash},
+    process::{adaptive_yield::AdaptiveYield, clock, crash},
     raft::{
         responder::OnComplete,
         types::{BatchBytes, TypeConfig},
@@ -259,13 +259,14 @@ impl Worker {
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut gathered = Gathered::default();
         let (mut last, mut riding) = (Fill::Few, Riding::default());
+        let mut yields = AdaptiveYield::default();
         loop {
             let next = async {
                 in_flight.room().await;
                 // Consumers with room and messages for them are worth a batch too.
                 tokio::select! {
                     biased;
-                    more = gathered.take_from(&mut self.queued) => (more, false),
+                    more = gathered.take_from(&mut self.queued, &mut yields) => (more, false),
                     () = self.consumers.wanted.notified() => (true, true),
                 }
             };
@@ -441,14 +442,21 @@ impl Gathered {
 
     /// Waits for a first command, and lets the tasks run that are about to bring more. False if there will be none.
     /// It may be dropped before its end, and asked again.
-    async fn take_from(&mut self, queued: &mut mpsc::Receiver<Proposal>) -> bool {
+    async fn take_from(
+        &mut self,
+        queued: &mut mpsc::Receiver<Proposal>,
+        yields: &mut AdaptiveYield,
+    ) -> bool {
         if self.proposals.is_empty() {
             let Some(first) = queued.recv().await else {
                 return false;
             };
             self.add(first);
         }
-        yield_now().await;
+        if yields.should_yield() {
+            yield_now().await;
+            yields.record(!queued.is_empty());
+        }
         true
     }
 

@@ -20,6 +20,8 @@ use tokio::{
 };
 use tonic::transport::server::Connected;
 
+use crate::process::adaptive_yield::AdaptiveYield;
+
 /// Bytes that are sent without waiting for more: beyond this a system call costs little beside its bytes.
 const MOST: usize = 64 << 10;
 /// Room that is kept for the next bytes: many connections are idle.
@@ -38,19 +40,21 @@ pub struct Gathered<Io> {
     held: Vec<u8>,
     /// So many of them were sent.
     sent: usize,
-    /// The task was woken to send it.
-    is_due: bool,
+    /// How many were held when the task was woken to send them.
+    yielded_at: Option<usize>,
+    yields: AdaptiveYield,
 }
 
 impl<Io> Gathered<Io> {
     /// On this connection.
     #[must_use]
-    pub const fn new(io: Io) -> Self {
+    pub fn new(io: Io) -> Self {
         Self {
             io,
             held: Vec::new(),
             sent: 0,
-            is_due: false,
+            yielded_at: None,
+            yields: AdaptiveYield::default(),
         }
     }
 }
@@ -98,9 +102,11 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for Gathered<Io> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let waits = !self.held.is_empty() && self.held.len() < MOST && !self.is_due;
-        self.is_due = waits;
-        if waits {
+        let held = self.held.len();
+        if let Some(before) = self.yielded_at.take() {
+            self.yields.record(held != before);
+        } else if (1..MOST).contains(&held) && self.yields.should_yield() {
+            self.yielded_at = Some(held);
             // Its bytes are as good as sent, so nobody has to wait for them.
             wake_behind_others(cx);
             return Poll::Ready(Ok(()));

@@ -25,7 +25,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{NO_ANSWER, Turn};
-use crate::{net::transport::wake_behind_others, raft::wire::shard_of};
+use crate::{
+    net::transport::wake_behind_others, process::adaptive_yield::AdaptiveYield,
+    raft::wire::shard_of,
+};
 
 /// How long a notice waits for its own shard's entries.
 const RIPE: Duration = Duration::from_millis(2);
@@ -75,8 +78,9 @@ struct Waiting {
     last_answer: Option<Instant>,
     /// The task that writes the stream.
     writer: Option<Waker>,
-    /// It has let the tasks run that were ready, and might add to the next message.
-    has_waited: bool,
+    /// How many small ones there were when it let the tasks run that might add to the next message.
+    yielded_at: Option<usize>,
+    yields: AdaptiveYield,
 }
 
 impl Default for Outbox {
@@ -130,12 +134,14 @@ impl Outbox {
         let Ok(waiting) = &mut *self.state.lock() else {
             return Poll::Ready(None);
         };
-        if !waiting.small.is_empty() && !waiting.has_waited {
-            waiting.has_waited = true;
+        let small = waiting.small.len();
+        if let Some(before) = waiting.yielded_at.take() {
+            waiting.yields.record(small > before);
+        } else if small > 0 && waiting.yields.should_yield() {
+            waiting.yielded_at = Some(small);
             wake_behind_others(cx);
             return Poll::Pending;
         }
-        waiting.has_waited = false;
         let mut appends = waiting.take_appends();
         let is_due = waiting.poll_look(cx);
         if is_due || !appends.is_empty() {
