@@ -6,6 +6,7 @@
 //! where the batch is applied, without a detour over another task.
 
 mod acks;
+mod depth;
 mod in_flight;
 
 use std::{sync::Arc, time::Duration};
@@ -366,7 +367,7 @@ impl Worker {
         let responder = OnComplete::new(move |result: WriteResult| {
             drop(span);
             // None if they were told already that it took too long.
-            if let Some(callers) = told.take(number) {
+            if let Some(callers) = told.take(number, result.is_ok()) {
                 callers.tell(match result {
                     Ok(written) => Ok(written.data.0),
                     Err(error) => Err(refused(error)),
@@ -376,7 +377,7 @@ impl Worker {
         let begun = self.raft.client_write_ff(content, Some(responder)).await;
         if let Err(fatal) = begun {
             tracing::error!(shard = %self.shard, %fatal, "the replica has stopped");
-            if let Some(callers) = in_flight.take(number) {
+            if let Some(callers) = in_flight.take(number, false) {
                 callers.tell(Err(RequestError::NotLeader { leader: None }));
             }
         }

@@ -3,6 +3,7 @@
 //! What a batch costs hardly depends on how many commands it has. So while a batch of many is under way, all that comes
 //! waits, and goes together. Behind one of few another may go: a lock that is passed on from client to client would
 //! wait for what has nothing to do with it. Behind a full one another may go too, because it cannot have more by waiting.
+//! Where commits are slow even without load, [more](super::depth) are under way.
 //!
 //! Invariant: a batch's callers are taken out once, by whichever comes first: Raft with the result,
 //! or the proposer's timeout.
@@ -15,11 +16,11 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::Callers;
+use super::{Callers, depth::PipelineDepth};
 use crate::storage::DecodedGuard;
 
-/// Batches under way at once.
-const MAX_IN_FLIGHT: usize = 2;
+/// Full batches under way at once: they can be large.
+const MAX_FULL: usize = 2;
 /// So many commands are few: more than a lock needs that passes from one client to the next.
 const FEW: usize = 4;
 
@@ -43,7 +44,7 @@ impl Fill {
     }
 }
 
-/// At most [`MAX_IN_FLIGHT`], by number.
+/// At most one more than the depth, by number.
 #[derive(Default)]
 pub(super) struct InFlight {
     batches: Mutex<Batches>,
@@ -54,6 +55,7 @@ pub(super) struct InFlight {
 #[derive(Default)]
 struct Batches {
     next: u64,
+    depth: PipelineDepth,
     callers: BTreeMap<u64, Batch>,
 }
 
@@ -65,14 +67,24 @@ struct Batch {
 }
 
 /// True if another batch may follow those.
-fn may_follow(mut under_way: impl ExactSizeIterator<Item = Fill>) -> bool {
-    under_way.len() < MAX_IN_FLIGHT && under_way.all(|fill| fill != Fill::Many)
+fn may_follow(under_way: impl ExactSizeIterator<Item = Fill> + Clone, depth: usize) -> bool {
+    let count = |wanted: Fill| under_way.clone().filter(|fill| *fill == wanted).count();
+    under_way.len() <= depth && count(Fill::Many) < depth && count(Fill::Full) < MAX_FULL
+}
+
+impl Batches {
+    fn has_room(&self) -> bool {
+        may_follow(
+            self.callers.values().map(|batch| batch.fill),
+            self.depth.get(),
+        )
+    }
 }
 
 impl InFlight {
     /// Returns when another batch may go. For one caller at a time.
     pub(super) async fn room(&self) {
-        while !may_follow(self.batches.lock().callers.values().map(|batch| batch.fill)) {
+        while !self.batches.lock().has_room() {
             self.gone.notified().await;
         }
     }
@@ -93,8 +105,13 @@ impl InFlight {
     }
 
     /// Takes a batch out, if it is still there.
-    pub(super) fn take(&self, number: u64) -> Option<Callers> {
-        let taken = self.batches.lock().callers.remove(&number)?;
+    pub(super) fn take(&self, number: u64, is_applied: bool) -> Option<Callers> {
+        let mut batches = self.batches.lock();
+        let taken = batches.callers.remove(&number)?;
+        if is_applied {
+            batches.depth.record(taken.since, Instant::now());
+        }
+        drop(batches);
         self.gone.notify_one();
         Some(taken.callers)
     }
@@ -125,12 +142,22 @@ mod tests {
 
     #[test]
     fn what_comes_behind_many_gathers() {
-        let follows = |under_way: &[Fill]| may_follow(under_way.iter().copied());
+        let follows = |under_way: &[Fill]| may_follow(under_way.iter().copied(), 1);
         assert!(follows(&[]) && follows(&[Fill::Few]) && follows(&[Fill::Full]));
         assert!(!follows(&[Fill::Many]));
         assert!(!follows(&[Fill::Few, Fill::Few]) && !follows(&[Fill::Full, Fill::Full]));
         assert_eq!(Fill::of(FEW, false), Fill::Few);
         assert_eq!(Fill::of(FEW + 1, false), Fill::Many);
         assert_eq!(Fill::of(1, true), Fill::Full);
+    }
+
+    #[test]
+    fn a_deeper_pipeline_takes_more_batches_but_no_more_full_ones() {
+        let most =
+            |fill: Fill| (0..9).find(|count| !may_follow(std::iter::repeat_n(fill, *count), 3));
+        assert_eq!(
+            [Fill::Few, Fill::Many, Fill::Full].map(most),
+            [4, 3, 2].map(Some)
+        );
     }
 }
