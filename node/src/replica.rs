@@ -15,9 +15,8 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    Answer, Command, Effect, Machine, Millis, NodeId, Query, QueueAnswer, Refusal, Reply, Revision,
-    SessionCommand, SessionId, SessionRefusal, ShardId, ShardTime, body::BodyRef,
-    locks::change::Change, session::EndReason,
+    Answer, Command, Machine, Millis, NodeId, Query, QueueAnswer, Refusal, Reply, SessionCommand,
+    SessionId, SessionRefusal, ShardId, body::BodyRef,
 };
 use openraft::{Raft, ReadPolicy, ServerState, async_runtime::WatchReceiver as _, errors::Fatal};
 use parking_lot::{Mutex, RwLock};
@@ -32,7 +31,7 @@ use crate::{
         confirmations::Confirmations,
         types::{TypeConfig, Vote},
     },
-    storage::{Beat, BodyStore, DecodedBatches, EffectSink, MachineStore, Space},
+    storage::{Beat, BodyStore, DecodedBatches, MachineStore, Space},
 };
 
 pub mod cache_values;
@@ -40,6 +39,7 @@ pub mod clock;
 pub mod closed;
 pub mod consumers;
 pub mod copy_check;
+mod effects;
 pub mod eligibility;
 pub mod expiry_clock;
 pub mod freeze;
@@ -59,6 +59,7 @@ pub mod waiters;
 
 use clock::{KeepAlive, SessionClock};
 use consumers::Consumers;
+pub use effects::Effects;
 use eligibility::Eligibility;
 use expiry_clock::ExpiryClock;
 use log_keeper::LogKeeper;
@@ -522,86 +523,6 @@ impl Leading {
             history: Arc::new(History::new(lock_shards)),
             confirmations: Arc::default(),
         }
-    }
-}
-
-/// Carries out effects. On a follower nobody waits and no clock runs, and so they do nothing.
-pub struct Effects {
-    shard_time: Arc<ShardClock>,
-    time: Arc<ExpiryClock>,
-    waiters: Arc<Waiters>,
-    consumers: Arc<Consumers>,
-    clock: Arc<SessionClock>,
-    history: Arc<History>,
-}
-
-impl Effects {
-    /// Effects that go to the leader's parts.
-    #[must_use]
-    pub fn new(leading: &Leading) -> Self {
-        Self {
-            shard_time: Arc::clone(&leading.shard_time),
-            time: Arc::clone(&leading.time),
-            waiters: Arc::clone(&leading.waiters),
-            consumers: Arc::clone(&leading.consumers),
-            clock: Arc::clone(&leading.clock),
-            history: Arc::clone(&leading.history),
-        }
-    }
-}
-
-impl Effects {
-    /// Every stream of the session hears of it at once.
-    fn tell_end(&self, session: SessionId, reason: EndReason) {
-        let refusal = Refusal::Session(SessionRefusal::SessionEnded { session, reason });
-        self.waiters.complete(session, END, Reply::Refused(refusal));
-    }
-}
-
-impl EffectSink for Effects {
-    fn effects(&self, effects: Vec<Effect>) {
-        for effect in effects {
-            match effect {
-                Effect::Complete {
-                    session,
-                    serial,
-                    reply,
-                } => {
-                    self.waiters.complete(session, serial, reply);
-                }
-                Effect::SessionAlive {
-                    session,
-                    ttl,
-                    epoch: _,
-                } => self.clock.alive(session, ttl, BootTime::now()),
-                Effect::SessionRevoked { session } => {
-                    self.clock.revoke(session);
-                    let reason = EndReason::Closed;
-                    self.tell_end(session, reason);
-                }
-                Effect::SessionEnding { session, reason } => {
-                    self.clock.ended(session);
-                    self.tell_end(session, reason);
-                }
-                Effect::NextDeadline(_) => self.clock.changed.notify_one(),
-                Effect::Queue(effect) => self.consumers.effect(effect),
-            }
-        }
-    }
-
-    fn changes(&self, changes: Vec<Change>) {
-        self.history.append(changes);
-    }
-
-    fn time(&self, (now, reported): (ShardTime, Option<ShardTime>)) {
-        self.shard_time.applied(now, Instant::now());
-        if let Some(reported) = reported {
-            self.time.raise(reported);
-        }
-    }
-
-    fn restored(&self, revision: Revision) {
-        self.history.restart(revision);
     }
 }
 
