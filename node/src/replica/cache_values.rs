@@ -53,7 +53,9 @@ impl Replica {
         }
     }
 
-    fn inline_value(&self, key: &CacheKey, body: BodyRef) -> Option<CacheValue> {
+    /// A body that this replica has in its key's row.
+    #[must_use]
+    pub fn inline_value(&self, key: &CacheKey, body: BodyRef) -> Option<CacheValue> {
         let Machine::Data(shard) = &*self.machine.read() else {
             return None;
         };

@@ -161,18 +161,17 @@ impl Execution {
         if own > MAX_READ_BYTES {
             return 0;
         }
-        let (mut others, mut keys, mut bodies) = (0, Vec::new(), Vec::new());
+        let (mut others, mut wanted) = (0, Vec::new());
         for (key, body, is_declared) in view.stored() {
             let ahead = if is_declared { 0 } else { body.length as usize };
             if others + ahead <= READ_AHEAD_BYTES {
                 others += ahead;
-                keys.push(key.clone());
-                bodies.push(body);
+                wanted.push((key.clone(), body));
             }
         }
         self.read_bytes += own + others;
-        let values = self.source.home.values(&bodies).await;
-        for (key, value) in keys.iter().zip(values) {
+        let values = self.source.home.values(&wanted).await;
+        for ((key, _), value) in wanted.iter().zip(values) {
             if let Some(value) = value {
                 view.load(key, value);
             }

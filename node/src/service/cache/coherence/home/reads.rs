@@ -124,10 +124,7 @@ impl ShardHome {
     /// A body that this replica has in its key's row. It need not lead: a committed body never changes.
     #[must_use]
     pub fn inline_value(&self, key: &CacheKey, body: BodyRef) -> Option<CacheValue> {
-        self.memory(|memory| {
-            let row = memory.row(key.namespace(), key.name());
-            row.filter(|row| row.body == Some(body))?.value()
-        })?
+        self.replica.inline_value(key, body)
     }
 
     fn read_leased<T>(&self, read: impl FnOnce(&Memory, ShardTime) -> Option<T>) -> Option<T> {

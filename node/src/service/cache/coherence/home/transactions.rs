@@ -74,10 +74,9 @@ impl ShardHome {
         self.leads(term) && self.confirmed().is_some_and(|until| now() < until)
     }
 
-    /// Reads values from the log. [`Self::value_blocking`] reports why one is missing.
-    pub async fn values(&self, bodies: &[BodyRef]) -> Vec<Option<CacheValue>> {
-        let all = self.replica.bodies.bodies(bodies).await.into_iter();
-        all.map(|bytes| CacheValue::new(&bytes?).ok()).collect()
+    /// Reads values from their rows or the log. [`Self::value_blocking`] reports why one is missing.
+    pub async fn values(&self, wanted: &[(CacheKey, BodyRef)]) -> Vec<Option<CacheValue>> {
+        self.replica.cache_values(wanted).await
     }
 
     /// Reads a value on a thread that may block.
