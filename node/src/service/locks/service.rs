@@ -31,6 +31,7 @@ use crate::{
         router::{RouteError, Router},
     },
     error::fault::Fault,
+    process::repoll::Repoll,
     service::{context::EntryPoint, locks::session_ends::SessionEnds},
 };
 
@@ -123,14 +124,14 @@ impl LockServer {
         &self,
         call: &Call,
         request: Streaming<pb::SessionsRequest>,
-    ) -> Result<Lanes, Fault> {
+    ) -> Result<Repoll<Lanes>, Fault> {
         let access = call.access().clone();
-        Ok(Lanes::new(
+        Ok(Repoll::new(Lanes::new(
             self.shared()?,
             access,
             Arc::clone(call.caller().budget()),
             request,
-        ))
+        )))
     }
 
     pub(super) async fn acquire(
