@@ -5,9 +5,13 @@
 //!
 //! Invariant: no proposal waits for another. The home bounds them: one for each key and agent.
 
-use futures::{StreamExt as _, future::BoxFuture};
+use std::panic::AssertUnwindSafe;
+
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
+
+use crate::process::repoll::Repoll;
 
 /// A handle of the task, which ends when this is dropped and its proposals have ended.
 pub(super) struct ProposalTask(mpsc::UnboundedSender<BoxFuture<'static, ()>>);
@@ -16,14 +20,15 @@ impl ProposalTask {
     pub(super) fn start() -> Self {
         let (sender, proposals) = mpsc::unbounded_channel::<BoxFuture<'static, ()>>();
         let proposals = UnboundedReceiverStream::new(proposals);
-        tokio::spawn(proposals.for_each_concurrent(None, std::convert::identity));
+        // One proposal's panic must not end the others.
+        let all = proposals
+            .for_each_concurrent(None, |one| AssertUnwindSafe(one).catch_unwind().map(drop));
+        tokio::spawn(Repoll::new(Box::pin(all)));
         Self(sender)
     }
 
     pub(super) fn run(&self, proposal: BoxFuture<'static, ()>) {
-        // One proposal's panic must not stop all later writes of the shard.
-        if let Err(unsent) = self.0.send(proposal) {
-            tokio::spawn(unsent.0);
-        }
+        // It fails only while the runtime shuts down.
+        let _ = self.0.send(proposal);
     }
 }
