@@ -288,7 +288,7 @@ pub(super) async fn run(
             }
             Some(database) => {
                 let program = Program {
-                    keys: keys.iter().map(|key| key.to_vec()).collect(),
+                    keys: keys.clone(),
                     code: program::encode(steps, protocol, publisher.map(|it| it.scope)),
                     may_block,
                     only_reads: !calls(steps).any(|call| call.command.writes()),

@@ -31,7 +31,7 @@ pub(crate) async fn replace(
     request::encode(&["hello", "2"], &mut code);
     request::encode(&command, &mut code);
     let program = Program {
-        keys: vec![key],
+        keys: vec![key.into()],
         code,
         may_block: true,
         only_reads: false,

@@ -41,6 +41,8 @@ const COMMANDS_PER_TIME_CHECK: usize = 32;
 const MAX_WORKER_TIME: Duration = Duration::from_millis(10);
 /// Most bytes of code that a worker decodes in about that time.
 const MAX_WORKER_CODE_BYTES: usize = 1 << 20;
+/// What RESP adds to an argument, about.
+const FRAMING_BYTES: usize = 10;
 
 /// A command with its name and arguments.
 #[derive(Clone)]
@@ -118,7 +120,12 @@ impl Step {
 
 /// The code of a program.
 pub(super) fn encode(steps: &[Step], protocol: Protocol, scope: Option<Scope>) -> Vec<u8> {
-    let mut code = Vec::new();
+    let arguments = steps
+        .iter()
+        .flat_map(Step::calls)
+        .flat_map(|call| &call.request);
+    let bytes: usize = arguments.map(|it| it.len() + FRAMING_BYTES).sum();
+    let mut code = Vec::with_capacity(bytes + 3 * FRAMING_BYTES);
     let version = if protocol == Protocol::Resp3 {
         b"3"
     } else {
@@ -157,6 +164,7 @@ pub(super) fn encode(steps: &[Step], protocol: Protocol, scope: Option<Scope>) -
 
 fn decode(requests: impl Iterator<Item = Args>) -> Option<Vec<Step>> {
     let (mut steps, mut watched, mut queued) = (Vec::new(), Vec::new(), None::<Vec<Call>>);
+    steps.reserve(requests.size_hint().0);
     for request in requests {
         let command = commands::find(&request).ok()?;
         match (command.name, arguments(&request)) {

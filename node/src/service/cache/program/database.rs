@@ -49,7 +49,7 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct Program {
     /// The keys that it is known to touch. With `one_shard` it may use others too.
-    pub keys: Vec<Vec<u8>>,
+    pub keys: Vec<Bytes>,
     /// What it does.
     pub code: Vec<u8>,
     /// True if it may take milliseconds: it runs on a thread of its own then.
