@@ -37,6 +37,7 @@ use crate::{
     auth::Call,
     cluster::router::{RouteError, unexpected},
     error::fault::Fault,
+    process::repoll::Repoll,
     service::{
         cache::coherence::{latency, now},
         context::{EntryPoint, NodeContext},
@@ -434,9 +435,10 @@ impl CacheServer {
         &self,
         call: &Call,
         request: Streaming<pb::ExecuteStreamRequest>,
-    ) -> Result<Executing, Fault> {
+    ) -> Result<Repoll<Executing>, Fault> {
         let (context, access) = (self.entry.context()?, call.access().clone());
-        Ok(Executing::new(context, access, request, self.stop.clone()))
+        let answers = Executing::new(context, access, request, self.stop.clone());
+        Ok(Repoll::new(answers))
     }
 
     pub(super) async fn borrow(
