@@ -26,8 +26,9 @@ pub use namespaces::{MAX_NAMESPACES, NamespaceRecord, UntoldNamespace};
 pub use query::{ClusterView, MetaAnswer, MetaQuery};
 pub use queues::{MAX_QUEUES, QueueRecord, Untold};
 pub use record::{
-    DEFAULT_SHARDS, Lifecycle, MAX_ADDRESS_BYTES, MAX_NODE_NAME_BYTES, MAX_NODES, MAX_SHARDS,
-    MAX_VERSION_BYTES, MAX_VOTERS, MAX_ZONE_BYTES, MIN_SHARDS, NodeRecord, Placement, Settings,
+    DEFAULT_SHARDS, Layout, Lifecycle, MAX_ADDRESS_BYTES, MAX_NODE_NAME_BYTES, MAX_NODES,
+    MAX_SHARDS, MAX_VERSION_BYTES, MAX_VOTERS, MAX_ZONE_BYTES, MIN_SHARDS, NodeRecord, Placement,
+    Settings,
 };
 pub use recovered::RecoverError;
 pub use register::{ENDED, MAX_MANAGER_BYTES};
@@ -64,6 +65,7 @@ struct Founded {
     settings: Settings,
     nodes: BTreeMap<NodeId, NodeRecord>,
     placement: Placement,
+    layout: Layout,
     last_node: NodeId,
     revision: u64,
     /// The nodes that are not active.
@@ -177,6 +179,12 @@ impl Meta {
         })
     }
 
+    /// Where the replicas belong; empty until one is stored, and none before the founding.
+    #[must_use]
+    pub fn layout(&self) -> Option<&Layout> {
+        self.founded.as_ref().map(|founded| &founded.layout)
+    }
+
     /// Applies a command, unless a restore is in its way.
     pub(crate) fn admit(&mut self, command: MetaCommand) -> Reply {
         match self.founded.as_mut().map(|it| it.note_use(&command)) {
@@ -231,6 +239,7 @@ impl Meta {
                 learners,
                 as_of,
             } => self.change(|founded| founded.set_replicas(shard, voters, learners, as_of)),
+            MetaCommand::SetLayout(layout) => self.change(|it| Ok(it.set_layout(layout))),
             MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
             MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
             MetaCommand::MoveTasks(change) => self.change(|it| Ok(it.change_move_tasks(change))),
@@ -347,6 +356,7 @@ impl Founded {
             last_node: nodes.keys().next_back().copied().unwrap_or_default(),
             nodes,
             placement,
+            layout: Layout::default(),
             revision: 1,
             lifecycles: BTreeMap::new(),
             nonces: BTreeMap::new(),
@@ -380,6 +390,14 @@ impl Founded {
         // The snapshot of an older version has no place for them.
         if self.version >= ClusterVersion::V4 {
             self.move_tasks.apply(change, exists);
+        }
+        Reply::Done
+    }
+
+    fn set_layout(&mut self, layout: Layout) -> Reply {
+        // The snapshot of an older version has no place for it.
+        if self.version >= ClusterVersion::V4 {
+            self.layout = layout;
         }
         Reply::Done
     }

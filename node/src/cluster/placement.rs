@@ -21,12 +21,15 @@ use std::{
 use futures::future::join_all;
 use handovers::Handovers;
 use lockstep_model::{
-    MetaCommand, NodeId, Reply, ShardId,
+    ClusterVersion, MetaCommand, NodeId, Reply, ShardId,
     meta::{ClusterView, Lifecycle},
-    placement::planner::{Plan, Step, plan},
+    placement::planner::{Observed, Plan, Step, next_layout, plan},
 };
 use observe::{Observation, Witness};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::{
+    task::spawn_blocking,
+    time::{MissedTickBehavior, interval},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -99,6 +102,9 @@ impl Driver {
         self.record(&view, &observation).await;
         self.give_up_the_lost(&view).await;
         self.forget_the_replaced(&view).await;
+        if view.version >= ClusterVersion::V4 {
+            self.renew_layout(&mut observation.observed).await;
+        }
         let mut plan = plan(&observation.observed);
         self.router.placement.set(&plan);
         self.hold_back(&view, &observation, &mut plan);
@@ -116,8 +122,25 @@ impl Driver {
         join_all(steps).await;
     }
 
+    /// Stores a new layout if the nodes have changed. If that fails, the next round tries again.
+    async fn renew_layout(&self, observed: &mut Observed) {
+        if !observed.lacks_layout() {
+            return;
+        }
+        let seen = observed.clone();
+        // With a thousand shards it takes too long for a thread that serves requests.
+        if let Ok(Some(layout)) = spawn_blocking(move || next_layout(&seen)).await {
+            tracing::info!(
+                nodes = layout.nodes.len(),
+                "regrouping replicas into copysets"
+            );
+            observed.layout.clone_from(&layout);
+            self.tell_meta(MetaCommand::SetLayout(layout)).await;
+        }
+    }
+
     /// Holds back the spreading of leadership until it has been due for [`SETTLE`]; nodes that are
-    /// being emptied hand theirs over at once.
+    /// being emptied hand theirs over at once, and so does a leader whose replica is being moved.
     fn hold_back(&mut self, view: &ClusterView, observation: &Observation, plan: &mut Plan) {
         // A node counts as reachable for seconds after it has stopped. Handing it a lead would cost an election timeout.
         plan.steps.retain(|step| {
@@ -129,6 +152,8 @@ impl Driver {
         let spreads = |step: &Step| match step {
             Step::TransferLeader { shard, .. } => {
                 let shard = observation.observed.shards.get(shard);
+                // Otherwise moves that all wait for a handover would wait for each other for ever.
+                let shard = shard.filter(|shard| shard.learners.is_empty());
                 let leader = shard.and_then(|shard| shard.leader);
                 leader.is_some_and(|leader| view.lifecycle(leader) == Lifecycle::Active)
             }

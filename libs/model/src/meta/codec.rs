@@ -16,6 +16,7 @@ const FOUNDED_AT_VERSION: u8 = 2;
 const RESTORE_SECTION: u8 = 8;
 const TOPICS_SECTION: u8 = 30;
 const MOVE_TASKS_SECTION: u8 = 40;
+const LAYOUT_SECTION: u8 = 45;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -68,6 +69,7 @@ impl Encode for Founded {
         sections::encode(RESTORE_SECTION, &self.restore, out);
         sections::encode(TOPICS_SECTION, &self.topics, out);
         sections::encode(MOVE_TASKS_SECTION, &self.move_tasks, out);
+        sections::encode(LAYOUT_SECTION, &self.layout, out);
     }
 }
 
@@ -90,6 +92,7 @@ impl Founded {
             restore: sections::decode(RESTORE_SECTION, input)?,
             topics: sections::decode(TOPICS_SECTION, input)?,
             move_tasks: sections::decode(MOVE_TASKS_SECTION, input)?,
+            layout: sections::decode(LAYOUT_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

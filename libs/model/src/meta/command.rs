@@ -4,7 +4,7 @@
 
 mod codec;
 
-use super::record::{Lifecycle, NodeRecord, Placement, Settings};
+use super::record::{Layout, Lifecycle, NodeRecord, Placement, Settings};
 use crate::{
     cache::{
         self,
@@ -92,6 +92,8 @@ pub enum MetaCommand {
         /// The log index at which this membership took effect; older reports are refused.
         as_of: u64,
     },
+    /// Stores where the replicas belong. The planner ignores a layout that is not for the active nodes.
+    SetLayout(Layout),
     /// Changes users or roles. A nearly full disk must not prevent a revocation, so it never counts as growth.
     Accounts(AccountChange),
     /// Changes topics or their subscriptions.
@@ -177,6 +179,7 @@ properties!(MetaCommand, {
     SetLifecycle { .. }                => V2,   false, true,      None, WEIGHT;
     RemoveNode { .. }                  => V2,   false, true,      None, WEIGHT;
     SetReplicas { .. }                 => V2,   false, true,      None, WEIGHT;
+    SetLayout(_)                       => V4,   false, true,      None, WEIGHT;
     Accounts(_)                        => V2,   false, true,      None, WEIGHT;
     Topics(change)                     => V3,   change.grows(), true,      None, WEIGHT;
     MoveTasks(_)                       => V4,   false, true,      None, WEIGHT;

@@ -2,12 +2,13 @@
 //!
 //! Invariants: both are pure functions of their arguments. A placement gives each shard distinct
 //! nodes, in as many zones as possible, and all nodes as equal numbers of replicas as that allows.
-//! It is computed once and stored in the meta shard; nobody recomputes it.
+//! Within these limits, few pairs of nodes share a shard. It is computed once and stored in the meta shard.
 //!
 //! Sources: Mirrokni, Thorup, Zadimoghaddam, "Consistent Hashing with Bounded Loads", 2016, for the
 //! bound on each node's load; shortest augmenting paths (Edmonds and Karp, 1972) where the bound
 //! and the zones together leave no free place on the ring.
 
+mod copysets;
 mod node_ring;
 pub mod planner;
 mod spread;
@@ -15,6 +16,7 @@ mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use copysets::Topology;
 use spread::{Item, Settled, Spread};
 use zones::Zones;
 
@@ -43,23 +45,16 @@ pub enum PlacementError {
 /// # Errors
 /// If there are fewer nodes than replicas of a shard.
 pub fn place(settings: &Settings, nodes: &[NodeRecord]) -> Result<Placement, PlacementError> {
-    let members: BTreeSet<NodeId> = nodes.iter().map(|node| node.node).collect();
+    let members: BTreeMap<_, _> = nodes.iter().map(|it| (it.node, it.zone.clone())).collect();
     if members.len() < settings.replication_factor as usize {
         return Err(PlacementError::TooFewNodes {
             nodes: members.len(),
             replication_factor: settings.replication_factor,
         });
     }
-    let zones = Zones::new(nodes.iter().map(|node| (node.node, node.zone.as_str())));
-    let items = (0..=settings.shards).map(ShardId).map(|shard| {
-        let want = desired_voters(settings, shard, members.len());
-        (shard, Item::new(want))
-    });
-    let items = items.collect();
-    let spread = Spread::new(zones, &members, &members, items);
-    let shards = spread
-        .settled()
-        .held
+    let empty = (0..=settings.shards).map(|shard| (ShardId(shard), BTreeSet::new()));
+    let shards = Topology::new(*settings, &members)
+        .grouped(&empty.collect())
         .into_iter()
         .map(|(shard, voters)| (shard, voters.into_iter().collect()))
         .collect();
@@ -98,6 +93,8 @@ pub fn preferred_leaders(placement: &Placement) -> BTreeMap<ShardId, NodeId> {
 
 /// Spreads leaders over the candidates of each shard with as few changes of the `present` ones as
 /// that takes. A shard without candidates gets no leader.
+///
+/// The data shards are spread first: the meta shard is nearly idle, so a node that led only that would be too.
 fn leaders(
     candidates: BTreeMap<ShardId, BTreeSet<NodeId>>,
     present: &BTreeMap<ShardId, NodeId>,
@@ -116,7 +113,19 @@ fn leaders(
         };
         (shard, item)
     });
-    Spread::new(zones, &nodes, &nodes, items.collect()).settled()
+    let mut items: BTreeMap<_, _> = items.collect();
+    let mut data = items.clone();
+    data.remove(&ShardId::META);
+    let mut first = Spread::new(zones.clone(), &nodes, &nodes, data).settled();
+    for (shard, held) in first.held {
+        items.entry(shard).or_default().held = held;
+    }
+    let mut all = Spread::new(zones, &nodes, &nodes, items).settled();
+    first.order.append(&mut all.order);
+    Settled {
+        held: all.held,
+        order: first.order,
+    }
 }
 
 fn leader_of_each(

@@ -78,6 +78,49 @@ pub struct Placement {
     pub learners: BTreeMap<ShardId, Vec<NodeId>>,
 }
 
+/// Where the replicas belong while these nodes are the active ones.
+///
+/// It is stored because the way to it leads through placements from which a new computation might choose another.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Layout {
+    /// The nodes, each with its zone.
+    pub nodes: BTreeMap<NodeId, String>,
+    /// The voters of each shard, all among these nodes.
+    pub shards: BTreeMap<ShardId, BTreeSet<NodeId>>,
+}
+
+impl Layout {
+    fn check(&self) -> Result<(), DecodeError> {
+        check_bounds(
+            "the number of nodes",
+            self.nodes.len() as u64,
+            0,
+            MAX_NODES as u64,
+        )?;
+        for zone in self.nodes.values() {
+            check_length("a zone", zone, 0, MAX_ZONE_BYTES)?;
+        }
+        for (shard, voters) in &self.shards {
+            check_bounds("a shard id", u64::from(shard.0), 0, u64::from(MAX_SHARDS))?;
+            let count = voters.len() as u64;
+            check_bounds(
+                "the number of a shard's voters",
+                count,
+                1,
+                u64::from(MAX_VOTERS),
+            )?;
+            if !voters.iter().all(|node| self.nodes.contains_key(node)) {
+                return Err(DecodeError::Inconsistent {
+                    what: "a voter is not among the nodes of its layout",
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+fields!(Layout { nodes, shards } check Self::check);
+
 impl Settings {
     /// Checks the bounds.
     ///

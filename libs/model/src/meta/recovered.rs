@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Founded, Meta, Placement};
+use super::{Founded, Layout, Meta, Placement};
 use crate::{
     codec::DecodeError,
     types::{
@@ -61,6 +61,7 @@ impl Meta {
                 shards: voters,
                 learners: BTreeMap::new(),
             },
+            layout: Layout::default(),
             last_node: old.last_node,
             revision: old.revision.saturating_add(1),
             lifecycles: BTreeMap::new(),

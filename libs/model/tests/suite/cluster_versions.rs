@@ -31,6 +31,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V4, 5, 82..=83),
     (ClusterVersion::V3, 8, 1..=3),
     (ClusterVersion::V4, META, 110..=110),
+    (ClusterVersion::V4, META, 120..=120),
     (ClusterVersion::V4, 5, 90..=90),
 ];
 

@@ -11,8 +11,8 @@ use std::{
 
 use futures::future::join_all;
 use lockstep_model::{
-    Answer, MetaAnswer, MetaQuery, NodeId, Query, ShardId,
-    meta::{ClusterView, NodeRecord},
+    Answer, Machine, MetaAnswer, MetaQuery, NodeId, Query, ShardId,
+    meta::{ClusterView, Layout, NodeRecord},
     placement::planner::{NodeState, Observed, ShardView},
 };
 use lockstep_proto::raft::v1 as pb;
@@ -64,6 +64,14 @@ pub(super) fn own_tables(router: &Router) -> Option<ClusterView> {
         return None;
     };
     view
+}
+
+fn own_layout(router: &Router) -> Option<Layout> {
+    let replica = router.replica(ShardId::META)?;
+    match &*replica.machine.read() {
+        Machine::Meta(meta) => meta.layout().cloned(),
+        Machine::Data(_) => None,
+    }
 }
 
 /// Remembers when each node answered last.
@@ -119,6 +127,7 @@ impl Witness {
                         (*shard, view)
                     })
                     .collect(),
+                layout: own_layout(router).unwrap_or_default(),
                 limit,
             },
             present: present(&reports),

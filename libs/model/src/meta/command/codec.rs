@@ -38,6 +38,7 @@ tagged!(MetaCommand, "meta command", {
     17 => RaiseVersion { version, prepared: count_within("number of nodes", 0..=MAX_NODES) },
     100 => Topics(change),
     110 => MoveTasks(change),
+    120 => SetLayout(layout),
 });
 
 /// A node that joins has no id yet.

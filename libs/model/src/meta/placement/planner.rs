@@ -6,8 +6,8 @@
 //! least more of them than before. A shard takes one step at a time, and at most
 //! [`Observed::limit`] shards move a replica at once.
 //!
-//! The target is recomputed each time from the present placement: replicas stay where they can, and
-//! move only to nodes with at least two replicas fewer.
+//! The target is the stored [`Layout`], if that is for the active nodes. Otherwise it is recomputed each time from the
+//! present placement: replicas stay where they can, and move only to nodes with at least two replicas fewer.
 //!
 //! Sources: Ongaro, "Consensus: Bridging Theory and Practice", 2014, section 4.2 (learners catch up
 //! before they vote) and 4.3 (joint changes).
@@ -21,8 +21,14 @@ use std::collections::BTreeMap;
 use advance::{Advance, Next, Urgency};
 pub use observed::{NodeState, Observed, Penalty, ShardView};
 
-use super::{leader_of_each, leaders};
-use crate::types::id::{NodeId, ShardId};
+use super::{
+    copysets::{Topology, Voters},
+    leader_of_each, leaders,
+};
+use crate::{
+    meta::record::Layout,
+    types::id::{NodeId, ShardId},
+};
 
 /// One change, requested from the shard's leader. It is safe to repeat, or to arrive late: the
 /// leader refuses it if the shard is no longer as observed.
@@ -136,6 +142,28 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// What is waited for.
     pub obstacles: Vec<Obstacle>,
+}
+
+/// The layout to store before the next plan, if the active nodes or their zones have changed.
+///
+/// A cluster gets its first one only when replicas have to move anyway, so an upgrade alone moves none. Health plays no
+/// part, so a node that keeps failing changes no layout.
+#[must_use]
+pub fn next_layout(observed: &Observed) -> Option<Layout> {
+    if !observed.lacks_layout() {
+        return None;
+    }
+    let nodes = observed.active_zones();
+    let topology = Topology::new(observed.settings, &nodes);
+    let views = observed.shards.iter();
+    let present: Voters = views
+        .map(|(shard, it)| (*shard, it.voters.clone()))
+        .collect();
+    if observed.layout.nodes.is_empty() && topology.balanced(&present) == present {
+        return None;
+    }
+    let shards = topology.grouped(&present);
+    Some(Layout { nodes, shards })
 }
 
 /// Plans the next steps. Call it again only when these are done or given up, because it does not

@@ -113,6 +113,18 @@ impl Spread {
 
     /// Removes surplus places, fills missing ones, and evens out the load.
     pub(super) fn settled(mut self) -> Settled {
+        self.complete();
+        self.balance();
+        self.finish()
+    }
+
+    /// Removes surplus places and fills missing ones, but moves none for the load's sake.
+    pub(super) fn completed(mut self) -> Settled {
+        self.complete();
+        self.finish()
+    }
+
+    fn complete(&mut self) {
         let shards: Vec<ShardId> = self.items.keys().copied().collect();
         for shard in &shards {
             self.trim(*shard);
@@ -120,7 +132,9 @@ impl Spread {
         for shard in &shards {
             self.fill(*shard);
         }
-        self.balance();
+    }
+
+    fn finish(self) -> Settled {
         let items = self.items.into_iter();
         Settled {
             held: items.map(|(shard, item)| (shard, item.held)).collect(),

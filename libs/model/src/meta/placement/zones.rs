@@ -11,6 +11,7 @@ use crate::types::id::NodeId;
 pub(super) struct Zone(usize);
 
 /// Which node is in which zone.
+#[derive(Clone)]
 pub(super) struct Zones {
     of: BTreeMap<NodeId, Zone>,
 }

@@ -63,3 +63,22 @@ fn a_recovered_cluster_has_the_newest_version_that_any_survivor_knew() {
     run(&mut meta, raise(3, &[1, 2, 3]));
     assert_eq!(recover(&meta, ClusterVersion::V2), ClusterVersion::V3);
 }
+
+#[test]
+fn a_layout_is_kept_from_version_4_on() {
+    let mut layout = Layout {
+        nodes: [(NodeId(1), "a".to_owned())].into(),
+        shards: [(ShardId(1), [NodeId(1)].into())].into(),
+    };
+    let (mut meta, set) = (founded(), MetaCommand::SetLayout(layout.clone()));
+    assert_eq!(decode_versioned(&encode_versioned(&set)), Ok(set.clone()));
+    run(&mut meta, set.clone());
+    assert_eq!(meta, founded());
+    run(&mut meta, raise(4, &[1, 2, 3]));
+    run(&mut meta, set);
+    assert_eq!(meta.layout(), Some(&layout));
+    assert_eq!(decode_versioned(&encode_versioned(&meta)), Ok(meta));
+
+    layout.nodes.clear();
+    assert!(decode_versioned::<Layout>(&encode_versioned(&layout)).is_err());
+}

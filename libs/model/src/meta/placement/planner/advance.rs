@@ -142,7 +142,11 @@ impl<'a> Advance<'a> {
         let added = target.difference(&view.voters).copied();
         let added = added.min_by_key(|node| {
             let removed = self.removal(view, target, Some(*node));
-            (self.company(view, *node, removed), *node)
+            (
+                self.company(view, *node, removed),
+                removed == Some(leader),
+                *node,
+            )
         });
         let removed = self.removal(view, target, added);
         if let Some(node) = added {
@@ -185,7 +189,7 @@ impl<'a> Advance<'a> {
     }
 
     /// The voter to remove next: a lost one, then a draining one, then one in the same zone as the
-    /// new node.
+    /// new node. The leader goes last, so that a shard that moves as a whole hands over once.
     fn removal(
         &self,
         view: &ShardView,
@@ -194,7 +198,8 @@ impl<'a> Advance<'a> {
     ) -> Option<NodeId> {
         view.voters.difference(target).copied().min_by_key(|node| {
             let company = added.map(|added| self.company(view, added, Some(*node)));
-            (self.observed.lifecycle(*node), company, *node)
+            let leads = view.leader == Some(*node);
+            (self.observed.lifecycle(*node), company, leads, *node)
         })
     }
 

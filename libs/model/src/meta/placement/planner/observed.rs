@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Obstacle;
 use crate::{
     meta::{
-        placement::desired_voters,
-        record::{Lifecycle, Settings},
+        placement::{copysets::Topology, desired_voters},
+        record::{Layout, Lifecycle, Settings},
     },
     types::id::{NodeId, ShardId},
 };
@@ -22,6 +22,8 @@ pub struct Observed {
     pub nodes: BTreeMap<NodeId, NodeState>,
     /// Every shard, the meta shard included.
     pub shards: BTreeMap<ShardId, ShardView>,
+    /// The layout that the meta shard has stored; empty if it has none.
+    pub layout: Layout,
     /// How many shards may move a replica at once, and how many may hand over leadership at once to
     /// spread it. 0: nothing new starts, but unfinished moves are completed, and leadership leaves
     /// draining nodes.
@@ -100,6 +102,22 @@ impl Observed {
         shards
             .filter(move |shard| seen.insert(*shard))
             .filter_map(|shard| Some((shard, self.shards.get(&shard)?)))
+    }
+
+    /// True if the active nodes are enough for copysets, and no layout is stored for them.
+    #[must_use]
+    pub fn lacks_layout(&self) -> bool {
+        let nodes = self.active_zones();
+        self.layout.nodes != nodes && Topology::new(self.settings, &nodes).has_copysets()
+    }
+
+    /// The zone of each active node.
+    pub(super) fn active_zones(&self) -> BTreeMap<NodeId, String> {
+        let active = self
+            .nodes
+            .iter()
+            .filter(|(_, it)| it.lifecycle == Lifecycle::Active);
+        active.map(|(node, it)| (*node, it.zone.clone())).collect()
     }
 
     /// What a node should become.

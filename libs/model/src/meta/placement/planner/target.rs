@@ -2,7 +2,7 @@
 //!
 //! Invariants: replicas that must not move now stay in the target, so every difference from the
 //! present placement is a permitted move. Among the placements that are as even as the zones allow,
-//! the target is one that takes few moves.
+//! the target is the stored layout, or else one that takes few moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,15 +26,31 @@ pub(super) fn target(observed: &Observed) -> Settled {
         .map(|(shard, view)| (*shard, item(observed, *shard, view)))
         .collect();
     let is_sound = |node: NodeId| observed.penalty(node) <= Penalty::AVOIDS;
-    if observed.nodes.keys().copied().all(is_sound) {
-        return spread(observed, items, |_| true);
+    let has_layout = observed.layout.nodes == observed.active_zones();
+    if has_layout {
+        for (shard, voters) in &observed.layout.shards {
+            if let Some(item) = items.get_mut(shard) {
+                steer(item, voters, |node| {
+                    observed.may_receive(node) && is_sound(node)
+                });
+            }
+        }
     }
-    let mut first = spread(observed, items.clone(), is_sound);
+    // Loads are uneven on the way to a layout. Evening them out would undo its moves.
+    let settle = if has_layout {
+        Spread::completed
+    } else {
+        Spread::settled
+    };
+    if observed.nodes.keys().copied().all(is_sound) {
+        return settle(spread(observed, items, |_| true));
+    }
+    let mut first = settle(spread(observed, items.clone(), is_sound));
     for (shard, item) in &mut items {
         item.held = first.held.remove(shard).unwrap_or_default();
         item.pinned.clone_from(&item.held);
     }
-    let mut rest = spread(observed, items, |_| true);
+    let mut rest = settle(spread(observed, items, |_| true));
     first.order.append(&mut rest.order);
     Settled {
         held: rest.held,
@@ -42,11 +58,22 @@ pub(super) fn target(observed: &Observed) -> Settled {
     }
 }
 
+/// Sends a shard to its voters in the layout, if it can go all the way now.
+fn steer(item: &mut Item, voters: &BTreeSet<NodeId>, receives: impl Fn(NodeId) -> bool) {
+    if voters.len() == item.want
+        && item.pinned.is_subset(voters)
+        && voters.difference(&item.held).copied().all(receives)
+    {
+        item.held.clone_from(voters);
+        item.pinned.clone_from(voters);
+    }
+}
+
 fn spread(
     observed: &Observed,
     items: BTreeMap<ShardId, Item>,
     receives: impl Fn(NodeId) -> bool,
-) -> Settled {
+) -> Spread {
     let nodes = observed.nodes.iter();
     let zones = Zones::new(nodes.map(|(node, state)| (*node, state.zone.as_str())));
     let active = |node: &NodeId| observed.lifecycle(*node) == Lifecycle::Active;
@@ -55,7 +82,7 @@ fn spread(
     let receivers = receivers
         .filter(|node| observed.may_receive(*node) && receives(*node))
         .collect();
-    Spread::new(zones, &members, &receivers, items).settled()
+    Spread::new(zones, &members, &receivers, items)
 }
 
 fn item(observed: &Observed, shard: ShardId, view: &ShardView) -> Item {

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::meta::record::{Lifecycle, MAX_VOTERS, Settings};
 
+mod copysets;
 mod scenarios;
 mod world;
 
@@ -305,9 +306,11 @@ fn live(seed: u64) -> usize {
     // Without failures there is no luck to end what would go round in circles.
     world.failures = random.below(40) * random.below(2);
     world.limit = 1 + random.below(5) as usize;
+    world.stores_layouts = random.chance(70);
     for _ in 0..random.below(30) {
         disturb(&mut world, kinds);
         for _ in 0..random.below(8) {
+            world.store_layout();
             let plan = plan(&world.observe());
             check_plan(&world, &plan);
             world.run(&plan);

@@ -79,6 +79,9 @@ pub(super) struct World {
     pub(super) copies: usize,
     /// How many leaderships were handed over.
     pub(super) handovers: usize,
+    /// As from cluster version 4 on.
+    pub(super) stores_layouts: bool,
+    layout: Layout,
     last_node: u64,
 }
 
@@ -107,6 +110,8 @@ impl World {
             failures: 0,
             copies: 0,
             handovers: 0,
+            stores_layouts: false,
+            layout: Layout::default(),
             last_node: 0,
         };
         for zone in zones {
@@ -236,6 +241,14 @@ impl World {
         }
     }
 
+    pub(super) fn store_layout(&mut self) {
+        if self.stores_layouts
+            && let Some(layout) = next_layout(&self.observe())
+        {
+            self.layout = layout;
+        }
+    }
+
     pub(super) fn observe(&self) -> Observed {
         let nodes = self.nodes.iter().map(|(id, node)| {
             let state = NodeState {
@@ -264,6 +277,7 @@ impl World {
             settings: self.settings,
             nodes: nodes.collect(),
             shards: shards.collect(),
+            layout: self.layout.clone(),
             limit: self.limit,
         }
     }
@@ -353,6 +367,7 @@ impl World {
         mut check: impl FnMut(&Self, &Plan),
     ) -> Option<usize> {
         for round in 0..most {
+            self.store_layout();
             let plan = plan(&self.observe());
             check(self, &plan);
             let is_certain =
