@@ -22,10 +22,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterId, NodeId, ShardId, VersionRange,
+    ClusterId, ClusterVersion, NodeId, ShardId, VersionRange,
     meta::{ClusterView, NodeRecord, Settings},
     placement,
-    ring::RING_VERSION,
+    ring::{RING_VERSION, ROUND_ROBIN_RING_VERSION},
 };
 use lockstep_proto::{cluster::v1::NodeSecurity, raft::v1 as pb};
 use parking_lot::Mutex;
@@ -453,7 +453,7 @@ impl Lobby {
 
     fn plan(&self, nodes: Vec<pb::ProbeResponse>) -> Result<Identity, FormationError> {
         let reported = nodes.iter().map(|node| node.lock_shards);
-        let settings = Settings {
+        let mut settings = Settings {
             shards: self.config.shards,
             lock_shards: LockShardChoice::of(&self.config).planned(reported),
             replication_factor: self.config.replication_factor,
@@ -467,6 +467,10 @@ impl Lobby {
                 "the initial nodes' releases share no cluster version: run one release on all";
             FormationError::Placement(words.to_owned())
         })?;
+        // Older releases would look for queues in the wrong shards, and cannot join a cluster of this version.
+        if version >= ClusterVersion::V4 {
+            settings.ring_version = ROUND_ROBIN_RING_VERSION;
+        }
         let nodes: Vec<_> = (1..)
             .zip(nodes)
             .map(|(id, node)| NodeRecord {

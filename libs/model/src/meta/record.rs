@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use crate::types::ring::{MAX_SHARDS, MIN_SHARDS};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, tagged},
+    queue::route::QueueShards,
     types::id::{NodeId, ShardId},
 };
 
@@ -34,7 +35,7 @@ pub struct Settings {
     pub lock_shards: u32,
     /// Replicas of each data shard: 1, 3 or 5.
     pub replication_factor: u32,
-    /// How keys are mapped to shards: [`crate::types::ring::RING_VERSION`] when the cluster was founded.
+    /// How keys and queues are mapped to shards: one of the versions in [`crate::types::ring`].
     pub ring_version: u32,
 }
 
@@ -122,6 +123,15 @@ impl Layout {
 fields!(Layout { nodes, shards } check Self::check);
 
 impl Settings {
+    /// What decides the shards of queues.
+    #[must_use]
+    pub const fn queue_shards(&self) -> QueueShards {
+        QueueShards {
+            count: self.shards,
+            ring_version: self.ring_version,
+        }
+    }
+
     /// Checks the bounds.
     ///
     /// # Errors

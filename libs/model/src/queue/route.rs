@@ -8,7 +8,7 @@ use super::id::{
 };
 use crate::types::{
     id::ShardId,
-    ring::{Kind, VIRTUAL_NODES, hash},
+    ring::{Kind, ROUND_ROBIN_RING_VERSION, VIRTUAL_NODES, hash},
 };
 
 /// The mapping from ordering keys to the partitions of a queue, as that from locks to shards: a queue that
@@ -78,13 +78,35 @@ pub fn partition_of_move(
     share(hash(Kind::Move, &parts), partitions)
 }
 
-/// The data shard, of 1..=`shards`, that a partition lives in. Those of a queue take shards one after
+/// What decides the shards of a cluster's queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueShards {
+    /// The number of data shards.
+    pub count: u32,
+    /// From the cluster's settings.
+    pub ring_version: u32,
+}
+
+/// The data shard that a partition lives in. Those of a queue take shards one after
 /// another, and begin anew when all have one: hashing each alone would put two of four on one shard in
 /// most queues.
+///
+/// A queue with few clients is busy only in its first partition, so first partitions take the shards in turn too. One
+/// shard is skipped every two laps: else queues that are created in pairs with their dead-letter queues would use only
+/// every second shard.
 #[must_use]
-pub fn shard_of_partition(queue: QueueId, partition: PartitionNumber, shards: u32) -> ShardId {
-    let shards = u64::from(shards.max(1));
-    let first = hash(Kind::Queue, &[&queue.0.to_be_bytes()]) % shards;
+pub fn shard_of_partition(
+    queue: QueueId,
+    partition: PartitionNumber,
+    shards: QueueShards,
+) -> ShardId {
+    let is_round_robin = shards.ring_version >= ROUND_ROBIN_RING_VERSION;
+    let shards = u64::from(shards.count.max(1));
+    let first = if is_round_robin {
+        queue.0 % shards + queue.0 / (2 * shards)
+    } else {
+        hash(Kind::Queue, &[&queue.0.to_be_bytes()]) % shards
+    };
     let shard = (first + u64::from(partition.0)) % shards + 1;
     // At most `shards`.
     ShardId(u32::try_from(shard).unwrap_or(1))
@@ -102,12 +124,34 @@ mod tests {
 
     use super::*;
 
+    fn shard(queue: u64, partition: u32, count: u32, ring_version: u32) -> ShardId {
+        let shards = QueueShards {
+            count,
+            ring_version,
+        };
+        shard_of_partition(QueueId(queue), PartitionNumber(partition), shards)
+    }
+
+    #[test]
+    fn queues_that_are_created_together_begin_on_different_shards() {
+        // The second is of queues that each have a dead-letter queue.
+        for (shards, step, most) in [(9, 1, 2), (8, 2, 3)] {
+            for first in 1..100 {
+                let mut counts: BTreeMap<ShardId, u32> = BTreeMap::new();
+                for queue in (first..).step_by(step).take(16) {
+                    *counts.entry(shard(queue, 0, shards, 2)).or_default() += 1;
+                }
+                assert!(counts.values().all(|it| *it <= most), "{first}: {counts:?}");
+            }
+        }
+    }
+
     #[test]
     fn the_partitions_of_a_queue_spread_over_the_shards() {
-        for queue in 1..200 {
+        for (queue, version) in (1..200).flat_map(|queue| [(queue, 1), (queue, 2)]) {
             let shards = |count, of| -> BTreeSet<ShardId> {
                 (0..count)
-                    .map(|number| shard_of_partition(QueueId(queue), PartitionNumber(number), of))
+                    .map(|number| shard(queue, number, of, version))
                     .collect()
             };
             assert_eq!(shards(4, 8).len(), 4);
@@ -150,8 +194,10 @@ mod tests {
             partition_of_producer(ProducerId(0x0123_4567_89ab_cdef), 8).0,
             partition_of_id(&id, 8).0,
             partition_of_move(source, MoveNumber(3), 8).0,
-            shard_of_partition(QueueId(7), PartitionNumber(2), 8).0,
+            shard(7, 2, 8, 1).0,
+            shard(7, 2, 8, 2).0,
+            shard(39, 2, 8, 2).0,
         ];
-        assert_eq!(places, [7, 6, 6, 1, 3]);
+        assert_eq!(places, [7, 6, 6, 1, 3, 2, 4]);
     }
 }

@@ -38,8 +38,11 @@ pub const MIN_SHARDS: u32 = 1;
 /// Most data shards of a cluster: bounds the tables that every node and every client keeps.
 pub const MAX_SHARDS: u32 = 1_024;
 
-/// The version of the mapping from keys to shards, kept in the cluster's settings.
+/// The version of the mapping from keys to shards.
 pub const RING_VERSION: u32 = 1;
+/// In the settings of clusters founded at cluster version 4 or later: queues take the shards in turn, not by a hash.
+/// Keys are mapped as in [`RING_VERSION`], so clients, which never compute a queue's shard, are still told that.
+pub const ROUND_ROBIN_RING_VERSION: u32 = 2;
 
 /// Points of each shard on the ring, and of each node on the ring of the placement. A shard's share
 /// of the keys then varies by about 8 % (the standard deviation falls with the square root).

@@ -158,7 +158,7 @@ async fn save_all(
         for (shard, last) in export.last_tokens() {
             put_last_token(parts, shard, last).await?;
         }
-        let end = export.send(source, shards, parts).await?;
+        let end = export.send(source, directory.settings, parts).await?;
         return put(parts, Part::End(end)).await;
     }
     for shard in (1..=shards).map(ShardId) {

@@ -5,7 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lockstep_model::{ClusterVersion, NodeId, backup::BackupId, meta::Lifecycle};
+use lockstep_model::{
+    ClusterVersion, NodeId, backup::BackupId, meta::Lifecycle, ring::RING_VERSION,
+};
 use lockstep_proto::cluster::v1 as pb;
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -309,7 +311,7 @@ fn placement(directory: &Directory) -> pb::WatchPlacementResponse {
                     .collect(),
             })
             .collect(),
-        ring_version: directory.settings.ring_version,
+        ring_version: RING_VERSION,
         lock_shards: directory.settings.lock_shards,
     }
 }

@@ -551,6 +551,7 @@ mod tests {
         queue::{
             Definition,
             id::{QueueId, QueueName},
+            route::QueueShards,
         },
     };
 
@@ -567,7 +568,13 @@ mod tests {
         let (_, events) = mpsc::channel(1);
         Consumer {
             id: ConsumerId(7),
-            queue: Arc::new(Queue::new(record, 1)),
+            queue: Arc::new(Queue::new(
+                record,
+                QueueShards {
+                    count: 1,
+                    ring_version: 1,
+                },
+            )),
             credit: Credit::new(4, window),
             places: Vec::new(),
             events,

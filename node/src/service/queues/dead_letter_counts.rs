@@ -74,7 +74,7 @@ async fn sent(router: &Router, source: &Queue) -> Option<u64> {
     let record = definitions::of_id(router, source.record.definition.dead_letter?)
         .await
         .ok()??;
-    let target = Queue::new(record, router.directory().settings.shards);
+    let target = Queue::new(record, router.directory().settings.queue_shards());
     let counts = by_partition(router, &target, Some(source.record.queue))
         .await
         .ok()?;

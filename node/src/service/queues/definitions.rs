@@ -18,7 +18,7 @@ use lockstep_model::{
     queue::{
         id::{PartitionNumber, QueueId, QueueName},
         query::QueueView,
-        route::{PartitionRing, shard_of_partition},
+        route::{PartitionRing, QueueShards, shard_of_partition},
     },
 };
 use parking_lot::Mutex;
@@ -40,7 +40,7 @@ pub struct Queue {
     pub record: QueueRecord,
     /// Where each key belongs.
     pub ring: PartitionRing,
-    shards: u32,
+    shards: QueueShards,
     /// Producers that this node has told where to go, since it looked the queue up.
     pub(super) located_producers: AtomicU64,
     /// The same of consumers.
@@ -50,7 +50,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(record: QueueRecord, shards: u32) -> Self {
+    pub(super) fn new(record: QueueRecord, shards: QueueShards) -> Self {
         Self {
             ring: PartitionRing::new(record.definition.partitions),
             record,
@@ -125,7 +125,7 @@ impl Definitions {
     /// Remembers a queue that was just read.
     pub fn remember(&self, router: &Router, record: QueueRecord) -> Arc<Queue> {
         let name = record.name.clone();
-        let mut queue = Queue::new(record, router.directory().settings.shards);
+        let mut queue = Queue::new(record, router.directory().settings.queue_shards());
         let mut known = self.known.lock();
         if let Some((_, before)) = known.get(&name) {
             queue.next_partition = Arc::clone(&before.next_partition);

@@ -167,7 +167,7 @@ impl Queues {
         dead_letter_sources::check_version(&router)?;
         let record = definitions::of_name(&router, name).await?;
         let record = record.ok_or(MoveTaskError::NoQueue("SourceArn"))?;
-        let queue = Queue::new(record, router.directory().settings.shards);
+        let queue = Queue::new(record, router.directory().settings.queue_shards());
         Ok((router, queue))
     }
 }

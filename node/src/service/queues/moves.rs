@@ -198,7 +198,7 @@ async fn deliver(
     let to = record.queue;
     let from = definitions::of_id(router, source.queue).await?;
     let from = from.as_ref().map_or("", |record| record.name.as_str());
-    let shards = router.directory().settings.shards;
+    let shards = router.directory().settings.queue_shards();
     let groups = by_partition(orders, source, record.definition.partitions);
     let (mut stored, mut too_large, mut is_refusing) = (Vec::new(), Vec::new(), false);
     for (number, orders) in groups {

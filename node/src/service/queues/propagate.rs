@@ -14,7 +14,7 @@ use lockstep_model::{
     queue::{
         Definition, Labels,
         id::{PartitionNumber, QueueId},
-        route::shard_of_partition,
+        route::{QueueShards, shard_of_partition},
     },
 };
 
@@ -34,7 +34,7 @@ pub async fn tell_shard(
     record: &QueueRecord,
     shard: ShardId,
 ) -> Result<(), Fault> {
-    let shards = router.directory().settings.shards;
+    let shards = router.directory().settings.queue_shards();
     let hosted = hosts(record, shards).remove(&shard).unwrap_or_default();
     let command = QueueCommand::Set {
         queue: record.queue,
@@ -49,7 +49,10 @@ pub async fn tell_shard(
 }
 
 /// Which shards host which partitions of a queue.
-fn hosts(record: &QueueRecord, shards: u32) -> BTreeMap<ShardId, BTreeSet<PartitionNumber>> {
+fn hosts(
+    record: &QueueRecord,
+    shards: QueueShards,
+) -> BTreeMap<ShardId, BTreeSet<PartitionNumber>> {
     let mut hosts: BTreeMap<ShardId, BTreeSet<_>> = BTreeMap::new();
     for partition in (0..record.definition.partitions).map(PartitionNumber) {
         let shard = shard_of_partition(record.queue, partition, shards);
@@ -72,7 +75,7 @@ pub async fn tell_definition(router: &Router, record: &QueueRecord) -> Result<()
 /// # Errors
 /// If one of them does not answer.
 pub async fn tell_hosts(router: &Router, record: &QueueRecord) -> Result<(), Fault> {
-    let hosts = hosts(record, router.directory().settings.shards);
+    let hosts = hosts(record, router.directory().settings.queue_shards());
     let shards = hosts.keys().map(|shard| tell_shard(router, record, *shard));
     join_all(shards).await.into_iter().collect()
 }
@@ -131,7 +134,7 @@ pub async fn conclude(router: &Router, record: &QueueRecord) -> Result<u64, Faul
 
 /// How many messages a closed queue has, dead ones among them. No more come: each shard is told first that it is closed.
 async fn count(router: &Router, record: &QueueRecord) -> Result<u64, Fault> {
-    let hosts = hosts(record, router.directory().settings.shards);
+    let hosts = hosts(record, router.directory().settings.queue_shards());
     let counts = hosts.into_keys().map(|shard| async move {
         tell_shard(router, record, shard).await?;
         let view = definitions::view(router, record.queue, shard).await?;

@@ -14,7 +14,7 @@ use lockstep_model::{
     ClusterVersion, FencingToken, MetaAnswer, MetaQuery, MetaRefusal, ShardId, Timestamp,
     backup::{BackupQuery, Found, Moment, Phase, Piece},
     cache::memory::WritePolicy,
-    meta::{NamespaceRecord, QueueRecord},
+    meta::{NamespaceRecord, QueueRecord, Settings},
     name::Name,
     page::MAX_PAGE,
     queue::{
@@ -154,9 +154,10 @@ impl Export {
     pub(super) async fn send(
         &self,
         mut source: Shards<'_>,
-        shards: u32,
+        settings: Settings,
         parts: &Sender,
     ) -> Result<pb::BackupEnd, Status> {
+        let shards = settings.shards;
         let mut out = PieceWriter { parts, offset: 0 };
         for records in self.queues.chunks(QUEUES_PER_PIECE) {
             out.write(&Piece::Queues(records.to_vec()), &[]).await?;
@@ -181,7 +182,7 @@ impl Export {
                     partition: PartitionId { queue, number },
                     after: Cursor::default(),
                 };
-                let shard = shard_of_partition(queue, number, shards);
+                let shard = shard_of_partition(queue, number, settings.queue_shards());
                 messages += self
                     .pages(&mut source, shard, &record.name, first, &mut out)
                     .await?;

@@ -167,7 +167,7 @@ impl Claim {
             }
             Piece::Messages { ref items, .. } if items.is_empty() => {}
             Piece::Messages { partition, .. } => {
-                let shards = directory.settings.shards;
+                let shards = directory.settings.queue_shards();
                 let shard = shard_of_partition(partition.queue, partition.number, shards);
                 import(shard, piece, bodies).await?;
             }

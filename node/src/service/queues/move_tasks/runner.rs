@@ -100,7 +100,7 @@ async fn run_one(router: &Router, authorizer: &Authorizer, task: &MoveTask) -> R
     {
         authorizer.adopt(accounts);
     }
-    let source = &Queue::new(record, router.directory().settings.shards);
+    let source = &Queue::new(record, router.directory().settings.queue_shards());
     let run = Run {
         router,
         authorizer,

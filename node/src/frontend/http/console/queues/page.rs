@@ -45,7 +45,7 @@ pub(in crate::frontend::http::console) async fn read(
 ) -> Result<Page, Fault> {
     let limit = u32::try_from(asked.rows.clamp(1, MAX_ROWS)).unwrap_or(1);
     let listed = listing::page(router, access, &asked.prefix, &asked.after, limit).await?;
-    let shards = router.directory().settings.shards;
+    let shards = router.directory().settings.queue_shards();
     let mut by_shard: BTreeMap<ShardId, BTreeSet<_>> = BTreeMap::new();
     for record in &listed.records {
         for number in 0..record.definition.partitions {
