@@ -352,9 +352,9 @@ impl Consumer {
                 let count = u32::try_from(all.deliveries.len()).unwrap_or(u32::MAX);
                 self.credit.delivered(place, count);
                 self.shares_turn = false;
-                let all = all.deliveries.into_iter();
-                let all = all.filter_map(|one| self.deliver(place, epoch, one));
-                let all: Vec<_> = all.collect();
+                let sent = all.deliveries.into_iter();
+                let mut all = Vec::with_capacity(sent.len());
+                all.extend(sent.filter_map(|one| self.deliver(place, epoch, one)));
                 // The others are not in hand a second time, or not at all: nobody will settle them.
                 let new = u32::try_from(all.len()).unwrap_or(u32::MAX);
                 self.credit.settled(count.saturating_sub(new));

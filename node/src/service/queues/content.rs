@@ -38,10 +38,12 @@ pub fn pack(message: &mut pb::Message) -> (Body, Bytes) {
 }
 
 fn join(envelope: &MessageEnvelope, data: &[u8]) -> (Body, Bytes) {
-    let mut out = BytesMut::with_capacity(LENGTH + envelope.encoded_len() + data.len());
+    let length = envelope.encoded_len();
+    let mut out = BytesMut::with_capacity(LENGTH + length + data.len());
     // A message is far below what 32 bits count.
-    out.put_u32_le(u32::try_from(envelope.encoded_len()).unwrap_or(u32::MAX));
-    out.put_slice(&envelope.encode_to_vec());
+    out.put_u32_le(u32::try_from(length).unwrap_or(u32::MAX));
+    // It fails only in a buffer that cannot grow.
+    let _grows = envelope.encode(&mut out);
     out.put_slice(data);
     let bytes = out.freeze();
     let body = Body {

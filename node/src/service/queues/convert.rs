@@ -245,12 +245,12 @@ pub fn queue(record: &QueueRecord, dead_letter: Option<QueueName>) -> pb::Queue 
     }
 }
 
-fn span(field: &str, value: u64) -> Result<Millis, Fault> {
+fn span(field: impl FnOnce() -> String, value: u64) -> Result<Millis, Fault> {
     if value <= MAX_SPAN.0 {
         Ok(Millis(value))
     } else {
         let words = format!("must be at most {} ms, a year", MAX_SPAN.0);
-        Err(Fault::invalid(field, words))
+        Err(Fault::invalid(field(), words))
     }
 }
 
@@ -271,12 +271,12 @@ pub fn message(at: usize, message: &pb::Message, body: Body) -> Result<NewMessag
     };
     let priority = u8::try_from(message.priority).unwrap_or(u8::MAX);
     let priority = MessagePriority::new(priority);
-    let ttl = span(&field("ttl_ms"), message.ttl_ms)?;
+    let ttl = span(|| field("ttl_ms"), message.ttl_ms)?;
     Ok(NewMessage {
         body,
         key,
         priority: priority.map_err(|error| bad("priority", error.to_string()))?,
-        delay: span(&field("delay_ms"), message.delay_ms)?,
+        delay: span(|| field("delay_ms"), message.delay_ms)?,
         ttl: (ttl.0 > 0).then_some(ttl),
         id,
         number: (message.number > 0).then_some(ProducerSequence(message.number)),
@@ -303,7 +303,7 @@ pub fn settlement(
     let settlement = match verdict {
         Some(Verdict::Ack(pb::Ack {})) => Settlement::Ack,
         Some(Verdict::Nack(pb::Nack { delay_ms, .. })) => Settlement::Nack {
-            delay: span(&field("nack.delay_ms"), delay_ms)?,
+            delay: span(|| field("nack.delay_ms"), delay_ms)?,
         },
         Some(Verdict::Reject(_)) => Settlement::Reject,
         Some(Verdict::GiveBack(pb::GiveBack {})) => Settlement::GiveBack,

@@ -249,7 +249,7 @@ impl Session<'_> {
     /// again once it is repaired or another replica leads.
     async fn deliver(&self, epoch: ConsumerEpoch, all: Vec<Delivery>) -> Result<(), Status> {
         let (mut entry, mut unreadable) = (LastEntry::default(), Vec::new());
-        let (mut ready, mut bytes, mut left_out) = (Vec::new(), 0, 0);
+        let (mut ready, mut bytes, mut left_out) = (Vec::with_capacity(all.len()), 0, 0);
         for delivery in all {
             let body = self
                 .replica

@@ -299,12 +299,13 @@ impl Publisher {
         messages: Vec<Incoming>,
     ) -> BTreeMap<PartitionNumber, Vec<Incoming>> {
         let partitions = queue.record.definition.partitions;
-        let anywhere = self.anywhere(router, queue);
+        let mut anywhere = None;
         let mut groups: BTreeMap<_, Vec<Incoming>> = BTreeMap::new();
         // Before version 4, a retry at an older node would have another id.
         let scopes_ids = sqs::is_fifo(queue.record.name.as_str())
             && sqs::deduplicates_by_group(&queue.record.definition)
             && router.directory().version() >= ClusterVersion::V4;
+        let mut room = messages.len();
         for mut incoming in messages {
             if scopes_ids {
                 sqs::scope_id(&mut incoming.message);
@@ -316,9 +317,13 @@ impl Publisher {
                 (Some(key), ..) => queue.ring.partition_of_key(key),
                 (None, Some(id), _) => partition_of_id(id, partitions),
                 (None, None, Some(producer)) => partition_of_producer(producer.id, partitions),
-                (None, None, None) => anywhere,
+                (None, None, None) => *anywhere.get_or_insert_with(|| self.anywhere(router, queue)),
             };
-            groups.entry(partition).or_default().push(incoming);
+            // Most requests go to one partition.
+            let group = groups
+                .entry(partition)
+                .or_insert_with(|| Vec::with_capacity(std::mem::take(&mut room)));
+            group.push(incoming);
         }
         groups
     }
@@ -432,8 +437,8 @@ fn read(
     messages: Vec<pb::Message>,
     producer: Option<Producer<'_>>,
 ) -> Result<Vec<Incoming>, Fault> {
-    let messages = messages.into_iter().enumerate();
-    let messages = messages.map(|(place, mut message)| {
+    let mut all = Vec::with_capacity(messages.len());
+    for (place, mut message) in messages.into_iter().enumerate() {
         let length = u32::try_from(message.data.len()).unwrap_or(u32::MAX);
         let (body, bytes) = content::pack(&mut message);
         let message = convert::message(place, &message, body)?;
@@ -441,14 +446,14 @@ fn read(
             let field = format!("messages[{place}].number");
             return Err(Fault::invalid(field, "needs producer_id"));
         }
-        Ok(Incoming {
+        all.push(Incoming {
             place,
             message,
             body: bytes,
             length,
-        })
-    });
-    messages.collect()
+        });
+    }
+    Ok(all)
 }
 
 fn check(request: &pb::PublishRequest) -> Result<(), Fault> {
@@ -463,8 +468,10 @@ fn check(request: &pb::PublishRequest) -> Result<(), Fault> {
         return Err(Fault::invalid("messages", words));
     }
     for (at, message) in request.messages.iter().enumerate() {
-        let found = crc32fast::hash(&message.data);
-        if message.checksum.is_some_and(|checksum| checksum != found) {
+        if message
+            .checksum
+            .is_some_and(|checksum| checksum != crc32fast::hash(&message.data))
+        {
             let words = "is not that of the data: it was damaged on its way; send it again";
             return Err(Fault::invalid(format!("messages[{at}].checksum"), words));
         }

@@ -3,6 +3,8 @@
 //! Invariant: a receipt names one lease of one message, for ever: when the lease is over it names nothing. Only one that
 //! a front end has extended by the sequence goes on naming the message.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 use lockstep_model::{
     codec::{Decode as _, Encode as _, Reader},
@@ -53,7 +55,10 @@ impl Receipt {
     ///
     /// # Errors
     /// If it is no receipt.
-    pub fn decode_extended(field: &str, bytes: &[u8]) -> Result<(Self, Option<Sequence>), Fault> {
+    pub fn decode_extended(
+        field: impl Display,
+        bytes: &[u8],
+    ) -> Result<(Self, Option<Sequence>), Fault> {
         let mut input = Reader::new(bytes);
         let read = |input: &mut Reader<'_>| {
             let receipt = Self {
@@ -71,7 +76,12 @@ impl Receipt {
             .ok()
             .flatten()
             .filter(|_| input.remaining() == 0);
-        receipt.ok_or_else(|| Fault::invalid(field, "must be the receipt of a delivery, unchanged"))
+        receipt.ok_or_else(|| {
+            Fault::invalid(
+                field.to_string(),
+                "must be the receipt of a delivery, unchanged",
+            )
+        })
     }
 }
 

@@ -386,7 +386,7 @@ pub fn settlements(
 ) -> Result<Vec<Said>, Fault> {
     let all = all.into_iter().enumerate().map(|(at, one)| {
         let (receipt, sequence) =
-            Receipt::decode_extended(&format!("settlements[{at}].receipt"), &one.receipt)?;
+            Receipt::decode_extended(format_args!("settlements[{at}].receipt"), &one.receipt)?;
         let (settlement, error) = convert::settlement(at, one.verdict, visibility)?;
         Ok(Said {
             receipt,
