@@ -126,8 +126,11 @@ impl Bodies {
     pub(crate) fn get(&self, sequence: Sequence) -> Option<Plain> {
         let (at, offset) = (sequence.0 / BLOCK, sequence.0 % BLOCK);
         let block = self.groups.get(&(at / GROUP))?.get(&at)?;
-        let mut spans = block.spans();
-        let span = spans.find(|span| offset < span.offset + span.count)?;
+        // Not `spans`, which would copy the lengths of each.
+        let (mut input, mut span) = (Reader::new(&block.bytes), Span::default());
+        while offset >= span.offset + span.count {
+            span = Span::read(&mut input, &span).ok()?;
+        }
         span.get(offset.checked_sub(span.offset)?)
     }
 
@@ -314,8 +317,11 @@ impl Span {
         check_bounds("ordinal of a body", ordinal, 0, u32::MAX.into())?;
         check_bounds("ordinal of a body", ordinal + count, 0, u32::MAX.into())?;
         let lengths = if header & EACH > 0 {
-            let lengths = (0..count).map(|_| u32::decode_from(input));
-            Lengths::Each(lengths.collect::<Result<_, _>>()?)
+            let mut lengths = Vec::with_capacity(count as usize);
+            for _ in 0..count {
+                lengths.push(u32::decode_from(input)?);
+            }
+            Lengths::Each(lengths)
         } else if header & LENGTH > 0 {
             Lengths::Same(Decode::decode_from(input)?)
         } else {

@@ -50,7 +50,7 @@ impl Queues {
     /// Takes a message out of all places, its lease too.
     pub(super) fn lift(&mut self, at: MessageAt) -> Option<Lifted> {
         let (id, sequence) = at;
-        let is_leased = self.leases.contains_key(&at);
+        let is_leased = self.end_lease(at);
         let row = if let Some(row) = self.rows.remove(&at) {
             let state = row.state(is_leased);
             self.index.note(at, &row, state, false);
@@ -68,7 +68,6 @@ impl Queues {
             partition.counts.subtract(row.state(is_leased));
             row
         };
-        self.end_lease(at);
         self.touched.insert(id);
         Some(Lifted { at, row })
     }
@@ -161,10 +160,10 @@ impl Queues {
         })
     }
 
-    /// The lease is over; where its message stands now is for the caller to say.
-    fn end_lease(&mut self, at: MessageAt) {
+    /// The lease is over; where its message stands now is for the caller to say. False if there was none.
+    fn end_lease(&mut self, at: MessageAt) -> bool {
         let Some(lease) = self.leases.remove(&at) else {
-            return;
+            return false;
         };
         let Lease {
             consumer,
@@ -179,6 +178,7 @@ impl Queues {
         if let Some(consumer) = self.consumers.get_mut(&(at.0, consumer)) {
             consumer.in_flight = consumer.in_flight.saturating_sub(1);
         }
+        true
     }
 
     /// The lease lasts until another time.

@@ -26,6 +26,14 @@ impl Queues {
         }
         self.hear_of(id, consumer);
         let counts = verdicts.iter().map(|verdict| {
+            // Nodes send one verdict for each delivery.
+            if verdict.from == verdict.to {
+                let Some(at) = self.leased(id, consumer, verdict.from) else {
+                    return 0;
+                };
+                self.settle_one(&definition, at, verdict.settlement);
+                return 1;
+            }
             let deliveries = self.deliveries_of(id, consumer, verdict.from);
             let meant: Vec<_> = deliveries
                 .take_while(|((.., number), _)| *number <= verdict.to)
