@@ -34,6 +34,7 @@ mod queues;
 mod redis;
 mod restart;
 mod routing;
+mod scaling;
 mod security;
 mod sessions;
 mod settings;
