@@ -71,10 +71,13 @@ impl Topology {
         if !self.has_copysets() {
             return self.balanced(present);
         }
-        let mut data = present.clone();
+        let mut data = self.with_replacements(present);
         let meta = data.remove(&ShardId::META).unwrap_or_default();
         let balanced = self.balanced(&data);
-        let regrouped = |priority| Some(assign(&data, &self.copysets(&data, &balanced, priority)?));
+        let regrouped = |priority| {
+            let copysets = self.copysets(&data, &balanced, priority)?;
+            Some(assign(&data, &copysets, self.lock_shards()))
+        };
         let candidates = [
             regrouped(Priority::FewPairs),
             regrouped(Priority::FewMoves),
@@ -91,9 +94,43 @@ impl Topology {
         candidates
             .into_iter()
             .filter(|(pairs, _)| *pairs <= tolerated)
-            .min_by_key(|(pairs, voters)| (moves(present, voters), *pairs))
+            .min_by_key(|(pairs, voters)| {
+                (
+                    self.most_lock_shards(voters),
+                    moves(present, voters),
+                    *pairs,
+                )
+            })
             .map(|(_, voters)| voters)
             .unwrap_or_default()
+    }
+
+    /// Puts empty nodes in the places of those that have left, which keeps the copysets as they are.
+    fn with_replacements(&self, present: &Voters) -> Voters {
+        let holders: BTreeSet<NodeId> = present.values().flatten().copied().collect();
+        let left = holders.difference(&self.nodes);
+        let replacements: BTreeMap<_, _> = left.zip(self.nodes.difference(&holders)).collect();
+        let replace = |node: &NodeId| replacements.get(node).map_or(*node, |new| **new);
+        let shards = present.iter();
+        shards
+            .map(|(shard, voters)| (*shard, voters.iter().map(replace).collect()))
+            .collect()
+    }
+
+    /// How many of the first shards have more work than the rest.
+    const fn lock_shards(&self) -> usize {
+        if self.settings.lock_shards < self.settings.shards {
+            self.settings.lock_shards as usize
+        } else {
+            0
+        }
+    }
+
+    /// The most lock shards that any node holds.
+    fn most_lock_shards(&self, voters: &Voters) -> usize {
+        let shards = voters.values().skip(1).take(self.lock_shards());
+        let held = |node| shards.clone().filter(|it| it.contains(node)).count();
+        self.nodes.iter().map(held).max().unwrap_or(0)
     }
 
     const fn factor(&self) -> usize {
@@ -179,11 +216,29 @@ fn affinity(shards: &[Copyset], chosen: &Copyset) -> BTreeMap<NodeId, (usize, us
     affinity
 }
 
-/// Gives each shard the copyset that has most of its replicas already. Among equals they take turns, which puts the
-/// first shards, those of locks, on different nodes.
-fn assign(present: &Voters, copysets: &[(Copyset, usize)]) -> Voters {
+/// Gives each lock shard the copyset with the fewest of them, and each other shard the one that has most of its replicas
+/// already. Among equals they take turns.
+fn assign(present: &Voters, copysets: &[(Copyset, usize)], lock_shards: usize) -> Voters {
     let mut given = vec![0; copysets.len()];
     let mut assigned = Voters::new();
+    let mut locks: BTreeMap<NodeId, usize> = BTreeMap::new();
+    for (shard, voters) in present.iter().take(lock_shards) {
+        let best = copysets
+            .iter()
+            .zip(&mut given)
+            .filter(|((_, room), given)| **given < *room)
+            .min_by_key(|((nodes, _), _)| {
+                let busiest = nodes.iter().filter_map(|node| locks.get(node)).max();
+                (busiest.copied(), Reverse(overlap(nodes, voters)))
+            });
+        if let Some(((nodes, _), given)) = best {
+            *given += 1;
+            assigned.insert(*shard, nodes.clone());
+            for node in nodes {
+                *locks.entry(*node).or_default() += 1;
+            }
+        }
+    }
     let factor = copysets.first().map_or(0, |(nodes, _)| nodes.len());
     for kept in (0..=factor).rev() {
         for (shard, voters) in present {

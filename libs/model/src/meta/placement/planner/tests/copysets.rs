@@ -9,7 +9,11 @@ fn zones_of(letters: &str) -> Vec<String> {
 }
 
 fn founded(letters: &str, shards: u32) -> World {
-    let mut world = World::new(1, settings(shards, 3), &zones_of(letters));
+    let settings = Settings {
+        lock_shards: 3,
+        ..settings(shards, 3)
+    };
+    let mut world = World::new(1, settings, &zones_of(letters));
     world.limit = 4;
     world.stores_layouts = true;
     world
@@ -82,6 +86,7 @@ fn fatal_pairs_grow_with_the_nodes_and_not_with_their_square() {
                 fatal_pairs(&grown),
             ];
             let case = format!("{pattern}, {nodes} nodes: {pairs:?} pairs, {moved} of 101 moved");
+            println!("{case}");
             assert!(pairs.iter().all(|pairs| *pairs <= 2 * nodes), "{case}");
             assert!(moved <= 40, "{case}");
         }
@@ -143,11 +148,17 @@ fn a_node_with_a_fault_gets_its_part_of_a_layout_only_once_it_is_healthy() {
 }
 
 #[test]
-fn the_first_shards_share_no_node() {
+fn three_lock_shards_share_none_of_nine_nodes() {
     for letters in NINE {
-        let world = founded(letters, 18);
-        let voters = (1..=3).flat_map(|shard| &world.shards[&ShardId(shard)].voters);
-        assert_eq!(voters.collect::<BTreeSet<_>>().len(), 9, "{letters}");
+        for founders in [3, 9] {
+            let mut world = founded(&letters[..founders], 18);
+            for zone in zones_of(&letters[founders..]) {
+                world.join(&zone);
+                settle(&mut world);
+            }
+            let voters = (1..=3).flat_map(|shard| &world.shards[&ShardId(shard)].voters);
+            assert_eq!(voters.collect::<BTreeSet<_>>().len(), 9, "{letters}");
+        }
     }
 }
 
