@@ -45,6 +45,7 @@ use crate::{
     cluster::router::{Router, unexpected},
     error::{fault::Fault, reason::Reason},
     process::config::QueueDefaults,
+    process::repoll::Repoll,
     service::{
         context::EntryPoint,
         queues::propagate::{self, queue_reply},
@@ -409,7 +410,8 @@ impl QueueServer {
         let access = call.access().clone();
         let router = self.entry.router()?;
         let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
-        tokio::spawn(publish_all(self.clone(), router, access, request, answers));
+        let publishing = publish_all(self.clone(), router, access, request, answers);
+        tokio::spawn(Repoll::new(Box::pin(publishing)));
         Ok(ReceiverStream::new(outgoing))
     }
 

@@ -29,6 +29,7 @@ use crate::{
     auth::{Access, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    process::repoll::Repoll,
     service::{
         connected::{Client, Listed},
         drain::{Drain, stopping},
@@ -90,7 +91,7 @@ pub fn serve(
             };
             session.run(requests, stop, &drain).await
         };
-        if let Err(fault) = served.await {
+        if let Err(fault) = Repoll::new(Box::pin(served)).await {
             let _ = answers.send(Err(fault.into())).await;
         }
     });
