@@ -33,6 +33,9 @@ use crate::{
     security::{Bearer, Security, SecurityError},
 };
 
+/// Largest HTTP/2 frame that a node may send. It writes large frames without copying them.
+const MAX_FRAME_BYTES: u32 = 128 << 10;
+
 /// The way of calls to a node.
 pub(crate) type Way = InterceptedService<Channel, Bearer>;
 
@@ -157,6 +160,7 @@ impl Channels {
             .connect_timeout(self.connect_timeout)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
+            .max_frame_size(MAX_FRAME_BYTES)
             .keep_alive_while_idle(true);
         match &self.security {
             None => endpoint.connect_lazy(),

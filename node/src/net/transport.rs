@@ -45,8 +45,8 @@ const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Open streams allowed on one client connection: sessions and calls.
 const MAX_STREAMS: u32 = 16_384;
-/// Largest frame: HTTP/2's default, so that a small message waits little behind a large one.
-const MAX_FRAME_BYTES: u32 = 16 << 10;
+/// Largest frame: each costs a system call, and a small message waits behind one for 1 ms at 1 Gbit/s.
+const MAX_FRAME_BYTES: u32 = 128 << 10;
 /// All headers of a call: room for a large JWT.
 const MAX_HEADER_BYTES: u32 = 16 << 10;
 /// Streams that are reset before they were read, or for a protocol error. A connection with more is closed

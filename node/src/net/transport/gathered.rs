@@ -24,6 +24,8 @@ use crate::process::adaptive_yield::AdaptiveYield;
 
 /// Bytes that are sent without waiting for more: beyond this a system call costs little beside its bytes.
 const MOST: usize = 64 << 10;
+/// A write of this size is not worth copying. It is above HTTP/2's default frame, of which several still go together.
+const LARGE: usize = 20 << 10;
 /// Room that is kept for the next bytes: many connections are idle.
 const KEPT: usize = 4 << 10;
 
@@ -88,13 +90,18 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for Gathered<Io> {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if self.held.len() >= MOST {
+        let bytes = parts.iter().map(|part| part.len()).sum();
+        if bytes >= LARGE || self.held.len() >= MOST {
             ready!(self.poll_send(cx))?;
         }
+        if bytes >= LARGE {
+            return Pin::new(&mut self.io).poll_write_vectored(cx, parts);
+        }
+        self.held.reserve(bytes);
         for part in parts {
             self.held.extend_from_slice(part);
         }
-        Poll::Ready(Ok(parts.iter().map(|part| part.len()).sum()))
+        Poll::Ready(Ok(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -216,6 +223,14 @@ mod tests {
         theirs.read_exact(&mut heard).await.unwrap();
         assert!(heard.iter().copied().eq(0..TASKS));
         assert_eq!(*writes.lock(), [usize::from(TASKS)]);
+    }
+
+    #[tokio::test]
+    async fn a_large_write_does_not_overtake_what_is_held() {
+        let (mut connection, _theirs, writes) = connection();
+        connection.write_all(&[1; 3]).await.unwrap();
+        connection.write_all(&vec![2; LARGE]).await.unwrap();
+        assert_eq!(*writes.lock(), [3, LARGE]);
     }
 
     #[tokio::test]
