@@ -80,20 +80,31 @@ pub async fn line_memory(keys: u32, figures: &mut Figures) -> anyhow::Result<()>
     let home = cluster.leader_of(1).await.context("no home")?;
     let agent = (home + 1) % cluster.size();
     let cache = lockstep.namespace(Policy::Back).client(agent)?;
+    // A busy node takes a line for each miss only while the namespace has a near cache.
+    let near = cache.clone().with_near_cache(1 << 10);
+    near.put("near", &VALUE[..]).await?;
+    near.get("near").await?;
+    let lines = async || anyhow::Ok(cluster.metrics(agent).await?.sum("lockstep_cache_lines"));
     let read = async |keys: Vec<Key>| cache.get_many(keys).await.map(drop);
     in_batches(keys..keys.saturating_add(WARM_KEYS), &read).await?;
     let before = (
         resident(cluster, agent).await?,
         resident(cluster, home).await?,
     );
+    let lines_before = lines().await?;
     in_batches(0..keys, &read).await?;
+    let added = lines().await? - lines_before;
+    ensure!(
+        added > f64::from(keys) / 2.0,
+        "{keys} reads took only {added} lines"
+    );
     ensure!(
         cluster.leader_of(1).await == Some(home),
         "the home has moved"
     );
-    let line = (resident(cluster, agent).await? - before.0) / f64::from(keys);
+    let line = (resident(cluster, agent).await? - before.0) / added;
     figures.judge("memory_per_line", line, "bytes", Goal::at_most(160.0));
-    let entry = (resident(cluster, home).await? - before.1) / f64::from(keys);
+    let entry = (resident(cluster, home).await? - before.1) / added;
     figures.note("memory_per_line_at_home", entry, "bytes");
     Ok(())
 }
