@@ -13,7 +13,7 @@ readonly lane_clients=4
 readonly sharing_the_operator=(
     'authority'
     'plugin roles queue cache grow user tenants redis accounts backup_volume bad_specs namespace backup'
-    'scale roll services kill volume stop'
+    'roll services kill volume stop'
     'missing_secret scaled_by_hand sidecar denied_policy quota bad_image deleted_objects foreign foreign_objects'
     'tls issuer given to_tls manifests report recover protection platform'
     'disaster remedies storage_class'
@@ -28,7 +28,7 @@ readonly with_own_operators=(
 # So does this one, and its twenty clusters would starve those of any other lane.
 readonly alone=idle
 # These need all of Kubernetes, or a quiet machine. The first five begin without Lockstep installed.
-readonly first_stage='example pages from_d300cc9 from_38f53c1 install create lock roll_image partition_gaps nearly_full isolated'
+readonly first_stage='example pages from_d300cc9 from_38f53c1 install create lock scale roll_image partition_gaps nearly_full isolated'
 readonly last_stage='partition zones releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
 
 run_stages() {
