@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import signal
+from typing import Any
 
 import pytest
 from cluster import Cluster
@@ -36,6 +37,23 @@ async def test_what_is_published_is_consumed_once_settled(client: aio.Client, na
             await delivery.ack()
         assert await queue.depth() == aio.Depth(0, 0, 0, 0)
         assert await consumer.receive(timeout=0.1) is None
+
+
+async def test_a_deletion_whose_answer_is_lost_succeeds(
+    client: aio.Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queue, ask = client.queue(name), client._nodes.ask
+    await queue.create()
+
+    async def lose_answer(*arguments: Any) -> None:
+        await ask(*arguments)
+        monkeypatch.undo()
+        raise RefusedError("no answer", reason="UNKNOWN_OUTCOME")
+
+    monkeypatch.setattr(client._nodes, "ask", lose_answer)
+    await queue.delete()
+    with pytest.raises(RefusedError, match="QUEUE_NOT_FOUND"):
+        await queue.delete()
 
 
 async def test_a_managed_queue_is_deleted_only_by_force(client: aio.Client, name: str) -> None:

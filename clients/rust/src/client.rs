@@ -5,6 +5,7 @@
 mod backup;
 mod call;
 pub(crate) mod compare;
+mod deletion;
 mod look;
 mod nodes;
 mod upgrade;

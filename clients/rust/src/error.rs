@@ -24,7 +24,7 @@ pub use self::{
 };
 pub(crate) use self::{
     reason::Disposition,
-    refusal::{Failure, unexpected},
+    refusal::{Failure, may_have_run, unexpected},
 };
 use crate::{address::AddressError, security::SecurityError};
 

@@ -133,7 +133,11 @@ impl Queues {
             if_empty,
         };
         self.client
-            .unary(QueueServiceClient::delete_queue, request)
+            .delete(
+                self.client.request_timeout(),
+                QueueServiceClient::delete_queue,
+                request,
+            )
             .await?;
         Ok(())
     }

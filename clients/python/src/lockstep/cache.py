@@ -41,6 +41,8 @@ __all__ = ["Cache", "Caller", "Entry", "Load", "RedisSettings", "Version", "Writ
 _HITS_PER_YIELD = 64
 # How long deleting a namespace may take at least, in seconds: a node answers after two, and has a third of this.
 _DELETING = 10.0
+# What the client waits in the node's place if that answer is lost, in seconds.
+_DELETION_LEASE = 2.5
 _MAX_KEY_BYTES = 1_024
 _MAX_TTL = 365 * 24 * 3_600
 
@@ -131,7 +133,8 @@ class Cache:
         """Delete the namespace with all its keys; with `force`, even if something else manages it."""
         manager = (await self._describe()).namespace.manager if force else ""
         request, nodes = cache.DeleteNamespaceRequest(name=self.namespace, manager=manager), self._caller.nodes
-        await nodes.call(CACHE.DeleteNamespace, request, limit=max(_DELETING, nodes.request_timeout))
+        if not await nodes.delete(CACHE.DeleteNamespace, request, limit=max(_DELETING, nodes.request_timeout)):
+            await asyncio.sleep(_DELETION_LEASE)
 
     def with_near_cache(self, capacity: int) -> Self:
         """The same keys, of which up to `capacity` bytes are kept in this process and read without the network.

@@ -21,11 +21,12 @@ use crate::{
     error::{Reason, RequestError},
     locks::view::Page,
     millis::{millis, to_millis},
-    placement::Key,
 };
 
 /// How long deleting one may take at least: nodes answer after two seconds, when none shows its keys any more.
 const DELETING: Duration = Duration::from_secs(10);
+/// What the client waits in the node's place if that answer is lost.
+const DELETION_LEASE: Duration = Duration::from_millis(2_500);
 
 /// The namespaces of a cluster's cache; created by [`Client::namespaces`]. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -251,13 +252,12 @@ impl Namespaces {
             manager,
         };
         let limit = self.client.request_timeout().max(DELETING);
-        let deleted = self.client.unary_for(
-            limit,
-            &Key::Any,
-            CacheServiceClient::delete_namespace,
-            request,
-        );
-        deleted.await?;
+        let deleted = self
+            .client
+            .delete(limit, CacheServiceClient::delete_namespace, request);
+        if deleted.await?.is_none() {
+            tokio::time::sleep(DELETION_LEASE).await;
+        }
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a transaction is sent again only if it has surely changed nothing.
 
-use std::{error::Error as _, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use lockstep_model::cache::id::Version;
@@ -11,7 +11,6 @@ use lockstep_proto::cache::v1::{
     operation_result::Result as Answer,
 };
 use tokio::time::{Instant, timeout_at};
-use tonic::{Code, Status};
 
 use super::{
     Cache, CacheEntry, Written, entry,
@@ -20,7 +19,7 @@ use super::{
 };
 use crate::{
     cache_pipe::odd_answer,
-    error::{Reason, RequestError, ServerError, cache::CacheError},
+    error::{RequestError, cache::CacheError, may_have_run},
     placement::Key,
 };
 
@@ -228,15 +227,6 @@ impl Transaction {
             }
         })?
     }
-}
-
-fn may_have_run(status: &Status) -> bool {
-    let reason = ServerError::from_status(status).reason;
-    if !reason.as_str().is_empty() {
-        return reason == Reason::UnknownOutcome;
-    }
-    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
-    status.code() != Code::Unimplemented && !causes.any(|cause| cause.is::<tonic::ConnectError>())
 }
 
 fn result(answer: Answer) -> Result<OperationResult, CacheError> {

@@ -396,6 +396,16 @@ impl From<Failure> for DowngradeError {
     }
 }
 
+/// True if the request that failed so may have been carried out.
+pub(crate) fn may_have_run(status: &Status) -> bool {
+    let reason = ServerError::from_status(status).reason;
+    if !reason.as_str().is_empty() {
+        return reason == Reason::UnknownOutcome;
+    }
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    status.code() != Code::Unimplemented && !causes.any(|cause| cause.is::<tonic::ConnectError>())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

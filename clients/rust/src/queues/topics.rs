@@ -115,7 +115,10 @@ impl Topics {
     async fn delete_as(&self, name: &str, manager: String) -> Result<(), RequestError> {
         let name = name.to_owned();
         let request = wire::DeleteTopicRequest { name, manager };
-        let deleted = self.client.unary(TopicServiceClient::delete_topic, request);
+        let limit = self.client.request_timeout();
+        let deleted = self
+            .client
+            .delete(limit, TopicServiceClient::delete_topic, request);
         deleted.await.map(drop)
     }
 

@@ -3,7 +3,13 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use lockstep_harness::cluster::{ClusterOptions, with_cluster};
+use lockstep_client::NamespaceSettings;
+use lockstep_harness::{
+    cluster::{ClusterOptions, with_cluster},
+    link::Link,
+};
+
+use crate::clients::connect_to;
 
 /// Each node is asked alone. `second` knows the namespace before each change.
 const SCRIPT: &str = r#"
@@ -34,6 +40,28 @@ async fn another_node_sees_a_new_namespace_and_a_new_policy() -> anyhow::Result<
         let said = cluster.script(SCRIPT, cluster.dir()).await?;
         let seen = ["recreated", "local"].map(|key| said.matches(key).count());
         ensure!(seen == [2, 1], "{said}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_whose_answer_is_lost_succeeds() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("lost-deletion").with_shards(1);
+    with_cluster(options, Duration::from_secs(120), async |cluster| {
+        let link = Link::start(cluster.addresses(0)?.client).await?;
+        let client = connect_to([link.address().to_string()]).await?;
+        let namespaces = client.namespaces();
+        namespaces
+            .create("a", &NamespaceSettings::default())
+            .await?;
+        // The node answers a lease after the name has gone.
+        let lose_answer = async {
+            while namespaces.describe("a").await.is_ok() {}
+            link.sever();
+        };
+        tokio::join!(namespaces.delete("a"), lose_answer).0?;
+        ensure!(namespaces.delete("a").await.is_err(), "deleted twice");
         Ok(())
     })
     .await

@@ -171,6 +171,17 @@ class Nodes:
                 limited = limited if clock.now() >= deadline else None
             await asyncio.sleep(max(0, min(pause, deadline - clock.now())))
 
+    async def delete(self, method: Method, request: Any, *, limit: float | None = None) -> bool:
+        """Delete by name. False if a retry found the name gone, after an attempt whose answer was lost."""
+        in_doubt = asyncio.Event()
+        try:
+            await self.call(method, request, limit=limit, on_doubt=in_doubt.set)
+        except RefusedError as error:
+            if in_doubt.is_set() and error.reason in ("QUEUE_NOT_FOUND", "TOPIC_NOT_FOUND", "NAMESPACE_NOT_FOUND"):
+                return False
+            raise
+        return True
+
     async def ask(self, address: str, method: Method, request: Any, patience: float) -> Any:
         """Ask one node once. `UnreachableError` says that nothing was sent."""
         channel = self._channels.to(address)

@@ -144,7 +144,7 @@ class Queue:
         """
         manager = (await self._describe()).queue.manager if force else ""
         request = queue.DeleteQueueRequest(name=self.name, manager=manager, if_empty=if_empty)
-        await self._nodes.call(QUEUES.DeleteQueue, request)
+        await self._nodes.delete(QUEUES.DeleteQueue, request)
 
     async def depth(self) -> Depth:
         """How many messages it has."""

@@ -51,7 +51,7 @@ class Topic:
     async def delete(self, *, force: bool = False) -> None:
         """Delete the topic; with `force`, even if something else manages it. The queues keep their messages."""
         manager = (await self.describe()).manager if force else ""
-        await self._nodes.call(TOPICS.DeleteTopic, queue.DeleteTopicRequest(name=self.name, manager=manager))
+        await self._nodes.delete(TOPICS.DeleteTopic, queue.DeleteTopicRequest(name=self.name, manager=manager))
 
     async def describe(self) -> TopicInfo:
         """Its subscriptions."""
