@@ -17,6 +17,9 @@ use crate::{
     queues::scenario::{Load, Scenario as QueueScenario},
 };
 
+/// The cache's callers share so many clients in every set-up, so that a connection carries as many of them.
+const CLIENTS: usize = 3;
+
 /// The size of a cluster, written as `NODES:SHARDS`.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
@@ -77,7 +80,7 @@ pub(super) async fn of_cache(options: &Options, samples: &mut Samples) -> anyhow
         let scenario = Scenario {
             mix: Mix::Uniform,
             clients: usize::from(options.callers) * setup.nodes,
-            nodes: setup.nodes,
+            nodes: CLIENTS,
             rate: None,
         };
         workload::fill(&store, scenario.mix.keys().count()).await?;
