@@ -6,6 +6,7 @@
 //! Invariants: a child's lower bound is at most its first key, and above all keys of the children before it. Leaves are
 //! at one depth. Every node but the root has [`MIN_ITEMS`] or more, and none is full between two calls.
 
+mod batch;
 mod page;
 
 use std::{ops::Bound, slice, sync::Arc};

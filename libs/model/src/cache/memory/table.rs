@@ -49,6 +49,15 @@ impl RowTable {
         self.find(key.namespace(), key.name())
     }
 
+    /// As [`Self::find`] for each, and faster.
+    pub(super) fn find_all<'k>(
+        &self,
+        keys: impl Iterator<Item = (NamespaceId, &'k [u8])>,
+    ) -> impl Iterator<Item = Option<RowRef<'_>>> {
+        let lookups = keys.map(|(namespace, name)| (self.trees.get(&namespace), name));
+        CowTree::get_all(lookups).map(|row| row.map(PackedRow::read))
+    }
+
     pub(super) fn has_rows(&self, namespace: NamespaceId) -> bool {
         self.trees.contains_key(&namespace)
     }

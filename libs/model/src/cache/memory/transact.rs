@@ -101,9 +101,12 @@ impl Memory {
         collections: Vec<CollectionWrite>,
         bodies: &dyn BodySource,
     ) -> Result<(), CacheRefusal> {
-        for (key, step) in &transaction.0 {
+        let keys = transaction
+            .0
+            .keys()
+            .map(|key| (key.namespace(), key.name()));
+        for ((key, step), row) in transaction.0.iter().zip(self.rows.find_all(keys)) {
             self.check_namespace(key.namespace())?;
-            let row = self.rows.get(key);
             let version = row.map_or(Version::NONE, |row| row.version);
             let found = row.is_some_and(|row| row.has_value()).then_some(version);
             if found != step.expected || step.write.is_some_and(|it| it.version <= version) {

@@ -82,6 +82,19 @@ impl Memory {
         self.rows.find(namespace, name)
     }
 
+    /// As [`Self::row`] for each, and faster.
+    pub fn rows_of(
+        &self,
+        namespace: NamespaceId,
+        names: &[&[u8]],
+    ) -> impl Iterator<Item = Option<RowRef<'_>>> {
+        let is_there = self.namespaces.contains_key(&namespace);
+        let rows = self
+            .rows
+            .find_all(names.iter().map(move |name| (namespace, *name)));
+        rows.map(move |row| row.filter(|_| is_there))
+    }
+
     /// What a key holds.
     #[must_use]
     pub fn get(&self, key: &CacheKey) -> KeyView {
@@ -101,10 +114,13 @@ impl Memory {
     /// What a program finds in a key. A short value is loaded if it is inline.
     #[must_use]
     pub fn found(&self, key: &CacheKey) -> Found {
-        self.rows.get(key).map_or_else(Found::default, |mut row| {
-            row.inline = row.inline.filter(|it| it.len() <= MAX_PRELOADED_BYTES);
-            row.found()
-        })
+        preloaded(self.rows.get(key))
+    }
+
+    /// As [`Self::found`] for each, and faster.
+    pub fn found_all(&self, keys: &[CacheKey]) -> impl Iterator<Item = Found> {
+        let keys = keys.iter().map(|key| (key.namespace(), key.name()));
+        self.rows.find_all(keys).map(preloaded)
     }
 
     /// The keys with a prefix, ascending and not loaded. Those that were deleted lately or are being loaded are among them.
@@ -196,6 +212,13 @@ impl Memory {
             .filter_map(|(_, row)| Some(row.body?.index))
             .min()
     }
+}
+
+fn preloaded(row: Option<RowRef<'_>>) -> Found {
+    row.map_or_else(Found::default, |mut row| {
+        row.inline = row.inline.filter(|it| it.len() <= MAX_PRELOADED_BYTES);
+        row.found()
+    })
 }
 
 impl RowRef<'_> {

@@ -54,10 +54,29 @@ impl<T: Keyed> Page<T> {
     /// The position of a key, or else where it belongs.
     #[inline]
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
+        self.search_from(key, self.rank(key))
+    }
+
+    /// Loads the heads into the CPU's cache.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        let lines = self.heads.iter().step_by(16).chain(self.heads.last());
+        std::hint::black_box(lines.fold(0, |all, head| all ^ head));
+    }
+
+    /// How many heads are below the key's.
+    #[inline]
+    pub(super) fn rank(&self, key: &[u8]) -> usize {
         let head = head(key, self.prefix);
         // Counting has no branches and is vectorized, which beats a binary search of this size.
         let below: u32 = self.heads.iter().map(|it| u32::from(*it < head)).sum();
-        let below = below as usize;
+        below as usize
+    }
+
+    /// As [`Self::search`], given the key's rank.
+    #[inline]
+    pub(super) fn search_from(&self, key: &[u8], below: usize) -> Result<usize, usize> {
+        let head = head(key, self.prefix);
         let rest = self.items.get(below..).unwrap_or_default();
         let heads = self.heads.get(below..self.items.len()).unwrap_or_default();
         let ties = heads.iter().take_while(|it| **it == head).count();

@@ -90,6 +90,10 @@ fn it_and_its_clones_agree_with_a_plain_map() {
         }
         assert!(both.0.is_empty());
         assert_eq!(clones.iter().map(|it| height(&it.0.root)).max(), Some(3));
+        let keys: Vec<_> = (0..=KEYS).map(key).collect();
+        let trees = clones.iter().map(|it| Some(&it.0)).chain([None]).cycle();
+        let lookups = trees.zip(keys.iter().map(Vec::as_slice));
+        assert!(CowTree::get_all(lookups.clone()).eq(lookups.map(|(tree, key)| tree?.get(key))));
         for clone in clones {
             clone.compare_from(Bound::Unbounded, usize::MAX);
         }

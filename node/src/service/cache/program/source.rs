@@ -53,8 +53,7 @@ impl Source {
         for keys in keys.chunks(LOOKUPS_AT_ONCE) {
             let pending = self.pending.lock();
             self.home.memory(|memory| {
-                for key in keys {
-                    let mut found = memory.found(key);
+                for (key, mut found) in keys.iter().zip(memory.found_all(keys)) {
                     if let Some(newer) = pending.find(key, &found) {
                         found = newer.clone();
                         self.is_speculative.store(true, Relaxed);

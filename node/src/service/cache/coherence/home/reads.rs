@@ -44,8 +44,8 @@ impl ShardHome {
                 .ok()
                 .filter(|it| it.one_shard)?;
             let mut entries = Vec::with_capacity(names.len());
-            for name in names {
-                entries.push(match memory.row(namespace, name) {
+            for row in memory.rows_of(namespace, names) {
+                entries.push(match row {
                     Some(row) => entry(row, time)?,
                     None => Entry::default(),
                 });
