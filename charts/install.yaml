@@ -2077,6 +2077,19 @@ spec:
                         type: object
                     type: object
                 type: object
+              lockShards:
+                description: |-
+                  How many of the data shards keep locks and sessions. Default 1, which is fastest until locks keep one node
+                  busy. A cluster that is created with an image before 0.3.0 keeps them in all shards. Cannot be set, changed or
+                  removed later.
+                format: uint32
+                maximum: 1024.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: lockShards is fixed when the cluster is created
+                  rule: self == oldSelf
               log:
                 default:
                   filter: info,openraft=warn
@@ -4380,4 +4393,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 981677452 445711
+# Checksum: 3038083785 447103

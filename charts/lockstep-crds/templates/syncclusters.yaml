@@ -1270,6 +1270,21 @@ spec:
                         type: object
                     type: object
                 type: object
+              lockShards:
+                description: |-
+                  How many of the data shards keep locks and sessions. Default 1, which is fastest until locks keep one node
+                  busy. A cluster that is created with an image before 0.3.0 keeps them in all shards. Cannot be set, changed or
+                  removed later.
+                format: uint32
+                maximum: 1024.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
+                x-kubernetes-validations:
+                - message: lockShards is fixed when the cluster is created
+                  rule: self == oldSelf
+{{- end }}
               log:
                 default:
                   filter: info,openraft=warn
