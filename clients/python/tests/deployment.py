@@ -13,10 +13,11 @@ import subprocess
 import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from balancer import Balancer
-from cluster import NODES, Cluster, program, serve
+from cluster import NODES, Cluster, program, serve, until
 
 # Seconds between two probes of a node, and for its answer.
 PROBE_INTERVAL = 0.25
@@ -56,11 +57,15 @@ class Deployment(Cluster):
             threading.Thread(target=self._probe, args=(at,), daemon=True).start()
 
     def user(self, name: str, *rules: str) -> User:
-        """Add a user with rules such as `queue use orders*`."""
+        """Add a user with rules such as `queue use orders*`, and wait until every node knows it. All must run."""
         self.ctl("user", "add", name, *(f"--allow={rule}" for rule in rules))
         token_file = self._pki / f"{name}.token"
         token_file.write_text(self.ctl("token", "new", name))
-        return self._user(name, token_file)
+        user = self._user(name, token_file)
+        # A change waits only a second for a slow node.
+        for address in self.http_addresses:
+            until(f"{address} knows {name}", partial(self._knows, address, user))
+        return user
 
     def certificate(self, user: User) -> Path:
         """Issue a client certificate, and return the directory with `tls.crt` and `tls.key`."""
@@ -94,6 +99,12 @@ class Deployment(Cluster):
             "NODE_EXTRA_CA_CERTS": str(self.ca),
         }
         return User(name, token, token_file, environment)
+
+    def _knows(self, address: str, user: User) -> bool:
+        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {user.token}"}
+        with contextlib.closing(http.client.HTTPSConnection(address, timeout=60, context=self.tls)) as connection:
+            connection.request("POST", "/lockstep.auth.v1.AuthService/WhoAmI", "{}", headers)
+            return connection.getresponse().status == http.client.OK
 
     def _probe(self, at: int) -> None:
         connection = http.client.HTTPSConnection(self.http_addresses[at], timeout=PROBE_TIMEOUT, context=self.tls)
