@@ -298,8 +298,8 @@ async fn kill9_at_every_restart_point() -> anyhow::Result<()> {
             "snapshot-build-chunk",
             "snapshot-switch",
             "vote-saved",
-            "snapshot-install-chunk",
-            "snapshot-install-switch",
+            // In one absence: a leader that has sent a snapshot keeps its log for a minute.
+            "snapshot-install-chunk snapshot-install-switch",
         ]
         .into_iter()
         .enumerate()
@@ -314,10 +314,12 @@ async fn kill9_at_every_restart_point() -> anyhow::Result<()> {
                 // Far behind: what it lacks is in no log any more.
                 advance(cluster, (victim + 1) % 3, 12 * SNAPSHOT_ENTRIES).await?;
             }
-            cluster.spawn_with(victim, &[("LOCKSTEP_CRASH_AT", point)])?;
-            let status = cluster.wait_exit(victim, STEP).await;
-            let status = status.with_context(|| format!("{point} was not reached"))?;
-            ensure!(!status.success(), "{point}: the node ended with {status}");
+            for point in point.split(' ') {
+                cluster.spawn_with(victim, &[("LOCKSTEP_CRASH_AT", point)])?;
+                let status = cluster.wait_exit(victim, STEP).await;
+                let status = status.with_context(|| format!("{point} was not reached"))?;
+                ensure!(!status.success(), "{point}: the node ended with {status}");
+            }
             cluster.restart(victim).await.with_context(|| point)?;
             let back = work.now();
             work.serving(back).await.with_context(|| point)?;
