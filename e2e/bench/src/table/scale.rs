@@ -2,19 +2,24 @@
 //!
 //! Invariant: every set-up has as many callers for each node, as if each were used to the same degree.
 
-use std::{fmt, str::FromStr, time::Duration};
+use std::{fmt, process::Command, str::FromStr, time::Duration};
 
+use anyhow::{Context as _, ensure};
 use lockstep_harness::cluster::ClusterOptions;
 
 use super::{Options, cache, queues, samples::Samples};
 use crate::{
     cache::{
         scenario::{Mix, Scenario},
-        store::lockstep::{Lockstep, Policy},
+        store::{
+            Store as _,
+            lockstep::{Lockstep, Policy},
+        },
         workload,
     },
-    peer,
+    peer::{self, Peer as _},
     queues::scenario::{Load, Scenario as QueueScenario},
+    usage::ProcessId,
 };
 
 /// The cache's callers share so many clients in every set-up, so that a connection carries as many of them.
@@ -57,9 +62,23 @@ impl fmt::Display for Setup {
     }
 }
 
+/// Lets the load run first, as on a machine of its own. Nine nodes would starve it, and then be measured half idle.
+fn lower_priority(nodes: &[ProcessId]) -> anyhow::Result<()> {
+    // By process group, which includes all threads.
+    let groups = nodes.iter().map(|node| node.0.to_string());
+    let output = Command::new("renice")
+        .args(["-n", "10", "-g"])
+        .args(groups)
+        .output()
+        .context("running renice")?;
+    ensure!(output.status.success(), "renice failed: {output:?}");
+    Ok(())
+}
+
 pub(super) async fn of_queues(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
     for setup in &options.setups {
         let mut lockstep = peer::Lockstep::with_options(0, setup.cluster()).await?;
+        lower_priority(lockstep.servers())?;
         let scenario = QueueScenario {
             load: Load::Producers(usize::from(options.callers) * setup.nodes),
             queues: 16,
@@ -77,6 +96,7 @@ pub(super) async fn of_cache(options: &Options, samples: &mut Samples) -> anyhow
     for setup in &options.setups {
         let lockstep = Lockstep::start(setup.cluster()).await?;
         let store = lockstep.namespace(Policy::Lockstep);
+        lower_priority(store.servers())?;
         let scenario = Scenario {
             mix: Mix::Uniform,
             clients: usize::from(options.callers) * setup.nodes,
