@@ -422,15 +422,16 @@ async fn a_lost_disk_founds_no_second_cluster() -> anyhow::Result<()> {
 
         cluster.kill(2).await?;
         cluster.wipe(2)?;
+        held.renew().await.context("two of three")?;
+
+        // Before the wiped node starts: a majority would copy the shards to it, and then it may vote.
+        cluster.kill(1).await?;
         cluster.spawn(2)?;
         until("the wiped node answers", STEP, || async {
             let health = cluster.http(2, "/healthz").await;
             health.map_err(|error| error.to_string())
         })
         .await?;
-        held.renew().await.context("two of three")?;
-
-        cluster.kill(1).await?;
         for node in [0, 2] {
             let refused = request.refused_by(cluster, node).await?;
             ensure!(refused.is_ok(), "one of three and a wiped one: {refused:?}");
