@@ -91,6 +91,8 @@ def pytest(folder: str, report: Path, arguments: Sequence[str], missing: str | N
         *plugins,
         f"--timeout={TEST_LIMIT}",
         f"--junit-xml={report}",
+        # By default the last three runs stay, with 130 MB for each node that a test has started.
+        "--override-ini=tmp_path_retention_policy=failed",
         "--verbose",
     ]
     environment = {"PYTHONPATH": str(ROOT / "clients/python/tests"), "PYTHONUNBUFFERED": "1"}
