@@ -98,6 +98,8 @@ pub struct Pod {
     pub spec_image: String,
     /// Its node has run, and ended.
     pub has_crashed: bool,
+    /// One of its containers has restarted, perhaps moments ago. Between two crashes a pod may be ready.
+    pub is_restarting: bool,
     /// Its `initial_nodes` names more than pod 0.
     pub has_second_seed: bool,
 }

@@ -20,7 +20,7 @@ use crate::{
         plan::STUCK_AFTER,
     },
     crd::v1alpha1::SyncCluster,
-    pod_status::{is_crash_looping, stuck},
+    pod_status::{containers, is_crash_looping, stuck},
 };
 
 /// Most events that are read about pods that are not created: the controller repeats one for each pod.
@@ -68,9 +68,12 @@ impl Sight<'_> {
         let away = self
             .memory
             .count_away(self.cluster, &here, &uids.collect(), &away);
+        let restarted = pods.values().filter(|pod| restarts(pod) > 0);
+        let counts: Vec<_> = restarted.map(|pod| (pod.uid(), restarts(pod))).collect();
+        let since_restart = self.memory.count_settled(self.cluster, "restarts", &counts);
         let observed = pods.iter().map(|(ordinal, pod)| {
-            let away = away.get(ordinal).copied();
-            (*ordinal, observe_pod(pod, pod_image(pod, set), away))
+            let (image, away) = (pod_image(pod, set), away.get(ordinal).copied());
+            (*ordinal, observe_pod(pod, image, away, since_restart))
         });
         observed.collect()
     }
@@ -144,7 +147,13 @@ impl Sight<'_> {
     }
 }
 
-fn observe_pod(pod: &KubePod, image: String, away: Option<Duration>) -> Pod {
+/// `since_restart` is for how long this operator has seen no container of the cluster restart.
+pub(super) fn observe_pod(
+    pod: &KubePod,
+    image: String,
+    away: Option<Duration>,
+    since_restart: Duration,
+) -> Pod {
     Pod {
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         version: pod.metadata.resource_version.clone().unwrap_or_default(),
@@ -164,8 +173,14 @@ fn observe_pod(pod: &KubePod, image: String, away: Option<Duration>) -> Pod {
         image: is_running(pod).then(|| image.clone()),
         spec_image: image,
         has_crashed: has_crashed(pod),
+        is_restarting: restarts(pod) > 0 && since_restart < STUCK_AFTER,
         has_second_seed: pod.spec.as_ref().is_some_and(has_second_seed),
     }
+}
+
+fn restarts(pod: &KubePod) -> i64 {
+    let all = pod.status.iter().flat_map(containers);
+    all.map(|one| i64::from(one.restart_count)).sum()
 }
 
 fn has_crashed(pod: &KubePod) -> bool {

@@ -1,9 +1,14 @@
 //! The state of pods is read correctly.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::Pod as KubePod;
 use serde_json::{Value, json};
 
-use super::{doors, pods::phase};
+use super::{
+    doors,
+    pods::{observe_pod, phase},
+};
 use crate::controllers::cluster::observed::PodPhase;
 
 fn pod(name: &str, metadata: Value, status: Value) -> KubePod {
@@ -20,6 +25,17 @@ fn read(metadata: Value, status: Value) -> PodPhase {
 
 fn ready(status: &str) -> Value {
     json!([{"type": "Ready", "status": status, "lastTransitionTime": "2026-01-01T00:09:00Z"}])
+}
+
+#[test]
+fn a_ready_pod_is_restarting_until_its_containers_have_stayed_up() {
+    for (restarts, seconds, expected) in [(0, 0, false), (1, 29, true), (1, 30, false)] {
+        let side = json!({"name": "side", "image": "x", "imageID": "", "ready": true, "restartCount": restarts});
+        let status = json!({"conditions": ready("True"), "containerStatuses": [side]});
+        let pod = pod("demo-0", json!({}), status);
+        let seen = observe_pod(&pod, String::new(), None, Duration::from_secs(seconds));
+        assert_eq!(seen.is_restarting, expected, "{restarts}, {seconds}");
+    }
 }
 
 #[test]

@@ -169,9 +169,11 @@ impl Situation<'_> {
         if is_careful && !self.members.is_settled && self.members.obstacles.is_empty() {
             return Some(Step::Wait(Waiting::Balancing(Vec::new())));
         }
-        let mut pods = self.observed.pods.values();
-        let has_begun = pods.any(|pod| !is_outdated(self.set, pod));
-        (has_begun && self.observed.steady < self.desired.roll_delay)
+        let is_early = self.observed.steady < self.desired.roll_delay;
+        let is_ready = pod.phase == PodPhase::Ready;
+        let pods = self.observed.pods.values();
+        pods.filter(|other| !is_outdated(self.set, other))
+            .any(|updated| is_early || (is_ready && is_careful && updated.is_restarting))
             .then_some(Step::Wait(Waiting::RolloutDelay))
     }
 

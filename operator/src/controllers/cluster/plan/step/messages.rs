@@ -65,7 +65,7 @@ impl fmt::Display for Waiting {
             ),
             Self::RolloutDelay => write!(
                 out,
-                "the next step of the roll waits for spec.rollout.delay"
+                "the next step of the roll waits for spec.rollout.delay, or for a restarted container to stay up"
             ),
             Self::Restoring => write!(out, "a Job restores the backup"),
             Self::CheckingImage(image) => write!(out, "a pod checks what {image} supports"),

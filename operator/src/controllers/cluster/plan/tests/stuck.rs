@@ -20,6 +20,20 @@ fn a_pod_that_is_being_created_is_no_lost_machine() {
     world.assert_as_wanted();
 }
 
+/// A sidecar without a readiness probe makes its pod ready at each of its starts.
+#[test]
+fn a_template_whose_pod_is_ready_between_two_crashes_goes_no_further() {
+    let world = World::running(3);
+    let reason = |restarting| {
+        let mut observed = world.observe();
+        observed.pods.get_mut(&1).unwrap().revision = "older".to_owned();
+        observed.pods.get_mut(&restarting).unwrap().is_restarting = true;
+        plan(&world.desired, &observed).step.reason()
+    };
+    assert_eq!(reason(2), "RolloutDelay");
+    assert_eq!(reason(1), "PodRestarted");
+}
+
 #[test]
 fn a_first_template_that_starts_nobody_is_corrected() {
     let mut world = World::new(3);

@@ -41,6 +41,7 @@ impl World {
                     spec_image: pod.image.clone(),
                     has_second_seed: true,
                     has_crashed: !self.can_open(*ordinal),
+                    is_restarting: false,
                 },
             )
         });
