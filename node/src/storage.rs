@@ -105,6 +105,7 @@ use self::{
     directory::format::Marked,
     log::log_reader::ShardLog,
     machine::Machines,
+    snapshots::snapshot_store::SnapshotWorker,
 };
 
 /// What a node says whose storage has stopped.
@@ -143,6 +144,9 @@ pub(crate) struct Shared {
     scratch: PathBuf,
     marked: Marked,
     inline: InlineAllowance,
+    snapshot_worker: SnapshotWorker,
+    /// A node hashes one state at a time.
+    hashing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Shared {

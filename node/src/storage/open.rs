@@ -226,23 +226,22 @@ impl Storage {
             Arc::clone(&shards),
         )
         .map_err(refused(dir))?;
-        let claims = Claims::default();
-        let shared = Shared {
+        let shared = Arc::new(Shared {
             writer,
             collector,
             records,
             space,
             stats,
-            claims,
+            claims: Claims::default(),
             machines: super::Machines::default(),
             shards,
             scratch: layout.scratch,
             marked,
             inline: super::InlineAllowance::new(),
-        };
-        Ok(Self {
-            shared: Arc::new(shared),
-        })
+            snapshot_worker: super::SnapshotWorker::default(),
+            hashing: Arc::default(),
+        });
+        Ok(Self { shared })
     }
 }
 

@@ -20,7 +20,7 @@ use lockstep_model::{
     snapshot::Point,
 };
 use parking_lot::Mutex;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::task::spawn_blocking;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::MachineHandle;
@@ -33,9 +33,6 @@ use crate::{
 const FROZEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// After so long an unchanged state is hashed again, because memory can fail too.
 const MAX_AGE: Duration = Duration::from_secs(3_600);
-
-/// A node hashes one state at a time.
-static HASHING: Semaphore = Semaphore::const_new(1);
 
 /// The hash of a state.
 pub type Digest = u128;
@@ -157,8 +154,9 @@ impl MachineHandle {
         };
         // A replica that stops does not wait for its hash.
         let core = Arc::downgrade(&self.0);
+        let hashing = Arc::clone(&self.0.shared.hashing);
         drop(self);
-        let turn = HASHING.acquire().await.map_err(io::Error::other)?;
+        let turn = hashing.lock_owned().await;
         let hash = move || {
             let _turn = turn;
             let mut hasher = Hasher(Xxh3::new());

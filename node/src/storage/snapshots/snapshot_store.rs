@@ -31,7 +31,7 @@ use lockstep_model::{DecodeError, ShardId};
 use tokio::{sync::Mutex, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::chunks::Content;
+pub(crate) use self::{chunks::Content, worker::SnapshotWorker};
 pub use self::incoming::{Incoming, SnapshotId};
 use self::{chunks::add_chunks, incoming::Partial};
 use super::{
@@ -168,7 +168,7 @@ impl SnapshotStore {
         content: impl Content,
     ) -> Result<Kept, io::Error> {
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let stored = worker::run(move || {
+        let stored = self.shared.snapshot_worker.run(move || {
             store_chunks(
                 &shared.records,
                 shard,
@@ -199,7 +199,7 @@ impl SnapshotStore {
         };
         *partial = None;
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let stored = worker::run(move || {
+        let stored = self.shared.snapshot_worker.run(move || {
             let current =
                 current_head(&shared.records, shard)?.filter(|head| head.meta.last_log_id == after);
             current

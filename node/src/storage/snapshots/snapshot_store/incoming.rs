@@ -10,7 +10,7 @@ use lockstep_model::{DecodeError, codec::Reader, snapshot};
 use tokio::{sync::OwnedMutexGuard, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
-use super::{Origin, SnapshotStore, add_chunks, begin_generation, current_head, worker};
+use super::{Origin, SnapshotStore, add_chunks, begin_generation, current_head};
 use crate::{
     raft::types::SnapshotMeta,
     storage::{
@@ -132,7 +132,7 @@ impl Incoming {
         let table = Bytes::from(std::mem::replace(&mut partial.buffer, rest));
         let (shared, shard) = (Arc::clone(&self.store.shared), self.store.shard);
         let head = partial.head.clone();
-        let stored = worker::run(move || {
+        let stored = self.store.shared.snapshot_worker.run(move || {
             let (records, scratch) = (&shared.records, &shared.scratch);
             add_chunks(records, shard, head, &table, scratch, Origin::Received)
         });

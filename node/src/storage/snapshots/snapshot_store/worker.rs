@@ -8,7 +8,7 @@
 use std::{
     io,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{LazyLock, mpsc},
+    sync::{OnceLock, mpsc},
     thread,
 };
 
@@ -16,8 +16,14 @@ use tokio::task::spawn_blocking;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Holds at most one job of each replica.
-static JOBS: LazyLock<io::Result<mpsc::Sender<Job>>> = LazyLock::new(|| {
+/// Its thread starts with the first job, and ends after it is dropped.
+#[derive(Default)]
+pub(crate) struct SnapshotWorker {
+    /// Holds at most one job of each replica.
+    jobs: OnceLock<io::Result<mpsc::Sender<Job>>>,
+}
+
+fn start() -> io::Result<mpsc::Sender<Job>> {
     let (jobs, queued) = mpsc::channel::<Job>();
     thread::Builder::new()
         .name("snapshots".to_owned())
@@ -28,22 +34,24 @@ static JOBS: LazyLock<io::Result<mpsc::Sender<Job>>> = LazyLock::new(|| {
             }
         })?;
     Ok(jobs)
-});
+}
 
-/// Runs a job after those that came before.
-pub(super) async fn run<T: Send + 'static>(
-    job: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<T> {
-    let wait = move || {
-        let jobs = JOBS
-            .as_ref()
-            .map_err(|error| io::Error::other(error.to_string()))?;
-        let (done, result) = mpsc::channel();
-        // Either failure closes the channel of the result.
-        let _ = jobs.send(Box::new(move || drop(done.send(job()))));
-        result
-            .recv()
-            .map_err(|_| io::Error::other("the thread that writes snapshots has panicked"))
-    };
-    spawn_blocking(wait).await.map_err(io::Error::other)?
+impl SnapshotWorker {
+    /// Runs a job after those that came before.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let jobs = self.jobs.get_or_init(start).as_ref().cloned();
+        let jobs = jobs.map_err(|error| io::Error::other(error.to_string()))?;
+        let wait = move || {
+            let (done, result) = mpsc::channel();
+            // Either failure closes the channel of the result.
+            let _ = jobs.send(Box::new(move || drop(done.send(job()))));
+            result
+                .recv()
+                .map_err(|_| io::Error::other("the thread that writes snapshots has panicked"))
+        };
+        spawn_blocking(wait).await.map_err(io::Error::other)?
+    }
 }
