@@ -228,7 +228,7 @@ impl WaitExpiry {
         }
         let (replica, under_way) = (Arc::clone(replica), Arc::clone(&self.under_way));
         tokio::spawn(async move {
-            propose(&replica, Command::Expire).await;
+            propose_expiry(&replica).await;
             under_way.store(false, Ordering::Release);
             replica.clock.changed.notify_one();
         });
@@ -268,9 +268,11 @@ fn look_after_sessions(replica: &Arc<Replica>) {
     }
 }
 
-async fn propose(replica: &Replica, command: Command) {
-    if let Err(error) = replica.execute(Request::Command(command)).await {
+/// Pauses after a failure: a leader without a lease refuses at once, and the deadline stays due.
+async fn propose_expiry(replica: &Replica) {
+    if let Err(error) = replica.execute(Request::Command(Command::Expire)).await {
         tracing::debug!(shard = %replica.shard, %error, "a chore failed; retrying");
+        sleep(TICK).await;
     }
 }
 
@@ -308,7 +310,7 @@ async fn expire(replica: &Replica, mut sessions: Vec<SessionId>) {
 
 #[cfg(test)]
 mod tests {
-    use futures::future::join_all;
+    use futures::{FutureExt as _, future::join_all};
 
     use super::*;
     use crate::{replica::clock::KeepAlive, server::replica_host::tests::Alone};
@@ -321,6 +323,16 @@ mod tests {
         assert!(lead.is_over(Some(vote(6))), "node 2 may have led in term 5");
         assert!(lead.is_over(None));
         assert!(!Lead::Follows.is_over(None) && !Lead::Follows.is_over(Some(vote(4))));
+    }
+
+    #[tokio::test]
+    async fn a_refused_expiry_is_not_repeated_at_once() {
+        let alone = Alone::start().await;
+        let successor = lockstep_model::NodeId(2);
+        alone.replica.hand_over(successor).await.unwrap();
+        let refusal = alone.command(Command::Expire).now_or_never();
+        assert!(matches!(refusal, Some(Err(_))));
+        assert_eq!(propose_expiry(&alone.replica).now_or_never(), None);
     }
 
     /// One entry of the log each would take seconds.
