@@ -22,7 +22,7 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use lockstep_model::{NodeId, ShardId};
-use openraft::errors::{InitializeError, RaftError};
+use openraft::errors::{Fatal, InitializeError, RaftError};
 use parking_lot::Mutex;
 use tokio::{
     task::{JoinSet, spawn_blocking},
@@ -182,7 +182,12 @@ impl ReplicaHost {
     fn begin(&self) {
         for replica in self.router.replicas() {
             let preferred = self.router.directory().preferred_leader(replica.shard);
-            let began = first_members(self.identity.clone(), replica, preferred);
+            let identity = self.identity.clone();
+            let began = async move {
+                if let Err(error) = first_members(&identity, &replica, preferred).await {
+                    tracing::error!(shard = %replica.shard, %error, "the group cannot begin");
+                }
+            };
             tokio::spawn(self.stop.clone().run_until_cancelled_owned(began));
         }
     }
@@ -363,7 +368,11 @@ impl ReplicaHost {
 /// Gives a new group its first members. Every founder does this with the same members, which Raft
 /// allows. The preferred leader does it first, because whoever starts the group stands for
 /// election.
-async fn first_members(identity: Identity, replica: Arc<Replica>, preferred: Option<NodeId>) {
+async fn first_members(
+    identity: &Identity,
+    replica: &Replica,
+    preferred: Option<NodeId>,
+) -> anyhow::Result<()> {
     if preferred != Some(identity.node) {
         sleep(BEGIN_ANYWAY).await;
     }
@@ -379,8 +388,11 @@ async fn first_members(identity: Identity, replica: Arc<Replica>, preferred: Opt
         Ok(()) => tracing::info!(shard = %replica.shard, "began"),
         // It has a log, so the group was already started, here or elsewhere.
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-        Err(error) => tracing::error!(shard = %replica.shard, %error, "the group cannot begin"),
+        // It has moved to a node that joined meanwhile.
+        Err(RaftError::Fatal(Fatal::Stopped)) => {}
+        Err(error) => return Err(error.into()),
     }
+    Ok(())
 }
 
 #[cfg(test)]

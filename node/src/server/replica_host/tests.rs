@@ -315,3 +315,11 @@ async fn who_waits_at_a_replica_that_is_given_up_asks_elsewhere() {
     assert_eq!(error, RequestError::UnknownOutcome);
     assert!(alone.router.replica(SHARD).is_none());
 }
+
+#[tokio::test]
+async fn a_replica_that_moves_away_during_the_founding_is_no_failure() {
+    let Alone { host, replica, .. } = &Alone::start().await;
+    host.close(Arc::clone(replica)).await;
+    let began = first_members(&host.identity, replica, Some(NodeId(1))).await;
+    assert!(began.is_ok(), "{began:?}");
+}
