@@ -58,13 +58,16 @@ excerpt() {
 
 # record NAME CODE SECONDS
 record() {
-    local name=$1 log=$logs/$1 p f s listed=0 line
+    local name=$1 log=$logs/$1 p f s listed=0 unlisted=0 line
     read -r p f s <<<"$(count "$log" "$2")"
     while read -r line; do
         if is_listed "$line"; then
             listed=$((listed + 1))
+        else
+            unlisted=$((unlisted + 1))
         fi
     done < <(sed -n 's/^SKIPPED //p' "$log")
+    ((s >= listed + unlisted)) || s=$((listed + unlisted))
     if ((s > listed)); then
         echo "FAILED: $((s - listed)) skipped, and .ci/skips.txt gives no reason" | tee -a "$log"
         f=$((f + s - listed)) s=$listed

@@ -30,6 +30,7 @@ def run(steps, limit=60):
             "step a printf 'SKIPPED a: b (no root)\\n2 passed, 0 failed, 1 skipped\\n'",
             (1, "2 passed, 1 failed, 0 skipped"),
         ),
+        ("step a echo 'SKIPPED a: b (not counted)'", (1, "1 passed, 1 failed, 0 skipped")),
         ("step a bash -c 'exit 77'", (1, "0 passed, 1 failed, 0 skipped")),
         ("skip compose 'it is late'", (1, "0 passed, 1 failed, 0 skipped")),
         ("skip compose 'another job runs them'", (0, "0 passed, 0 failed, 1 skipped")),

@@ -8,7 +8,7 @@ scenario_kill() {
     kill_pod
     figure kill_to_settled "$(since "$start")" s
     check 'kill: no violations' end_load
-    figure kill_longest_gap "$(gap)" s
+    check 'kill: the others serve soon' judge kill_longest_gap "$(gap)" s "$partition_gap_goal"
 }
 kill_pod() {
     k delete pod demo-1 --grace-period 0 --force >/dev/null 2>&1
@@ -91,7 +91,7 @@ scenario_partition_gaps() {
         kube heal
         await "$change_limit" 'demo is whole' unlike demo Degraded 'False *'
     done
-    check 'partition: no request fails' end_probes partition queue="$partition_gap_goal"
+    check 'partition: no request fails' end_probes partition {locks,queue,cache}="$partition_gap_goal"
 }
 
 # cut_off POD...: from every other pod, until `kube heal`. Connections that are open have to be cut, too, so the

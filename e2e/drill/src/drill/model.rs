@@ -19,6 +19,9 @@ use crate::{
     model_based::{Ending, Feature, Finding, Step, Stop, generate, run, shrink},
 };
 
+/// How often an inconclusive program is run. A busy machine can make a step too slow to be judged, but not each time.
+const ATTEMPTS: usize = 4;
+
 /// What the model-based test is asked to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModelOptions {
@@ -47,14 +50,14 @@ impl ModelOptions {
 /// Runs programs, and reports each one that finds something. The first finding of each kind is shrunk.
 ///
 /// # Errors
-/// If the harness itself fails, or no step could be judged.
+/// If the harness itself fails, no step could be judged, or a node panics in an inconclusive run.
 pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Result<Outcome> {
     say(format_args!("model: seed {}", options.seed));
     let began = Instant::now();
     let seeds = stream::iter(0..options.programs).map(|nth| options.seed.wrapping_add(nth));
     let seeds =
         seeds.take_while(|_| ready(options.limit.is_none_or(|limit| began.elapsed() < limit)));
-    let one = async |seed| (seed, run(&options.program(seed), &cluster).await);
+    let one = async |seed| (seed, run_to_verdict(seed, &options, &cluster).await);
     let mut endings = std::pin::pin!(seeds.map(one).buffer_unordered(options.jobs.max(1)));
     let (mut programs, mut steps, mut inconclusive) = (0_u32, 0, 0_u32);
     let (mut found, mut kept, mut verdict) = (Vec::new(), None, Verdict::default());
@@ -97,11 +100,10 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
     figures.set("seed", options.seed);
     figures.note("seconds", began.elapsed().as_secs_f64(), "s");
     figures.note("programs", programs.into(), "count");
-    // A busy machine can make a step too slow to be judged, but not in most programs.
-    let few = Goal::at_most(0.0).with_limit((programs / 2).into());
-    figures.judge("programs_inconclusive", inconclusive.into(), "count", few);
+    let none = Goal::exactly(0.0);
+    figures.judge("programs_inconclusive", inconclusive.into(), "count", none);
     figures.note("steps_checked", steps as f64, "count");
-    figures.judge("findings", found.len() as f64, "count", Goal::exactly(0.0));
+    figures.judge("findings", found.len() as f64, "count", none);
     let has_found = !found.is_empty() || !verdict.is_clean();
     anyhow::ensure!(steps > 0 || has_found, "no step could be judged");
 
@@ -110,6 +112,25 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
         kept,
         ..Outcome::new(figures, verdict)
     })
+}
+
+/// Runs a program again while it is inconclusive, up to [`ATTEMPTS`] times.
+async fn run_to_verdict(
+    seed: u64,
+    options: &ModelOptions,
+    cluster: &ClusterOptions,
+) -> anyhow::Result<Ending> {
+    let program = options.program(seed);
+    for _ in 1..ATTEMPTS {
+        let mut ending = run(&program, cluster).await?;
+        let Some(Stop::Inconclusive(why)) = &ending.stop else {
+            return Ok(ending);
+        };
+        say(format_args!("seed {seed}: inconclusive, retrying: {why}"));
+        let panics = ending.cluster.end();
+        anyhow::ensure!(panics.is_empty(), "seed {seed}: {panics:?}");
+    }
+    run(&program, cluster).await
 }
 
 /// Adds findings, each with its seed and the steps before it, to the verdict. The first of each rule is shrunk.

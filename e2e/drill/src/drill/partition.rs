@@ -118,7 +118,7 @@ pub async fn partition(options: DrillOptions, cluster: ClusterOptions) -> anyhow
         exercise.cycle_done(cycle).await?;
     }
     exercise.figure_spread("gap_after_cut", &gaps, GAP_GOALS);
-    let goal = Goal::at_most(REFUSAL_GOAL);
+    let goal = Goal::seconds(REFUSAL_GOAL);
     let slowest = quantile(&refusals, 1.0);
     if refusals.is_empty() {
         exercise.figures().note("minorities", 0.0, "count");
