@@ -153,6 +153,9 @@ impl Shared {
                 (self.ledger.now(), done)
             }
             Ok(Err(error)) if error.code() == Some("TRYAGAIN") => return false,
+            Ok(Err(error)) if error.code() == Some("OOM") && self.ledger.allows_out_of_memory() => {
+                return false;
+            }
             Ok(Err(error)) if !is_unknown(&error) => {
                 history
                     .errors
