@@ -36,13 +36,16 @@ ifneq ($(and $(filter undefined,$(origin ASSERTIONS)),$(filter $(OPTIMIZED),$(MA
 $(warning these targets usually have different builds, and all get the optimized one: add ASSERTIONS=1 for debug assertions)
 endif
 ASSERTIONS ?= $(if $(filter $(OPTIMIZED),$(MAKECMDGOALS)),0,1)
+# The simulation replaces functions of glibc.
+UNSUPPORTED := $(if $(shell getconf GNU_LIBC_VERSION 2>/dev/null),,--exclude lockstep-sim)
 ifeq ($(ASSERTIONS),1)
 PROFILE := checked
-PACKAGES := --workspace --exclude lockstep-bench
+PACKAGES := --workspace --exclude lockstep-bench $(UNSUPPORTED)
 export CARGO_BUILD_RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc-for-tests
 else
 PROFILE := release
-PACKAGES := --workspace
+# The simulation would change rustix's features for all programs.
+PACKAGES := --workspace --exclude lockstep-sim
 endif
 BIN := $(CARGO_TARGET_DIR)/$(PROFILE)
 # With the same packages and an example, cargo always chooses the same features, and compiles no dependency twice.
@@ -110,7 +113,7 @@ test-programs: rocksdb
 	$(ONLY) --bins --examples --tests
 
 ifeq ($(ARGS),)
-test: test-tools python-client node-modules typescript-example port-clients test-programs ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
+test: test-tools python-client node-modules typescript-example port-clients test-programs ## Run the test suites (ARGS="-- NAME": Rust's whose names contain NAME)
 	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
 else
 test: rocksdb nextest python-environment
@@ -277,6 +280,12 @@ check-model: setup ## Explore every order of events in small clusters, about 8 m
 	$(ONLY) --bin lockstep-check
 	@'$(BIN)/lockstep-check' $(ARGS)
 
+.PHONY: simulate
+simulate: rocksdb ## Run whole clusters in a deterministic simulation for a minute (ARGS="--seed 7", ARGS="--seconds 600")
+	@[ -z '$(filter lockstep-sim,$(PACKAGES))' ] || { echo 'the simulation needs Linux with glibc, and ASSERTIONS=1'; exit 2; }
+	$(ONLY) --bin lockstep-sim
+	@'$(BIN)/lockstep-sim' $(ARGS)
+
 test-check: rocksdb nextest python-environment ## Test the model check, which includes its quick run
 	@$(SUITES) check $(ARGS)
 
@@ -390,7 +399,7 @@ lint: lint-rust lint-python lint-go lint-js lint-shell ## Run all of the followi
 
 # In a directory of its own, so that it holds up no build.
 lint-rust: rocksdb fmt-check ## Run rustfmt and clippy
-	cargo clippy --target-dir '$(CARGO_TARGET_DIR)/lint' --locked --workspace --all-targets -- \
+	cargo clippy --target-dir '$(CARGO_TARGET_DIR)/lint' --locked --workspace $(UNSUPPORTED) --all-targets -- \
 		-D warnings -D clippy::dbg_macro -D clippy::todo
 
 lint-python: python-client ## Run ruff on all Python, and mypy on the client's source

@@ -38,7 +38,8 @@ const EMPTY_NAMES: [&str; 8] = [
     "common", "helper", "helpers", "manager", "managers", "misc", "util", "utils",
 ];
 /// Members whose manifests need not take over the workspace's lints.
-const WITHOUT_LINTS: [(&str, &str); 2] = [
+const WITHOUT_LINTS: [(&str, &str); 3] = [
+    ("e2e/sim", "it replaces libc's functions, which is unsafe"),
     ("libs/proto", "it holds generated code only"),
     ("libs/proto/generate", "it is one test"),
 ];

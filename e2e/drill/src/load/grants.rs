@@ -47,6 +47,13 @@ impl GrantTimes {
         }
     }
 
+    /// How many grants each shard has made.
+    #[must_use]
+    pub fn counts(&self) -> Vec<u64> {
+        let count = |times: &Mutex<Times>| times.lock().grants.len() as u64;
+        self.shards.iter().map(count).collect()
+    }
+
     /// The shards that have granted nothing that was asked for after `moment`.
     #[must_use]
     pub fn silent_since(&self, moment: Moment) -> Vec<u32> {

@@ -273,8 +273,21 @@ const CHECK: Crate = Crate {
     ],
 };
 
+const SIM: Crate = Crate {
+    src: "e2e/sim/src/",
+    layers: &[
+        &["random"],
+        &["os"],
+        &["crash_image", "plan", "report"],
+        &["campaign", "cluster"],
+        &["admin"],
+        &["faults", "loads"],
+        &["run"],
+    ],
+};
+
 const CRATES: &[Crate] = &[
-    MODEL, NODE, CLIENT, CLI, HARNESS, DRILL, BENCH, OPERATOR, CHECK,
+    MODEL, NODE, CLIENT, CLI, HARNESS, DRILL, BENCH, OPERATOR, CHECK, SIM,
 ];
 
 /// A path that some module names.

@@ -1,0 +1,259 @@
+//! Runs seeds, each in a process of its own, and sums up.
+//!
+//! Invariant: a process that ends without a report counts as a finding.
+
+use std::{
+    cell::RefCell,
+    env,
+    num::{NonZeroU32, NonZeroUsize},
+    process::Stdio,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, bail};
+use futures::future::try_join_all;
+use lockstep_harness::{
+    console::say,
+    figure::{Figures, Goal},
+};
+use tokio::{
+    process::Command,
+    signal::unix::{SignalKind, signal},
+    time::timeout,
+};
+use tracing_subscriber::filter::Targets;
+
+use crate::{
+    plan::{Plan, Selection},
+    report::Report,
+};
+
+/// Without a seed, a count or a duration.
+const DEFAULT_SECONDS: u32 = 60;
+/// Real time for one seed, which usually takes seconds.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(900);
+/// Simulated time for each real second of one worker.
+const SPEED_GOAL: f64 = 5.0;
+/// The nodes' test hooks, which are all that a seed gets of the environment.
+const HOOKS: [&str; 2] = ["LOCKSTEP_BREAK", "LOCKSTEP_DIVERGE"];
+
+/// Runs Lockstep clusters in a deterministic simulation. Exits with 1 after a finding.
+#[derive(clap::Parser)]
+pub struct Arguments {
+    /// The only seed, or the first with --count or --seconds [default: random]
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// Run so many seeds
+    #[arg(long)]
+    count: Option<NonZeroU32>,
+    /// Start seeds for so long [default: 60, without --seed and --count]
+    #[arg(long)]
+    seconds: Option<NonZeroU32>,
+    /// Run each seed twice, and compare the traces
+    #[arg(long)]
+    twice: bool,
+    /// Go on after a finding
+    #[arg(long)]
+    keep_going: bool,
+    /// Seeds at a time [default: one for each CPU]
+    #[arg(long)]
+    jobs: Option<NonZeroUsize>,
+    /// Print the faults and the nodes' logs: `info,openraft=off` or `lockstep_node::replica=debug`
+    #[arg(long, value_name = "FILTER")]
+    pub log: Option<Targets>,
+    #[command(flatten)]
+    pub selection: Selection,
+    /// Runs the seed in this process and this directory, on this CPU.
+    #[arg(long, hide = true, requires = "seed")]
+    pub worker: Option<usize>,
+}
+
+#[derive(Default)]
+struct Totals {
+    started: u32,
+    failed: u32,
+    simulated: Duration,
+    real: Duration,
+}
+
+struct Campaign<'a> {
+    arguments: &'a Arguments,
+    first_seed: u64,
+    began: Instant,
+    totals: RefCell<Totals>,
+}
+
+/// True if nothing was found.
+#[tokio::main(flavor = "current_thread")]
+pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
+    let campaign = Campaign {
+        arguments,
+        first_seed: arguments
+            .seed
+            .unwrap_or_else(|| rand::random::<u32>().into()),
+        began: Instant::now(),
+        totals: RefCell::default(),
+    };
+    let jobs = arguments
+        .jobs
+        .map_or_else(thread::available_parallelism, Ok)?;
+    // So that campaigns side by side do not all begin on one CPU.
+    let first_cpu = usize::from(rand::random::<u8>());
+    let workers = try_join_all((first_cpu..).take(jobs.get()).map(|cpu| campaign.work(cpu)));
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
+    tokio::select! {
+        biased;
+        _ = interrupt.recv() => bail!("interrupted"),
+        _ = terminate.recv() => bail!("terminated"),
+        ended = workers => ended?,
+    };
+    let totals = campaign.totals.take();
+    say(format_args!(
+        "{} passed, {} failed, 0 skipped",
+        totals.started - totals.failed,
+        totals.failed
+    ));
+    let mut figures = Figures::new("simulation");
+    figures.note("seeds", totals.started.into(), "count");
+    figures.note("simulated", totals.simulated.as_secs_f64() / 3_600.0, "h");
+    figures.judge(
+        "speed",
+        totals.simulated.div_duration_f64(totals.real),
+        "x",
+        Goal::at_least(SPEED_GOAL),
+    );
+    figures.judge(
+        "failed_seeds",
+        totals.failed.into(),
+        "count",
+        Goal::exactly(0.0),
+    );
+    figures.print()?;
+    Ok(totals.failed == 0)
+}
+
+impl Campaign<'_> {
+    fn next_seed(&self) -> Option<u64> {
+        let (count, seconds) = match (
+            self.arguments.seed,
+            self.arguments.count,
+            self.arguments.seconds,
+        ) {
+            (None, None, None) => (u32::MAX, DEFAULT_SECONDS),
+            (Some(_), None, None) => (1, u32::MAX),
+            (_, count, seconds) => (
+                count.map_or(u32::MAX, u32::from),
+                seconds.map_or(u32::MAX, u32::from),
+            ),
+        };
+        let mut totals = self.totals.borrow_mut();
+        let is_over = totals.started >= count || self.began.elapsed().as_secs() >= seconds.into();
+        if is_over || totals.failed > 0 && !self.arguments.keep_going {
+            return None;
+        }
+        totals.started += 1;
+        Some(self.first_seed.wrapping_add((totals.started - 1).into()))
+    }
+
+    async fn work(&self, cpu: usize) -> anyhow::Result<()> {
+        while let Some(seed) = self.next_seed() {
+            let began = Instant::now();
+            let mut report = self.run_seed(seed, cpu).await?;
+            let real = began.elapsed();
+            let mut replay = self.flags(seed);
+            if self.arguments.twice && self.run_seed(seed, cpu).await?.trace != report.trace {
+                report
+                    .findings
+                    .push("a second run has another trace".to_owned());
+                replay.push("--twice".to_owned());
+            }
+            let plan = Plan::of(seed, &self.arguments.selection);
+            let Report {
+                simulated,
+                trace,
+                findings,
+            } = report;
+            say(format_args!(
+                "seed {seed}: trace {trace:016x}, {simulated:.0?} in {real:.1?}: {plan}"
+            ));
+            for finding in &findings {
+                say(format_args!("violation: {finding}"));
+            }
+            if !findings.is_empty() {
+                let hooks: String = hooks()
+                    .map(|(name, value)| format!("{name}='{}' ", value.replace('\'', r"'\''")))
+                    .collect();
+                say(format_args!(
+                    "FAILED; replay: {hooks}make simulate ARGS='{}'",
+                    replay.join(" ")
+                ));
+            }
+            let mut totals = self.totals.borrow_mut();
+            totals.failed += u32::from(!findings.is_empty());
+            totals.simulated += simulated;
+            totals.real += real;
+        }
+        Ok(())
+    }
+
+    fn flags(&self, seed: u64) -> Vec<String> {
+        [
+            vec![format!("--seed={seed}")],
+            self.arguments.selection.flags(),
+        ]
+        .concat()
+    }
+
+    async fn run_seed(&self, seed: u64, cpu: usize) -> anyhow::Result<Report> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("lockstep-sim-");
+        // RocksDB's syncs are real, and cost nothing in memory. A container's /dev/shm is too small.
+        let has_room =
+            rustix::fs::statvfs("/dev/shm").is_ok_and(|it| it.f_bavail * it.f_frsize > 1 << 30);
+        let dir = if has_room {
+            builder.tempdir_in("/dev/shm")
+        } else {
+            builder.tempdir()
+        };
+        let dir = dir.context("cannot create a directory for the nodes' data")?;
+        // This path stays valid when a build replaces the program.
+        let child = Command::new("/proc/self/exe")
+            .arg0("lockstep-sim")
+            .args(self.flags(seed))
+            .arg(format!("--worker={cpu}"))
+            .args(self.arguments.log.iter().map(|log| format!("--log={log}")))
+            .env_clear()
+            .envs(hooks())
+            .current_dir(dir.path())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let finding = match timeout(PROCESS_TIMEOUT, child.wait_with_output()).await {
+            Err(_) => format!("the seed has not ended after {PROCESS_TIMEOUT:?} of real time"),
+            Ok(output) => {
+                let output = output?;
+                match serde_json::from_slice(&output.stdout) {
+                    Ok(report) => return Ok(report),
+                    Err(_) => format!(
+                        "the seed's process ended without a report: {}",
+                        output.status
+                    ),
+                }
+            }
+        };
+        Ok(Report {
+            findings: vec![finding],
+            ..Report::default()
+        })
+    }
+}
+
+fn hooks() -> impl Iterator<Item = (&'static str, String)> {
+    HOOKS
+        .into_iter()
+        .filter_map(|name| Some((name, env::var(name).ok()?)))
+}

@@ -1,0 +1,157 @@
+//! Starts and ends the nodes' processes.
+//!
+//! Invariant: a node that ends without being told to is a finding.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use lockstep_node::process::config::{self, Config, Flags};
+use rand::Rng as _;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    crash_image,
+    os::{self, HostId, ProcessId},
+    plan::Plan,
+    report,
+};
+
+pub const CLIENT_PORT: u16 = 7400;
+const PEER_PORT: u16 = 7401;
+const HTTP_PORT: u16 = 7402;
+pub const SQS_PORT: u16 = 9324;
+pub const REDIS_PORT: u16 = 6379;
+
+/// The hosts of the first so many nodes.
+pub fn hosts(count: usize) -> impl Iterator<Item = HostId> + Clone {
+    (1..=count).map(HostId)
+}
+
+pub fn addresses(count: usize, port: u16) -> Vec<SocketAddr> {
+    hosts(count).map(|host| (host.ip(), port).into()).collect()
+}
+
+pub fn endpoints(count: usize, port: u16) -> Vec<String> {
+    addresses(count, port)
+        .iter()
+        .map(ToString::to_string)
+        .collect()
+}
+
+struct Running {
+    process: ProcessId,
+    stop: CancellationToken,
+    stopped: CancellationToken,
+}
+
+pub struct Node {
+    host: HostId,
+    config: Config,
+    /// Each of its processes has a directory of its own.
+    deaths: u32,
+    running: Option<Running>,
+}
+
+impl Node {
+    pub fn new(host: HostId, plan: &Plan) -> anyhow::Result<Self> {
+        let address = |port: u16| Some(format!("{}:{port}", host.ip()));
+        let mut config = config::load(&Flags {
+            name: Some(host.to_string()),
+            client_listen: address(CLIENT_PORT),
+            peer_listen: address(PEER_PORT),
+            http_listen: address(HTTP_PORT),
+            sqs_listen: address(SQS_PORT),
+            redis_listen: address(REDIS_PORT),
+            initial_nodes: Some(endpoints(plan.founders, PEER_PORT).join(",")),
+            shards: Some(plan.shards),
+            lock_shards: Some(plan.shards),
+            snapshot_entries: Some(plan.snapshot_entries),
+            memory_mib: Some(os::MEMORY_BYTES >> 20),
+            ..Flags::default()
+        })?;
+        // At this rate the scrub never begins. What it reads depends on RocksDB's compactions.
+        config.scrub_bytes_per_second = 1;
+        Ok(Self {
+            host,
+            config,
+            deaths: 0,
+            running: None,
+        })
+    }
+
+    /// Relative, because nodes send it to each other in messages.
+    fn data_dir(&self) -> PathBuf {
+        format!("{}.{}", self.host, self.deaths).into()
+    }
+
+    pub fn process(&self) -> Option<ProcessId> {
+        self.running.as_ref().map(|running| running.process)
+    }
+
+    /// Starts it, unless it runs.
+    pub fn start(&mut self, worker_threads: usize) {
+        if self.running.is_some() {
+            return;
+        }
+        let config = Config {
+            data_dir: self.data_dir(),
+            ..self.config.clone()
+        };
+        let (stop, stopped) = (CancellationToken::new(), CancellationToken::new());
+        let (told, on_exit) = (stop.clone(), stopped.clone().drop_guard());
+        let process = os::spawn(self.host, move || {
+            let _on_exit = on_exit;
+            let runtime = tokio::runtime::Builder::new_multi_thread()
+                .worker_threads(worker_threads)
+                .enable_all()
+                .build();
+            let runtime = runtime.expect("a runtime starts");
+            let ended = runtime.block_on(lockstep_node::server::run(config, told.clone()));
+            if ended.is_err() || !told.is_cancelled() {
+                report::fail(|| format!("the node has ended: {ended:?}"));
+            }
+        });
+        self.running = Some(Running {
+            process,
+            stop,
+            stopped,
+        });
+    }
+
+    /// Like SIGTERM.
+    pub fn terminate(&self) {
+        if let Some(running) = &self.running {
+            running.stop.cancel();
+        }
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|it| it.stop.is_cancelled() && !it.stopped.is_cancelled())
+    }
+
+    pub fn has_stopped(&self) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|it| it.stopped.is_cancelled())
+    }
+
+    /// Like SIGKILL. If its host has no power, the last unsynced writes may be lost.
+    pub fn kill(&mut self) -> anyhow::Result<()> {
+        let Some(running) = self.running.take() else {
+            return Ok(());
+        };
+        let unsynced = os::kill(running.process);
+        let has_power = os::configure(self.host, |host| host.has_power);
+        let kept = if has_power {
+            unsynced.len()
+        } else {
+            rand::rng().random_range(0..=unsynced.len())
+        };
+        let old = self.data_dir();
+        self.deaths += 1;
+        Ok(os::unsimulated(|| {
+            crash_image::take(&old, &self.data_dir(), &unsynced[kept..])
+        })?)
+    }
+}

@@ -1,0 +1,272 @@
+//! Injects faults, and heals them.
+//!
+//! Invariant: every fault belongs to one node, so healing all others leaves each shard a healthy majority.
+
+use std::time::Duration;
+
+use rand::{Rng as _, seq::IndexedRandom as _};
+use tokio::time::Instant;
+
+use crate::{
+    admin::Admin,
+    cluster::{Node, hosts},
+    os::{self, Host, HostId, Link},
+    plan::{Fault, Plan},
+    random::{MILLISECOND, SECOND, log_uniform, pick},
+};
+
+/// Faults last from less than a heartbeat to more than a session's TTL.
+const SHORTEST: Duration = Duration::from_millis(200);
+const LONGEST: Duration = Duration::from_secs(12);
+/// While so many faults last, most shards are down, and further ones would test little.
+const MAX_ACTIVE: usize = 2;
+
+struct ActiveFault {
+    fault: Fault,
+    host: HostId,
+    /// None: until all is healed.
+    until: Option<Instant>,
+    /// Sender, receiver and state of the links that it has changed.
+    links: Vec<(HostId, HostId, Link)>,
+}
+
+/// The nodes, and what is wrong with them.
+pub struct Injector<'a> {
+    plan: &'a Plan,
+    /// Those that were started so far.
+    nodes: Vec<Node>,
+    active: Vec<ActiveFault>,
+    client_latency: Duration,
+}
+
+impl<'a> Injector<'a> {
+    pub fn new(plan: &'a Plan) -> Self {
+        Self {
+            plan,
+            nodes: Vec::new(),
+            active: Vec::new(),
+            client_latency: plan.peer_latency,
+        }
+    }
+
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    pub fn is_healed(&self) -> bool {
+        self.active.is_empty()
+    }
+
+    /// Starts the next node for the first time.
+    pub fn add_node(&mut self) -> anyhow::Result<()> {
+        let host = HostId(self.nodes.len() + 1);
+        let uptime = log_uniform(&mut rand::rng(), 60 * SECOND, 1_000_000 * SECOND);
+        os::configure(host, |it| {
+            (it.uptime, it.sync_time) = (uptime, Some(self.plan.sync_time))
+        });
+        let mut node = Node::new(host, self.plan)?;
+        node.start(self.plan.worker_threads);
+        self.nodes.push(node);
+        self.update_links();
+        Ok(())
+    }
+
+    pub fn set_client_latency(&mut self, latency: Duration) {
+        self.client_latency = latency;
+        self.update_links();
+    }
+
+    fn update_links(&self) {
+        for from in (0..=self.plan.nodes).map(HostId) {
+            for to in (0..=self.plan.nodes).map(HostId) {
+                let has_client = [from, to].contains(&HostId::CLIENTS);
+                os::set_link(
+                    from,
+                    to,
+                    Link::Up(if has_client {
+                        self.client_latency
+                    } else {
+                        self.plan.peer_latency
+                    }),
+                );
+            }
+        }
+        for (from, to, link) in self.active.iter().flat_map(|active| &active.links) {
+            os::set_link(*from, *to, *link);
+        }
+    }
+
+    fn random_target(&self) -> (Fault, HostId) {
+        let fault = self
+            .plan
+            .faults
+            .choose(&mut rand::rng())
+            .expect("a plan has faults");
+        (*fault, HostId(rand::random_range(1..=self.nodes.len())))
+    }
+
+    /// Injects one of the plan's faults. Now and then, all nodes die together.
+    pub fn inject_random(&mut self) -> anyhow::Result<()> {
+        let (fault, host) = self.random_target();
+        if self.active.len() >= MAX_ACTIVE && fault != Fault::Handover {
+            return Ok(());
+        }
+        let hits_all = matches!(fault, Fault::Crash | Fault::PowerLoss) && rand::random_ratio(1, 8);
+        for host in hosts(self.nodes.len()).filter(|other| hits_all || *other == host) {
+            let longest = if fault == Fault::Restart {
+                SECOND
+            } else {
+                LONGEST
+            };
+            let until = Instant::now() + log_uniform(&mut rand::rng(), SHORTEST, longest);
+            self.inject(fault, host, Some(until))?;
+        }
+        Ok(())
+    }
+
+    /// Heals all nodes but one, which keeps its faults and gets another.
+    pub fn heal_majority(&mut self) -> anyhow::Result<HostId> {
+        let (fault, broken) = self.random_target();
+        for active in &mut self.active {
+            active.until = (active.host != broken).then(Instant::now);
+        }
+        self.heal_due()?;
+        self.inject(fault, broken, None)?;
+        Ok(broken)
+    }
+
+    /// Makes all faults due.
+    pub fn end_all(&mut self) {
+        for active in &mut self.active {
+            active.until = Some(Instant::now());
+        }
+    }
+
+    fn inject(&mut self, fault: Fault, host: HostId, until: Option<Instant>) -> anyhow::Result<()> {
+        // A roll restarts one node at a time.
+        if self
+            .active
+            .iter()
+            .any(|it| it.fault == fault && (it.host == host || fault == Fault::Restart))
+        {
+            return Ok(());
+        }
+        let links = self.draw_links(fault, host);
+        tracing::info!(%host, ?links, "injecting {fault:?}");
+        let (rng, can_grow) = (&mut rand::rng(), self.nodes.len() < self.plan.nodes);
+        let node = &mut self.nodes[host.0 - 1];
+        match fault {
+            // The cluster may refuse these requests, or not answer.
+            Fault::Handover => drop(tokio::spawn(Admin::at(host).hand_over())),
+            Fault::Scale if can_grow => self.add_node()?,
+            Fault::Scale => drop(tokio::spawn(Admin::at(host).drain_or_activate())),
+            Fault::Reset => os::reset_connections(host),
+            Fault::Restart => node.terminate(),
+            Fault::Crash => node.kill()?,
+            Fault::PowerLoss => {
+                os::configure(host, |it| it.has_power = false);
+                node.kill()?;
+            }
+            Fault::Freeze => node.process().into_iter().for_each(os::freeze),
+            Fault::Cut | Fault::SlowLink => {}
+            Fault::WrongClock => {
+                let (right, error) = (
+                    Host::HEALTHY.unix_time,
+                    log_uniform(rng, SECOND, 86_400 * SECOND),
+                );
+                let wrong = pick(rng, [right - error, right + error]);
+                os::configure(host, |it| it.unix_time = wrong);
+            }
+            Fault::SlowDisk => {
+                let time = log_uniform(rng, 50 * MILLISECOND, SECOND);
+                os::configure(host, |it| it.sync_time = Some(time));
+            }
+            Fault::StalledDisk => os::configure(host, |it| it.sync_time = None),
+            Fault::LowSpace => os::configure(host, |it| it.free_bytes = os::VOLUME_BYTES / 100),
+            Fault::LowMemory => {
+                let used = os::MEMORY_BYTES / 100 * rng.random_range(55..98);
+                os::configure(host, |it| it.used_memory = used);
+            }
+        }
+        if !matches!(fault, Fault::Handover | Fault::Scale | Fault::Reset) {
+            self.active.push(ActiveFault {
+                fault,
+                host,
+                until,
+                links,
+            });
+            self.update_links();
+        }
+        Ok(())
+    }
+
+    /// Some or all of a node's links, in one direction or both.
+    fn draw_links(&self, fault: Fault, host: HostId) -> Vec<(HostId, HostId, Link)> {
+        let rng = &mut rand::rng();
+        let link = match fault {
+            Fault::Cut => pick(rng, [Link::Cut, Link::Cut, Link::RepliesOnly]),
+            Fault::SlowLink => Link::Up(log_uniform(rng, 30 * MILLISECOND, SECOND)),
+            _ => return Vec::new(),
+        };
+        let peers: Vec<_> = hosts(self.plan.nodes)
+            .filter(|peer| *peer != host)
+            .collect();
+        let count = rng.random_range(1..=peers.len() + 1);
+        let mut others: Vec<_> = peers.choose_multiple(rng, count).copied().collect();
+        if rng.random_ratio(1, 4) {
+            others.push(HostId::CLIENTS);
+        }
+        let (outward, inward) = pick(
+            rng,
+            [(true, true), (true, true), (true, false), (false, true)],
+        );
+        let both = |other| {
+            [
+                outward.then_some((host, other, link)),
+                inward.then_some((other, host, link)),
+            ]
+        };
+        others.into_iter().flat_map(both).flatten().collect()
+    }
+
+    /// Heals the faults whose time is over. A restart also waits until its node has stopped.
+    pub fn heal_due(&mut self) -> anyhow::Result<()> {
+        for node in self.nodes.iter_mut().filter(|node| node.has_stopped()) {
+            node.kill()?;
+        }
+        let is_due = |it: &mut ActiveFault| {
+            let waits = it.fault == Fault::Restart && self.nodes[it.host.0 - 1].is_stopping();
+            !waits && it.until.is_some_and(|until| until <= Instant::now())
+        };
+        for ActiveFault { fault, host, .. } in
+            self.active.extract_if(.., is_due).collect::<Vec<_>>()
+        {
+            tracing::info!(%host, "healing {fault:?}");
+            let node = &mut self.nodes[host.0 - 1];
+            match fault {
+                Fault::Restart | Fault::Crash | Fault::PowerLoss => {
+                    if node.has_stopped() {
+                        node.kill()?;
+                    }
+                    node.start(self.plan.worker_threads);
+                }
+                Fault::Freeze => node.process().into_iter().for_each(os::thaw),
+                Fault::Cut | Fault::SlowLink => self.update_links(),
+                Fault::WrongClock => {
+                    os::configure(host, |it| it.unix_time = Host::HEALTHY.unix_time)
+                }
+                Fault::SlowDisk | Fault::StalledDisk => {
+                    os::configure(host, |it| it.sync_time = Some(self.plan.sync_time))
+                }
+                Fault::LowSpace => {
+                    os::configure(host, |it| it.free_bytes = Host::HEALTHY.free_bytes)
+                }
+                Fault::LowMemory => {
+                    os::configure(host, |it| it.used_memory = Host::HEALTHY.used_memory)
+                }
+                Fault::Handover | Fault::Scale | Fault::Reset => {}
+            }
+        }
+        Ok(())
+    }
+}

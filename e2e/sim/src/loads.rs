@@ -1,0 +1,81 @@
+//! The clients of a run, each kind with its checker.
+
+mod backlog;
+mod drills;
+mod expiry;
+mod recreation;
+
+use std::{convert::Infallible, time::Duration};
+
+use futures::future::LocalBoxFuture;
+use lockstep_client::{Client, ClientConfig};
+use lockstep_proto::cache::v1::WritePolicy;
+
+use crate::{
+    cluster::{CLIENT_PORT, endpoints},
+    plan::{LoadKind, Plan},
+    random::{MILLISECOND, pick},
+    report,
+};
+
+/// The violations that a checker has found.
+type Verdict = LocalBoxFuture<'static, anyhow::Result<Vec<String>>>;
+
+pub trait Load {
+    /// Counters that all grow while its clients are served.
+    fn progress(&self) -> Vec<u64>;
+
+    /// Stops the clients, and checks what they saw. The cluster is healthy, and has so many nodes.
+    fn finish(self: Box<Self>, nodes: usize) -> Verdict;
+}
+
+pub async fn start(kind: LoadKind, plan: &Plan) -> anyhow::Result<Box<dyn Load>> {
+    Ok(match kind {
+        LoadKind::Locks => Box::new(drills::Locks::start(plan).await?),
+        LoadKind::Queue => Box::new(drills::queue(plan).await?),
+        LoadKind::Sqs => Box::new(drills::sqs(plan).await?),
+        LoadKind::Topic => Box::new(drills::topic(plan).await?),
+        LoadKind::Cache => Box::new(drills::Cache::native(plan).await?),
+        LoadKind::Redis => Box::new(drills::Cache::redis(plan).await?),
+        LoadKind::Backlog => Box::new(backlog::Backlog::start(plan).await?),
+        LoadKind::Recreation => Box::new(recreation::Recreation::start(plan).await?),
+        LoadKind::Expiry => Box::new(expiry::Expiry::start(plan).await?),
+    })
+}
+
+/// The latency that keeps a load to some dozen requests a second; zero if its clients pause by themselves.
+pub fn client_latency(kind: LoadKind) -> Duration {
+    match kind {
+        LoadKind::Sqs | LoadKind::Topic | LoadKind::Redis | LoadKind::Queue => 200 * MILLISECOND,
+        // A near cache needs a round trip below 275 ms.
+        LoadKind::Locks | LoadKind::Cache => 120 * MILLISECOND,
+        LoadKind::Backlog | LoadKind::Recreation | LoadKind::Expiry => Duration::ZERO,
+    }
+}
+
+fn founders(plan: &Plan) -> Vec<String> {
+    endpoints(plan.founders, CLIENT_PORT)
+}
+
+async fn sdk(plan: &Plan) -> anyhow::Result<Client> {
+    Ok(Client::connect(ClientConfig::new(founders(plan))).await?)
+}
+
+fn random_write_policy() -> WritePolicy {
+    let policy = pick(
+        &mut rand::rng(),
+        [
+            WritePolicy::Back,
+            WritePolicy::BackLocal,
+            WritePolicy::Through,
+        ],
+    );
+    tracing::info!(?policy);
+    policy
+}
+
+/// Runs a client that checks as it goes. Its first violation ends the run.
+async fn report_failure(client: impl Future<Output = anyhow::Result<Infallible>>) {
+    let Err(error) = client.await;
+    report::fail(|| format!("{error:#}"));
+}

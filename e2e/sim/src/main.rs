@@ -1,0 +1,37 @@
+//! Runs real nodes and clients on a simulated operating system, injects faults, and checks what clients saw.
+//! `docs/internals/simulation.md` explains it.
+//!
+//! Invariant: a seed and a build decide everything that happens.
+
+mod admin;
+mod campaign;
+mod cluster;
+mod crash_image;
+mod faults;
+mod loads;
+mod os;
+mod plan;
+mod random;
+mod report;
+mod run;
+
+use std::process::ExitCode;
+
+use clap::Parser as _;
+
+fn main() -> ExitCode {
+    let arguments = campaign::Arguments::parse();
+    if let (Some(seed), Some(worker)) = (arguments.seed, arguments.worker) {
+        os::pin_to_cpu(worker);
+        report::install(arguments.log.unwrap_or_default());
+        run::run(&plan::Plan::of(seed, &arguments.selection));
+    }
+    match campaign::run(&arguments) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("lockstep-sim: {error:#}");
+            ExitCode::from(2)
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! How a seed's process logs and ends. Any panic, and any error that a node logs, is a finding.
+//!
+//! Invariant: logging does not change a run.
+
+use std::{
+    backtrace::Backtrace,
+    fmt::{Debug, Write as _},
+    io::{self, Write as _},
+    panic,
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use tracing::{Event, Level, Metadata, Subscriber, field::Field, span, subscriber::Interest};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+
+use crate::os;
+
+/// What a seed's process writes to its standard output.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Report {
+    pub simulated: Duration,
+    pub trace: u64,
+    pub findings: Vec<String>,
+}
+
+/// Ends the run, from any thread.
+pub fn finish(findings: Vec<String>) -> ! {
+    let position = os::position();
+    os::unsimulated(|| {
+        let report = Report {
+            simulated: position.time,
+            trace: position.trace,
+            findings,
+        };
+        // If this fails, the campaign is gone.
+        let _ = serde_json::to_writer(io::stdout(), &report);
+        let _ = io::stdout().flush();
+    });
+    os::exit()
+}
+
+/// Ends the run with a finding about the calling thread's host.
+pub fn fail(what: impl FnOnce() -> String) -> ! {
+    let os::Position { time, host, .. } = os::position();
+    finish(os::unsimulated(|| {
+        vec![format!("{host} at {time:.3?}: {}", what())]
+    }))
+}
+
+/// Catches panics and logs from now on, and prints the lines that `printed` selects.
+pub fn install(printed: Targets) {
+    panic::set_hook(Box::new(|panic| {
+        fail(|| format!("{panic}\n{}", Backtrace::force_capture()))
+    }));
+    tracing::subscriber::set_global_default(Logger { printed })
+        .expect("there is no other subscriber");
+}
+
+struct Logger {
+    printed: Targets,
+}
+
+/// openraft also logs ordinary network failures as errors.
+fn is_finding(metadata: &Metadata<'_>) -> bool {
+    *metadata.level() == Level::ERROR && metadata.target().starts_with("lockstep_node")
+}
+
+impl Logger {
+    fn wants(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event()
+            && (is_finding(metadata)
+                || self
+                    .printed
+                    .would_enable(metadata.target(), metadata.level()))
+    }
+}
+
+impl Subscriber for Logger {
+    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
+        if self.wants(metadata) {
+            Interest::sometimes()
+        } else {
+            Interest::never()
+        }
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        let levels = self.printed.iter().map(|(_, level)| level);
+        levels
+            .chain(self.printed.default_level())
+            .chain([LevelFilter::ERROR])
+            .max()
+    }
+
+    /// The event's arguments are evaluated next, and may allocate.
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let is_wanted = self.wants(metadata);
+        os::set_counting(!is_wanted);
+        is_wanted
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let metadata = event.metadata();
+        let mut line = format!("{} {}:", metadata.level(), metadata.target());
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            let _ = match field.name() {
+                "message" => write!(line, " {value:?}"),
+                name => write!(line, " {name}={value:?}"),
+            };
+        });
+        if is_finding(metadata) {
+            fail(|| line);
+        }
+        let os::Position { time, host, .. } = os::position();
+        let line = format!("{:10.6} {host} {line}\n", time.as_secs_f64());
+        let _ = io::stderr().write_all(line.as_bytes());
+        os::set_counting(true);
+    }
+
+    // No span is enabled.
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}

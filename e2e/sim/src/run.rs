@@ -1,0 +1,155 @@
+//! One seed: founding, faults under load, a healthy majority, a healthy cluster, and the checks.
+//!
+//! The drills' clients send as fast as they are answered, and a run's real time goes into their requests. So their
+//! links are slow, except around each fault, where the races are.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    admin::{self, Admin, eventually},
+    faults::Injector,
+    loads::{self, Load},
+    os::{self, HostId, Stalls},
+    plan::Plan,
+    random::{MILLISECOND, SECOND},
+    report,
+};
+
+/// How long faults are injected.
+const FAULT_PHASE: Duration = Duration::from_secs(30);
+/// How long the last fault gets to take effect before clients must be served.
+const LAST_FAULT: Duration = Duration::from_secs(3);
+/// How often faults are healed.
+const TICK: Duration = Duration::from_millis(50);
+/// How long clients are fast after a fault has begun.
+const BURST: Duration = Duration::from_millis(80);
+const FAST_CLIENTS: Duration = Duration::from_millis(4);
+
+/// Runs the plan in the current directory, and ends the process.
+pub fn run(plan: &Plan) -> ! {
+    os::boot(plan.seed, plan.nodes + 1, plan.tcp_window);
+    // A new thread, because this one's hash maps have real random keys.
+    let simulate = || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let runtime = runtime.expect("a runtime starts");
+        let mut findings = Vec::new();
+        if let Err(error) = runtime.block_on(Box::pin(phases(plan, &mut findings))) {
+            findings.push(format!("{error:#}"));
+        }
+        report::finish(findings)
+    };
+    std::thread::scope(|scope| drop(scope.spawn::<_, ()>(simulate)));
+    unreachable!("the run ends the process")
+}
+
+async fn phases(plan: &Plan, findings: &mut Vec<String>) -> anyhow::Result<()> {
+    tracing::info!("{plan:?}");
+    let mut injector = Injector::new(plan);
+    os::set_stalls(plan.stalls);
+    for _ in 0..plan.founders {
+        injector.add_node()?;
+        sleep(rand::random_range(Duration::ZERO..SECOND / 2)).await;
+    }
+    admin::wait_until_ready(plan.founders).await?;
+    // The drills create their queues and namespaces without retries.
+    os::set_stalls(Stalls::default());
+    let mut loads = Vec::new();
+    for kind in &plan.loads {
+        loads.push(loads::start(*kind, plan).await?);
+    }
+    os::set_stalls(plan.stalls);
+    inject_faults(plan, &mut injector).await?;
+    if let Err(error) = serve_with_majority(plan, &mut injector, &loads).await {
+        findings.push(format!("{error:#}"));
+    }
+    tracing::info!("healing all nodes");
+    injector.end_all();
+    let is_healed = async || {
+        injector.heal_due()?;
+        ensure!(injector.is_healed(), "a node does not stop");
+        Ok(())
+    };
+    eventually("all nodes run", is_healed).await?;
+    let nodes = injector.node_count();
+    admin::wait_until_ready(nodes).await?;
+    tracing::info!("checking");
+    injector.set_client_latency(10 * FAST_CLIENTS);
+    let results = join_all(loads.into_iter().map(|load| load.finish(nodes))).await;
+    for (kind, result) in plan.loads.iter().zip(results) {
+        let violations = result.unwrap_or_else(|error| vec![format!("{error:#}")]);
+        findings.extend(violations.iter().map(|what| format!("{kind:?}: {what}")));
+    }
+    let mut admin = Admin::at(HostId(1));
+    eventually("all replicas are equal", async || {
+        admin.compare_replicas().await
+    })
+    .await
+}
+
+async fn inject_faults(plan: &Plan, injector: &mut Injector<'_>) -> anyhow::Result<()> {
+    let slow = plan
+        .loads
+        .iter()
+        .copied()
+        .map(loads::client_latency)
+        .fold(FAST_CLIENTS, Duration::max);
+    let end = Instant::now() + FAULT_PHASE;
+    injector.set_client_latency(slow);
+    while Instant::now() < end {
+        pass(
+            rand::random_range(MILLISECOND..plan.fault_interval),
+            injector,
+        )
+        .await?;
+        injector.set_client_latency(FAST_CLIENTS);
+        // Until the slow packets have arrived.
+        sleep(slow / 2).await;
+        injector.inject_random()?;
+        sleep(BURST).await;
+        injector.set_client_latency(slow);
+    }
+    Ok(())
+}
+
+/// Lets time pass, and faults heal.
+async fn pass(time: Duration, injector: &mut Injector<'_>) -> anyhow::Result<()> {
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        sleep(TICK.min(end - Instant::now())).await;
+        injector.heal_due()?;
+    }
+    Ok(())
+}
+
+async fn serve_with_majority(
+    plan: &Plan,
+    injector: &mut Injector<'_>,
+    loads: &[Box<dyn Load>],
+) -> anyhow::Result<()> {
+    tracing::info!("healing a majority");
+    let broken = injector.heal_majority()?;
+    pass(LAST_FAULT, injector).await?;
+    let before: Vec<_> = loads.iter().map(|load| load.progress()).collect();
+    let is_served = async || {
+        injector.heal_due()?;
+        for ((kind, load), before) in plan.loads.iter().zip(loads).zip(&before) {
+            let now = load.progress();
+            ensure!(
+                now.iter().zip(before).all(|(now, before)| now > before),
+                "{kind:?} went from {before:?} to {now:?}"
+            );
+        }
+        Ok(())
+    };
+    eventually(
+        &format!("clients are served while only {broken} is broken"),
+        is_served,
+    )
+    .await
+}
