@@ -36,6 +36,9 @@ struct Lent {
     credit: u32,
     /// It has messages, and no credit.
     ready: bool,
+    /// It has returned credit, and delivered nothing since, so what stands there is not topped up. It may have more than
+    /// is counted here, because deliveries that it sends again use none of its credit.
+    has_returned: bool,
     head: Head,
 }
 
@@ -103,6 +106,9 @@ impl Credit {
     pub fn delivered(&mut self, partition: usize, count: u32) {
         self.in_hand = self.in_hand.saturating_add(count);
         self.took_back(partition, count);
+        if let Some(lent) = self.partitions.get_mut(partition) {
+            lent.has_returned = false;
+        }
     }
 
     /// Deliveries are settled, or lost.
@@ -115,6 +121,7 @@ impl Credit {
         self.took_back(partition, count);
         if let Some(lent) = self.partitions.get_mut(partition) {
             lent.ready = false;
+            lent.has_returned = true;
         }
     }
 
@@ -171,7 +178,7 @@ impl Credit {
         let mut loans = vec![0; count];
         let all = self.partitions.iter().enumerate().cycle();
         for (partition, lent) in all.skip(self.standing_turn).take(count) {
-            if free > 0 && attached(partition) && lent.credit < standing {
+            if free > 0 && attached(partition) && lent.credit < standing && !lent.has_returned {
                 self.standing_turn = partition + 1;
                 let more = (standing - lent.credit).min(free);
                 free -= more;
@@ -284,6 +291,19 @@ mod tests {
         assert_eq!(credit.lend(|_| true), []);
         credit.ready(1);
         assert_eq!(credit.lend(|_| true), [loan(1, 64)]);
+    }
+
+    #[test]
+    fn credit_does_not_go_back_and_forth_after_deliveries_were_sent_again() {
+        let mut credit = Credit::new(1, 8);
+        assert_eq!(credit.lend(|_| true), [loan(0, 4)]);
+        // A new leader sends one again, and still has all four.
+        credit.delivered(0, 1);
+        assert_eq!(credit.lend(|_| true), [loan(0, 1)]);
+        credit.returned(0, 1);
+        assert_eq!(credit.lend(|_| true), []);
+        credit.delivered(0, 2);
+        assert_eq!(credit.lend(|_| true), [loan(0, 3)]);
     }
 
     #[test]
