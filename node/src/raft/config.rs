@@ -39,6 +39,9 @@ pub fn config(
         replication_lag_threshold: snapshot_entries,
         api_channel_size: Some(CHANNEL),
         notification_channel_size: Some(CHANNEL),
+        // A member may come back empty: after a rebuild, or if its node deletes it late, when it was already added again.
+        // `replica::eligibility` keeps its votes safe. Without this, the leader would never send it the log again.
+        allow_log_reversion: Some(true),
         enable_pre_vote: Some(true),
         enable_elect: false,
         enable_leader_restore: Some(false),

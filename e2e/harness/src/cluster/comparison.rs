@@ -16,12 +16,16 @@ use crate::poll::until;
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 /// What every replica logs when a comparison finds a difference.
 const DIVERGED: &str = "replicas have diverged";
+/// What openraft logs when a follower lacks entries that it has acknowledged.
+const REVERTED: &str = "follower log is reverted";
+/// What a node logs when it empties a replica on purpose.
+const EMPTIED: [&str; 2] = ["has moved away", "emptied a damaged replica"];
 
 impl Cluster {
     /// Compares the replicas of a healed cluster, if a node runs.
     ///
     /// # Errors
-    /// If they differ, have differed earlier, or cannot all be compared within [`READY_LIMIT`].
+    /// If they differ, have differed earlier, have lost entries, or cannot all be compared within [`READY_LIMIT`].
     pub async fn compare_replicas(&mut self) -> Result<(), String> {
         let running: Vec<usize> = (0..self.size()).filter(|at| self.is_running(*at)).collect();
         let compared = until("all replicas are compared", READY_LIMIT, || {
@@ -31,9 +35,15 @@ impl Cluster {
         if !differences.is_empty() {
             return Err(format!("{DIVERGED}: {}", differences.join(", ")));
         }
+        let who_said =
+            |words| (0..self.size()).find(|at| self.said(*at, words).is_ok_and(|lines| lines > 0));
+        if let Some(at) = who_said(REVERTED)
+            && EMPTIED.into_iter().all(|words| who_said(words).is_none())
+        {
+            return Err(format!("{} has logged that a {REVERTED}", node_name(at)));
+        }
         // A replica that has diverged may have been rebuilt since.
-        let has_said = |at: &usize| self.said(*at, DIVERGED).is_ok_and(|lines| lines > 0);
-        match (0..self.size()).find(has_said) {
+        match who_said(DIVERGED) {
             Some(at) => Err(format!("{} has logged that {DIVERGED}", node_name(at))),
             None => Ok(()),
         }

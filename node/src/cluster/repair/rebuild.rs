@@ -82,9 +82,7 @@ pub async fn serve_rebuild(
         return Err(Status::unavailable("the leader's replica is damaged too"));
     }
     let reach = replica.bodies.log_end().as_ref().map(wire::log_id);
-    // Raft refuses for a node that is no member any more, and has nothing to forget of it then.
-    let allowed = replica.raft.trigger().allow_next_revert(&node, true).await;
-    drop(allowed.map_err(|_| deposed())?);
+    tracing::debug!(shard = %replica.shard, node, "vouching for a rebuild");
     // It does nothing that is not due anyway.
     let committed = replica.proposer.propose(Command::Expire).await;
     if committed.is_err() || replica.term() != term {
