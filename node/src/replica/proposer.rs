@@ -376,7 +376,8 @@ impl Worker {
         });
         let begun = self.raft.client_write_ff(content, Some(responder)).await;
         if let Err(fatal) = begun {
-            tracing::error!(shard = %self.shard, %fatal, "the replica has stopped");
+            // Its host has closed it, or will report why it has failed.
+            tracing::debug!(shard = %self.shard, %fatal, "the replica has stopped");
             if let Some(callers) = in_flight.take(number, false) {
                 callers.tell(Err(RequestError::NotLeader { leader: None }));
             }

@@ -47,3 +47,15 @@ async fn the_core_is_in_a_task_group_and_the_state_machine_is_not() {
     let machine = raft.with_state_machine(|_| Box::pin(async { id() }));
     assert_ne!(machine.await.unwrap(), core);
 }
+
+#[tokio::test]
+async fn a_proposal_during_an_orderly_stop_logs_no_error() {
+    let alone = Alone::start().await;
+    alone.replica.shut_down().await;
+    let log = std::sync::Arc::new(tempfile::tempfile().unwrap());
+    let errors = tracing_subscriber::fmt().with_env_filter("lockstep_node=error");
+    let _logging = tracing::subscriber::set_default(errors.with_writer(log.clone()).finish());
+    let proposed = alone.replica.proposer.propose(Command::Expire).await;
+    assert!(proposed.is_err());
+    assert_eq!(log.metadata().unwrap().len(), 0);
+}
