@@ -30,6 +30,8 @@ use self::{report::Report, verdict::Verdict};
 pub struct PeerHealth {
     /// The time since its last answer.
     pub silence: Duration,
+    /// True if that answer would have come too late for a heartbeat.
+    pub is_slow: bool,
     /// Its last report; none if it has not answered yet, or runs a release without reports.
     pub report: Option<Arc<Report>>,
 }
@@ -37,6 +39,7 @@ pub struct PeerHealth {
 /// A peer's last answer.
 struct Answer {
     at: Instant,
+    is_slow: bool,
     report: Option<Arc<Report>>,
 }
 
@@ -44,6 +47,7 @@ impl Answer {
     fn health(&self) -> PeerHealth {
         PeerHealth {
             silence: self.at.elapsed(),
+            is_slow: self.is_slow,
             report: self.report.clone(),
         }
     }
@@ -134,15 +138,17 @@ impl Health {
         for node in nodes {
             peers.entry(*node).or_insert_with(|| Answer {
                 at: Instant::now(),
+                is_slow: false,
                 report: None,
             });
         }
     }
 
     /// A peer has answered.
-    pub fn answered(&self, node: NodeId, report: Option<Report>) {
+    pub fn answered(&self, node: NodeId, report: Option<Report>, is_slow: bool) {
         if let Some(answer) = self.peers.lock().get_mut(&node) {
             answer.at = Instant::now();
+            answer.is_slow = is_slow;
             answer.report = report.map(Arc::new);
         }
     }

@@ -35,6 +35,8 @@ use crate::{
 /// A peer that is silent for this long does not answer, unless the election timeout is longer. It is what a connection
 /// allows a ping.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// No quicker answer is slow, however short the heartbeat interval: a busy machine takes as long.
+const MIN_SLOW_ANSWER: Duration = Duration::from_millis(100);
 /// A disk that has had nothing to sync for this long is probed.
 const IDLE_DISK: Duration = Duration::from_secs(2);
 
@@ -44,6 +46,8 @@ pub struct Monitor {
     storage: Arc<Storage>,
     memory: Arc<Memory>,
     peer_timeout: Duration,
+    /// A little less than the heartbeat interval, after which openraft stops waiting for the answer.
+    slow_answer: Duration,
     judge: Judge,
     evacuation: Evacuation,
     tasks: JoinSet<()>,
@@ -71,6 +75,7 @@ impl Monitor {
             storage,
             memory,
             peer_timeout,
+            slow_answer: MIN_SLOW_ANSWER.max(timing.heartbeat * 4 / 5),
             evacuation: Evacuation::default(),
             tasks: JoinSet::new(),
             probes: BTreeMap::new(),
@@ -112,8 +117,8 @@ impl Monitor {
         for record in others {
             self.probes.entry(record.node).or_insert_with(|| {
                 let router = Arc::clone(&self.router);
-                self.tasks
-                    .spawn(probe_peer(router, record, self.peer_timeout))
+                let probe = probe_peer(router, record, self.slow_answer, self.peer_timeout);
+                self.tasks.spawn(probe)
             });
         }
         // A probe must not take the last space from the writes that free some.
@@ -183,18 +188,19 @@ impl Monitor {
     }
 }
 
-async fn probe_peer(router: Arc<Router>, record: NodeRecord, limit: Duration) {
+async fn probe_peer(router: Arc<Router>, record: NodeRecord, slow: Duration, limit: Duration) {
     let Ok(peer) = router.peers().get(record.node, &record.peer_address) else {
         return;
     };
     let to = Some(router.peers().addressee(record.node, ShardId::META));
-    let mut client = peer.quick_client();
+    let (mut client, asked) = (peer.quick_client(), Instant::now());
     let report = match timeout(limit, client.get_health(pb::GetHealthRequest { to })).await {
         Ok(Ok(answer)) => Some(answer.into_inner().into()),
         Ok(Err(status)) if status.code() == Code::Unimplemented => None,
         Ok(Err(_)) | Err(_) => return,
     };
-    router.health.answered(record.node, report);
+    let is_slow = asked.elapsed() > slow;
+    router.health.answered(record.node, report, is_slow);
 }
 
 fn log_changes(before: &Verdict, now: &Verdict) {

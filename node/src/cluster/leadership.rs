@@ -105,6 +105,13 @@ impl<'a> Successors<'a> {
     }
 }
 
+/// True even without a lease, which a leader behind slow links never gets.
+fn is_leader(router: &Router, replica: &Replica) -> bool {
+    let state = replica.raft.metrics().borrow_watched().state;
+    let directory = router.directory();
+    state == ServerState::Leader && !directory.is_superseded(replica.shard, replica.term())
+}
+
 /// Hands over those of these replicas that lead: to `to`, or else to the best voters, however healthy. They stay if `to`
 /// does not answer, because that handover would end in an election.
 pub async fn transfer(
@@ -113,10 +120,7 @@ pub async fn transfer(
     to: Option<NodeId>,
 ) -> HandedOver {
     let directory = router.directory();
-    replicas.retain(|replica| {
-        let state = replica.raft.metrics().borrow_watched().state;
-        state == ServerState::Leader && !directory.is_superseded(replica.shard, replica.term())
-    });
+    replicas.retain(|replica| is_leader(router, replica));
     let mut successors = Successors::new(router);
     let verdict = router.health.verdict();
     let is_wanted =
@@ -167,7 +171,7 @@ impl Evacuation {
         let mut moves = Vec::new();
         for replica in router.replicas() {
             let shard = replica.shard;
-            if !replica.leads() || self.backoff.is_waiting(&shard, now) {
+            if !is_leader(router, &replica) || self.backoff.is_waiting(&shard, now) {
                 continue;
             }
             let own = match damaged.contains(&shard) {

@@ -23,6 +23,8 @@ use crate::replica::room::Room;
 pub const TICK: Duration = Duration::from_millis(250);
 /// A sample that comes later than this shows that the process was paused or starved, and nothing else.
 const MAX_TICK: Duration = Duration::from_secs(1);
+/// If a sample is later than this, slow answers may come from the load on this node.
+const MAX_LATENESS: Duration = Duration::from_millis(10);
 
 /// A write is slow from here on: far above a busy cloud volume's tens of milliseconds.
 const SLOW_WRITE: Duration = Duration::from_millis(250);
@@ -45,6 +47,7 @@ const DAMAGE: (u64, u64) = (1_000, 0);
 const LASTING_DAMAGE: (u64, u64) = (5_000, 0);
 /// Longer than peers differ in noticing that a node has died or come back.
 const CUT: (u64, u64) = (1_500, 1_000);
+const SLOW_LINKS: (u64, u64) = (3_000, 2_000);
 const ISOLATION: (u64, u64) = (1_500, 500);
 /// Counted from the cut: the leader has had time to hand over.
 const MISSED_LEADER: (u64, u64) = (2_500, 500);
@@ -55,6 +58,8 @@ const SLOW_PENALTY: u32 = 20;
 /// Plus one for each peer.
 const CUT_PENALTY: u32 = 100;
 const SHORT_PENALTY: u32 = 10_000;
+/// Plus one for each peer.
+const SLOW_LINKS_PENALTY: u32 = 15_000;
 const STALLED_PENALTY: u32 = 20_000;
 
 /// What was measured at one moment.
@@ -98,6 +103,9 @@ pub struct Judge {
     short: Debounce,
     damaged: Debounce,
     long_damaged: Debounce,
+    slow_links: Debounce,
+    /// The peers that were slow when that last held.
+    slow_peers: BTreeSet<NodeId>,
     isolated: Debounce,
     misses_leader: Debounce,
     cuts: BTreeMap<NodeId, Debounce>,
@@ -118,6 +126,8 @@ impl Judge {
             short: Debounce::new(SHORTAGE),
             damaged: Debounce::new(DAMAGE),
             long_damaged: Debounce::new(LASTING_DAMAGE),
+            slow_links: Debounce::new(SLOW_LINKS),
+            slow_peers: BTreeSet::new(),
             isolated: Debounce::new(ISOLATION),
             misses_leader: Debounce::new(MISSED_LEADER),
             cuts: BTreeMap::new(),
@@ -141,6 +151,7 @@ impl Judge {
         self.judge_room(sample, elapsed, &mut verdict);
         self.judge_damage(sample, elapsed, &mut verdict);
         self.judge_network(sample, elapsed, &mut verdict);
+        self.judge_latency(sample, elapsed, &mut verdict);
         if verdict.report.penalty > Penalty::NONE {
             self.probation = PROBATION;
         } else if !self.probation.is_zero() {
@@ -209,6 +220,26 @@ impl Judge {
         }
         self.long_damaged.update(is_damaged, elapsed);
         penalize(verdict, &self.long_damaged, DAMAGED_PENALTY);
+    }
+
+    /// Followers that hear a leader elect no other, even if their answers come too late to give it a lease.
+    fn judge_latency(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
+        let is_slow = |node: &NodeId| sample.peers.get(node).is_some_and(|peer| peer.is_slow);
+        let slow: BTreeSet<_> = verdict.reachable.iter().copied().filter(is_slow).collect();
+        let silent = sample.peers.len() - verdict.reachable.len();
+        // One peer is a minority of every shard, and has the problem itself.
+        let holds =
+            !slow.is_empty() && slow.len() + silent > 1 && sample.elapsed <= TICK + MAX_LATENESS;
+        if holds {
+            self.slow_peers = slow;
+        }
+        if self.slow_links.update(holds, elapsed) {
+            let peers = u32::try_from(self.slow_peers.len()).unwrap_or_default();
+            penalize(verdict, &self.slow_links, SLOW_LINKS_PENALTY + peers);
+            verdict
+                .problems
+                .push(Problem::SlowLinks(self.slow_peers.clone()));
+        }
     }
 
     fn judge_network(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {

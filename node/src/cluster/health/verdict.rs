@@ -43,6 +43,8 @@ pub enum Problem {
     Damage(BTreeSet<ShardId>),
     /// It and these peers are cut off from each other, and others reach both.
     Cut(BTreeSet<NodeId>),
+    /// These peers answer too late to confirm it as a leader.
+    SlowLinks(BTreeSet<NodeId>),
     /// It reaches no majority; these peers do not answer.
     Isolated(BTreeSet<NodeId>),
 }
@@ -57,7 +59,7 @@ impl Problem {
             Self::DiskLow => Kind::DiskLow,
             Self::MemoryLow => Kind::MemoryLow,
             Self::Damage(_) => Kind::Damage,
-            Self::Cut(_) | Self::Isolated(_) => Kind::PeerUnreachable,
+            Self::Cut(_) | Self::SlowLinks(_) | Self::Isolated(_) => Kind::PeerUnreachable,
         }
     }
 
@@ -93,6 +95,11 @@ impl Problem {
                 problem.peers = peers.iter().map(|node| node.0).collect();
                 let peers = &problem.peers;
                 format!("it is cut off from nodes {peers:?}, which other nodes reach: check the network between them")
+            }
+            Self::SlowLinks(peers) => {
+                problem.peers = peers.iter().map(|node| node.0).collect();
+                let peers = &problem.peers;
+                format!("nodes {peers:?} answer it too slowly for its heartbeats: check the network, or raise heartbeat_ms")
             }
             Self::Isolated(peers) => {
                 problem.peers = peers.iter().map(|node| node.0).collect();

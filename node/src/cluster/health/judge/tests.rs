@@ -53,6 +53,13 @@ impl Cluster {
         }
     }
 
+    fn slow_down(&mut self, one: usize, other: usize) {
+        for (at, peer) in [(one, other), (other, one)] {
+            let peers = &mut self.nodes[at].sample.peers;
+            peers.entry(NodeId(peer as u64)).or_default().is_slow = true;
+        }
+    }
+
     fn run(&mut self, seconds: u64) {
         for _ in 0..seconds * 4 {
             let reports = self.nodes.iter().map(|node| node.verdict.report.clone());
@@ -263,4 +270,25 @@ fn damage_first_costs_its_own_shard_and_later_all() {
     cluster.run(4);
     assert_eq!(cluster.handing_over(), [0]);
     assert_eq!(cluster.refusing(), NOBODY);
+}
+
+#[test]
+fn a_node_hands_over_when_two_of_its_links_are_slow_unless_it_is_overloaded() {
+    let mut cluster = Cluster::new(3);
+    cluster.slow_down(1, 0);
+    cluster.run(10);
+    cluster.slow_down(1, 2);
+    cluster.nodes[1].sample.elapsed = TICK + Duration::from_millis(50);
+    cluster.run(10);
+    assert_eq!(cluster.blamed(), NOBODY);
+    cluster.nodes[1].sample.elapsed = TICK;
+    cluster.run(4);
+    assert_eq!(
+        (cluster.handing_over(), cluster.blamed()),
+        (vec![1], vec![1])
+    );
+    assert_eq!(
+        cluster.nodes[1].verdict.problems,
+        [Problem::SlowLinks(ids(&[0, 2]))]
+    );
 }
