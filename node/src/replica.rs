@@ -174,7 +174,12 @@ impl Replica {
     #[must_use]
     pub fn leads(&self) -> bool {
         let until = self.leads_until();
-        until.is_some_and(|until| BootTime::now() < until)
+        let leads = until.is_some_and(|until| BootTime::now() < until);
+        if cfg!(debug_assertions) && leads {
+            // The simulation checks that no two leases overlap.
+            tracing::trace!(target: "lockstep_node::lease", shard = self.shard.0, term = self.term());
+        }
+        leads
     }
 
     /// As [`Self::leads`], but a quorum may be late: followers answer only after their syncs, so on slow disks the lease

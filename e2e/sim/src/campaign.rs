@@ -64,9 +64,9 @@ pub struct Arguments {
     pub log: Option<Targets>,
     #[command(flatten)]
     pub selection: Selection,
-    /// Runs the seed in this process and this directory, on this CPU.
+    /// Runs the seed in this process and this directory.
     #[arg(long, hide = true, requires = "seed")]
-    pub worker: Option<usize>,
+    pub worker: bool,
 }
 
 #[derive(Default)]
@@ -98,9 +98,7 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let jobs = arguments
         .jobs
         .map_or_else(thread::available_parallelism, Ok)?;
-    // So that campaigns side by side do not all begin on one CPU.
-    let first_cpu = usize::from(rand::random::<u8>());
-    let workers = try_join_all((first_cpu..).take(jobs.get()).map(|cpu| campaign.work(cpu)));
+    let workers = try_join_all((0..jobs.get()).map(|_| campaign.work()));
     let (mut interrupt, mut terminate) = (
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,
@@ -159,13 +157,13 @@ impl Campaign<'_> {
         Some(self.first_seed.wrapping_add((totals.started - 1).into()))
     }
 
-    async fn work(&self, cpu: usize) -> anyhow::Result<()> {
+    async fn work(&self) -> anyhow::Result<()> {
         while let Some(seed) = self.next_seed() {
             let began = Instant::now();
-            let mut report = self.run_seed(seed, cpu).await?;
+            let mut report = self.run_seed(seed).await?;
             let real = began.elapsed();
             let mut replay = self.flags(seed);
-            if self.arguments.twice && self.run_seed(seed, cpu).await?.trace != report.trace {
+            if self.arguments.twice && self.run_seed(seed).await?.trace != report.trace {
                 report
                     .findings
                     .push("a second run has another trace".to_owned());
@@ -208,7 +206,7 @@ impl Campaign<'_> {
         .concat()
     }
 
-    async fn run_seed(&self, seed: u64, cpu: usize) -> anyhow::Result<Report> {
+    async fn run_seed(&self, seed: u64) -> anyhow::Result<Report> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("lockstep-sim-");
         // RocksDB's syncs are real, and cost nothing in memory. A container's /dev/shm is too small.
@@ -224,7 +222,7 @@ impl Campaign<'_> {
         let child = Command::new("/proc/self/exe")
             .arg0("lockstep-sim")
             .args(self.flags(seed))
-            .arg(format!("--worker={cpu}"))
+            .arg("--worker")
             .args(self.arguments.log.iter().map(|log| format!("--log={log}")))
             .env_clear()
             .envs(hooks())

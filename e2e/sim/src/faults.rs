@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::{
     admin::Admin,
     cluster::{Node, hosts},
+    leases,
     os::{self, Host, HostId, Link},
     plan::{Fault, Plan},
     random::{MILLISECOND, SECOND, log_uniform, pick},
@@ -102,7 +103,15 @@ impl<'a> Injector<'a> {
             .faults
             .choose(&mut rand::rng())
             .expect("a plan has faults");
-        (*fault, HostId(rand::random_range(1..=self.nodes.len())))
+        let leader = leases::holder(rand::random_range(1..=self.plan.shards));
+        let any = HostId(rand::random_range(1..=self.nodes.len()));
+        (
+            *fault,
+            pick(
+                &mut rand::rng(),
+                [leader.expect("every shard has had a lease"), any],
+            ),
+        )
     }
 
     /// Injects one of the plan's faults. Now and then, all nodes die together.
@@ -118,7 +127,9 @@ impl<'a> Injector<'a> {
             } else {
                 LONGEST
             };
-            let until = Instant::now() + log_uniform(&mut rand::rng(), SHORTEST, longest);
+            let until = Instant::now()
+                + log_uniform(&mut rand::rng(), SHORTEST, longest)
+                    .max(rand::random_range(Duration::ZERO..longest / 3));
             self.inject(fault, host, Some(until))?;
         }
         Ok(())
@@ -203,9 +214,10 @@ impl<'a> Injector<'a> {
     /// Some or all of a node's links, in one direction or both.
     fn draw_links(&self, fault: Fault, host: HostId) -> Vec<(HostId, HostId, Link)> {
         let rng = &mut rand::rng();
+        let slow = Link::Up(log_uniform(rng, 60 * MILLISECOND, 2 * SECOND));
         let link = match fault {
             Fault::Cut => pick(rng, [Link::Cut, Link::Cut, Link::RepliesOnly]),
-            Fault::SlowLink => Link::Up(log_uniform(rng, 30 * MILLISECOND, SECOND)),
+            Fault::SlowLink => slow,
             _ => return Vec::new(),
         };
         let peers: Vec<_> = hosts(self.plan.nodes)
@@ -216,14 +228,12 @@ impl<'a> Injector<'a> {
         if rng.random_ratio(1, 4) {
             others.push(HostId::CLIENTS);
         }
-        let (outward, inward) = pick(
-            rng,
-            [(true, true), (true, true), (true, false), (false, true)],
-        );
+        let reverse = pick(rng, [Some(link), Some(link), Some(slow), None]);
+        let (outward, inward) = pick(rng, [(Some(link), reverse), (reverse, Some(link))]);
         let both = |other| {
             [
-                outward.then_some((host, other, link)),
-                inward.then_some((other, host, link)),
+                outward.map(|link| (host, other, link)),
+                inward.map(|link| (other, host, link)),
             ]
         };
         others.into_iter().flat_map(both).flatten().collect()

@@ -10,13 +10,17 @@ use std::{convert::Infallible, time::Duration};
 use futures::future::LocalBoxFuture;
 use lockstep_client::{Client, ClientConfig};
 use lockstep_proto::cache::v1::WritePolicy;
+use tokio::{sync::Notify, time::timeout};
 
 use crate::{
     cluster::{CLIENT_PORT, endpoints},
     plan::{LoadKind, Plan},
-    random::{MILLISECOND, pick},
+    random::{MILLISECOND, SECOND, log_uniform, pick},
     report,
 };
+
+/// Loads change settings and send bursts at these moments.
+pub static FAULT_INJECTED: Notify = Notify::const_new();
 
 /// The violations that a checker has found.
 type Verdict = LocalBoxFuture<'static, anyhow::Result<Vec<String>>>;
@@ -78,4 +82,25 @@ fn random_write_policy() -> WritePolicy {
 async fn report_failure(client: impl Future<Output = anyhow::Result<Infallible>>) {
     let Err(error) = client.await;
     report::fail(|| format!("{error:#}"));
+}
+
+/// A client's pauses: mostly long, and a few short ones after each fault.
+#[derive(Default)]
+struct Pacer {
+    short_pauses: u32,
+}
+
+impl Pacer {
+    async fn pause(&mut self) {
+        let longest = if self.short_pauses > 0 {
+            50 * MILLISECOND
+        } else {
+            2 * SECOND
+        };
+        self.short_pauses = self.short_pauses.saturating_sub(1);
+        let pause = log_uniform(&mut rand::rng(), MILLISECOND, longest);
+        if timeout(pause, FAULT_INJECTED.notified()).await.is_ok() {
+            self.short_pauses = 4;
+        }
+    }
 }

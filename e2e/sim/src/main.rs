@@ -8,6 +8,7 @@ mod campaign;
 mod cluster;
 mod crash_image;
 mod faults;
+mod leases;
 mod loads;
 mod os;
 mod plan;
@@ -21,10 +22,13 @@ use clap::Parser as _;
 
 fn main() -> ExitCode {
     let arguments = campaign::Arguments::parse();
-    if let (Some(seed), Some(worker)) = (arguments.seed, arguments.worker) {
-        os::pin_to_cpu(worker);
-        report::install(arguments.log.unwrap_or_default());
-        run::run(&plan::Plan::of(seed, &arguments.selection));
+    if let (Some(seed), true) = (arguments.seed, arguments.worker) {
+        let plan = plan::Plan::of(seed, &arguments.selection);
+        report::install(
+            arguments.log.unwrap_or_default(),
+            plan.has_any(&[plan::Fault::Scale]),
+        );
+        run::run(&plan);
     }
     match campaign::run(&arguments) {
         Ok(true) => ExitCode::SUCCESS,

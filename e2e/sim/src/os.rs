@@ -37,6 +37,7 @@ fn with<T>(work: impl FnOnce(&mut Kernel) -> T) -> T {
 
 /// Makes the calling thread the first simulated one, on the clients' host. A socket buffers `window` bytes.
 pub fn boot(seed: u64, hosts: usize, window: usize) {
+    pin_to_cpu();
     switch::boot(Kernel::new(seed, hosts, window));
     disable_fair_unlocking();
 }
@@ -58,16 +59,13 @@ fn disable_fair_unlocking() {
     configure(HostId::CLIENTS, |host| host.uptime = uptime);
 }
 
-/// Keeps this process on the nth of its CPUs. Switching threads between CPUs takes several times as long.
-pub fn pin_to_cpu(nth: usize) {
-    // SAFETY: all zeros are an empty set, and each call gets the set's size or an index within it.
+/// Keeps this process on the CPU that Linux has chosen for it. Switching threads between CPUs is much slower.
+fn pin_to_cpu() {
+    // SAFETY: all zeros are an empty set, and the last call gets its size.
     unsafe {
         let mut set: libc::cpu_set_t = mem::zeroed();
-        libc::sched_getaffinity(0, size_of_val(&set), &raw mut set);
-        let allowed = (0..libc::CPU_SETSIZE as usize).filter(|cpu| libc::CPU_ISSET(*cpu, &set));
-        if let Some(cpu) = allowed.cycle().nth(nth) {
-            libc::CPU_ZERO(&mut set);
-            libc::CPU_SET(cpu, &mut set);
+        if let cpu @ 0..libc::CPU_SETSIZE = libc::sched_getcpu() {
+            libc::CPU_SET(cpu as usize, &mut set);
             libc::sched_setaffinity(0, size_of_val(&set), &raw const set);
         }
     }

@@ -159,7 +159,7 @@ impl Plan {
             worker_threads: rng.random_range(2..=3),
             peer_latency: log_uniform(rng, 100 * MICROSECOND, 8 * MILLISECOND),
             sync_time: log_uniform(rng, 200 * MICROSECOND, 16 * MILLISECOND),
-            tcp_window: pick(rng, [4 << 10, 64 << 10, 1 << 20]),
+            tcp_window: pick(rng, [16 << 10, 64 << 10, 1 << 20]),
             stalls: Stalls {
                 chance: pick(rng, [0.2, 1.0]) / f64::from(longest_stall),
                 longest: longest_stall * MILLISECOND,

@@ -12,9 +12,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use tracing::{Event, Level, Metadata, Subscriber, field::Field, span, subscriber::Interest};
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::filter::Targets;
 
-use crate::os;
+use crate::{leases, os};
+
+/// The module that warns when a follower lacks entries that it has acknowledged. Only a move may cause that.
+const LOG_REVERSION: &str = "openraft::progress::entry::update";
 
 /// What a seed's process writes to its standard output.
 #[derive(Default, Serialize, Deserialize)]
@@ -49,27 +52,36 @@ pub fn fail(what: impl FnOnce() -> String) -> ! {
 }
 
 /// Catches panics and logs from now on, and prints the lines that `printed` selects.
-pub fn install(printed: Targets) {
+pub fn install(printed: Targets, replicas_move: bool) {
     panic::set_hook(Box::new(|panic| {
         fail(|| format!("{panic}\n{}", Backtrace::force_capture()))
     }));
-    tracing::subscriber::set_global_default(Logger { printed })
-        .expect("there is no other subscriber");
+    tracing::subscriber::set_global_default(Logger {
+        printed,
+        replicas_move,
+    })
+    .expect("there is no other subscriber");
 }
 
 struct Logger {
     printed: Targets,
-}
-
-/// openraft also logs ordinary network failures as errors.
-fn is_finding(metadata: &Metadata<'_>) -> bool {
-    *metadata.level() == Level::ERROR && metadata.target().starts_with("lockstep_node")
+    replicas_move: bool,
 }
 
 impl Logger {
+    /// openraft also logs ordinary network failures as errors.
+    fn is_finding(&self, metadata: &Metadata<'_>) -> bool {
+        match *metadata.level() {
+            Level::ERROR => metadata.target().starts_with("lockstep_node"),
+            Level::WARN => metadata.target() == LOG_REVERSION && !self.replicas_move,
+            _ => false,
+        }
+    }
+
     fn wants(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event()
-            && (is_finding(metadata)
+            && (metadata.target() == leases::TARGET
+                || self.is_finding(metadata)
                 || self
                     .printed
                     .would_enable(metadata.target(), metadata.level()))
@@ -85,14 +97,6 @@ impl Subscriber for Logger {
         }
     }
 
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        let levels = self.printed.iter().map(|(_, level)| level);
-        levels
-            .chain(self.printed.default_level())
-            .chain([LevelFilter::ERROR])
-            .max()
-    }
-
     /// The event's arguments are evaluated next, and may allocate.
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let is_wanted = self.wants(metadata);
@@ -102,6 +106,10 @@ impl Subscriber for Logger {
 
     fn event(&self, event: &Event<'_>) {
         let metadata = event.metadata();
+        if metadata.target() == leases::TARGET {
+            leases::check(event).unwrap_or_else(|overlap| fail(|| overlap));
+            return os::set_counting(true);
+        }
         let mut line = format!("{} {}:", metadata.level(), metadata.target());
         event.record(&mut |field: &Field, value: &dyn Debug| {
             let _ = match field.name() {
@@ -109,7 +117,7 @@ impl Subscriber for Logger {
                 name => write!(line, " {name}={value:?}"),
             };
         });
-        if is_finding(metadata) {
+        if self.is_finding(metadata) {
             fail(|| line);
         }
         let os::Position { time, host, .. } = os::position();

@@ -28,6 +28,8 @@ const TICK: Duration = Duration::from_millis(50);
 /// How long clients are fast after a fault has begun.
 const BURST: Duration = Duration::from_millis(80);
 const FAST_CLIENTS: Duration = Duration::from_millis(4);
+/// How much more often threads stall meanwhile.
+const STALL_BOOST: f64 = 4.0;
 
 /// Runs the plan in the current directory, and ends the process.
 pub fn run(plan: &Plan) -> ! {
@@ -79,7 +81,7 @@ async fn phases(plan: &Plan, findings: &mut Vec<String>) -> anyhow::Result<()> {
     let nodes = injector.node_count();
     admin::wait_until_ready(nodes).await?;
     tracing::info!("checking");
-    injector.set_client_latency(10 * FAST_CLIENTS);
+    injector.set_client_latency(2 * FAST_CLIENTS);
     let results = join_all(loads.into_iter().map(|load| load.finish(nodes))).await;
     for (kind, result) in plan.loads.iter().zip(results) {
         let violations = result.unwrap_or_else(|error| vec![format!("{error:#}")]);
@@ -110,8 +112,14 @@ async fn inject_faults(plan: &Plan, injector: &mut Injector<'_>) -> anyhow::Resu
         injector.set_client_latency(FAST_CLIENTS);
         // Until the slow packets have arrived.
         sleep(slow / 2).await;
+        os::set_stalls(Stalls {
+            chance: (STALL_BOOST * plan.stalls.chance).min(0.5),
+            ..plan.stalls
+        });
         injector.inject_random()?;
+        loads::FAULT_INJECTED.notify_waiters();
         sleep(BURST).await;
+        os::set_stalls(plan.stalls);
         injector.set_client_latency(slow);
     }
     Ok(())

@@ -10,15 +10,14 @@ use std::{
 use anyhow::{Context as _, ensure};
 use lockstep_client::{Client, Message, Producer, QueueOptions};
 use parking_lot::Mutex;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{Load, Verdict, sdk};
+use super::{Load, Pacer, Verdict, sdk};
 use crate::{
     admin::{Admin, eventually},
     cluster::hosts,
     plan::Plan,
-    random::{MILLISECOND, SECOND, log_uniform},
 };
 
 const QUEUE: &str = "backlog";
@@ -48,7 +47,7 @@ async fn produce(
     confirmed: Arc<Mutex<Numbers>>,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let mut confirmations = JoinSet::new();
+    let (mut confirmations, mut pacer) = (JoinSet::new(), Pacer::default());
     for number in (0..).take_while(|_| !stop.is_cancelled()) {
         let (confirmation, confirmed) = (
             producer.send(message(id, number)).await?,
@@ -57,8 +56,7 @@ async fn produce(
         confirmations.spawn(async move {
             confirmation.await.is_ok() && confirmed.lock()[id].insert(number)
         });
-        let pause = log_uniform(&mut rand::rng(), MILLISECOND, SECOND);
-        sleep(pause).await;
+        pacer.pause().await;
     }
     confirmations.join_all().await;
     Ok(())

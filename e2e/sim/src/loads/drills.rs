@@ -14,7 +14,7 @@ use lockstep_proto::cache::v1::WritePolicy;
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{Load, Verdict, founders, random_write_policy, sdk};
+use super::{FAULT_INJECTED, Load, Verdict, founders, random_write_policy, sdk};
 use crate::{
     admin::connect,
     cluster::{REDIS_PORT, SQS_PORT, addresses},
@@ -190,7 +190,7 @@ impl Cache {
 async fn change_policies(client: Client) {
     use lockstep_client::WritePolicy::{Back, BackLocal, Through};
     loop {
-        sleep(rand::random_range(Duration::ZERO..2 * SECOND)).await;
+        FAULT_INJECTED.notified().await;
         let options = NamespaceOptions::new().write_policy(pick(
             &mut rand::rng(),
             [Back, BackLocal { delay: SECOND / 10 }, Through],

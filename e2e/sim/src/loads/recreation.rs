@@ -7,12 +7,15 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 use anyhow::ensure;
 use lockstep_client::{Message, QueueOptions, Queues};
 use parking_lot::Mutex;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
-use super::{Load, Verdict, report_failure, sdk};
+use super::{FAULT_INJECTED, Load, Pacer, Verdict, report_failure, sdk};
 use crate::{
     plan::Plan,
-    random::{MILLISECOND, SECOND, log_uniform},
+    random::{MILLISECOND, SECOND},
 };
 
 const QUEUE: &str = "recreated";
@@ -43,25 +46,25 @@ async fn recreate(queues: Queues) -> anyhow::Result<Infallible> {
     loop {
         let options = QueueOptions::new()
             .partitions(rand::random_range(2..=4))
-            .max_length(rand::random_range(2..=20_u64))
+            .max_length(rand::random_range(1..=8_u64))
             .visibility(2 * SECOND)
             .max_deliveries(1_000);
         // Either may fail during a fault, and the next round makes up for it.
         let _ = queues.force_delete(QUEUE).await;
         let _ = queues.declare_with(QUEUE, &options).await;
-        sleep(rand::random_range(SECOND / 4..3 * SECOND)).await;
+        let _ = timeout(3 * SECOND, FAULT_INJECTED.notified()).await;
     }
 }
 
 async fn produce(queues: Queues) -> anyhow::Result<Infallible> {
+    let mut pacer = Pacer::default();
     let (producer, mut numbers) = (queues.producer(QUEUE), 0_usize..);
     loop {
         for number in numbers.by_ref().take(rand::random_range(1..=4)) {
             let message = Message::new(number.to_string()).with_key((number % KEYS).to_string());
             drop(producer.send(message).await?);
         }
-        let pause = log_uniform(&mut rand::rng(), MILLISECOND, SECOND);
-        sleep(pause).await;
+        pacer.pause().await;
     }
 }
 

@@ -21,8 +21,8 @@ const TIMER_SLACK: Duration = Duration::from_micros(50);
 const REPORT_EVERY: u32 = 100_000;
 /// A thread switch counts as so many allocations.
 const SWITCH_WORK: u64 = 20;
-/// A node that allocates so often and is never idle is in a busy loop. A start takes under a tenth of this.
-const MAX_WORK: u64 = 5_000_000;
+/// A node that allocates so often and is never idle is in a busy loop.
+const MAX_WORK: u64 = 2_000_000;
 
 /// How the nodes' threads stall. By default they do not.
 #[derive(Clone, Copy, Debug, Default)]

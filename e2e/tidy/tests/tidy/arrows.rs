@@ -278,6 +278,7 @@ const SIM: Crate = Crate {
     layers: &[
         &["random"],
         &["os"],
+        &["leases"],
         &["crash_image", "plan", "report"],
         &["campaign", "cluster"],
         &["admin"],
