@@ -48,6 +48,8 @@ const LASTING_DAMAGE: (u64, u64) = (5_000, 0);
 /// Longer than peers differ in noticing that a node has died or come back.
 const CUT: (u64, u64) = (1_500, 1_000);
 const SLOW_LINKS: (u64, u64) = (3_000, 2_000);
+/// Longer than peers take to reconnect to a node that has come back.
+const NO_INBOUND: (u64, u64) = (3_500, 1_000);
 const ISOLATION: (u64, u64) = (1_500, 500);
 /// Counted from the cut: the leader has had time to hand over.
 const MISSED_LEADER: (u64, u64) = (2_500, 500);
@@ -106,6 +108,7 @@ pub struct Judge {
     slow_links: Debounce,
     /// The peers that were slow when that last held.
     slow_peers: BTreeSet<NodeId>,
+    no_inbound: Debounce,
     isolated: Debounce,
     misses_leader: Debounce,
     cuts: BTreeMap<NodeId, Debounce>,
@@ -128,6 +131,7 @@ impl Judge {
             long_damaged: Debounce::new(LASTING_DAMAGE),
             slow_links: Debounce::new(SLOW_LINKS),
             slow_peers: BTreeSet::new(),
+            no_inbound: Debounce::new(NO_INBOUND),
             isolated: Debounce::new(ISOLATION),
             misses_leader: Debounce::new(MISSED_LEADER),
             cuts: BTreeMap::new(),
@@ -276,6 +280,14 @@ impl Judge {
                 cut.insert(node);
                 is_acute = true;
             }
+        }
+        // If it blocks those of all peers, they take this node for dead, and report no cut.
+        let is_reached = |(_, report): (_, &Report)| report.reaches.contains(&self.me);
+        let witnesses = reports(sample, recent).count();
+        let no_inbound = witnesses > 1 && !reports(sample, recent).any(is_reached);
+        if self.no_inbound.update(no_inbound, elapsed) {
+            cut.extend(&verdict.reachable);
+            is_acute |= no_inbound;
         }
 
         // If every node misses some leader, each still serves the other shards.

@@ -292,3 +292,15 @@ fn a_node_hands_over_when_two_of_its_links_are_slow_unless_it_is_overloaded() {
         [Problem::SlowLinks(ids(&[0, 2]))]
     );
 }
+
+#[test]
+fn a_node_that_no_peer_can_call_hands_over() {
+    let mut cluster = Cluster::new(3);
+    cluster.blocked = [(0, 1), (2, 1)].into();
+    cluster.run(5);
+    assert_eq!(cluster.handing_over(), [1]);
+    assert_eq!(cluster.blamed(), [1]);
+    cluster.blocked.clear();
+    cluster.run(2);
+    assert_eq!(cluster.nodes[1].verdict.problems, []);
+}
