@@ -15,7 +15,7 @@ use bytes::Bytes;
 use lockstep_model::{
     Batch, Command, NodeId, Outcome, Reply, ShardId, command::MAX_COMMANDS_PER_BATCH,
 };
-use openraft::errors::ClientWriteError;
+use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError};
 use opentelemetry::{KeyValue, trace::SpanBuilder};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -36,7 +36,7 @@ use crate::{
     process::{adaptive_yield::AdaptiveYield, clock, crash},
     raft::{
         responder::OnComplete,
-        types::{BatchBytes, TypeConfig},
+        types::{BatchBytes, LeaderId, TypeConfig},
     },
     storage::{Beat, DecodedBatches},
     telemetry::{metrics, traces::Span},
@@ -64,6 +64,8 @@ struct Proposal {
     command: Command,
     /// What comes with it, in its order.
     bodies: Vec<Bytes>,
+    /// See [`Proposer::in_term`].
+    term: Option<u64>,
     answer: Answer,
     span: Span,
     /// Its share of [`MAX_QUEUED_BYTES`].
@@ -89,6 +91,7 @@ pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
     room: Arc<Semaphore>,
     time: Arc<ExpiryClock>,
+    term: Option<u64>,
     pub(super) gate: Arc<Gate>,
 }
 
@@ -156,7 +159,18 @@ impl Proposer {
             queue,
             room,
             time,
+            term: None,
             gate,
+        }
+    }
+
+    /// A handle whose commands enter the log in this term or never, for what a leader decides by its own memory. A command
+    /// can wait in the queue while the lead is lost and won again.
+    #[must_use]
+    pub fn in_term(&self, term: u64) -> Self {
+        Self {
+            term: Some(term),
+            ..self.clone()
         }
     }
 
@@ -225,6 +239,7 @@ impl Proposer {
         let proposal = Proposal {
             command,
             bodies,
+            term: self.term,
             answer,
             span: Span::current(),
             _room: room.transpose().map_err(|_| busy())?,
@@ -320,6 +335,7 @@ impl Worker {
     async fn propose(&self, gathered: Gathered, in_flight: &Arc<InFlight>) {
         let fill = gathered.fill();
         let mut proposals = gathered.proposals;
+        let leader = self.refuse_outdated(&mut proposals);
         let span = self.span_of(&proposals);
         let mut bodies = Vec::new();
         for proposal in &mut proposals {
@@ -374,14 +390,35 @@ impl Worker {
                 });
             }
         });
-        let begun = self.raft.client_write_ff(content, Some(responder)).await;
-        if let Err(fatal) = begun {
+        let mut write = self.raft.write(content).responder(responder);
+        if let Some(leader) = leader {
+            write = write.with_leader(leader);
+        }
+        if let Err(fatal) = write.await {
             // Its host has closed it, or will report why it has failed.
             tracing::debug!(shard = %self.shard, %fatal, "the replica has stopped");
             if let Some(callers) = in_flight.take(number, false) {
                 callers.tell(Err(RequestError::NotLeader { leader: None }));
             }
         }
+    }
+
+    /// Refuses the commands of earlier terms. Returns the leader that must append the others, if any of them cares.
+    fn refuse_outdated(&self, proposals: &mut Vec<Proposal>) -> Option<LeaderId> {
+        proposals.iter().find_map(|proposal| proposal.term)?;
+        let term = self.raft.metrics().borrow_watched().current_term;
+        for outdated in proposals.extract_if(.., |it| it.term.is_some_and(|own| own < term)) {
+            let _ = outdated
+                .answer
+                .send(Err(RequestError::NotLeader { leader: None }));
+        }
+        Some(LeaderId {
+            term: proposals
+                .iter()
+                .filter_map(|proposal| proposal.term)
+                .min()?,
+            node_id: *self.raft.node_id(),
+        })
     }
 
     /// Lasts until the batch is applied.

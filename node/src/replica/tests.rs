@@ -59,3 +59,18 @@ async fn a_proposal_during_an_orderly_stop_logs_no_error() {
     assert!(proposed.is_err());
     assert_eq!(log.metadata().unwrap().len(), 0);
 }
+
+#[tokio::test]
+async fn a_command_of_one_term_is_not_logged_in_another() {
+    let alone = Alone::start().await;
+    let (proposer, term) = (&alone.replica.proposer, alone.replica.term());
+    let enqueue = |term| proposer.in_term(term).enqueue(Command::Expire).unwrap();
+    let (outdated, current) = (enqueue(term - 1), enqueue(term));
+    assert_eq!(
+        outdated.wait().await,
+        Err(RequestError::NotLeader { leader: None })
+    );
+    assert!(current.wait().await.is_ok());
+    // Only Raft itself refuses this one, as it does if the term changes under a batch.
+    assert!(enqueue(term + 1).wait().await.is_err());
+}

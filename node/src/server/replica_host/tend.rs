@@ -97,8 +97,8 @@ pub async fn tend(
         }
         lead = match (lead, leads) {
             (Lead::Follows, Some(vote)) => begin(&replica, vote).await,
-            (Lead::Leads(_), Some(_)) => {
-                serve(&replica, &waits, &reaper, wake);
+            (Lead::Leads(began), Some(_)) => {
+                serve(&replica, began.term, &waits, &reaper, wake);
                 lead
             }
             (Lead::Leads(_) | Lead::Follows, None) => Lead::Follows,
@@ -121,7 +121,7 @@ fn keep_log(replica: &Replica, router: &Router, storage: &Storage) {
 }
 
 /// What a leader has to do when it wakes.
-fn serve(replica: &Arc<Replica>, waits: &WaitExpiry, reaper: &Reaper, wake: Wake) {
+fn serve(replica: &Arc<Replica>, term: u64, waits: &WaitExpiry, reaper: &Reaper, wake: Wake) {
     match wake {
         // With every batch: nothing may be done here that grows with what the shard holds.
         Wake::Raft => {}
@@ -132,7 +132,7 @@ fn serve(replica: &Arc<Replica>, waits: &WaitExpiry, reaper: &Reaper, wake: Wake
         }
         Wake::Tick => {
             waits.expire(replica);
-            look_after_sessions(replica);
+            look_after_sessions(replica, term);
             reaper.wake();
         }
     }
@@ -254,17 +254,17 @@ fn follow_tables(replica: &Replica, directory: &Directory) {
 }
 
 /// Ends what is over, and writes down what is silent: in the order in which the clock decides.
-fn look_after_sessions(replica: &Arc<Replica>) {
+fn look_after_sessions(replica: &Arc<Replica>, term: u64) {
     let write_down = |remaining| {
         let checkpoint = Command::Session(SessionCommand::Checkpoint { remaining });
-        if let Err(error) = replica.proposer.enqueue(checkpoint) {
+        if let Err(error) = replica.proposer.in_term(term).enqueue(checkpoint) {
             tracing::debug!(shard = %replica.shard, %error, "checkpoint not written; the next one will do");
         }
     };
     let expired = replica.clock.tick(BootTime::now(), write_down);
     if !expired.is_empty() {
         let replica = Arc::clone(replica);
-        tokio::spawn(async move { expire(&replica, expired).await });
+        tokio::spawn(async move { expire(&replica, term, expired).await });
     }
 }
 
@@ -278,7 +278,7 @@ async fn propose_expiry(replica: &Replica) {
 
 /// Ends sessions whose time is over, if a quorum confirms that it is for this replica to say. They end
 /// together: what the last of many held is free as soon as what the first one held.
-async fn expire(replica: &Replica, mut sessions: Vec<SessionId>) {
+async fn expire(replica: &Replica, term: u64, mut sessions: Vec<SessionId>) {
     if replica.confirm_leadership().await.is_err() {
         replica.clock.not_expired(&sessions);
         return;
@@ -290,7 +290,7 @@ async fn expire(replica: &Replica, mut sessions: Vec<SessionId>) {
             session,
             reason: EndReason::Expired,
         });
-        (session, replica.proposer.enqueue(command))
+        (session, replica.proposer.in_term(term).enqueue(command))
     };
     let ending: Vec<_> = sessions.into_iter().map(end).collect();
     for (session, enqueued) in ending {
@@ -351,7 +351,7 @@ mod tests {
             metrics.last_log_index.unwrap_or_default()
         };
         let before = last();
-        expire(&alone.replica, expired).await;
+        expire(&alone.replica, alone.replica.term(), expired).await;
         assert!(last() - before < 20, "{} entries", last() - before);
         let Machine::Data(shard) = &*alone.replica.machine.read() else {
             panic!("no data shard");
@@ -375,7 +375,7 @@ mod tests {
         };
         let clock = &alone.replica.clock;
         clock.start([start].into_iter(), BootTime::now());
-        expire(&alone.replica, expired).await;
+        expire(&alone.replica, alone.replica.term(), expired).await;
         let kept = clock.keep_alive(session, BootTime::now(), || ());
         assert_eq!(kept, KeepAlive::Alive(ttl));
     }

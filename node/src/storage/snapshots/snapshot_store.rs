@@ -31,8 +31,8 @@ use lockstep_model::{DecodeError, ShardId};
 use tokio::{sync::Mutex, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::{chunks::Content, worker::SnapshotWorker};
 pub use self::incoming::{Incoming, SnapshotId};
+pub(crate) use self::{chunks::Content, worker::SnapshotWorker};
 use self::{chunks::add_chunks, incoming::Partial};
 use super::{
     sending::Sending,

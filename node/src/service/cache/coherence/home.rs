@@ -59,7 +59,7 @@ pub use self::{
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
     net::directory::Directory,
-    replica::{Replica, room::Room},
+    replica::{Replica, proposer::Proposer, room::Room},
     service::cache::coherence::message::Letter,
 };
 
@@ -211,6 +211,13 @@ impl ShardHome {
     /// True if the home of a term is here, and the replica leads in it.
     fn leads(&self, term: Term) -> bool {
         self.term() == Some(term) && self.led_term() == Some(term)
+    }
+
+    /// The proposer of a term's home, while that leads. In a later term its commands would come behind the back of the
+    /// next home, which may have given their keys to somebody else.
+    fn proposer(&self, term: Term) -> Option<Proposer> {
+        let proposer = self.replica.proposer.in_term(self.replica.term());
+        self.leads(term).then_some(proposer)
     }
 
     /// Begins and ends with the lead, and does what is due.
@@ -472,13 +479,8 @@ impl ShardHome {
             }
         };
         let bodies: Vec<Bytes> = value.into_iter().map(Bytes::from_owner).collect();
-        // When the lead was lost and won again, the home of the earlier term is here for a moment more. What it proposed
-        // would come behind the back of the next one, which may have given the key to somebody else.
-        while self.leads(term) {
-            let proposed = self
-                .replica
-                .proposer
-                .store(command.clone().into(), bodies.clone());
+        while let Some(proposer) = self.proposer(term) {
+            let proposed = proposer.store(command.clone().into(), bodies.clone());
             match proposed.await {
                 Ok(Reply::Cache(_)) => {
                     if let HomeEvent::Applied(key) = &event {

@@ -313,14 +313,12 @@ impl ShardHome {
             at,
         };
         let is_over = left.is_some_and(|left| self.replica.time.now().since(at) > left);
-        if is_over || !self.leads(term) {
-            return None;
-        }
+        let proposer = self.proposer(term).filter(|_| !is_over)?;
         let command = CacheCommand::Load {
             key: key.clone(),
             load,
         };
-        let loaded = self.replica.proposer.store(command.into(), vec![bytes]);
+        let loaded = proposer.store(command.into(), vec![bytes]);
         let is_done = matches!(loaded.await, Ok(Reply::Cache(_)));
         // What came too late was not taken, and is read again.
         (is_done && !self.is_elsewhere(key)).then_some(Loaded::Here)

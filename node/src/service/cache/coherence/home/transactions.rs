@@ -157,12 +157,12 @@ impl Reservation {
         commit: Commit,
         values: Vec<CacheValue>,
     ) -> Result<Enqueued, RequestError> {
-        if !self.home.leads(self.term) {
+        let Some(proposer) = self.home.proposer(self.term) else {
             return Err(RequestError::NotLeader { leader: None });
-        }
+        };
         let bodies = values.into_iter().map(Bytes::from_owner).collect();
         let command = commit.into_command().into();
-        self.home.replica.proposer.enqueue_with(command, bodies)
+        proposer.enqueue_with(command, bodies)
     }
 
     /// Returns when a transaction whose outcome is unknown cannot be applied under this home any more.
