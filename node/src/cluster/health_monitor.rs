@@ -46,7 +46,7 @@ pub struct Monitor {
     storage: Arc<Storage>,
     memory: Arc<Memory>,
     peer_timeout: Duration,
-    /// A little less than the heartbeat interval, after which openraft stops waiting for the answer.
+    /// A little less than the heartbeat interval, after which a leader stops waiting for the answer.
     slow_answer: Duration,
     judge: Judge,
     evacuation: Evacuation,
