@@ -201,7 +201,7 @@ impl Replica {
             return None;
         }
         let voters = metrics.membership_config.membership().get_joint_config();
-        let confirmed = self.confirmations.by_quorum(metrics.vote.leader_id, voters);
+        let confirmed = self.confirmations.for_lease(metrics.vote.leader_id, voters);
         confirmed.map(|confirmed| confirmed + self.lease)
     }
 

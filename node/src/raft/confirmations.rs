@@ -53,9 +53,16 @@ impl Confirmed {
 
 impl Confirmations {
     /// When a majority of each of these sets of voters had last confirmed the leader; none if it never has.
-    #[must_use]
-    pub fn by_quorum(&self, leader: LeaderId, configs: &[BTreeSet<u64>]) -> Option<BootTime> {
+    fn by_quorum(&self, leader: LeaderId, configs: &[BTreeSet<u64>]) -> Option<BootTime> {
         self.0.borrow().by_quorum(leader, configs)
+    }
+
+    /// The same, but none for a leader that is no voter any more: openraft hands its lead over by itself, and the
+    /// successor does not wait for the end of a lease.
+    #[must_use]
+    pub fn for_lease(&self, leader: LeaderId, configs: &[BTreeSet<u64>]) -> Option<BootTime> {
+        let is_voter = configs.iter().any(|it| it.contains(&leader.node_id));
+        self.by_quorum(leader, configs).filter(|_| is_voter)
     }
 
     /// Returns once such majorities have confirmed the leader at `since` or later.
@@ -174,6 +181,15 @@ mod tests {
         earlier.answered(&Ok(None));
         assert!(confirmations.by_quorum(leader(2), &voters).is_some());
         assert_eq!(confirmations.by_quorum(leader(4), &voters), None);
+    }
+
+    #[test]
+    fn a_leader_that_has_removed_itself_has_no_lease() {
+        let (confirmations, now) = (Confirmations::default(), BootTime::now());
+        (2..=4).for_each(|follower| confirmations.add(follower, 1, now));
+        let joint = [[ME, 2, 3].into(), [2, 3, 4].into()];
+        assert_eq!(confirmations.for_lease(leader(1), &joint), Some(now));
+        assert_eq!(confirmations.for_lease(leader(1), &joint[1..]), None);
     }
 
     #[test]
