@@ -6,6 +6,7 @@
 
 use std::{
     collections::BTreeMap,
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -174,12 +175,7 @@ impl Replica {
     #[must_use]
     pub fn leads(&self) -> bool {
         let until = self.leads_until();
-        let leads = until.is_some_and(|until| BootTime::now() < until);
-        if cfg!(debug_assertions) && leads {
-            // The simulation checks that no two leases overlap.
-            tracing::trace!(target: "lockstep_node::lease", shard = self.shard.0, term = self.term());
-        }
-        leads
+        until.is_some_and(|until| BootTime::now() < until)
     }
 
     /// As [`Self::leads`], but a quorum may be late: followers answer only after their syncs, so on slow disks the lease
@@ -195,14 +191,29 @@ impl Replica {
     /// Until when it leads in the strict sense, as far as is known now; none if it does not.
     #[must_use]
     pub fn leads_until(&self) -> Option<BootTime> {
+        let asked = cfg!(debug_assertions).then(BootTime::now);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader || *self.surrendered.lock() == Some(metrics.vote) {
             return None;
         }
         let voters = metrics.membership_config.membership().get_joint_config();
-        let confirmed = self.confirmations.for_lease(metrics.vote.leader_id, voters);
-        confirmed.map(|confirmed| confirmed + self.lease)
+        let confirmed = self
+            .confirmations
+            .for_lease(metrics.vote.leader_id, voters)?;
+        let until = confirmed + self.lease;
+        if let Some(asked) = asked.filter(|asked| *asked < until) {
+            // The simulation checks every lease.
+            tracing::trace!(
+                target: "lockstep_node::lease",
+                shard = self.shard.0,
+                term = metrics.current_term,
+                voters = voters.iter().map(BTreeSet::len).max(),
+                asked_ms = asked.millis(),
+                confirmed_ms = confirmed.millis(),
+            );
+        }
+        Some(until)
     }
 
     /// Hands the lead over to another voter. The lease on it is given up first, and for good: the other

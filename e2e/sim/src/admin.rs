@@ -11,7 +11,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::{
     cluster::{CLIENT_PORT, hosts},
     os::HostId,
-    random::{MILLISECOND, SECOND},
+    random::{MILLISECOND, SECOND, log_uniform},
 };
 
 /// How long a cluster with a healthy majority may take for anything: several of the clients' longest timeouts.
@@ -72,12 +72,12 @@ impl Admin {
         Ok(())
     }
 
-    /// Hands a random shard to another voter, and perhaps back at once.
+    /// Hands a shard to another voter, and perhaps back soon. It prefers the data shards that this node leads.
     pub async fn hand_over(mut self) -> anyhow::Result<()> {
         let status = self.status().await?;
-        let shard = status
-            .shards
-            .choose_weighted(&mut rand::rng(), |it| if it.shard == 0 { 1 } else { 4 })?;
+        let shard = status.shards.choose_weighted(&mut rand::rng(), |it| {
+            4_u32.pow(u32::from(it.shard != 0) + u32::from(it.leader == status.answered_by))
+        })?;
         let followers = shard
             .replicas
             .iter()
@@ -88,7 +88,9 @@ impl Admin {
             .context("no follower")?
             .node_id;
         self.transfer(shard.shard, shard.leader, to).await?;
-        if rand::random() {
+        if rand::random_ratio(2, 3) {
+            let pause = log_uniform(&mut rand::rng(), 10 * MILLISECOND, SECOND);
+            sleep(pause).await;
             self.transfer(shard.shard, to, shard.leader).await?;
         }
         Ok(())

@@ -37,6 +37,17 @@ pub fn endpoints(count: usize, port: u16) -> Vec<String> {
         .collect()
 }
 
+/// Wakes another worker whenever a thread stalls. Otherwise an idle runtime would stand still as a whole, because nobody
+/// polls its sockets and timers (tokio issue 4730).
+fn spawn_watchdog(runtime: tokio::runtime::Handle) {
+    std::thread::spawn(move || {
+        loop {
+            os::await_stall();
+            runtime.spawn(async {});
+        }
+    });
+}
+
 struct Running {
     process: ProcessId,
     stop: CancellationToken,
@@ -105,6 +116,7 @@ impl Node {
                 .enable_all()
                 .build();
             let runtime = runtime.expect("a runtime starts");
+            spawn_watchdog(runtime.handle().clone());
             let ended = runtime.block_on(lockstep_node::server::run(config, told.clone()));
             if ended.is_err() || !told.is_cancelled() {
                 report::fail(|| format!("the node has ended: {ended:?}"));

@@ -4,7 +4,10 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, seq::IndexedRandom as _};
+use rand::{
+    Rng as _,
+    seq::{IndexedRandom as _, IteratorRandom as _},
+};
 use tokio::time::Instant;
 
 use crate::{
@@ -97,26 +100,27 @@ impl<'a> Injector<'a> {
         }
     }
 
-    fn random_target(&self) -> (Fault, HostId) {
-        let fault = self
+    fn random_fault(&self) -> Fault {
+        // Slow tasks accompany the other faults.
+        let others = self
             .plan
             .faults
-            .choose(&mut rand::rng())
-            .expect("a plan has faults");
+            .iter()
+            .copied()
+            .filter(|fault| *fault != Fault::SlowTask);
+        others.choose(&mut rand::rng()).unwrap_or(Fault::SlowTask)
+    }
+
+    /// Chooses the node for the next fault, which is more often a leader.
+    pub fn random_node(&self) -> HostId {
         let leader = leases::holder(rand::random_range(1..=self.plan.shards));
         let any = HostId(rand::random_range(1..=self.nodes.len()));
-        (
-            *fault,
-            pick(
-                &mut rand::rng(),
-                [leader.expect("every shard has had a lease"), any],
-            ),
-        )
+        pick(&mut rand::rng(), [leader, any])
     }
 
     /// Injects one of the plan's faults. Now and then, all nodes die together.
-    pub fn inject_random(&mut self) -> anyhow::Result<()> {
-        let (fault, host) = self.random_target();
+    pub fn inject_random(&mut self, host: HostId) -> anyhow::Result<()> {
+        let fault = self.random_fault();
         if self.active.len() >= MAX_ACTIVE && fault != Fault::Handover {
             return Ok(());
         }
@@ -137,7 +141,7 @@ impl<'a> Injector<'a> {
 
     /// Heals all nodes but one, which keeps its faults and gets another.
     pub fn heal_majority(&mut self) -> anyhow::Result<HostId> {
-        let (fault, broken) = self.random_target();
+        let (fault, broken) = (self.random_fault(), self.random_node());
         for active in &mut self.active {
             active.until = (active.host != broken).then(Instant::now);
         }
@@ -179,7 +183,7 @@ impl<'a> Injector<'a> {
                 node.kill()?;
             }
             Fault::Freeze => node.process().into_iter().for_each(os::freeze),
-            Fault::Cut | Fault::SlowLink => {}
+            Fault::Cut | Fault::SlowLink | Fault::SlowTask => {}
             Fault::WrongClock => {
                 let (right, error) = (
                     Host::HEALTHY.unix_time,
@@ -199,7 +203,10 @@ impl<'a> Injector<'a> {
                 os::configure(host, |it| it.used_memory = used);
             }
         }
-        if !matches!(fault, Fault::Handover | Fault::Scale | Fault::Reset) {
+        if !matches!(
+            fault,
+            Fault::Handover | Fault::Scale | Fault::Reset | Fault::SlowTask
+        ) {
             self.active.push(ActiveFault {
                 fault,
                 host,
@@ -274,7 +281,7 @@ impl<'a> Injector<'a> {
                 Fault::LowMemory => {
                     os::configure(host, |it| it.used_memory = Host::HEALTHY.used_memory)
                 }
-                Fault::Handover | Fault::Scale | Fault::Reset => {}
+                Fault::Handover | Fault::Scale | Fault::Reset | Fault::SlowTask => {}
             }
         }
         Ok(())

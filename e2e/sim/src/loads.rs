@@ -1,9 +1,11 @@
 //! The clients of a run, each kind with its checker.
 
 mod backlog;
+mod counters;
 mod drills;
 mod expiry;
 mod recreation;
+mod sessions;
 
 use std::{convert::Infallible, time::Duration};
 
@@ -36,6 +38,8 @@ pub trait Load {
 pub async fn start(kind: LoadKind, plan: &Plan) -> anyhow::Result<Box<dyn Load>> {
     Ok(match kind {
         LoadKind::Locks => Box::new(drills::Locks::start(plan).await?),
+        LoadKind::Sessions => Box::new(sessions::Sessions::start(plan)),
+        LoadKind::Counters => Box::new(counters::Counters::start(plan).await?),
         LoadKind::Queue => Box::new(drills::queue(plan).await?),
         LoadKind::Sqs => Box::new(drills::sqs(plan).await?),
         LoadKind::Topic => Box::new(drills::topic(plan).await?),
@@ -53,7 +57,11 @@ pub fn client_latency(kind: LoadKind) -> Duration {
         LoadKind::Sqs | LoadKind::Topic | LoadKind::Redis | LoadKind::Queue => 200 * MILLISECOND,
         // A near cache needs a round trip below 275 ms.
         LoadKind::Locks | LoadKind::Cache => 120 * MILLISECOND,
-        LoadKind::Backlog | LoadKind::Recreation | LoadKind::Expiry => Duration::ZERO,
+        LoadKind::Sessions
+        | LoadKind::Counters
+        | LoadKind::Backlog
+        | LoadKind::Recreation
+        | LoadKind::Expiry => Duration::ZERO,
     }
 }
 

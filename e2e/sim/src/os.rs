@@ -14,18 +14,18 @@ mod libc_calls;
 mod link;
 mod network;
 mod scheduler;
+mod stalls;
 mod switch;
 
 use std::{mem, thread, time::Duration};
 
+use self::{host::Process, kernel::Kernel, scheduler::State};
 pub use self::{
-    allocator::set_counting,
     host::{Host, HostId, JournalWrite, MEMORY_BYTES, ProcessId, VOLUME_BYTES},
     link::Link,
-    scheduler::Stalls,
-    switch::unsimulated,
+    stalls::{MAX_SLOW_TASKS, Stalls},
+    switch::{set_counting, unsimulated},
 };
-use self::{host::Process, kernel::Kernel};
 
 /// With so many threads, parking_lot's table grows to a size that suits twice as many.
 const PARKED_THREADS: usize = 342;
@@ -155,4 +155,14 @@ pub fn set_link(from: HostId, to: HostId, link: Link) {
 /// Sets how the nodes' threads stall, and returns the previous setting.
 pub fn set_stalls(stalls: Stalls) -> Stalls {
     with(|kernel| mem::replace(&mut kernel.stalls, stalls))
+}
+
+/// Stalls a few of a node's tasks, from when they next run until so much time from now.
+pub fn slow_down_tasks(host: HostId, time: Duration) {
+    with(|kernel| kernel.slow_down_tasks(host, time));
+}
+
+/// Waits until another thread of this process stalls.
+pub fn await_stall() {
+    switch::wait(State::AwaitingStall, None);
 }

@@ -9,13 +9,14 @@ use clap::ValueEnum;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::{
-    os::Stalls,
+    os::{MAX_SLOW_TASKS, Stalls},
     random::{MICROSECOND, MILLISECOND, log_uniform, pick},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LoadKind {
     Locks,
+    Sessions,
     Queue,
     Sqs,
     Topic,
@@ -23,6 +24,7 @@ pub enum LoadKind {
     Recreation,
     Cache,
     Redis,
+    Counters,
     Expiry,
 }
 
@@ -35,6 +37,7 @@ pub enum Fault {
     Crash,
     PowerLoss,
     Freeze,
+    SlowTask,
     Cut,
     SlowLink,
     Reset,
@@ -137,7 +140,11 @@ impl Plan {
                 },
             ],
         ));
+        if possible != Fault::ROUTINE && rng.random() {
+            faults.push(Fault::SlowTask);
+        }
         let faults = selected_or(&selection.faults, &faults);
+        let spare_threads = MAX_SLOW_TASKS * usize::from(faults.contains(&Fault::SlowTask));
         let (founders, most_nodes) = pick(
             rng,
             [(3, 4), (3, 4), (3, 4), (3, 4), (3, 5), (4, 5), (5, 5)],
@@ -156,7 +163,7 @@ impl Plan {
             faults,
             shards: pick(rng, [1, 1, 2, 3]),
             snapshot_entries: pick(rng, [10, 40, 200, 20_000]),
-            worker_threads: rng.random_range(2..=3),
+            worker_threads: rng.random_range(2..=3) + spare_threads,
             peer_latency: log_uniform(rng, 100 * MICROSECOND, 8 * MILLISECOND),
             sync_time: log_uniform(rng, 200 * MICROSECOND, 16 * MILLISECOND),
             tcp_window: pick(rng, [16 << 10, 64 << 10, 1 << 20]),

@@ -80,7 +80,7 @@ impl Logger {
 
     fn wants(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event()
-            && (metadata.target() == leases::TARGET
+            && (leases::wants(metadata)
                 || self.is_finding(metadata)
                 || self
                     .printed
@@ -106,8 +106,8 @@ impl Subscriber for Logger {
 
     fn event(&self, event: &Event<'_>) {
         let metadata = event.metadata();
-        if metadata.target() == leases::TARGET {
-            leases::check(event).unwrap_or_else(|overlap| fail(|| overlap));
+        if leases::wants(metadata) {
+            leases::check(event).unwrap_or_else(|violation| fail(|| violation.to_string()));
             return os::set_counting(true);
         }
         let mut line = format!("{} {}:", metadata.level(), metadata.target());

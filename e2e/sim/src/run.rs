@@ -14,8 +14,8 @@ use crate::{
     faults::Injector,
     loads::{self, Load},
     os::{self, HostId, Stalls},
-    plan::Plan,
-    random::{MILLISECOND, SECOND},
+    plan::{Fault, Plan},
+    random::{MILLISECOND, SECOND, log_uniform},
     report,
 };
 
@@ -28,6 +28,8 @@ const TICK: Duration = Duration::from_millis(50);
 /// How long clients are fast after a fault has begun.
 const BURST: Duration = Duration::from_millis(80);
 const FAST_CLIENTS: Duration = Duration::from_millis(4);
+/// How long before a fault tasks become slow. Most periodic ones run within this time.
+const SLOW_TASK_LEAD: Duration = Duration::from_millis(200);
 /// How much more often threads stall meanwhile.
 const STALL_BOOST: f64 = 4.0;
 
@@ -109,6 +111,13 @@ async fn inject_faults(plan: &Plan, injector: &mut Injector<'_>) -> anyhow::Resu
             injector,
         )
         .await?;
+        let host = injector.random_node();
+        if plan.has_any(&[Fault::SlowTask]) {
+            let time = SLOW_TASK_LEAD + log_uniform(&mut rand::rng(), 2 * BURST, 2 * SECOND);
+            tracing::info!(%host, ?time, "slowing down tasks");
+            os::slow_down_tasks(host, time);
+            pass(SLOW_TASK_LEAD, injector).await?;
+        }
         injector.set_client_latency(FAST_CLIENTS);
         // Until the slow packets have arrived.
         sleep(slow / 2).await;
@@ -116,7 +125,7 @@ async fn inject_faults(plan: &Plan, injector: &mut Injector<'_>) -> anyhow::Resu
             chance: (STALL_BOOST * plan.stalls.chance).min(0.5),
             ..plan.stalls
         });
-        injector.inject_random()?;
+        injector.inject_random(host)?;
         loads::FAULT_INJECTED.notify_waiters();
         sleep(BURST).await;
         os::set_stalls(plan.stalls);

@@ -1,25 +1,30 @@
-//! The SDK's producer and consumer on a short queue that is deleted and created again and again.
+//! The SDK's producers and consumer on a short queue that is deleted and created again and again.
 //!
 //! Checks: a key's messages come in order. Any of them may be lost with its queue.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
 use anyhow::ensure;
-use lockstep_client::{Message, QueueOptions, Queues};
+use futures::future::join_all;
+use lockstep_client::{Message, Producer, QueueOptions, Queues};
 use parking_lot::Mutex;
 use tokio::{
+    sync::Notify,
     task::JoinSet,
     time::{sleep, timeout},
 };
 
-use super::{FAULT_INJECTED, Load, Pacer, Verdict, report_failure, sdk};
+use super::{FAULT_INJECTED, Load, Verdict, report_failure, sdk};
 use crate::{
     plan::Plan,
-    random::{MILLISECOND, SECOND},
+    random::{MILLISECOND, SECOND, pick},
 };
 
 const QUEUE: &str = "recreated";
-const KEYS: usize = 8;
+const PRODUCERS: usize = 4;
+const KEYS: usize = 3 * PRODUCERS;
+
+static DELETING: Notify = Notify::const_new();
 
 /// The numbers of each key's messages.
 type Delivered = Arc<Mutex<[BTreeSet<usize>; KEYS]>>;
@@ -32,8 +37,15 @@ pub struct Recreation {
 impl Recreation {
     pub async fn start(plan: &Plan) -> anyhow::Result<Self> {
         let (delivered, mut clients) = (Delivered::default(), JoinSet::new());
-        clients.spawn(report_failure(recreate(sdk(plan).await?.queues())));
-        clients.spawn(report_failure(produce(sdk(plan).await?.queues())));
+        let commit_time = 2 * plan.peer_latency + plan.sync_time + MILLISECOND;
+        clients.spawn(report_failure(recreate(
+            sdk(plan).await?.queues(),
+            commit_time,
+        )));
+        for id in 0..PRODUCERS {
+            let producer = sdk(plan).await?.queues().producer(QUEUE);
+            clients.spawn(report_failure(produce(id, producer, commit_time)));
+        }
         clients.spawn(report_failure(consume(
             sdk(plan).await?.queues(),
             Arc::clone(&delivered),
@@ -42,29 +54,55 @@ impl Recreation {
     }
 }
 
-async fn recreate(queues: Queues) -> anyhow::Result<Infallible> {
+async fn pause(longest: Duration) {
+    sleep(rand::random_range(Duration::ZERO..longest)).await;
+}
+
+async fn recreate(queues: Queues, commit_time: Duration) -> anyhow::Result<Infallible> {
     loop {
         let options = QueueOptions::new()
             .partitions(rand::random_range(2..=4))
-            .max_length(rand::random_range(1..=8_u64))
+            .max_length(pick(&mut rand::rng(), [4_u64, 64]))
             .visibility(2 * SECOND)
             .max_deliveries(1_000);
-        // Either may fail during a fault, and the next round makes up for it.
-        let _ = queues.force_delete(QUEUE).await;
+        DELETING.notify_waiters();
+        // The name is free before all shards have heard of the deletion.
+        let early = (0..3).map(|_| async {
+            pause(3 * commit_time).await;
+            queues.declare_with(QUEUE, &options).await
+        });
+        let delete = async {
+            pause(2 * commit_time).await;
+            queues.force_delete(QUEUE).await
+        };
+        // Any of these may fail during a fault, and the next round makes up for it.
+        let _ = tokio::join!(delete, join_all(early));
         let _ = queues.declare_with(QUEUE, &options).await;
-        let _ = timeout(3 * SECOND, FAULT_INJECTED.notified()).await;
+        pause(SECOND).await;
+        let _ = timeout(2 * SECOND, FAULT_INJECTED.notified()).await;
     }
 }
 
-async fn produce(queues: Queues) -> anyhow::Result<Infallible> {
-    let mut pacer = Pacer::default();
-    let (producer, mut numbers) = (queues.producer(QUEUE), 0_usize..);
+/// Sends a few pipelined requests during each deletion, with a message for each of its keys.
+async fn produce(
+    id: usize,
+    producer: Producer,
+    commit_time: Duration,
+) -> anyhow::Result<Infallible> {
+    let mut numbers = (id..).step_by(PRODUCERS);
     loop {
-        for number in numbers.by_ref().take(rand::random_range(1..=4)) {
-            let message = Message::new(number.to_string()).with_key((number % KEYS).to_string());
-            drop(producer.send(message).await?);
+        DELETING.notified().await;
+        pause(3 * commit_time).await;
+        let mut confirmations = Vec::new();
+        for _ in 0..rand::random_range(2..=3) {
+            for number in numbers.by_ref().take(KEYS / PRODUCERS) {
+                let message =
+                    Message::new(number.to_string()).with_key((number % KEYS).to_string());
+                confirmations.push(producer.send(message).await?);
+            }
+            pause(3 * commit_time).await;
         }
-        pacer.pause().await;
+        join_all(confirmations).await;
     }
 }
 

@@ -8,7 +8,7 @@ pub const VOLUME_BYTES: u64 = 16 << 30;
 pub const MEMORY_BYTES: u64 = 2 << 30;
 
 /// The clients' host, or from 1 on a node's.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostId(pub usize);
 
 impl HostId {
@@ -75,12 +75,14 @@ pub(super) struct Process {
     pub frozen: Option<Vec<ThreadId>>,
     /// How many of its threads wait for nothing.
     pub active_threads: usize,
-    /// What it has done since that was last zero, in allocations.
+    /// What it has done since that was last zero, in stall points.
     pub work: u64,
     /// The events of its one epoll instance, by descriptor.
     pub events: BTreeMap<c_int, c_int>,
     /// The thread that waits for these.
     pub poller: Option<ThreadId>,
+    /// The thread that waits for another one to stall.
+    pub watchdog: Option<ThreadId>,
     /// The journal's files that are open for writing.
     pub journal: BTreeMap<c_int, PathBuf>,
     pub unsynced: Vec<JournalWrite>,

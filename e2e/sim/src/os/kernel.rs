@@ -16,7 +16,8 @@ use super::{
     host::{Host, HostId, Process, ProcessId, ThreadId},
     link::Link,
     network::Socket,
-    scheduler::{Stalls, Thread},
+    scheduler::Thread,
+    stalls::{SlowTasks, Stalls},
 };
 
 /// When a timer is due, and a serial number that orders equal times.
@@ -44,6 +45,7 @@ pub(super) struct Kernel {
     /// Waiting threads, by address.
     pub futexes: BTreeMap<usize, VecDeque<ThreadId>>,
     pub stalls: Stalls,
+    pub slow_tasks: Option<SlowTasks>,
     /// By sender, then receiver.
     pub links: Vec<Vec<Link>>,
     pub sockets: Vec<Socket>,
@@ -68,6 +70,7 @@ impl Kernel {
             runnable: Vec::new(),
             futexes: BTreeMap::new(),
             stalls: Stalls::default(),
+            slow_tasks: None,
             links: vec![vec![Link::Up(Duration::ZERO); hosts]; hosts],
             sockets: Vec::new(),
             listeners: BTreeMap::new(),

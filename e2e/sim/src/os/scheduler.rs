@@ -1,8 +1,5 @@
 //! Chooses the thread that runs next, and advances time.
 //!
-//! A thread runs until it waits, or until it *stalls*: it then sleeps in an allocation, as if it were preempted, and
-//! the node's other threads overtake its task. This is what finds races between tasks.
-//!
 //! Invariant: time jumps ahead only when no thread can run.
 
 use std::{sync::atomic::AtomicU32, time::Duration};
@@ -13,29 +10,20 @@ use super::{
     host::{HostId, ProcessId, ThreadId},
     kernel::{Kernel, Timer, TimerId},
 };
-use crate::random::{MICROSECOND, log_uniform};
+use crate::random::MICROSECOND;
 
 /// Timeouts end up to so much later, like Linux's.
 const TIMER_SLACK: Duration = Duration::from_micros(50);
-/// A thread that is not to stall reports its work after so many allocations.
-const REPORT_EVERY: u32 = 100_000;
-/// A thread switch counts as so many allocations.
+/// A thread switch counts as so many stall points.
 const SWITCH_WORK: u64 = 20;
-/// A node that allocates so often and is never idle is in a busy loop.
+/// A node that passes so many and is never idle is in a busy loop.
 const MAX_WORK: u64 = 2_000_000;
-
-/// How the nodes' threads stall. By default they do not.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Stalls {
-    /// The chance for each time that a thread is scheduled.
-    pub chance: f64,
-    pub longest: Duration,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Runnable,
     Stalled,
+    AwaitingStall,
     Sleeping,
     Polling,
     Futex(usize),
@@ -53,7 +41,8 @@ pub(super) struct Thread {
     pub entropy: SmallRng,
     pub has_timed_out: bool,
     timeout: Option<TimerId>,
-    pub next_stall: Option<Duration>,
+    /// After how many stall points it asks again, and how long it stalls there.
+    pub next_stall: (u32, Option<Duration>),
 }
 
 impl Kernel {
@@ -69,7 +58,7 @@ impl Kernel {
             entropy: SmallRng::from_rng(&mut self.rng),
             has_timed_out: false,
             timeout: None,
-            next_stall: None,
+            next_stall: (0, None),
         };
         let id = ThreadId(self.threads.len());
         self.threads.push(thread);
@@ -88,6 +77,7 @@ impl Kernel {
         (thread.state, thread.timeout, thread.has_timed_out) = (state, timeout, false);
         match state {
             State::Stalled => return,
+            State::AwaitingStall => self.process().watchdog = Some(me),
             State::Futex(address) => self.futexes.entry(address).or_default().push_back(me),
             State::Polling => self.process().poller = Some(me),
             State::Ended => self.wake_all(State::Joining(me)),
@@ -169,27 +159,6 @@ impl Kernel {
         self.process().work += SWITCH_WORK;
     }
 
-    /// After how many allocations the running thread is to call [`Self::take_stall`].
-    pub fn plan_stall(&mut self) -> u32 {
-        self.thread().next_stall = None;
-        // The checkers trust the times that clients record.
-        if self.process().host == HostId::CLIENTS || !self.rng.random_bool(self.stalls.chance) {
-            return REPORT_EVERY;
-        }
-        let stall = log_uniform(&mut self.rng, self.stalls.longest / 64, self.stalls.longest);
-        self.thread().next_stall = Some(stall);
-        let most = 1 << self.rng.random_range(0..8);
-        self.rng.random_range(1..=most)
-    }
-
-    /// How long the running thread stalls now, or else after how many allocations it is to ask again.
-    pub fn take_stall(&mut self) -> Result<Duration, u32> {
-        self.thread().next_stall.take().ok_or_else(|| {
-            self.process().work += u64::from(REPORT_EVERY);
-            REPORT_EVERY
-        })
-    }
-
     pub fn is_in_busy_loop(&mut self) -> bool {
         let process = self.process();
         process.host != HostId::CLIENTS && process.work > MAX_WORK
@@ -197,6 +166,7 @@ impl Kernel {
 
     /// True if all other threads wait.
     pub fn end_stalls(&mut self) -> bool {
+        self.slow_tasks = None;
         self.wake_all(State::Stalled);
         self.runnable.is_empty()
     }

@@ -16,8 +16,14 @@ static KERNEL: AtomicPtr<Kernel> = AtomicPtr::new(ptr::null_mut());
 
 thread_local! {
     static ACCESS: Cell<Option<NonNull<Kernel>>> = const { Cell::new(None) };
-    /// Allocations until this thread may stall.
+    /// Stall points until this thread may stall.
     static COUNTDOWN: Cell<u32> = const { Cell::new(u32::MAX) };
+    static IS_COUNTING: Cell<bool> = const { Cell::new(true) };
+}
+
+/// While it is off, this thread's stall points have no effect on the simulation.
+pub fn set_counting(is_on: bool) {
+    IS_COUNTING.set(is_on);
 }
 
 pub(super) fn boot(kernel: Kernel) {
@@ -71,11 +77,11 @@ pub(super) fn await_turn(turn: &AtomicU32) {
         futex(turn, libc::FUTEX_WAIT, 0);
     }
     ACCESS.set(NonNull::new(KERNEL.load(Ordering::Acquire)));
-    resume(enter(Kernel::plan_stall).unwrap_or(u32::MAX));
+    resume();
 }
 
-fn resume(countdown: u32) {
-    COUNTDOWN.set(countdown);
+fn resume() {
+    COUNTDOWN.set(enter(Kernel::plan_stall).unwrap_or(u32::MAX));
     // The panic hook ends the process, so this never unwinds out of the allocator.
     assert!(
         enter(Kernel::is_in_busy_loop) != Some(true),
@@ -83,16 +89,23 @@ fn resume(countdown: u32) {
     );
 }
 
-/// Counts an allocation of a simulated thread, and stalls in it if that is due.
+/// Stalls a simulated thread, if that is due.
 #[inline]
-pub(super) fn count_allocation() {
-    if ACCESS.get().is_some() && COUNTDOWN.replace(COUNTDOWN.get().saturating_sub(1)) == 1 {
-        match enter(Kernel::take_stall) {
-            Some(Ok(stall)) => drop(wait(State::Stalled, Some(stall))),
-            Some(Err(countdown)) => resume(countdown),
-            None => {}
+pub(super) fn stall_point() {
+    if ACCESS.get().is_some()
+        && IS_COUNTING.get()
+        && COUNTDOWN.replace(COUNTDOWN.get().saturating_sub(1)) == 1
+    {
+        match enter(Kernel::take_stall).flatten() {
+            Some(stall) => drop(wait(State::Stalled, Some(stall))),
+            None => resume(),
         }
     }
+}
+
+/// This thread does not stall before its next wait.
+pub(super) fn cancel_stall() {
+    COUNTDOWN.set(u32::MAX);
 }
 
 fn futex(word: &AtomicU32, operation: libc::c_int, value: u32) {

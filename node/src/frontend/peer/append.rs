@@ -35,6 +35,10 @@ pub(super) fn append(
         // Before Raft takes it, so that a vote that Raft grants afterwards reports it.
         let term = request.vote.leader_id.term;
         replica.contact.note(term, BootTime::now());
+        if cfg!(debug_assertions) {
+            // The simulation checks leaders' leases against these events.
+            tracing::trace!(target: "lockstep_node::lease::contact", shard = replica.shard.0, term);
+        }
         match replica.raft.append_entries(request).await {
             Ok(result) => wire::append_result(&result.map_err(Into::into)),
             Err(error) => wire::unavailable(&error.to_string()),

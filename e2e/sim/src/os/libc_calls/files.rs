@@ -15,7 +15,7 @@ use crate::os::{
     kernel::Kernel,
     network::FIRST_DESCRIPTOR,
     scheduler::State,
-    switch::{enter, wait},
+    switch::{cancel_stall, enter, wait},
 };
 
 /// How often a hanging sync checks whether its disk has recovered.
@@ -54,7 +54,7 @@ replace! {
 
     /// How many files RocksDB has differs between runs, so the allocations that follow must not lead to a stall.
     fn opendir(path: *const c_char) -> *mut libc::DIR {
-        enter(|kernel| kernel.thread().next_stall = None);
+        cancel_stall();
         None
     }
 

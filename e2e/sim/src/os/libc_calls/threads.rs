@@ -17,7 +17,7 @@ use super::fail;
 use crate::os::{
     host::ThreadId,
     scheduler::State,
-    switch::{await_turn, enter, unsimulated, wait},
+    switch::{await_turn, enter, stall_point, unsimulated, wait},
 };
 
 /// How often glibc calls a key's destructor if it sets the key again.
@@ -145,7 +145,11 @@ replace! {
     }
 
     fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
+        // RocksDB reads the other clocks too, and unpredictably.
+        let may_stall = || (clock == libc::CLOCK_BOOTTIME).then(stall_point);
+        may_stall();
         let now = enter(|kernel| kernel.clock(clock))?;
+        may_stall();
         time.write(timespec { tv_sec: now.as_secs() as _, tv_nsec: now.subsec_nanos().into() });
         Some(0)
     }
