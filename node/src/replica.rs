@@ -336,6 +336,7 @@ impl Replica {
             match request {
                 Request::Command(command) => {
                     if let Command::Session(SessionCommand::Resume { session }) = &command
+                        && self.clock.runs_in(self.term())
                         && !self.clock.postpone(*session, BootTime::now())
                     {
                         return Err(RequestError::NoSession);
@@ -422,6 +423,9 @@ impl Replica {
     }
 
     async fn keep_alive(&self, session: SessionId) -> Result<Millis, RequestError> {
+        if !self.clock.runs_in(self.term()) {
+            return Err(RequestError::NotLeader { leader: None });
+        }
         let revive = || {
             self.proposer
                 .enqueue(Command::Session(SessionCommand::Revive { session }))
@@ -453,7 +457,7 @@ impl Replica {
         // Registered first, so that an end that comes meanwhile is not missed.
         self.waiters.register((session, END), answer);
         // Until the clock runs, what earlier leaders committed may not be applied here.
-        let runs = self.clock.runs();
+        let runs = self.clock.runs_in(self.term());
         let end = match &*self.machine.read() {
             Machine::Data(shard) => shard.end_of(session),
             Machine::Meta(_) => Some(Refusal::Session(SessionRefusal::NoSession { session })),

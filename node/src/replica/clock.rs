@@ -117,6 +117,7 @@ impl Watched {
 }
 
 struct Watch {
+    term: u64,
     sessions: HashMap<SessionId, Watched>,
     agenda: BTreeSet<(BootTime, SessionId)>,
     last_look: BootTime,
@@ -174,9 +175,10 @@ pub struct SessionClock {
 }
 
 impl SessionClock {
-    /// Starts the clock: this replica leads, and these are its sessions.
-    pub fn start(&self, sessions: impl Iterator<Item = Start>, now: BootTime) {
+    /// Starts the clock: this replica leads in a term, and these are its sessions.
+    pub fn start(&self, term: u64, sessions: impl Iterator<Item = Start>, now: BootTime) {
         let mut watch = Watch {
+            term,
             sessions: HashMap::new(),
             agenda: BTreeSet::new(),
             last_look: now,
@@ -196,11 +198,11 @@ impl SessionClock {
         *self.watch.lock() = None;
     }
 
-    /// True while the clock runs: this replica leads, and has everything that earlier leaders
-    /// committed.
+    /// True if the clock was started in this term, when the replica had everything that earlier leaders committed. The
+    /// clock of an earlier term may not be stopped yet, and knows nothing of what other leaders did since.
     #[must_use]
-    pub fn runs(&self) -> bool {
-        self.watch.lock().is_some()
+    pub fn runs_in(&self, term: u64) -> bool {
+        self.watch.lock().as_ref().is_some_and(|it| it.term == term)
     }
 
     /// Extends a session. `revive` proposes that the log gives it its whole TTL again; it must not wait.

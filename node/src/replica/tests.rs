@@ -3,7 +3,12 @@
 use lockstep_model::{Command, Millis, Priority, SessionCommand, SessionId};
 use tokio::task::id;
 
-use crate::{net::request::RequestError, raft::task_group, server::replica_host::tests::Alone};
+use crate::{
+    net::request::{Request, RequestError},
+    process::boot_time::BootTime,
+    raft::task_group,
+    server::replica_host::tests::Alone,
+};
 
 /// Its end would be in the log right after the resumption, whose answer promises a whole TTL.
 #[tokio::test]
@@ -73,4 +78,19 @@ async fn a_command_of_one_term_is_not_logged_in_another() {
     assert!(current.wait().await.is_ok());
     // Only Raft itself refuses this one, as it does if the term changes under a batch.
     assert!(enqueue(term + 1).wait().await.is_err());
+}
+
+/// The lead was lost and won again, and the session was opened in between.
+#[tokio::test]
+async fn the_session_clock_of_an_earlier_term_answers_nothing() {
+    let alone = Alone::start().await;
+    let (replica, session) = (&alone.replica, SessionId(1));
+    alone.open_session(session).await;
+    replica
+        .clock
+        .start(replica.term() - 1, std::iter::empty(), BootTime::now());
+    for request in [Request::KeepAlive(session), Request::AwaitEnd(SessionId(2))] {
+        let refusal = replica.execute(request).await.err();
+        assert_eq!(refusal, Some(RequestError::NotLeader { leader: None }));
+    }
 }

@@ -13,6 +13,7 @@ fn started(left: Option<Millis>) -> (SessionClock, BootTime) {
     let clock = SessionClock::default();
     let now = BootTime::now();
     clock.start(
+        1,
         [Start {
             session: A,
             ttl: TTL,
@@ -88,7 +89,7 @@ fn a_session_whose_expiry_may_still_be_committed_is_extended_by_the_log_alone() 
         left: None,
         revoked: false,
     };
-    clock.start([start].into_iter(), now);
+    clock.start(1, [start].into_iter(), now);
     let ended = Due {
         expired: vec![A],
         silent: Vec::new(),
@@ -147,7 +148,7 @@ fn a_dead_session_of_an_hour_ends_although_leaders_change() {
                 left,
                 revoked: false,
             };
-            clock.start([start].into_iter(), begin);
+            clock.start(1, [start].into_iter(), begin);
             let due = run(&clock, begin, reign * 1_000);
             passed += reign;
             if due.iter().any(|(_, due)| due.expired == [A]) {
@@ -186,7 +187,7 @@ fn a_revoked_session_gets_no_more_time() {
         left: None,
         revoked: true,
     };
-    clock.start([start].into_iter(), now);
+    clock.start(1, [start].into_iter(), now);
     assert_eq!(keep_alive(&clock, now), KeepAlive::Gone);
 }
 
@@ -215,7 +216,7 @@ fn sessions_of_which_nothing_is_due_are_not_looked_at() {
         left: None,
         revoked: false,
     };
-    clock.start((1..=1_000).map(start), begin);
+    clock.start(1, (1..=1_000).map(start), begin);
     for tenth in 1..600 {
         let now = begin + Duration::from_millis(100 * tenth);
         for session in 1..=1_000 {
@@ -230,9 +231,9 @@ fn sessions_of_which_nothing_is_due_are_not_looked_at() {
 #[test]
 fn who_does_not_lead_says_so() {
     let (clock, now) = started(None);
-    assert!(clock.runs());
+    assert!(clock.runs_in(1));
     clock.stop();
-    assert!(!clock.runs());
+    assert!(!clock.runs_in(1));
     assert_eq!(keep_alive(&clock, now), KeepAlive::NotReady);
 }
 
@@ -247,7 +248,7 @@ fn more_sessions_expire_only_once_others_have_ended() {
         left: None,
         revoked: false,
     };
-    clock.start((1..=MAX_ENDING as u64 + 1).map(start), begin);
+    clock.start(1, (1..=MAX_ENDING as u64 + 1).map(start), begin);
     let due = run(&clock, begin, 3_000);
     let expired: Vec<SessionId> = due.into_iter().flat_map(|(_, due)| due.expired).collect();
     assert_eq!(expired.len(), MAX_ENDING);

@@ -191,7 +191,7 @@ async fn begin(replica: &Replica, vote: LeaderId) -> Lead {
             left: session.checkpoint,
             revoked: session.revoked,
         });
-        replica.clock.start(sessions, BootTime::now());
+        replica.clock.start(vote.term, sessions, BootTime::now());
     }
     tracing::info!(shard = %replica.shard, "leads");
     Lead::Leads(vote)
@@ -374,7 +374,7 @@ mod tests {
             revoked: false,
         };
         let clock = &alone.replica.clock;
-        clock.start([start].into_iter(), BootTime::now());
+        clock.start(alone.replica.term(), [start].into_iter(), BootTime::now());
         expire(&alone.replica, alone.replica.term(), expired).await;
         let kept = clock.keep_alive(session, BootTime::now(), || ());
         assert_eq!(kept, KeepAlive::Alive(ttl));
