@@ -20,7 +20,7 @@ use lockstep_model::{
     SessionId, SessionRefusal, ShardId, body::BodyRef,
 };
 use openraft::{Raft, ReadPolicy, ServerState, async_runtime::WatchReceiver as _, errors::Fatal};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -28,10 +28,7 @@ use self::{history::History, staleness::LeaderProgress};
 use crate::{
     net::request::{Request, RequestError, Response},
     process::{boot_time::BootTime, memory::Memory},
-    raft::{
-        confirmations::Confirmations,
-        types::{TypeConfig, Vote},
-    },
+    raft::{confirmations::Confirmations, types::TypeConfig},
     storage::{Beat, BodyStore, DecodedBatches, MachineStore, Space},
 };
 
@@ -122,8 +119,6 @@ pub struct Replica {
     role: role::RoleWatch,
     lease: Duration,
     confirmations: Arc<Confirmations>,
-    /// The vote under which the lead was last handed over.
-    surrendered: Mutex<Option<Vote>>,
     opened: Instant,
     caught_up: AtomicBool,
 }
@@ -164,7 +159,6 @@ impl Replica {
             eligibility,
             lease,
             confirmations: Arc::clone(&leading.confirmations),
-            surrendered: Mutex::default(),
             opened: Instant::now(),
             caught_up: AtomicBool::new(false),
         }
@@ -194,7 +188,7 @@ impl Replica {
         let asked = cfg!(debug_assertions).then(BootTime::now);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        if metrics.state != ServerState::Leader || *self.surrendered.lock() == Some(metrics.vote) {
+        if metrics.state != ServerState::Leader {
             return None;
         }
         let voters = metrics.membership_config.membership().get_joint_config();
@@ -224,7 +218,10 @@ impl Replica {
     /// If Raft has stopped.
     pub async fn hand_over(&self, to: NodeId) -> Result<(), Fatal<TypeConfig>> {
         let vote = self.raft.metrics().borrow_watched().vote;
-        *self.surrendered.lock() = Some(vote);
+        // A candidate hands nothing over, and may still win its term.
+        if vote.committed {
+            self.confirmations.give_up_lease(vote.leader_id.term);
+        }
         self.raft.trigger().transfer_leader(to.0).await
     }
 

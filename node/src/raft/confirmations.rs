@@ -6,7 +6,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use openraft::raft::StreamAppendError;
@@ -18,7 +21,11 @@ use crate::process::boot_time::BootTime;
 
 /// The confirmations of one replica in the latest term that it led.
 #[derive(Debug, Default)]
-pub struct Confirmations(watch::Sender<Confirmed>);
+pub struct Confirmations {
+    confirmed: watch::Sender<Confirmed>,
+    /// The lead of earlier terms was handed over, or has ended.
+    first_leased_term: AtomicU64,
+}
 
 #[derive(Debug, Default)]
 struct Confirmed {
@@ -54,20 +61,28 @@ impl Confirmed {
 impl Confirmations {
     /// When a majority of each of these sets of voters had last confirmed the leader; none if it never has.
     fn by_quorum(&self, leader: LeaderId, configs: &[BTreeSet<u64>]) -> Option<BootTime> {
-        self.0.borrow().by_quorum(leader, configs)
+        self.confirmed.borrow().by_quorum(leader, configs)
     }
 
-    /// The same, but none for a leader that is no voter any more: openraft hands its lead over by itself, and the
-    /// successor does not wait for the end of a lease.
+    /// The same, but none for a leader that has given up its lease. Nor for one that is no voter any more, whose lead
+    /// openraft is about to hand over.
     #[must_use]
     pub fn for_lease(&self, leader: LeaderId, configs: &[BTreeSet<u64>]) -> Option<BootTime> {
         let is_voter = configs.iter().any(|it| it.contains(&leader.node_id));
-        self.by_quorum(leader, configs).filter(|_| is_voter)
+        let is_leased = leader.term >= self.first_leased_term.load(Ordering::SeqCst);
+        self.by_quorum(leader, configs)
+            .filter(|_| is_voter && is_leased)
+    }
+
+    /// Ends the lease of a term for good. The successor in a handover does not wait for its end.
+    pub fn give_up_lease(&self, term: u64) {
+        self.first_leased_term
+            .fetch_max(term.saturating_add(1), Ordering::SeqCst);
     }
 
     /// Returns once such majorities have confirmed the leader at `since` or later.
     pub async fn quorum_since(&self, since: BootTime, leader: LeaderId, configs: &[BTreeSet<u64>]) {
-        let mut confirmed = self.0.subscribe();
+        let mut confirmed = self.confirmed.subscribe();
         // It cannot fail, because the sender is borrowed.
         let _ = confirmed
             .wait_for(|confirmed| confirmed.by_quorum(leader, configs) >= Some(since))
@@ -86,7 +101,7 @@ impl Confirmations {
     }
 
     fn add(&self, follower: u64, term: u64, sent: BootTime) {
-        self.0.send_if_modified(|confirmed| {
+        self.confirmed.send_if_modified(|confirmed| {
             if term > confirmed.term {
                 *confirmed = Confirmed {
                     term,

@@ -1,12 +1,19 @@
 //! What a leader answers beside its log, on a node alone.
 
 use lockstep_model::{Command, Millis, Priority, SessionCommand, SessionId};
+use openraft::{
+    RaftNetworkFactory as _, RaftNetworkV2 as _, network::RPCOption, raft::TransferLeaderRequest,
+};
 use tokio::task::id;
 
 use crate::{
+    cluster::replication::network::Network,
     net::request::{Request, RequestError},
     process::boot_time::BootTime,
-    raft::task_group,
+    raft::{
+        task_group,
+        types::{PeerAddress, Vote},
+    },
     server::replica_host::tests::Alone,
 };
 
@@ -92,5 +99,27 @@ async fn the_session_clock_of_an_earlier_term_answers_nothing() {
     for request in [Request::KeepAlive(session), Request::AwaitEnd(SessionId(2))] {
         let refusal = replica.execute(request).await.err();
         assert_eq!(refusal, Some(RequestError::NotLeader { leader: None }));
+    }
+}
+
+#[tokio::test]
+async fn a_handover_ends_the_lease_of_the_term_in_which_it_is_sent() {
+    let alone = Alone::start().await;
+    let replica = &alone.replica;
+    let mut network = Network {
+        router: alone.router.clone(),
+        shard: replica.shard,
+        floor: std::sync::Arc::default(),
+        confirmations: replica.confirmations.clone(),
+    };
+    let mut link = network
+        .new_client(2, &PeerAddress("no address".to_owned()))
+        .await;
+    let term = replica.term();
+    for (term, leads) in [(term - 1, true), (term, false), (term - 1, false)] {
+        let request = TransferLeaderRequest::new(Vote::new_committed(term, 1), 2, None);
+        let sent = link.transfer_leader(request, RPCOption::new(std::time::Duration::ZERO));
+        assert!(sent.await.is_err());
+        assert_eq!(replica.leads(), leads, "term {term}");
     }
 }

@@ -223,6 +223,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // Raft may be in a later term than whoever asked for the handover.
+        let term = request.from_leader().leader_id.term;
+        self.confirmations.give_up_lease(term);
         let mut client = self.peer()?.client();
         let asked = client.transfer_leader(wire::transfer(self.to.clone(), &request));
         let response = timeout(option.soft_ttl(), asked)
