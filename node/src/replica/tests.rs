@@ -15,6 +15,7 @@ use crate::{
         types::{PeerAddress, Vote},
     },
     server::replica_host::tests::Alone,
+    telemetry::logged_errors::logged_errors,
 };
 
 /// Its end would be in the log right after the resumption, whose answer promises a whole TTL.
@@ -64,12 +65,9 @@ async fn the_core_is_in_a_task_group_and_the_state_machine_is_not() {
 async fn a_proposal_during_an_orderly_stop_logs_no_error() {
     let alone = Alone::start().await;
     alone.replica.shut_down().await;
-    let log = std::sync::Arc::new(tempfile::tempfile().unwrap());
-    let errors = tracing_subscriber::fmt().with_env_filter("lockstep_node=error");
-    let _logging = tracing::subscriber::set_default(errors.with_writer(log.clone()).finish());
-    let proposed = alone.replica.proposer.propose(Command::Expire).await;
+    let (proposed, errors) = logged_errors(alone.replica.proposer.propose(Command::Expire)).await;
     assert!(proposed.is_err());
-    assert_eq!(log.metadata().unwrap().len(), 0);
+    assert_eq!(errors, "");
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use lockstep_model::{
     snapshot::{self, Chain},
 };
 use openraft::RaftSnapshotBuilder;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 
 use super::Core;
 use crate::{
@@ -22,7 +22,10 @@ use crate::{
         snapshot_content::SnapshotContent,
         types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
     },
-    storage::snapshots::{snapshot_record::CHUNK_BYTES, snapshot_store::Kept},
+    storage::{
+        commit::writer::WriteFailed,
+        snapshots::{snapshot_record::CHUNK_BYTES, snapshot_store::Kept},
+    },
     telemetry::metrics,
 };
 
@@ -61,6 +64,14 @@ fn none_yet() -> Snapshot {
         meta: SnapshotMeta::default(),
         snapshot: SnapshotContent::Held(Bytes::new()),
     }
+}
+
+/// True if the storage or the runtime is shut down.
+fn is_shutdown(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| {
+        cause.downcast_ref() == Some(&WriteFailed::Stopped)
+            || cause.downcast_ref().is_some_and(JoinError::is_cancelled)
+    })
 }
 
 impl Core {
@@ -125,6 +136,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             }
             // One that was received meanwhile stays the current one. Raft must purge nothing for this one.
             Ok(Kept::LaterOneExists) => return Ok(none_yet()),
+            // Raft does not wait for a snapshot when its node stops.
+            Err(error) if is_shutdown(&error) => return Ok(none_yet()),
             Err(error) => {
                 counted.failed();
                 tracing::error!(shard = %core.shard, %error, "cannot write a snapshot: keeping the log, and retrying in a few seconds");

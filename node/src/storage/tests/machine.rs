@@ -17,6 +17,7 @@ use crate::{
         types::{Entry, Payload, SnapshotMeta, StoredMembership},
     },
     storage::{EffectSink, MachineStore, OutOfOrder, Storage, UnreadableBatch},
+    telemetry::logged_errors::logged_errors,
 };
 
 #[derive(Default)]
@@ -244,4 +245,15 @@ async fn a_snapshot_that_cannot_be_written_stops_nothing_and_is_tried_again() {
     std::fs::create_dir(&scratch).unwrap();
     let made = build(&mut machine).await;
     assert_eq!(made.last_log_id, Some(id(1, 2)));
+}
+
+#[tokio::test]
+async fn a_snapshot_that_an_orderly_stop_cuts_short_logs_no_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let (mut machine, _) = machine(&storage, SHARD).await;
+    apply(&mut machine, [session(1, 0)]).await.unwrap();
+    storage.shutdown().await.unwrap();
+    let (built, errors) = logged_errors(build(&mut machine)).await;
+    assert_eq!((built.last_log_id, errors.as_str()), (None, ""));
 }
