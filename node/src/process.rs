@@ -1,6 +1,7 @@
 //! The process and its host: configuration, clocks, memory, signals and files.
 
 pub mod adaptive_yield;
+pub mod blocking;
 pub mod boot_time;
 pub mod clock;
 pub mod config;

@@ -10,14 +10,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use lockstep_model::{NodeId, ShardId, meta::NodeRecord};
 use lockstep_proto::raft::v1 as pb;
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, MissedTickBehavior, interval, timeout},
-};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::Code;
 
 use super::{router::Router, status};
-use crate::{net::peer::Peer, storage::Storage};
+use crate::{net::peer::Peer, process::blocking::spawn_blocking, storage::Storage};
 
 /// How long the start waits for the other nodes before it opens the replicas.
 const START_TIMEOUT: Duration = Duration::from_secs(1);

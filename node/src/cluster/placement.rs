@@ -26,15 +26,15 @@ use lockstep_model::{
     placement::planner::{Observed, Plan, Step, next_layout, plan},
 };
 use observe::{Observation, Witness};
-use tokio::{
-    task::spawn_blocking,
-    time::{MissedTickBehavior, interval},
-};
+use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     cluster::{placement_progress::ROUND, router::Router},
-    process::crash::{self, Point},
+    process::{
+        blocking::spawn_blocking,
+        crash::{self, Point},
+    },
 };
 
 /// Shards that may move a replica at once: limits the disk and network bandwidth that moves take

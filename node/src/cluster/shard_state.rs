@@ -17,7 +17,6 @@ use lockstep_proto::raft::v1 as pb;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::{
     sync::mpsc,
-    task::spawn_blocking,
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -29,6 +28,7 @@ use crate::{
         router::{RouteError, Router},
     },
     net::request::RequestError,
+    process::blocking::spawn_blocking,
     raft::wire,
     replica::{Replica, state_turns::Turns},
 };

@@ -24,16 +24,13 @@ use futures::{StreamExt as _, stream};
 use lockstep_model::{NodeId, ShardId};
 use openraft::errors::{Fatal, InitializeError, RaftError};
 use parking_lot::Mutex;
-use tokio::{
-    task::{JoinSet, spawn_blocking},
-    time::sleep,
-};
+use tokio::{task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::opener::Opener;
 use crate::{
     cluster::{clock_sync, older_copy, router::Router},
-    process::config::Config,
+    process::{blocking::spawn_blocking, config::Config},
     raft::types::PeerAddress,
     replica::Replica,
     service::{

@@ -22,7 +22,7 @@ use super::{
     log::{log_mark::LogMark, log_reader::ShardLog, reach_record, vote_record},
     snapshots::snapshot_store,
 };
-use crate::raft::types::LogId;
+use crate::{process::blocking::spawn_blocking, raft::types::LogId};
 
 /// A shard's records could not be dropped.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +39,7 @@ pub enum DropShardError {
     /// The files could not be dropped.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The runtime is shutting down.
+    /// A blocking task has panicked.
     #[error("the shard cannot be dropped: {0}")]
     Io(#[from] io::Error),
 }
@@ -69,7 +69,7 @@ impl Storage {
     pub async fn discard(&self, held: HeldClosed, reach: LogId) -> Result<(), DropShardError> {
         self.shared.writer.barrier().await?;
         let (records, shard) = (self.shared.records.clone(), held.shard);
-        let vote = tokio::task::spawn_blocking(move || {
+        let vote = spawn_blocking(move || {
             let (key, record) = (vote_record::key(shard), RecordId::Vote { shard });
             records.get(Family::Vote, &key, record, vote_record::decode)
         });
@@ -90,7 +90,7 @@ impl Storage {
         // What an earlier store of the shard has left in the queue counts too.
         self.shared.writer.barrier().await?;
         let records = self.shared.records.clone();
-        let kept = tokio::task::spawn_blocking(move || kept(records, shard));
+        let kept = spawn_blocking(move || kept(records, shard));
         let kept = kept.await.map_err(io::Error::other)??;
         self.delete(shard, kept).await
     }
@@ -150,7 +150,7 @@ impl Storage {
         self.shared.shards.kept.lock().remove(&shard);
         let engine = Arc::clone(&self.shared.records.engine);
         let drop_tables = move || engine.drop_tables(Family::Snapshot, &from, &to);
-        tokio::task::spawn_blocking(drop_tables)
+        spawn_blocking(drop_tables)
             .await
             .map_err(io::Error::other)??;
         Ok(())

@@ -29,7 +29,6 @@ use lockstep_model::{
 };
 use openraft::{OptionalSend, storage::RaftStateMachine};
 use parking_lot::{Mutex, RwLock};
-use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::{
@@ -49,7 +48,7 @@ use super::{
     snapshots::snapshot_store::{SnapshotStore, SnapshotUse},
 };
 use crate::{
-    process::crash,
+    process::{blocking::spawn_blocking, crash},
     raft::{
         snapshot_content::SnapshotContent,
         types::{

@@ -9,7 +9,7 @@ mod tables;
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use lockstep_model::ShardId;
-use tokio::{sync::watch, task::spawn_blocking};
+use tokio::sync::watch;
 
 pub use self::tables::TableError;
 use super::{
@@ -27,7 +27,7 @@ use super::{
         snapshot_store::current_head,
     },
 };
-use crate::raft::types::Entry;
+use crate::{process::blocking::spawn_blocking, raft::types::Entry};
 
 /// The replicas of this node. Only an open one knows which of its records it needs.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@
 use std::{io, ops::ControlFlow, sync::Arc, thread, time::Duration};
 
 use lockstep_model::ShardId;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
     },
     log::{log_entry, place_record},
 };
-use crate::telemetry::metrics;
+use crate::{process::blocking::spawn_blocking, telemetry::metrics};
 
 /// The scrub reads faster than its setting if a pass would take longer than this. Tables are compressed, so a pass over
 /// them can take about twice as long.

@@ -7,7 +7,6 @@ use std::io;
 
 use bytes::Bytes;
 use lockstep_model::{Batch, DecodeError, LogIndex, Machine, ShardId};
-use tokio::task::spawn_blocking;
 
 use super::{
     Storage,
@@ -29,6 +28,7 @@ use super::{
     },
 };
 use crate::{
+    process::blocking::spawn_blocking,
     raft::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
     storage::migration::first_entries,
 };

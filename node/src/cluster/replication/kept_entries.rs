@@ -13,13 +13,14 @@ use bytes::Bytes;
 use lockstep_model::{LogIndex, ShardId, codec, live_bodies::LiveBodies};
 use lockstep_proto::raft::v1 as pb;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::{sync::mpsc, task::spawn_blocking, time::timeout};
+use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::snapshot_receive::machine;
 use crate::{
     net::peer::PeerClient,
+    process::blocking::spawn_blocking,
     raft::{snapshot_pace::Pace, types::Entry, wire},
     replica::Replica,
     storage::{BodyStore, MachineHandle, Storage},

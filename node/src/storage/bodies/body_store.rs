@@ -12,13 +12,16 @@ use bytes::Bytes;
 use futures::future::join_all;
 use lockstep_model::{LogIndex, ShardId, body::BodyRef};
 use parking_lot::Mutex;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 
 use super::{
     kept_entries::KeptEntries, recent_entries::RecentEntries, rewrite::rewrite, single_body,
 };
 use crate::{
-    process::crash::{self, Point},
+    process::{
+        blocking::spawn_blocking,
+        crash::{self, Point},
+    },
     raft::{
         batch_bytes::{BadContent, BatchBytes},
         types::{Entry, LogId, Payload},

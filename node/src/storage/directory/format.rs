@@ -12,15 +12,18 @@ use std::{
 };
 
 use lockstep_model::ClusterVersion;
-use tokio::{sync::Mutex, task::spawn_blocking};
+use tokio::sync::Mutex;
 
 use super::version_file;
-use crate::storage::{
-    Storage,
-    commit::writer::Durability,
-    database::{engine, family::Family, meta_record, op::Op},
-    open::OpenError,
-    volume::space,
+use crate::{
+    process::blocking::spawn_blocking,
+    storage::{
+        Storage,
+        commit::writer::Durability,
+        database::{engine, family::Family, meta_record, op::Op},
+        open::OpenError,
+        volume::space,
+    },
 };
 
 /// The layout of column families, keys and journal at cluster version 2. Layout 1 had RocksDB's log instead of a

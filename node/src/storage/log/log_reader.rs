@@ -26,6 +26,7 @@ use super::{
     vote_record,
 };
 use crate::{
+    process::blocking::spawn_blocking,
     raft::types::{Entry, LogId, TypeConfig, Vote},
     storage::database::{
         corrupt::{CorruptRecord, RecordId},
@@ -149,9 +150,7 @@ impl ShardLog {
             Found::Below { .. } => {
                 let log = Arc::clone(self);
                 let read = move || log.read_blocking(from, to, limit);
-                Ok(tokio::task::spawn_blocking(read)
-                    .await
-                    .map_err(io::Error::other)??)
+                Ok(spawn_blocking(read).await.map_err(io::Error::other)??)
             }
         }
     }

@@ -10,13 +10,11 @@
 use std::{io, sync::Arc, time::Duration};
 
 use lockstep_model::{ClusterVersion, live_bodies::LiveBodies};
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use super::{Core, MachineHandle};
 use crate::{
+    process::blocking::spawn_blocking,
     raft::types::LogId,
     storage::{
         bodies::{body_store::last_received, collector::TRIM_RESERVE_SEGMENTS},

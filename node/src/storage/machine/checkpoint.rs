@@ -14,10 +14,10 @@ use lockstep_model::{
     snapshot::{self, Chain},
 };
 use openraft::RaftSnapshotBuilder;
-use tokio::task::{JoinError, spawn_blocking};
 
 use super::Core;
 use crate::{
+    process::blocking::spawn_blocking,
     raft::{
         snapshot_content::SnapshotContent,
         types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
@@ -66,12 +66,8 @@ fn none_yet() -> Snapshot {
     }
 }
 
-/// True if the storage or the runtime is shut down.
 fn is_shutdown(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|cause| {
-        cause.downcast_ref() == Some(&WriteFailed::Stopped)
-            || cause.downcast_ref().is_some_and(JoinError::is_cancelled)
-    })
+    error.get_ref().and_then(|cause| cause.downcast_ref()) == Some(&WriteFailed::Stopped)
 }
 
 impl Core {

@@ -20,12 +20,11 @@ use lockstep_model::{
     snapshot::Point,
 };
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::MachineHandle;
 use crate::{
-    process::crash,
+    process::{blocking::spawn_blocking, crash},
     storage::{Problem, RecordId, Storage},
 };
 

@@ -7,10 +7,10 @@
 use std::{io, sync::atomic::Ordering};
 
 use lockstep_model::{Machine, ShardId};
-use tokio::task::spawn_blocking;
 
 use super::{Applied, Core, MachineHandle, MachineStore, empty, revision, times};
 use crate::{
+    process::blocking::spawn_blocking,
     raft::{snapshot_content::SnapshotContent, types::SnapshotMeta},
     storage::snapshots::snapshot_store::{Incoming, SnapshotId},
     telemetry::metrics,

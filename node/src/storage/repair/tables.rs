@@ -5,13 +5,16 @@
 use std::collections::BTreeSet;
 
 use super::{LocalReplicas, salvage::Salvage};
-use crate::storage::{
-    Storage,
-    commit::writer::{Durability, WriteFailed},
-    database::{
-        corrupt::RecordId,
-        engine::{EngineError, Table},
-        records::{ReadError, Records},
+use crate::{
+    process::blocking::spawn_blocking,
+    storage::{
+        Storage,
+        commit::writer::{Durability, WriteFailed},
+        database::{
+            corrupt::RecordId,
+            engine::{EngineError, Table},
+            records::{ReadError, Records},
+        },
     },
 };
 
@@ -61,7 +64,7 @@ impl Storage {
             .write(Vec::new(), Durability::Synced)
             .await?;
         let storage = self.clone();
-        let replace = tokio::task::spawn_blocking(move || {
+        let replace = spawn_blocking(move || {
             let records = &storage.shared.records;
             pause_compactions(records)?;
             let mut outcome = Ok(());

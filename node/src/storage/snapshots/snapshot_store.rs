@@ -28,7 +28,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{DecodeError, ShardId};
-use tokio::{sync::Mutex, task::spawn_blocking};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use self::incoming::{Incoming, SnapshotId};
@@ -43,7 +43,10 @@ use super::{
     stored_snapshot::StoredSnapshot,
 };
 use crate::{
-    process::crash::{self, Point},
+    process::{
+        blocking::spawn_blocking,
+        crash::{self, Point},
+    },
     raft::types::{LogId, SnapshotMeta},
     storage::{
         Shared,

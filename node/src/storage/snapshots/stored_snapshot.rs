@@ -8,13 +8,13 @@ use std::{fmt, io, sync::Arc};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use lockstep_model::ShardId;
-use tokio::task::spawn_blocking;
 
 use super::{
     sending::Pin,
     snapshot_record::{CHUNK_BYTES, SnapshotHead, chunk_key, decode_chunk},
 };
 use crate::{
+    process::blocking::spawn_blocking,
     raft::snapshot_content::Stored,
     storage::{
         claim::Claim,

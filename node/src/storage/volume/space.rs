@@ -25,7 +25,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::{ballast::Ballast, budget::Budget};
-use crate::storage::database::engine::EngineError;
+use crate::{process::blocking::spawn_blocking, storage::database::engine::EngineError};
 
 /// How often a write that found no space is retried.
 const RETRY: Duration = Duration::from_millis(200);
@@ -248,7 +248,7 @@ pub async fn watch(space: Arc<Space>, stop: CancellationToken) {
         }
         let space = Arc::clone(&space);
         // The runtime is shutting down if it fails.
-        let _ = tokio::task::spawn_blocking(move || space.look()).await;
+        let _ = spawn_blocking(move || space.look()).await;
     }
 }
 

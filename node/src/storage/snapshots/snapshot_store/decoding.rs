@@ -9,17 +9,21 @@ use lockstep_model::{
     codec::{Reader, Source},
 };
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
 
 use super::SnapshotStore;
-use crate::storage::{
-    database::{
-        corrupt::RecordId,
-        family::Family,
-        record::Problem,
-        records::{ReadError, Records},
+use crate::{
+    process::blocking::spawn_blocking,
+    storage::{
+        database::{
+            corrupt::RecordId,
+            family::Family,
+            record::Problem,
+            records::{ReadError, Records},
+        },
+        snapshots::snapshot_record::{
+            CHUNK_BYTES, Generation, SnapshotHead, chunk_key, decode_chunk,
+        },
     },
-    snapshots::snapshot_record::{CHUNK_BYTES, Generation, SnapshotHead, chunk_key, decode_chunk},
 };
 
 #[derive(Debug)]

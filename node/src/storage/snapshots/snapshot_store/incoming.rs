@@ -7,11 +7,12 @@ use std::{io, sync::Arc, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use lockstep_model::{DecodeError, codec::Reader, snapshot};
-use tokio::{sync::OwnedMutexGuard, task::spawn_blocking};
+use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
 
 use super::{Origin, SnapshotStore, add_chunks, begin_generation, current_head};
 use crate::{
+    process::blocking::spawn_blocking,
     raft::types::SnapshotMeta,
     storage::{
         database::records::ReadError,

@@ -12,7 +12,7 @@ use std::{
     thread,
 };
 
-use tokio::task::spawn_blocking;
+use crate::process::blocking::spawn_blocking;
 
 type Job = Box<dyn FnOnce() + Send>;
 

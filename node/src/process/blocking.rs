@@ -1,0 +1,42 @@
+//! Runs work that may block.
+
+use std::future::pending;
+
+use tokio::task::JoinError;
+
+/// Like tokio's, but it fails only if the work panics. A runtime that shuts down cancels blocking work a moment before it
+/// drops the tasks that wait for it, and those would report a disk that cannot be read or written.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> + Send {
+    let handle = tokio::task::spawn_blocking(work);
+    async {
+        match handle.await {
+            Err(error) if error.is_cancelled() => pending().await,
+            ended => ended,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_panic_is_reported_and_a_shutdown_is_not() {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        let handle = runtime.handle().clone();
+        let _entered = handle.enter();
+        assert!(
+            runtime
+                .block_on(spawn_blocking(|| panic!("a test")))
+                .is_err()
+        );
+        drop(runtime);
+        assert!(spawn_blocking(|| ()).now_or_never().is_none());
+    }
+}
