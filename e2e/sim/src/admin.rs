@@ -138,6 +138,46 @@ impl Admin {
         Ok(())
     }
 
+    /// Takes the next step towards a node's removal. Fails until that is done.
+    async fn try_to_remove(&mut self, node_id: u64) -> anyhow::Result<()> {
+        let expected_revision = None;
+        let nodes = self.status().await?.nodes;
+        for node in nodes {
+            let is_leaving = node.node_id == node_id;
+            match (node.node_id, node.lifecycle() == pb::NodeLifecycle::Active) {
+                (_, true) if is_leaving => drop(
+                    self.0
+                        .drain_node(pb::DrainNodeRequest {
+                            node_id,
+                            expected_revision,
+                        })
+                        .await,
+                ),
+                (node_id, false) if !is_leaving => drop(
+                    self.0
+                        .activate_node(pb::ActivateNodeRequest {
+                            node_id,
+                            expected_revision,
+                        })
+                        .await,
+                ),
+                _ => {}
+            }
+        }
+        match self
+            .0
+            .remove_node(pb::RemoveNodeRequest {
+                node_id,
+                expected_revision,
+            })
+            .await
+        {
+            // An earlier answer may have been lost.
+            Err(status) if status.code() != tonic::Code::NotFound => Err(status.into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Fails unless the placement has settled, and all replicas have the same snapshot bytes at the same index.
     pub async fn compare_replicas(&mut self) -> anyhow::Result<()> {
         let status = self.status().await?;
@@ -163,6 +203,23 @@ impl Admin {
             );
         }
         Ok(())
+    }
+}
+
+/// Drains and removes a node that is no founder, however long faults delay that.
+pub async fn remove(host: HostId) {
+    let node_id = loop {
+        match Admin::at(host).status().await {
+            Ok(status) if status.answered_by != 0 => break status.answered_by,
+            _ => sleep(SECOND).await,
+        }
+    };
+    while let Err(error) = Admin::at(HostId(rand::random_range(1..=3)))
+        .try_to_remove(node_id)
+        .await
+    {
+        tracing::debug!(%host, "not removed yet: {error:#}");
+        sleep(SECOND / 2).await;
     }
 }
 

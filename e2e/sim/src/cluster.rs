@@ -58,7 +58,7 @@ pub struct Node {
     host: HostId,
     config: Config,
     /// Each of its processes has a directory of its own.
-    deaths: u32,
+    directory: u32,
     running: Option<Running>,
 }
 
@@ -84,14 +84,14 @@ impl Node {
         Ok(Self {
             host,
             config,
-            deaths: 0,
+            directory: 0,
             running: None,
         })
     }
 
     /// Relative, because nodes send it to each other in messages.
     fn data_dir(&self) -> PathBuf {
-        format!("{}.{}", self.host, self.deaths).into()
+        format!("{}.{}", self.host, self.directory).into()
     }
 
     pub fn process(&self) -> Option<ProcessId> {
@@ -129,6 +129,11 @@ impl Node {
         });
     }
 
+    /// Its next process finds an empty directory.
+    pub fn replace_disk(&mut self) {
+        self.directory += 1;
+    }
+
     /// Like SIGTERM.
     pub fn terminate(&self) {
         if let Some(running) = &self.running {
@@ -161,7 +166,7 @@ impl Node {
             rand::rng().random_range(0..=unsynced.len())
         };
         let old = self.data_dir();
-        self.deaths += 1;
+        self.directory += 1;
         Ok(os::unsimulated(|| {
             crash_image::take(&old, &self.data_dir(), &unsynced[kept..])
         })?)

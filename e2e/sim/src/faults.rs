@@ -2,16 +2,15 @@
 //!
 //! Invariant: every fault belongs to one node, so healing all others leaves each shard a healthy majority.
 
+mod links;
+
 use std::time::Duration;
 
-use rand::{
-    Rng as _,
-    seq::{IndexedRandom as _, IteratorRandom as _},
-};
-use tokio::time::Instant;
+use rand::{Rng as _, seq::IteratorRandom as _};
+use tokio::{task::JoinHandle, time::Instant};
 
 use crate::{
-    admin::Admin,
+    admin::{self, Admin},
     cluster::{Node, hosts},
     leases,
     os::{self, Host, HostId, Link},
@@ -40,6 +39,8 @@ pub struct Injector<'a> {
     /// Those that were started so far.
     nodes: Vec<Node>,
     active: Vec<ActiveFault>,
+    /// Removes the last node, which then stops and joins again with an empty disk.
+    removal: Option<JoinHandle<()>>,
     client_latency: Duration,
 }
 
@@ -49,6 +50,7 @@ impl<'a> Injector<'a> {
             plan,
             nodes: Vec::new(),
             active: Vec::new(),
+            removal: None,
             client_latency: plan.peer_latency,
         }
     }
@@ -58,7 +60,7 @@ impl<'a> Injector<'a> {
     }
 
     pub fn is_healed(&self) -> bool {
-        self.active.is_empty()
+        self.active.is_empty() && self.removal.is_none()
     }
 
     /// Starts the next node for the first time.
@@ -166,15 +168,14 @@ impl<'a> Injector<'a> {
         {
             return Ok(());
         }
-        let links = self.draw_links(fault, host);
+        let links = links::draw(fault, host, self.plan.nodes);
         tracing::info!(%host, ?links, "injecting {fault:?}");
-        let (rng, can_grow) = (&mut rand::rng(), self.nodes.len() < self.plan.nodes);
+        let rng = &mut rand::rng();
         let node = &mut self.nodes[host.0 - 1];
         match fault {
             // The cluster may refuse these requests, or not answer.
             Fault::Handover => drop(tokio::spawn(Admin::at(host).hand_over())),
-            Fault::Scale if can_grow => self.add_node()?,
-            Fault::Scale => drop(tokio::spawn(Admin::at(host).drain_or_activate())),
+            Fault::Scale => self.scale(host)?,
             Fault::Reset => os::reset_connections(host),
             Fault::Restart => node.terminate(),
             Fault::Crash => node.kill()?,
@@ -218,32 +219,30 @@ impl<'a> Injector<'a> {
         Ok(())
     }
 
-    /// Some or all of a node's links, in one direction or both.
-    fn draw_links(&self, fault: Fault, host: HostId) -> Vec<(HostId, HostId, Link)> {
-        let rng = &mut rand::rng();
-        let slow = Link::Up(log_uniform(rng, 60 * MILLISECOND, 2 * SECOND));
-        let link = match fault {
-            Fault::Cut => pick(rng, [Link::Cut, Link::Cut, Link::RepliesOnly]),
-            Fault::SlowLink => slow,
-            _ => return Vec::new(),
-        };
-        let peers: Vec<_> = hosts(self.plan.nodes)
-            .filter(|peer| *peer != host)
-            .collect();
-        let count = rng.random_range(1..=peers.len() + 1);
-        let mut others: Vec<_> = peers.choose_multiple(rng, count).copied().collect();
-        if rng.random_ratio(1, 4) {
-            others.push(HostId::CLIENTS);
+    fn scale(&mut self, host: HostId) -> anyhow::Result<()> {
+        let count = self.nodes.len();
+        if count < self.plan.nodes {
+            self.add_node()?;
+        } else if count > self.plan.founders && self.removal.is_none() && rand::random() {
+            self.removal = Some(tokio::spawn(admin::remove(HostId(count))));
+        } else {
+            drop(tokio::spawn(Admin::at(host).drain_or_activate()));
         }
-        let reverse = pick(rng, [Some(link), Some(link), Some(slow), None]);
-        let (outward, inward) = pick(rng, [(Some(link), reverse), (reverse, Some(link))]);
-        let both = |other| {
-            [
-                outward.map(|link| (host, other, link)),
-                inward.map(|link| (other, host, link)),
-            ]
+        Ok(())
+    }
+
+    fn finish_removal(&mut self) {
+        let is_removed = self.removal.as_ref().is_some_and(JoinHandle::is_finished);
+        let Some(node) = self.nodes.last_mut().filter(|_| is_removed) else {
+            return;
         };
-        others.into_iter().flat_map(both).flatten().collect()
+        node.terminate();
+        if node.process().is_none() {
+            tracing::info!("the removed node joins again");
+            node.replace_disk();
+            node.start(self.plan.worker_threads);
+            self.removal = None;
+        }
     }
 
     /// Heals the faults whose time is over. A restart also waits until its node has stopped.
@@ -251,6 +250,7 @@ impl<'a> Injector<'a> {
         for node in self.nodes.iter_mut().filter(|node| node.has_stopped()) {
             node.kill()?;
         }
+        self.finish_removal();
         let is_due = |it: &mut ActiveFault| {
             let waits = it.fault == Fault::Restart && self.nodes[it.host.0 - 1].is_stopping();
             !waits && it.until.is_some_and(|until| until <= Instant::now())

@@ -76,7 +76,10 @@ async fn phases(plan: &Plan, findings: &mut Vec<String>) -> anyhow::Result<()> {
     injector.end_all();
     let is_healed = async || {
         injector.heal_due()?;
-        ensure!(injector.is_healed(), "a node does not stop");
+        ensure!(
+            injector.is_healed(),
+            "a node does not stop, or cannot be removed"
+        );
         Ok(())
     };
     eventually("all nodes run", is_healed).await?;

@@ -15,7 +15,7 @@ use anyhow::ensure;
 use lockstep_proto::session::v1::{self as pb, session_service_client::SessionServiceClient};
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 use tonic::{Code, transport::Channel};
 
@@ -24,7 +24,7 @@ use crate::{
     admin::{connect, eventually},
     cluster::hosts,
     plan::Plan,
-    random::MILLISECOND,
+    random::{MILLISECOND, SECOND},
 };
 
 const CLIENTS: usize = 16;
@@ -47,7 +47,7 @@ struct Shared {
 impl Sessions {
     pub fn start(plan: &Plan) -> Self {
         let shared = Arc::new(Shared {
-            nodes: hosts(plan.founders)
+            nodes: hosts(plan.nodes)
                 .map(connect)
                 .map(SessionServiceClient::new)
                 .collect(),
@@ -66,6 +66,7 @@ impl Shared {
     }
 
     async fn run_client(self: Arc<Self>, id: usize) -> anyhow::Result<Infallible> {
+        let mut node = self.any_node();
         loop {
             let request = pb::OpenSessionRequest {
                 ttl_ms: rand::random_range(1_000..3_000),
@@ -73,8 +74,10 @@ impl Shared {
                 priority: 0,
             };
             let sent = Instant::now();
-            if let Ok(opened) = self.any_node().open_session(request).await {
-                self.renew(id, opened.get_ref(), sent).await?;
+            if let Ok(Ok(opened)) = timeout(SECOND, node.open_session(request)).await {
+                self.renew(id, &mut node, opened.get_ref(), sent).await?;
+            } else {
+                node = self.any_node();
             }
             sleep(RETRY_PAUSE).await;
         }
@@ -83,23 +86,31 @@ impl Shared {
     async fn renew(
         &self,
         id: usize,
+        node: &mut SessionServiceClient<Channel>,
         session: &pb::OpenSessionResponse,
         mut renewed: Instant,
     ) -> anyhow::Result<()> {
         let ttl = Duration::from_millis(session.ttl_ms);
-        for _ in 0..rand::random_range(1..16) {
-            let margin = if rand::random_ratio(1, 3) {
-                ttl
+        for round in 0..rand::random_range(1..16) {
+            // The first is in time even on a slow link.
+            let margin = if round == 0 {
+                ttl * 3 / 4..ttl
+            } else if rand::random_ratio(1, 4) {
+                Duration::ZERO..ttl
             } else {
-                150 * MILLISECOND
+                30 * MILLISECOND..150 * MILLISECOND
             };
-            sleep_until(renewed + ttl - rand::random_range(30 * MILLISECOND..margin)).await;
+            sleep_until(renewed + ttl - rand::random_range(margin)).await;
             let request = pb::KeepAliveRequest {
                 session_id: session.session_id,
                 session_secret: session.session_secret.clone(),
             };
             let sent = Instant::now();
-            match self.any_node().keep_alive(request).await {
+            let answer = node.keep_alive(request).await;
+            if answer.is_err() || rand::random_ratio(1, 4) {
+                *node = self.any_node();
+            }
+            match answer {
                 Ok(_) => {
                     tracing::debug!(session = session.session_id, ?ttl, took = ?sent.elapsed(), "renewed");
                     renewed = sent;
