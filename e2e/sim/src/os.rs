@@ -13,6 +13,7 @@ mod kernel;
 mod libc_calls;
 mod link;
 mod network;
+mod rocksdb_threads;
 mod scheduler;
 mod stalls;
 mod switch;

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use super::{kernel::Kernel, scheduler::State};
+use super::{kernel::Kernel, rocksdb_threads, scheduler::State};
 
 static KERNEL: AtomicPtr<Kernel> = AtomicPtr::new(ptr::null_mut());
 
@@ -92,6 +92,9 @@ fn resume() {
 /// Stalls a simulated thread, if that is due.
 #[inline]
 pub(super) fn stall_point() {
+    if rocksdb_threads::may_be_busy() {
+        enter(|_| rocksdb_threads::await_idle());
+    }
     if ACCESS.get().is_some()
         && IS_COUNTING.get()
         && COUNTDOWN.replace(COUNTDOWN.get().saturating_sub(1)) == 1

@@ -14,6 +14,7 @@ use crate::os::{
     host::{JournalWrite, VOLUME_BYTES},
     kernel::Kernel,
     network::FIRST_DESCRIPTOR,
+    rocksdb_threads,
     scheduler::State,
     switch::{cancel_stall, enter, wait},
 };
@@ -32,6 +33,14 @@ fn proc_file(kernel: &mut Kernel, path: &str) -> Option<String> {
 fn sync_time(kernel: &mut Kernel) -> Option<Duration> {
     let most = kernel.host().sync_time?;
     Some(kernel.rng.random_range(most / 2..=most))
+}
+
+/// Unlike the others, this one is for RocksDB's own threads too.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn fsync(descriptor: c_int) -> c_int {
+    rocksdb_threads::note_sync();
+    // SAFETY: this is the function's signature.
+    unsafe { real!(fsync(descriptor => c_int) -> c_int) }
 }
 
 replace! {
@@ -65,7 +74,10 @@ replace! {
     }
 
     fn fdatasync(descriptor: c_int) -> c_int {
-        let file = enter(|kernel| kernel.process().journal.get(&descriptor).cloned())??;
+        let Some(file) = enter(|kernel| kernel.process().journal.get(&descriptor).cloned())? else {
+            rocksdb_threads::note_sync();
+            return None;
+        };
         while enter(sync_time)?.is_none() {
             wait(State::Sleeping, Some(RECOVERY_POLL));
         }

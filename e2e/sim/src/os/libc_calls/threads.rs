@@ -16,8 +16,9 @@ use rand::RngCore as _;
 use super::fail;
 use crate::os::{
     host::ThreadId,
+    rocksdb_threads,
     scheduler::State,
-    switch::{await_turn, enter, stall_point, unsimulated, wait},
+    switch::{await_turn, cancel_stall, enter, stall_point, unsimulated, wait},
 };
 
 /// How often glibc calls a key's destructor if it sets the key again.
@@ -52,6 +53,8 @@ extern "C" fn start_thread(start: *mut c_void) -> *mut c_void {
     // SAFETY: `pthread_create` below has leaked this box for this thread.
     let start = unsafe { Box::from_raw(start.cast::<ThreadStart>()) };
     await_turn(start.turn);
+    // Rust enters each thread in a B-tree by an address, so its first allocations differ between runs.
+    cancel_stall();
     exit_in_last_round(ptr::null_mut());
     (start.main)(start.argument)
 }
@@ -105,7 +108,10 @@ unsafe fn futex(
 replace! {
     /// Rust passes attributes and C++ does not, which tells our threads from RocksDB's.
     fn pthread_create(handle: *mut pthread_t, attributes: *const pthread_attr_t, main: ThreadMain, argument: *mut c_void) -> c_int {
-        attributes.as_ref()?;
+        if attributes.is_null() {
+            rocksdb_threads::note_new_thread();
+            return None;
+        }
         enter(|kernel| {
             let id = kernel.add_thread();
             let thread = &mut kernel.threads[id.0];
