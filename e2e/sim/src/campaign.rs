@@ -67,6 +67,23 @@ pub struct Arguments {
     /// Runs the seed in this process and this directory.
     #[arg(long, hide = true, requires = "seed")]
     pub worker: bool,
+    /// Which of its CPUs a worker uses.
+    #[arg(long, hide = true, requires = "worker")]
+    pub cpu: Option<usize>,
+}
+
+impl Arguments {
+    /// How many seeds to start, and for how many seconds.
+    fn limits(&self) -> (u32, u32) {
+        match (self.seed, self.count, self.seconds) {
+            (None, None, None) => (u32::MAX, DEFAULT_SECONDS),
+            (Some(_), None, None) => (1, u32::MAX),
+            (_, count, seconds) => (
+                count.map_or(u32::MAX, u32::from),
+                seconds.map_or(u32::MAX, u32::from),
+            ),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -95,10 +112,12 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         began: Instant::now(),
         totals: RefCell::default(),
     };
-    let jobs = arguments
-        .jobs
-        .map_or_else(thread::available_parallelism, Ok)?;
-    let workers = try_join_all((0..jobs.get()).map(|_| campaign.work()));
+    let cpus = thread::available_parallelism()?;
+    let jobs = arguments.jobs.unwrap_or(cpus);
+    // Linux may start two workers on one CPU, where they would stay. Smaller campaigns may run side by side.
+    let assigns_cpus = jobs >= cpus && arguments.limits().0 > 1;
+    let workers =
+        try_join_all((0..jobs.get()).map(|job| campaign.work(assigns_cpus.then_some(job))));
     let (mut interrupt, mut terminate) = (
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,
@@ -136,18 +155,7 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
 
 impl Campaign<'_> {
     fn next_seed(&self) -> Option<u64> {
-        let (count, seconds) = match (
-            self.arguments.seed,
-            self.arguments.count,
-            self.arguments.seconds,
-        ) {
-            (None, None, None) => (u32::MAX, DEFAULT_SECONDS),
-            (Some(_), None, None) => (1, u32::MAX),
-            (_, count, seconds) => (
-                count.map_or(u32::MAX, u32::from),
-                seconds.map_or(u32::MAX, u32::from),
-            ),
-        };
+        let (count, seconds) = self.arguments.limits();
         let mut totals = self.totals.borrow_mut();
         let is_over = totals.started >= count || self.began.elapsed().as_secs() >= seconds.into();
         if is_over || totals.failed > 0 && !self.arguments.keep_going {
@@ -157,13 +165,13 @@ impl Campaign<'_> {
         Some(self.first_seed.wrapping_add((totals.started - 1).into()))
     }
 
-    async fn work(&self) -> anyhow::Result<()> {
+    async fn work(&self, cpu: Option<usize>) -> anyhow::Result<()> {
         while let Some(seed) = self.next_seed() {
             let began = Instant::now();
-            let mut report = self.run_seed(seed).await?;
+            let mut report = self.run_seed(seed, cpu).await?;
             let real = began.elapsed();
             let mut replay = self.flags(seed);
-            if self.arguments.twice && self.run_seed(seed).await?.trace != report.trace {
+            if self.arguments.twice && self.run_seed(seed, cpu).await?.trace != report.trace {
                 report
                     .findings
                     .push("a second run has another trace".to_owned());
@@ -206,7 +214,7 @@ impl Campaign<'_> {
         .concat()
     }
 
-    async fn run_seed(&self, seed: u64) -> anyhow::Result<Report> {
+    async fn run_seed(&self, seed: u64, cpu: Option<usize>) -> anyhow::Result<Report> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("lockstep-sim-");
         // RocksDB's syncs are real, and cost nothing in memory. A container's /dev/shm is too small.
@@ -223,6 +231,7 @@ impl Campaign<'_> {
             .arg0("lockstep-sim")
             .args(self.flags(seed))
             .arg("--worker")
+            .args(cpu.map(|cpu| format!("--cpu={cpu}")))
             .args(self.arguments.log.iter().map(|log| format!("--log={log}")))
             .env_clear()
             .envs(hooks())

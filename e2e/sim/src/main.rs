@@ -28,6 +28,7 @@ fn main() -> ExitCode {
             arguments.log.unwrap_or_default(),
             plan.has_any(&[plan::Fault::Scale]),
         );
+        os::pin_to_cpu(arguments.cpu);
         run::run(&plan);
     }
     match campaign::run(&arguments) {

@@ -38,7 +38,6 @@ fn with<T>(work: impl FnOnce(&mut Kernel) -> T) -> T {
 
 /// Makes the calling thread the first simulated one, on the clients' host. A socket buffers `window` bytes.
 pub fn boot(seed: u64, hosts: usize, window: usize) {
-    pin_to_cpu();
     switch::boot(Kernel::new(seed, hosts, window));
     disable_fair_unlocking();
 }
@@ -60,14 +59,24 @@ fn disable_fair_unlocking() {
     configure(HostId::CLIENTS, |host| host.uptime = uptime);
 }
 
-/// Keeps this process on the CPU that Linux has chosen for it. Switching threads between CPUs is much slower.
-fn pin_to_cpu() {
-    // SAFETY: all zeros are an empty set, and the last call gets its size.
+/// Keeps this process on the nth of its CPUs, or else on the one that Linux has chosen. Switching threads between CPUs is
+/// much slower.
+pub fn pin_to_cpu(nth: Option<usize>) {
+    let cpus = 0..libc::CPU_SETSIZE as usize;
+    // SAFETY: all zeros are an empty set, the calls get its size, and only `cpus` are used as indexes.
     unsafe {
-        let mut set: libc::cpu_set_t = mem::zeroed();
-        if let cpu @ 0..libc::CPU_SETSIZE = libc::sched_getcpu() {
-            libc::CPU_SET(cpu as usize, &mut set);
-            libc::sched_setaffinity(0, size_of_val(&set), &raw const set);
+        let (mut allowed, mut only): (libc::cpu_set_t, libc::cpu_set_t) = mem::zeroed();
+        libc::sched_getaffinity(0, size_of_val(&allowed), &raw mut allowed);
+        let chosen = nth.and_then(|nth| {
+            cpus.clone()
+                .filter(|cpu| libc::CPU_ISSET(*cpu, &allowed))
+                .cycle()
+                .nth(nth)
+        });
+        let cpu = chosen.unwrap_or(libc::sched_getcpu() as usize);
+        if cpus.contains(&cpu) {
+            libc::CPU_SET(cpu, &mut only);
+            libc::sched_setaffinity(0, size_of_val(&only), &raw const only);
         }
     }
 }
