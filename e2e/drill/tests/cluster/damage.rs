@@ -194,6 +194,27 @@ async fn a_replica_that_cannot_be_opened_is_rebuilt_but_not_while_it_may_have_th
     .await
 }
 
+/// The leader remembers how far the replica's log had come.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_comes_back_empty_is_filled_by_the_same_leader() -> anyhow::Result<()> {
+    with_cluster(options("refilled"), LIMIT, async |cluster| {
+        let client = publish(cluster).await?;
+        let key = content(MESSAGES, 64);
+        client.cache(NAME).put(&key, "value").await?;
+        cluster.make_leader(1, 0).await?;
+        purge(cluster, &client).await?;
+        cluster.terminate(2).await?;
+        cluster.flip_bit_in(2, &key[16..48])?;
+        cluster.spawn(2)?;
+        logged(cluster, 2, "emptied a damaged replica").await?;
+        cluster.wait_all_ready().await?;
+        cluster.make_leader(1, 2).await?;
+        ensure!(client.cache(NAME).get(&key).await?.is_some());
+        consume(&client, None).await
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_replica_keeps_a_damaged_entry_and_serves_its_other_bodies() -> anyhow::Result<()>
 {
