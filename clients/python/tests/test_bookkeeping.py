@@ -36,6 +36,26 @@ def _refused(reason: str, code: grpc.StatusCode = grpc.StatusCode.FAILED_PRECOND
     return queue.PublishResult(failure=queue.Failure(reason=reason, code=code.value[0]))
 
 
+@pytest.mark.parametrize(
+    ("reason", "error"),
+    [
+        ("QUEUE_NOT_FOUND", UnknownOutcomeError),
+        ("PERMISSION_DENIED", UnknownOutcomeError),
+        ("MESSAGE_TOO_LARGE", RefusedError),
+    ],
+)
+async def test_a_refused_retry_may_have_been_stored(reason: str, error: type[Exception]) -> None:
+    outbox = Outbox("q")
+    retried = outbox.put(Message("a").to_wire())
+    outbox.request()
+    outbox.answered([_refused("UNKNOWN_OUTCOME")])
+    new = outbox.put(Message("b").to_wire())
+    outbox.request()
+    outbox.answered([_refused(reason)] * 2)
+    assert isinstance(retried.exception(), error)
+    assert isinstance(new.exception(), RefusedError)
+
+
 async def test_a_message_keeps_its_number_while_it_may_be_stored() -> None:
     outbox = Outbox("q")
     answers = [outbox.put(Message(text).to_wire()) for text in "abc"]

@@ -194,7 +194,9 @@ class Outbox:
                 self._producer, self._next_number = _new_id(), 1
             pending.producer = 0
         elif not error.is_transient and not error.retry_after:
-            self._conclude(pending, error)
+            # Only a refusal of the message itself holds for an earlier try too.
+            is_unknown = pending.in_doubt and error.reason not in {"INVALID_ARGUMENT", "MESSAGE_TOO_LARGE"}
+            self._conclude(pending, UnknownOutcomeError(str(error)) if is_unknown else error)
             return None
         pending.in_doubt |= error.is_in_doubt
         self._has_stray |= pending.in_doubt

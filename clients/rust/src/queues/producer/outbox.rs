@@ -264,13 +264,9 @@ impl Outbox {
         let held: Vec<_> = self.pending.drain(..self.held).collect();
         for (mut pending, judgement) in self.pending.drain(..judgements.len()).zip(judgements) {
             let error = match judgement {
-                // A refusal of the caller says nothing about an earlier try.
+                // Only a refusal of the message itself holds for an earlier try too.
                 Judgement::Done(Err(PublishError::Refused(error)))
-                    if pending.in_doubt
-                        && matches!(
-                            error.reason,
-                            Reason::Unauthenticated | Reason::PermissionDenied
-                        ) =>
+                    if pending.in_doubt && error.code != tonic::Code::InvalidArgument =>
                 {
                     pending.submission.unknown(&error, now);
                     continue;

@@ -326,3 +326,33 @@ fn a_message_that_is_given_up_behind_another_is_told_what_held_that_up() {
     };
     assert_eq!(error.reason, Reason::Overloaded);
 }
+
+/// The first try may still reach a new queue of the name.
+#[test]
+fn a_retry_that_finds_no_queue_has_an_unknown_outcome() {
+    let mut fixture = Fixture::new();
+    let (mut retried, mut invalid) = (fixture.push("a"), fixture.push("b"));
+    fixture.request();
+    fixture.outbox.unanswered("the node is frozen");
+    let mut new = fixture.push("c");
+    fixture.request();
+    let gone = || failure(Code::NotFound, "QUEUE_NOT_FOUND");
+    fixture.answer([
+        gone(),
+        failure(Code::InvalidArgument, "MESSAGE_TOO_LARGE"),
+        gone(),
+    ]);
+    let errors =
+        [&mut retried, &mut invalid, &mut new].map(|it| it.try_recv().unwrap().unwrap_err());
+    assert!(
+        matches!(
+            errors,
+            [
+                PublishError::UnknownOutcome { .. },
+                PublishError::Refused(_),
+                PublishError::Refused(_)
+            ]
+        ),
+        "{errors:?}"
+    );
+}
