@@ -26,8 +26,8 @@ pub(super) struct Absent {
 }
 
 impl Absent {
-    /// Detaches those whose time is over.
-    pub(super) fn look(&mut self, replica: &Replica) {
+    /// Detaches those whose time is over, unless the term has ended: they may have come back to another leader.
+    pub(super) fn look(&mut self, replica: &Replica, term: u64) {
         let now = Instant::now();
         if self.looked.is_some_and(|looked| now - looked < PERIOD) {
             return;
@@ -54,9 +54,62 @@ impl Absent {
                         consumer,
                     };
                     // If it is not done, the next look finds the consumer again.
-                    let _ = replica.proposer.enqueue(detach.into());
+                    let _ = replica.proposer.in_term(term).enqueue(detach.into());
                 }
             });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::{
+        Command,
+        queue::{
+            definition::Definition,
+            id::{ConsumerId, PartitionId, PartitionNumber, QueueId},
+        },
+    };
+
+    use super::*;
+    use crate::server::replica_host::tests::Alone;
+
+    #[tokio::test]
+    async fn a_consumer_that_was_absent_in_an_earlier_term_stays() {
+        let alone = Alone::start().await;
+        let (replica, queue, number) = (&alone.replica, QueueId(1), PartitionNumber(0));
+        let definition = Definition {
+            hosted: [number].into(),
+            ..Definition::default()
+        };
+        let visibility = Duration::from_millis(definition.visibility.0);
+        let set = QueueCommand::Set {
+            queue,
+            revision: 1,
+            definition,
+        };
+        let attach = QueueCommand::Attach {
+            partition: PartitionId { queue, number },
+            consumer: ConsumerId(1),
+            received: None,
+        };
+        for command in [set, attach] {
+            alone.command(command.into()).await.unwrap();
+        }
+        for (term, attached) in [(replica.term() - 1, 1), (replica.term(), 0)] {
+            let mut absent = Absent::default();
+            absent.look(replica, term);
+            absent
+                .since
+                .values_mut()
+                .for_each(|since| *since -= visibility);
+            absent.looked = None;
+            absent.look(replica, term);
+            alone.command(Command::Expire).await.unwrap();
+            let Machine::Data(shard) = &*replica.machine.read() else {
+                panic!("no data shard");
+            };
+            assert_eq!(shard.attached_consumers().count(), attached);
         }
     }
 }

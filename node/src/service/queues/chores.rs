@@ -60,8 +60,8 @@ async fn look_after(replica: &Replica) {
         // If it fails, they are still over at the next look.
         let _ = replica.end_timers().await;
         if since.elapsed() >= GRACE {
-            expire(replica).await;
-            absent.look(replica);
+            expire(replica, term).await;
+            absent.look(replica, term);
         } else {
             absent = Absent::default();
         }
@@ -95,9 +95,11 @@ fn next_due(replica: &Replica) -> Option<ShardTime> {
     }
 }
 
-async fn expire(replica: &Replica) {
+/// Only in this term, because a later one has its own grace period.
+async fn expire(replica: &Replica, term: u64) {
+    let proposer = replica.proposer.in_term(term);
     while next_due(replica).is_some_and(|due| due <= replica.time.now()) {
-        let expired = replica.proposer.propose(QueueCommand::ExpireDue.into());
+        let expired = proposer.propose(QueueCommand::ExpireDue.into());
         if expired.await.is_err() {
             return;
         }
