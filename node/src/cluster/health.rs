@@ -6,6 +6,7 @@
 
 mod debounce;
 pub mod judge;
+mod latency;
 pub mod report;
 pub mod verdict;
 
@@ -30,8 +31,8 @@ use self::{report::Report, verdict::Verdict};
 pub struct PeerHealth {
     /// The time since its last answer.
     pub silence: Duration,
-    /// True if that answer would have come too late for a heartbeat.
-    pub is_slow: bool,
+    /// How long that answer took.
+    pub round_trip: Duration,
     /// Its last report; none if it has not answered yet, or runs a release without reports.
     pub report: Option<Arc<Report>>,
 }
@@ -39,7 +40,7 @@ pub struct PeerHealth {
 /// A peer's last answer.
 struct Answer {
     at: Instant,
-    is_slow: bool,
+    round_trip: Duration,
     report: Option<Arc<Report>>,
 }
 
@@ -47,7 +48,7 @@ impl Answer {
     fn health(&self) -> PeerHealth {
         PeerHealth {
             silence: self.at.elapsed(),
-            is_slow: self.is_slow,
+            round_trip: self.round_trip,
             report: self.report.clone(),
         }
     }
@@ -138,17 +139,17 @@ impl Health {
         for node in nodes {
             peers.entry(*node).or_insert_with(|| Answer {
                 at: Instant::now(),
-                is_slow: false,
+                round_trip: Duration::ZERO,
                 report: None,
             });
         }
     }
 
     /// A peer has answered.
-    pub fn answered(&self, node: NodeId, report: Option<Report>, is_slow: bool) {
+    pub fn answered(&self, node: NodeId, report: Option<Report>, round_trip: Duration) {
         if let Some(answer) = self.peers.lock().get_mut(&node) {
             answer.at = Instant::now();
-            answer.is_slow = is_slow;
+            answer.round_trip = round_trip;
             answer.report = report.map(Arc::new);
         }
     }

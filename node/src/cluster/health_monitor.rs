@@ -11,6 +11,7 @@ use std::{
 
 use lockstep_model::{NodeId, ShardId, meta::NodeRecord};
 use lockstep_proto::raft::v1 as pb;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::{
     task::{AbortHandle, JoinSet},
     time::{MissedTickBehavior, interval, timeout},
@@ -46,8 +47,6 @@ pub struct Monitor {
     storage: Arc<Storage>,
     memory: Arc<Memory>,
     peer_timeout: Duration,
-    /// A little less than the heartbeat interval, after which a leader stops waiting for the answer.
-    slow_answer: Duration,
     judge: Judge,
     evacuation: Evacuation,
     tasks: JoinSet<()>,
@@ -68,14 +67,15 @@ impl Monitor {
     ) -> Self {
         let peer_timeout = PEER_TIMEOUT.max(timing.election_timeout);
         let cut_timeout = crash::cut_timeout().unwrap_or(peer_timeout);
+        // A leader waits one heartbeat interval for an answer.
+        let slow_answer = MIN_SLOW_ANSWER.max(timing.heartbeat * 4 / 5);
         Self {
-            judge: Judge::new(router.directory().me, cut_timeout),
+            judge: Judge::new(router.directory().me, cut_timeout, slow_answer),
             synced: (storage.stats().read(), Instant::now(), Duration::ZERO),
             router,
             storage,
             memory,
             peer_timeout,
-            slow_answer: MIN_SLOW_ANSWER.max(timing.heartbeat * 4 / 5),
             evacuation: Evacuation::default(),
             tasks: JoinSet::new(),
             probes: BTreeMap::new(),
@@ -117,7 +117,7 @@ impl Monitor {
         for record in others {
             self.probes.entry(record.node).or_insert_with(|| {
                 let router = Arc::clone(&self.router);
-                let probe = probe_peer(router, record, self.slow_answer, self.peer_timeout);
+                let probe = probe_peer(router, record, self.peer_timeout);
                 self.tasks.spawn(probe)
             });
         }
@@ -157,8 +157,19 @@ impl Monitor {
             has_damaged_file: corruptions.iter().any(|it| it.shard().is_none()),
             leaders: leaders.filter_map(|it| directory.leader(it)).collect(),
             voters: voters.map(|shard| directory.replicas(shard)).collect(),
+            fellow_voters: self.fellow_voters(),
             peers: self.router.health.peers(),
         }
+    }
+
+    fn fellow_voters(&self) -> BTreeSet<Vec<NodeId>> {
+        let mut all = BTreeSet::new();
+        for replica in self.router.replicas() {
+            let members = Arc::clone(&replica.role().borrow_watched().membership_config);
+            let sets = members.membership().get_joint_config().iter();
+            all.extend(sets.map(|voters| voters.iter().copied().map(NodeId).collect()));
+        }
+        all
     }
 
     fn damaged(&self, corruptions: &[CorruptRecord]) -> BTreeSet<ShardId> {
@@ -188,7 +199,7 @@ impl Monitor {
     }
 }
 
-async fn probe_peer(router: Arc<Router>, record: NodeRecord, slow: Duration, limit: Duration) {
+async fn probe_peer(router: Arc<Router>, record: NodeRecord, limit: Duration) {
     let Ok(peer) = router.peers().get(record.node, &record.peer_address) else {
         return;
     };
@@ -199,8 +210,7 @@ async fn probe_peer(router: Arc<Router>, record: NodeRecord, slow: Duration, lim
         Ok(Err(status)) if status.code() == Code::Unimplemented => None,
         Ok(Err(_)) | Err(_) => return,
     };
-    let is_slow = asked.elapsed() > slow;
-    router.health.answered(record.node, report, is_slow);
+    router.health.answered(record.node, report, asked.elapsed());
 }
 
 fn log_changes(before: &Verdict, now: &Verdict) {

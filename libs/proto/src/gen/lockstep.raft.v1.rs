@@ -1278,7 +1278,7 @@ pub struct GetHealthRequest {
     #[prost(message, optional, tag = "1")]
     pub to: ::core::option::Option<Addressee>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetHealthResponse {
     /// How unfit the callee is to lead: a `lockstep_model::placement::planner::Penalty`.
     #[prost(uint32, tag = "1")]
@@ -1306,6 +1306,9 @@ pub struct GetHealthResponse {
     /// True if a node in `cut_from` leads a shard.
     #[prost(bool, tag = "9")]
     pub misses_leader: bool,
+    /// How long the last answer of each peer took, by node id. Silent peers are left out.
+    #[prost(map = "uint64, uint64", tag = "10")]
+    pub round_trips_ms: ::std::collections::HashMap<u64, u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Replica {

@@ -1,6 +1,6 @@
 //! Judges a node's health from samples. It is pure: time comes in with each sample.
 //!
-//! Invariants: a slow or full disk earns a penalty only in comparison with the peers' disks, and a peer is unreachable
+//! Invariants: a slow or full disk, or a slow link, earns a penalty only in comparison with the peers', and a peer is unreachable
 //! only if another node reaches it. Time in which this process did not run counts against nobody. So neither overload nor a dead
 //! peer makes a node unhealthy.
 
@@ -14,6 +14,7 @@ use lockstep_model::{NodeId, ShardId, placement::planner::Penalty};
 use super::{
     PeerHealth,
     debounce::Debounce,
+    latency::{RoundTrips, slow_voters},
     report::Report,
     verdict::{ISOLATED, MISSES_LEADER, Problem, STALLED, Verdict},
 };
@@ -60,7 +61,6 @@ const SLOW_PENALTY: u32 = 20;
 /// Plus one for each peer.
 const CUT_PENALTY: u32 = 100;
 const SHORT_PENALTY: u32 = 10_000;
-/// Plus one for each peer.
 const SLOW_LINKS_PENALTY: u32 = 15_000;
 const STALLED_PENALTY: u32 = 20_000;
 
@@ -89,6 +89,8 @@ pub struct Sample {
     pub leaders: BTreeSet<NodeId>,
     /// The voters of each data shard.
     pub voters: Vec<Vec<NodeId>>,
+    /// The voters of each shard with a replica here, by Raft; during a change, both sets.
+    pub fellow_voters: BTreeSet<Vec<NodeId>>,
     /// All other nodes.
     pub peers: BTreeMap<NodeId, PeerHealth>,
 }
@@ -99,6 +101,8 @@ pub struct Judge {
     me: NodeId,
     /// A peer that is silent for this long does not answer.
     timeout: Duration,
+    /// A longer round trip is slow.
+    slow_answer: Duration,
     slow: Debounce,
     slower_than_peers: Debounce,
     stalled: Debounce,
@@ -119,10 +123,11 @@ pub struct Judge {
 impl Judge {
     /// The judge of a healthy node, whose peers count as unreachable after `timeout` without an answer.
     #[must_use]
-    pub const fn new(me: NodeId, timeout: Duration) -> Self {
+    pub const fn new(me: NodeId, timeout: Duration, slow_answer: Duration) -> Self {
         Self {
             me,
             timeout,
+            slow_answer,
             slow: Debounce::new(SLOW),
             slower_than_peers: Debounce::new(SLOW),
             stalled: Debounce::new(STALL),
@@ -228,18 +233,30 @@ impl Judge {
 
     /// Followers that hear a leader elect no other, even if their answers come too late to give it a lease.
     fn judge_latency(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
-        let is_slow = |node: &NodeId| sample.peers.get(node).is_some_and(|peer| peer.is_slow);
-        let slow: BTreeSet<_> = verdict.reachable.iter().copied().filter(is_slow).collect();
-        let silent = sample.peers.len() - verdict.reachable.len();
-        // One peer is a minority of every shard, and has the problem itself.
-        let holds =
-            !slow.is_empty() && slow.len() + silent > 1 && sample.elapsed <= TICK + MAX_LATENESS;
+        let answering = sample
+            .peers
+            .iter()
+            .filter(|(node, _)| verdict.reachable.contains(node));
+        verdict.report.round_trips = answering
+            .map(|(node, peer)| (*node, peer.round_trip))
+            .collect();
+        let all = reports(sample, self.timeout).chain([(self.me, &verdict.report)]);
+        let all: RoundTrips<'_> = all.map(|(node, it)| (node, &it.round_trips)).collect();
+        // Lower for clearing, so that links near the limit do not move leaders back and forth.
+        let limit = match self.slow_links.is_raised() {
+            true => self.slow_answer * 3 / 4,
+            false => self.slow_answer,
+        };
+        let shards = sample.fellow_voters.iter();
+        let slow: BTreeSet<_> = shards
+            .flat_map(|voters| slow_voters(self.me, voters, &all, limit))
+            .collect();
+        let holds = !slow.is_empty() && sample.elapsed <= TICK + MAX_LATENESS;
         if holds {
             self.slow_peers = slow;
         }
         if self.slow_links.update(holds, elapsed) {
-            let peers = u32::try_from(self.slow_peers.len()).unwrap_or_default();
-            penalize(verdict, &self.slow_links, SLOW_LINKS_PENALTY + peers);
+            penalize(verdict, &self.slow_links, SLOW_LINKS_PENALTY);
             verdict
                 .problems
                 .push(Problem::SlowLinks(self.slow_peers.clone()));

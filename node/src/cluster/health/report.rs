@@ -2,7 +2,10 @@
 //!
 //! Invariant: a missing field reads as a healthy node's.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use lockstep_model::{NodeId, ShardId, placement::planner::Penalty};
 use lockstep_proto::raft::v1 as pb;
@@ -30,6 +33,12 @@ pub struct Report {
     pub isolated: bool,
     /// True if a node that it is cut from leads a shard.
     pub misses_leader: bool,
+    /// How long the last answer of each peer took. Silent peers are left out.
+    pub round_trips: BTreeMap<NodeId, Duration>,
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl From<Report> for pb::GetHealthResponse {
@@ -43,7 +52,7 @@ impl From<Report> for pb::GetHealthResponse {
         };
         Self {
             penalty: report.penalty.0,
-            write_latency_ms: u64::try_from(report.write_latency.as_millis()).unwrap_or(u64::MAX),
+            write_latency_ms: millis(report.write_latency),
             room: room.into(),
             memory_exhausted: report.memory_exhausted,
             damaged: report.damaged.iter().map(|shard| shard.0).collect(),
@@ -51,6 +60,11 @@ impl From<Report> for pb::GetHealthResponse {
             cut_from: report.cut_from.iter().map(|node| node.0).collect(),
             isolated: report.isolated,
             misses_leader: report.misses_leader,
+            round_trips_ms: report
+                .round_trips
+                .iter()
+                .map(|(node, time)| (node.0, millis(*time)))
+                .collect(),
         }
     }
 }
@@ -74,6 +88,11 @@ impl From<pb::GetHealthResponse> for Report {
             cut_from: wire.cut_from.into_iter().map(NodeId).collect(),
             isolated: wire.isolated,
             misses_leader: wire.misses_leader,
+            round_trips: wire
+                .round_trips_ms
+                .iter()
+                .map(|(node, ms)| (NodeId(*node), Duration::from_millis(*ms)))
+                .collect(),
         }
     }
 }

@@ -30,11 +30,12 @@ fn ids(nodes: &[usize]) -> BTreeSet<NodeId> {
 impl Cluster {
     fn new(size: u64) -> Self {
         let node = |id| Node {
-            judge: Judge::new(NodeId(id), TIMEOUT),
+            judge: Judge::new(NodeId(id), TIMEOUT, Duration::from_millis(200)),
             sample: Sample {
                 elapsed: TICK,
                 sync_latency: Duration::from_millis(2),
                 voters: vec![(0..size).map(NodeId).collect()],
+                fellow_voters: [(0..size).map(NodeId).collect()].into(),
                 ..Sample::default()
             },
             verdict: Verdict::default(),
@@ -53,10 +54,10 @@ impl Cluster {
         }
     }
 
-    fn slow_down(&mut self, one: usize, other: usize) {
+    fn slow_down(&mut self, one: usize, other: usize, ms: u64) {
         for (at, peer) in [(one, other), (other, one)] {
             let peers = &mut self.nodes[at].sample.peers;
-            peers.entry(NodeId(peer as u64)).or_default().is_slow = true;
+            peers.entry(NodeId(peer as u64)).or_default().round_trip = Duration::from_millis(ms);
         }
     }
 
@@ -275,9 +276,9 @@ fn damage_first_costs_its_own_shard_and_later_all() {
 #[test]
 fn a_node_hands_over_when_two_of_its_links_are_slow_unless_it_is_overloaded() {
     let mut cluster = Cluster::new(3);
-    cluster.slow_down(1, 0);
+    cluster.slow_down(1, 0, 300);
     cluster.run(10);
-    cluster.slow_down(1, 2);
+    cluster.slow_down(1, 2, 300);
     cluster.nodes[1].sample.elapsed = TICK + Duration::from_millis(50);
     cluster.run(10);
     assert_eq!(cluster.blamed(), NOBODY);
@@ -303,4 +304,30 @@ fn a_node_that_no_peer_can_call_hands_over() {
     cluster.blocked.clear();
     cluster.run(2);
     assert_eq!(cluster.nodes[1].verdict.problems, []);
+}
+
+#[test]
+fn links_that_are_about_equally_slow_count_against_nobody() {
+    let mut cluster = Cluster::new(3);
+    for (one, other, ms) in [(0, 1, 215), (0, 2, 225), (1, 2, 190)] {
+        cluster.slow_down(one, other, ms);
+    }
+    cluster.run(30);
+    cluster.cut(2, &[0, 1]);
+    cluster.run(30);
+    assert_eq!(cluster.blamed(), [2]);
+}
+
+#[test]
+fn only_a_distant_minority_hands_over_until_its_links_are_clearly_quicker() {
+    let mut cluster = Cluster::new(5);
+    for (ms, handing_over) in [(190, &[][..]), (215, &[3, 4]), (190, &[3, 4]), (100, &[])] {
+        for near in 0..3 {
+            cluster.slow_down(near, 3, ms);
+            cluster.slow_down(near, 4, ms);
+        }
+        cluster.run(10);
+        assert_eq!(cluster.handing_over(), handing_over, "at {ms} ms");
+    }
+    assert_eq!(cluster.blamed(), [3, 4]);
 }
