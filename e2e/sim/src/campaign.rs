@@ -118,14 +118,16 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let assigns_cpus = jobs >= cpus && arguments.limits().0 > 1;
     let workers =
         try_join_all((0..jobs.get()).map(|job| campaign.work(assigns_cpus.then_some(job))));
-    let (mut interrupt, mut terminate) = (
+    let (mut interrupt, mut terminate, mut hangup) = (
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,
+        signal(SignalKind::hangup())?,
     );
     tokio::select! {
         biased;
         _ = interrupt.recv() => bail!("interrupted"),
         _ = terminate.recv() => bail!("terminated"),
+        _ = hangup.recv() => return Ok(false),
         ended = workers => ended?,
     };
     let totals = campaign.totals.take();

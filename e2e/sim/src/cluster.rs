@@ -74,6 +74,7 @@ impl Node {
             redis_listen: address(REDIS_PORT),
             initial_nodes: Some(endpoints(plan.founders, PEER_PORT).join(",")),
             shards: Some(plan.shards),
+            replication_factor: Some(plan.replication_factor),
             lock_shards: Some(plan.shards),
             snapshot_entries: Some(plan.snapshot_entries),
             memory_mib: Some(os::MEMORY_BYTES >> 20),

@@ -24,10 +24,7 @@ fn main() -> ExitCode {
     let arguments = campaign::Arguments::parse();
     if let (Some(seed), true) = (arguments.seed, arguments.worker) {
         let plan = plan::Plan::of(seed, &arguments.selection);
-        report::install(
-            arguments.log.unwrap_or_default(),
-            plan.has_any(&[plan::Fault::Scale]),
-        );
+        report::install(arguments.log.unwrap_or_default());
         os::pin_to_cpu(arguments.cpu);
         run::run(&plan);
     }

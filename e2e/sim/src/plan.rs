@@ -105,6 +105,7 @@ pub struct Plan {
     /// With those that may join.
     pub nodes: usize,
     pub shards: u32,
+    pub replication_factor: u32,
     pub snapshot_entries: u64,
     pub worker_threads: usize,
     pub peer_latency: Duration,
@@ -171,6 +172,7 @@ impl Plan {
                 chance: pick(rng, [0.2, 1.0]) / f64::from(longest_stall),
                 longest: longest_stall * MILLISECOND,
             },
+            replication_factor: if founders == 5 { pick(rng, [3, 5]) } else { 3 },
         }
     }
 

@@ -7,6 +7,7 @@ use std::{
     fmt::{Debug, Write as _},
     io::{self, Write as _},
     panic,
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -18,6 +19,8 @@ use crate::{leases, os};
 
 /// The module that warns when a follower lacks entries that it has acknowledged. Only a move may cause that.
 const LOG_REVERSION: &str = "openraft::progress::entry::update";
+/// The module that reports a move, and its words.
+const MOVE: (&str, &str) = ("lockstep_node::server::replica_host", "has moved away");
 
 /// What a seed's process writes to its standard output.
 #[derive(Default, Serialize, Deserialize)]
@@ -52,20 +55,21 @@ pub fn fail(what: impl FnOnce() -> String) -> ! {
 }
 
 /// Catches panics and logs from now on, and prints the lines that `printed` selects.
-pub fn install(printed: Targets, replicas_move: bool) {
+pub fn install(printed: Targets) {
     panic::set_hook(Box::new(|panic| {
         fail(|| format!("{panic}\n{}", Backtrace::force_capture()))
     }));
     tracing::subscriber::set_global_default(Logger {
         printed,
-        replicas_move,
+        has_moved: AtomicBool::new(false),
     })
     .expect("there is no other subscriber");
 }
 
 struct Logger {
     printed: Targets,
-    replicas_move: bool,
+    /// True once a node has deleted a replica.
+    has_moved: AtomicBool,
 }
 
 impl Logger {
@@ -73,7 +77,9 @@ impl Logger {
     fn is_finding(&self, metadata: &Metadata<'_>) -> bool {
         match *metadata.level() {
             Level::ERROR => metadata.target().starts_with("lockstep_node"),
-            Level::WARN => metadata.target() == LOG_REVERSION && !self.replicas_move,
+            Level::WARN => {
+                metadata.target() == LOG_REVERSION && !self.has_moved.load(Ordering::Relaxed)
+            }
             _ => false,
         }
     }
@@ -82,9 +88,13 @@ impl Logger {
         metadata.is_event()
             && (leases::wants(metadata)
                 || self.is_finding(metadata)
-                || self
-                    .printed
-                    .would_enable(metadata.target(), metadata.level()))
+                || metadata.target() == MOVE.0
+                || self.prints(metadata))
+    }
+
+    fn prints(&self, metadata: &Metadata<'_>) -> bool {
+        self.printed
+            .would_enable(metadata.target(), metadata.level())
     }
 }
 
@@ -120,9 +130,13 @@ impl Subscriber for Logger {
         if self.is_finding(metadata) {
             fail(|| line);
         }
-        let os::Position { time, host, .. } = os::position();
-        let line = format!("{:10.6} {host} {line}\n", time.as_secs_f64());
-        let _ = io::stderr().write_all(line.as_bytes());
+        self.has_moved
+            .fetch_or(line.contains(MOVE.1), Ordering::Relaxed);
+        if self.prints(metadata) {
+            let os::Position { time, host, .. } = os::position();
+            let line = format!("{:10.6} {host} {line}\n", time.as_secs_f64());
+            let _ = io::stderr().write_all(line.as_bytes());
+        }
         os::set_counting(true);
     }
 

@@ -1,21 +1,27 @@
-//! The SDK's producers and consumer on a short queue that is deleted and created again and again.
+//! The SDK's producers and a receiver on a short queue that is deleted and created again and again.
 //!
-//! Checks: a key's messages come in order. Any of them may be lost with its queue.
+//! Checks: each queue delivers a key's messages in order. Any of them may be lost with its queue, and a delayed try may
+//! reach a later queue, which cannot know it.
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use futures::future::join_all;
 use lockstep_client::{Message, Producer, QueueOptions, Queues};
+use lockstep_node::service::queues::receipt::Receipt;
+use lockstep_proto::queue::v1::{self as pb, queue_service_client::QueueServiceClient};
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     task::JoinSet,
     time::{sleep, timeout},
 };
+use tonic::transport::Channel;
 
 use super::{FAULT_INJECTED, Load, Verdict, report_failure, sdk};
 use crate::{
+    admin::connect,
+    cluster::hosts,
     plan::Plan,
     random::{MILLISECOND, SECOND, pick},
 };
@@ -26,8 +32,8 @@ const KEYS: usize = 3 * PRODUCERS;
 
 static DELETING: Notify = Notify::const_new();
 
-/// The numbers of each key's messages.
-type Delivered = Arc<Mutex<[BTreeSet<usize>; KEYS]>>;
+/// The queues and numbers of each key's messages.
+type Delivered = Arc<Mutex<[BTreeSet<(u64, usize)>; KEYS]>>;
 
 pub struct Recreation {
     delivered: Delivered,
@@ -46,8 +52,11 @@ impl Recreation {
             let producer = sdk(plan).await?.queues().producer(QUEUE);
             clients.spawn(report_failure(produce(id, producer, commit_time)));
         }
+        let nodes = hosts(plan.founders)
+            .map(connect)
+            .map(QueueServiceClient::new);
         clients.spawn(report_failure(consume(
-            sdk(plan).await?.queues(),
+            nodes.collect(),
             Arc::clone(&delivered),
         )));
         Ok(Self { delivered, clients })
@@ -66,7 +75,7 @@ async fn recreate(queues: Queues, commit_time: Duration) -> anyhow::Result<Infal
             .visibility(2 * SECOND)
             .max_deliveries(1_000);
         DELETING.notify_waiters();
-        // The name is free before all shards have heard of the deletion.
+        // Others take the name as soon as it is free.
         let early = (0..3).map(|_| async {
             pause(3 * commit_time).await;
             queues.declare_with(QUEUE, &options).await
@@ -106,20 +115,53 @@ async fn produce(
     }
 }
 
-async fn consume(queues: Queues, delivered: Delivered) -> anyhow::Result<Infallible> {
+/// Not the SDK's consumer, which hides the receipts that tell the queues apart.
+async fn consume(
+    mut nodes: Vec<QueueServiceClient<Channel>>,
+    delivered: Delivered,
+) -> anyhow::Result<Infallible> {
     loop {
-        let mut consumer = queues.consumer(QUEUE, 8);
-        while let Ok(delivery) = consumer.next().await {
-            let number: usize = str::from_utf8(&delivery.message.data)?.parse()?;
+        let request = pb::ReceiveRequest {
+            queue: QUEUE.to_owned(),
+            max_messages: KEYS as u32,
+            wait_ms: 1_000,
+        };
+        let Ok(received) = nodes[0].receive(request).await else {
+            nodes.rotate_left(1);
+            sleep(50 * MILLISECOND).await;
+            continue;
+        };
+        let mut settlements = Vec::new();
+        for pb::Delivery {
+            receipt, message, ..
+        } in received.into_inner().deliveries
+        {
+            let number: usize = str::from_utf8(&message.unwrap_or_default().data)?.parse()?;
+            let queue = Receipt::decode("receipt", &receipt)
+                .ok()
+                .context("a malformed receipt")?
+                .partition
+                .queue
+                .0;
             let of_key = &mut delivered.lock()[number % KEYS];
-            let last = of_key.last().copied();
+            let later = of_key
+                .range((queue, number)..(queue + 1, 0))
+                .next()
+                .copied();
             ensure!(
-                !of_key.insert(number) || last < Some(number),
-                "message {number} came first after {last:?} of its key"
+                !of_key.insert((queue, number)) || later.is_none(),
+                "message {number} came first after {later:?} of its key"
             );
-            tokio::spawn(delivery.ack());
+            let verdict = Some(pb::settlement::Verdict::Ack(pb::Ack::default()));
+            settlements.push(pb::Settlement { receipt, verdict });
         }
-        sleep(100 * MILLISECOND).await;
+        // If it fails, they come again.
+        let _ = nodes[0]
+            .settle(pb::SettleRequest {
+                queue: QUEUE.to_owned(),
+                settlements,
+            })
+            .await;
     }
 }
 
