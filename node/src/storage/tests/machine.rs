@@ -254,6 +254,6 @@ async fn a_snapshot_that_an_orderly_stop_cuts_short_logs_no_error() {
     let (mut machine, _) = machine(&storage, SHARD).await;
     apply(&mut machine, [session(1, 0)]).await.unwrap();
     storage.shutdown().await.unwrap();
-    let (built, errors) = logged_errors(build(&mut machine)).await;
+    let (built, errors) = logged_errors(Box::pin(build(&mut machine))).await;
     assert_eq!((built.last_log_id, errors.as_str()), (None, ""));
 }
