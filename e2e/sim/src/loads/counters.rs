@@ -171,6 +171,7 @@ async fn execute(mut node: Node, counters: &Shared, written: Option<usize>) -> a
             ),
             _ => continue,
         };
+        tracing::trace!(key, value, least, is_written = written == Some(key));
         let counter = &mut counters.lock()[key];
         let possible = least..=counter.sent;
         ensure!(
