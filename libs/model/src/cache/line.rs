@@ -181,6 +181,8 @@ impl Line {
     /// Nobody waits for a call any more. True if it was not carried out, and will not be.
     pub fn give_up(&mut self, call: CallId) -> bool {
         let place = self.calls.iter().position(|task| task.call.id == call);
+        // What was acknowledged builds on all calls before it.
+        let place = place.filter(|place| !self.calls.iter().skip(*place).any(|it| it.is_answered));
         let task = place.map(|place| self.calls.remove(place));
         task.is_some_and(|task| !task.call.is_repeat && task.tried.is_none())
     }
@@ -525,6 +527,8 @@ impl Line {
                     writes.flush();
                 }
             }
+            // A write from before a change of policy is not claimed if the lease ends, so others may get ahead of it.
+            Some(writes) if writes.ends_unanswered() => writes.finish_later(task, reply),
             Some(_) | None => task.answer(reply, effects),
         }
         None

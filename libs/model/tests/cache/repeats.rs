@@ -409,3 +409,36 @@ fn answers_take_room_and_no_more_than_they_may() {
     let (bytes, answers) = (owner.line.bytes(), MAX_ANSWERS * size_of::<KeptAnswer>());
     assert!((answers..2 * answers).contains(&bytes), "{bytes}");
 }
+
+/// An owner whose policy has changed to `Local` during the durable write of call 1.
+fn local_behind_a_durable_write() -> Owner {
+    let mut owner = Owner::new();
+    let write = Call {
+        id: CallId(1),
+        ..call(1, false, put(b"durable", Condition::Always))
+    };
+    owner.granted(LineEvent::Call(write), BootTime(0), &Content::default());
+    owner.acknowledge = Acknowledge::Local;
+    owner
+}
+
+#[test]
+fn a_local_read_shows_only_writes_that_would_be_claimed() {
+    let mut owner = local_behind_a_durable_write();
+    let read = || LineEvent::Call(call(2, false, Operation::Get));
+    assert_eq!(owner.step(read()), []);
+    owner.call(call(3, false, put(b"local", Condition::Always)));
+    assert!(owner.line.has_acknowledged());
+    assert!(matches!(owner.step(read())[..], [LineEffect::Answer(..)]));
+}
+
+#[test]
+fn a_write_that_an_acknowledged_one_builds_on_outlasts_its_caller() {
+    let mut owner = local_behind_a_durable_write();
+    owner.call(call(2, false, put(b"local", Condition::Always)));
+    owner.lose_lease();
+    owner.step(LineEvent::LeaseChanged);
+    let before = owner.line.clone();
+    assert!(!owner.line.give_up(CallId(1)));
+    assert_eq!(owner.line, before);
+}

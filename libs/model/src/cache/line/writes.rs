@@ -143,6 +143,13 @@ impl Writes {
             .map(|(task, _)| task)
     }
 
+    /// True if the latest caller waits for the commit.
+    pub(super) fn ends_unanswered(&self) -> bool {
+        let batch = self.next.as_ref().or(self.under_way.as_ref());
+        let last = batch.and_then(|batch| batch.tasks.last());
+        last.is_some_and(|(task, _)| !task.is_answered)
+    }
+
     /// What is to be sent now.
     pub(super) fn send(&mut self) -> Option<Write> {
         if self.under_way.is_some() || !self.is_due {

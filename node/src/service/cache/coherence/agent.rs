@@ -247,7 +247,7 @@ impl Agent {
         let open = segment.get(hash, key.namespace(), key.name())?.as_open()?;
         let lease = self.leases.get(&open.shard)?.read();
         let value = open.line.applied_value(now(), &lease.link, applied);
-        let value = value.filter(|_| lease.link.term() == term && !open.was_local)?;
+        let value = value.filter(|_| lease.link.term() == term)?;
         segment.hits.exclusive.fetch_add(1, Ordering::Relaxed);
         Some(value.clone())
     }

@@ -390,12 +390,20 @@ async fn a_read_passes_a_write_only_if_nobody_may_have_seen_that() {
         },
     });
     let passing = || agent.hit_applied(&key(1), ask.term, Content::default().version);
-    assert_eq!(passing(), Some(old));
-    let local = Asked {
-        policy: Policy::Local(Millis(100)),
-        ..asked(1, Operation::Get)
+    let local = |operation| {
+        let policy = Policy::Local(Millis(100));
+        agent
+            .begin(Asked {
+                policy,
+                ..asked(1, operation)
+            })
+            .unwrap()
+            .wait()
     };
-    agent.begin(local).unwrap().wait().await.unwrap();
+    assert!(local(Operation::Get).now_or_never().is_none());
+    assert_eq!(passing(), Some(old));
+    let condition = Condition::Always;
+    local(Operation::Delete { condition }).await.unwrap();
     assert_eq!(passing(), None);
 }
 

@@ -50,7 +50,7 @@ pub struct OpenLine {
     pub line: Line,
     /// Of its latest call.
     pub policy: Policy,
-    /// True once a call had [`Policy::Local`]: it may have been shown a write that is not committed.
+    /// True once a call had [`Policy::Local`]: its write may be committed long after its answer.
     pub was_local: bool,
     /// What the limit of its namespace counts, if a call has brought one.
     pub limit: Option<Counted>,
