@@ -67,6 +67,20 @@ impl Agent {
     }
 }
 
+/// A readable copy of a modified line, which takes its write for committed.
+fn as_if_committed(line: &Line, access: &mut Access<'_>) -> Option<Line> {
+    if line.mesi(access.now, access.link) != Mesi::Modified {
+        return None;
+    }
+    let written = LineToAgent::Written {
+        grant: line.grant()?,
+        version: line.version()?,
+    };
+    let mut copy = line.clone();
+    copy.step(access, LineEvent::Receive(written));
+    copy.hit(access.now, access.link).is_some().then_some(copy)
+}
+
 impl World {
     /// Something happens to a line.
     pub(super) fn line(
@@ -78,9 +92,7 @@ impl World {
     ) -> Option<()> {
         let now = self.now;
         let reads = matches!(&event, LineEvent::Call(call) if call.operation.only_reads());
-        let is_local = model.setting.policy == Policy::BackLocal
-            || (reads && model.has(Mistake::ReadsPending));
-        let acknowledge = if is_local {
+        let acknowledge = if model.setting.policy == Policy::BackLocal {
             Acknowledge::Local
         } else {
             Acknowledge::Durable
@@ -101,7 +113,14 @@ impl World {
                 requests,
                 allowance: None,
             };
-            Some(lines.get_mut(key)?.step(&mut access, event))
+            let line = lines.get_mut(key)?;
+            if reads
+                && model.has(Mistake::ReadsPending)
+                && let Some(mut copy) = as_if_committed(line, &mut access)
+            {
+                return Some(copy.step(&mut access, event));
+            }
+            Some(line.step(&mut access, event))
         })?;
         let (from, term, lease) = (agent.id, agent.link.term(), agent.link.lease());
         for effect in effects {
