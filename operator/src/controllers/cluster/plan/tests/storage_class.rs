@@ -142,3 +142,16 @@ fn the_only_initial_node_never_starts_empty_without_another() {
     assert!(needs_second_seed(&desired, &retained));
     assert!(!needs_second_seed(&desired, &Observed::default()));
 }
+
+#[test]
+fn a_move_ends_although_the_extra_pod_shares_a_machine_and_another_is_lost() {
+    for ticks in 0..60 {
+        let mut world = World::running(7);
+        // With the spare machine cordoned, pod 7 lands beside pod 0.
+        world.happen(Event::Drain(7));
+        world.happen(Event::SetClass(Some("fast")));
+        world.happen(Event::Ticks(ticks));
+        world.settle(true);
+        world.assert_as_wanted();
+    }
+}

@@ -418,7 +418,7 @@ impl World {
         if is_host_lost {
             self.await_everyone();
             self.happen(Event::LoseHost {
-                host: 0,
+                host: self.expendable_host(),
                 is_gone: false,
             });
         }
@@ -434,6 +434,17 @@ impl World {
                 return;
             }
         }
+    }
+
+    /// The first machine with at most one volume. Pods may share a machine, and only a person repairs a lost quorum.
+    fn expendable_host(&self) -> usize {
+        let volumes = |host| {
+            self.claims
+                .values()
+                .filter(|it| it.host == Some(host))
+                .count()
+        };
+        (0..HOSTS).find(|host| volumes(*host) <= 1).unwrap()
     }
 
     pub(super) fn assert_as_wanted(&self) {
