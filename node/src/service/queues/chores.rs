@@ -105,3 +105,87 @@ async fn expire(replica: &Replica, term: u64) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use lockstep_model::{
+        Millis,
+        body::Body,
+        queue::{
+            command::{NewMessage, Offer},
+            definition::{Definition, MIN_VISIBILITY},
+            id::{
+                ConsumerEpoch, ConsumerId, MessagePriority, OfferNumber, PartitionId,
+                PartitionNumber, QueueId,
+            },
+        },
+    };
+
+    use super::*;
+    use crate::server::replica_host::tests::Alone;
+
+    async fn lease_a_message(replica: &Replica) {
+        let (queue, number) = (QueueId(1), PartitionNumber(0));
+        let partition = PartitionId { queue, number };
+        let definition = Definition {
+            hosted: [number].into(),
+            visibility: MIN_VISIBILITY,
+            ..Definition::default()
+        };
+        let messages = vec![NewMessage {
+            body: Body {
+                length: 1,
+                checksum: crc32fast::hash(b"m"),
+            },
+            key: None,
+            priority: MessagePriority::default(),
+            delay: Millis(0),
+            ttl: None,
+            id: None,
+            number: None,
+        }];
+        let offers = vec![Offer {
+            consumer: ConsumerEpoch(1),
+            number: OfferNumber(1),
+            credit: 1,
+        }];
+        for command in [
+            QueueCommand::Set {
+                queue,
+                revision: 1,
+                definition,
+            },
+            QueueCommand::Publish {
+                partition,
+                producer: None,
+                messages,
+            },
+            QueueCommand::Attach {
+                partition,
+                consumer: ConsumerId(1),
+                received: None,
+            },
+            QueueCommand::Offer { partition, offers },
+        ] {
+            let command = lockstep_model::Command::from(command);
+            let bodies = command.bodies().map(|_| Bytes::from_static(b"m")).collect();
+            replica.proposer.store(command, bodies).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn the_chores_of_an_earlier_term_end_no_lease() {
+        let alone = Alone::start().await;
+        let replica = &alone.replica;
+        lease_a_message(replica).await;
+        let due = next_due(replica).unwrap();
+        while replica.time.now() < due {
+            tokio::time::sleep(replica.time.until(due)).await;
+        }
+        expire(replica, replica.term() - 1).await;
+        assert_eq!(next_due(replica), Some(due));
+        expire(replica, replica.term()).await;
+        assert_ne!(next_due(replica), Some(due));
+    }
+}
