@@ -4,7 +4,7 @@
 //!   they saw of any one object was; [`resource`]: what their locks protect.
 //! - [`load`]: clients that lock and unlock; [`queues`]: producers and consumers; [`caches`]: clients that read and
 //!   write; [`drill`]: faults under load, with a verdict.
-//! - [`gaps`]: how long the SDK's users wait.
+//! - [`gaps`]: how long the SDK's users wait; [`progress`]: whether each client of a load is served.
 //! - [`model_based`]: random programs, checked against a reference model.
 //! - [`demo`]: the walk that `make run` shows.
 //!
@@ -20,5 +20,6 @@ pub mod history;
 pub mod linear;
 pub mod load;
 pub mod model_based;
+pub mod progress;
 pub mod queues;
 pub mod resource;

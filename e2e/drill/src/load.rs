@@ -23,7 +23,7 @@ pub use self::{
     grants::GrantTimes,
     mix::Mix,
 };
-use crate::history::History;
+use crate::{history::History, progress::ClientProgress};
 
 /// How long any one operation may take before it counts as forgotten. Every fault of a drill is
 /// over in less, and so is every queue.
@@ -57,6 +57,8 @@ impl LoadOptions {
 
 /// Clients at work.
 pub struct Load {
+    /// Each client's acquired locks.
+    pub progress: ClientProgress,
     arena: Arc<Arena>,
     stop: CancellationToken,
     clients: JoinSet<anyhow::Result<()>>,
@@ -69,6 +71,7 @@ impl Load {
         let stop = CancellationToken::new();
         let mut rng = StdRng::seed_from_u64(options.seed);
         let mut clients = JoinSet::new();
+        let progress = ClientProgress::default();
         for number in 0..options.clients {
             let client = client::LoadClient {
                 number: number as u32,
@@ -77,10 +80,12 @@ impl Load {
                 options: options.clone(),
                 rng: StdRng::seed_from_u64(rng.random()),
                 stop: stop.clone(),
+                served: progress.add_client(),
             };
             clients.spawn(client.run());
         }
         Self {
+            progress,
             arena: Arc::clone(arena),
             stop,
             clients,

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use super::{HOT, Ledger, Nodes, key::Deed, ledger::KeyName, near::NearCaches};
-use crate::{history::Moment, linear::Span};
+use crate::{history::Moment, linear::Span, progress::ServedCounter};
 
 /// Most operations at one node before another's turn.
 const MAX_STAY: u32 = 60;
@@ -31,6 +31,7 @@ pub(super) struct User {
     /// What it reads through; empty if it asks the nodes.
     pub(super) near: NearCaches,
     ledger: Arc<Ledger>,
+    served: ServedCounter,
     rng: StdRng,
     id: u64,
     serial: u64,
@@ -59,6 +60,7 @@ impl User {
             nodes: nodes.clone(),
             near: NearCaches::default(),
             ledger: Arc::clone(ledger),
+            served: ledger.progress.add_client(),
             id: rng.random::<u64>().max(1),
             serial: 0,
             at: 0,
@@ -101,12 +103,18 @@ impl User {
         let mut is_repeat = false;
         let (ended, deed) = loop {
             if self.stays == 0 {
-                self.at = self.rng.random_range(0..self.nodes.len());
+                // A few long timeouts at the same node would look like an outage.
+                let nodes = self.nodes.len();
+                let moves_on = is_repeat && self.patience == MUCH_PATIENCE && nodes > 1;
+                self.at = (self.at + self.rng.random_range(usize::from(moves_on)..nodes)) % nodes;
                 self.stays = self.rng.random_range(1..=MAX_STAY);
             }
             self.stays -= 1;
             match timeout(self.patience, self.ask(key, deed, is_repeat)).await {
-                Ok(Ok(Told::Done(done))) => break (self.ledger.now(), done),
+                Ok(Ok(Told::Done(done))) => {
+                    self.served.increment();
+                    break (self.ledger.now(), done);
+                }
                 Ok(Ok(Told::Forgotten)) => break (Moment::NEVER, deed),
                 Ok(Ok(Told::Again)) | Err(_) => {}
                 Ok(Err(error)) => return Err(error),

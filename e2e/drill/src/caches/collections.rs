@@ -113,6 +113,7 @@ impl CollectionLoad {
 
 impl Shared {
     async fn run_client(self: Arc<Self>, mut rng: StdRng) {
+        let served = self.ledger.progress.add_client();
         let mut open = None;
         while !self.stop.is_cancelled() && self.history.lock().errors.is_empty() {
             if open.is_none() || rng.random_ratio(1, STAY) {
@@ -122,6 +123,7 @@ impl Shared {
             if let Some(mut connection) = open.take() {
                 let request = Request::random(&mut rng, self.ledger.key(0).cycle, self.next_id());
                 if self.record(&mut connection, request).await {
+                    served.increment();
                     open = Some(connection);
                     pause = Duration::from_millis(rng.random_range(0..=MAX_THINKING_MS));
                 }

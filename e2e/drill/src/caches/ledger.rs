@@ -19,6 +19,7 @@ use super::{
 use crate::{
     history::Moment,
     linear::{Obstacle, Span, linearize},
+    progress::ClientProgress,
 };
 
 /// Violations that are told in words.
@@ -51,6 +52,8 @@ impl KeyName {
 
 /// See the module.
 pub struct Ledger {
+    /// Each client's answered operations.
+    pub progress: ClientProgress,
     begun: Instant,
     state: Mutex<State>,
 }
@@ -99,6 +102,7 @@ pub struct Summary {
 impl Ledger {
     pub(super) fn new() -> Self {
         Self {
+            progress: ClientProgress::default(),
             begun: Instant::now(),
             state: Mutex::default(),
         }

@@ -77,6 +77,7 @@ impl User {
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) -> anyhow::Result<()> {
+        let served = self.ledger.progress.add_client();
         while !stop.is_cancelled() {
             let Some(mut connection) = connect(&self.nodes, &mut self.rng).await else {
                 sleep(PAUSE).await;
@@ -88,6 +89,7 @@ impl User {
                     sleep(PAUSE).await;
                     break;
                 }
+                served.increment();
                 let thinking = self.rng.random_range(0..=MAX_THINKING_MS);
                 sleep(Duration::from_millis(thinking)).await;
             }

@@ -16,7 +16,10 @@ use super::{
     mix::Turn,
     scribe::{Scribe, Taken, token},
 };
-use crate::history::{Acquired, ClientId, Mode, RecorderFull, Released, Token};
+use crate::{
+    history::{Acquired, ClientId, Mode, RecorderFull, Released, Token},
+    progress::ServedCounter,
+};
 
 /// What a client does at a time with its session.
 const THREADS: usize = 2;
@@ -28,6 +31,7 @@ pub(super) struct LoadClient {
     pub(super) options: LoadOptions,
     pub(super) rng: StdRng,
     pub(super) stop: CancellationToken,
+    pub(super) served: ServedCounter,
 }
 
 /// Whether a session may be used for another turn.
@@ -104,7 +108,7 @@ impl LoadClient {
             let taken = match (barrier, semaphore) {
                 (Some((barrier, limit)), _) => scribe.meet(barrier, limit).await.map(after),
                 (None, Some(semaphore)) => take_permit(&scribe, semaphore, &turn).await,
-                (None, None) => take_turn(arena, &scribe, client, &turn).await,
+                (None, None) => take_turn(arena, &scribe, client, &turn, &self.served).await,
             };
             // Those who wait for ever are not to wait for a thread that has failed.
             next = taken.inspect_err(|_| over.cancel())?;
@@ -175,6 +179,7 @@ async fn take_turn(
     scribe: &Scribe<'_>,
     client: &Client,
     turn: &Turn,
+    served: &ServedCounter,
 ) -> Result<Next, RecorderFull> {
     let chosen = turn.locks.iter().filter_map(|at| arena.locks.get(*at));
     let locks: Vec<&ArenaLock> = chosen.collect();
@@ -193,6 +198,7 @@ async fn take_turn(
         Taken::Held(guards) => guards,
         Taken::Not(outcome) => return Ok(after(outcome)),
     };
+    served.increment();
     critical_section(scribe, client, &locks, &guards, turn.mode, turn).await?;
     if let ([lock], [guard]) = (locks.as_slice(), guards.as_mut_slice()) {
         let next = if turn.converts {

@@ -14,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use super::{Client, Ledger, Nodes, producer::name_of};
+use crate::progress::ServedCounter;
 
 /// Most deliveries that it takes at a time.
 const MAX_CREDIT: u32 = 64;
@@ -29,6 +30,7 @@ const CRASHES: u32 = 2_000;
 pub(super) struct Consumer {
     nodes: Nodes,
     ledger: Arc<Ledger>,
+    served: ServedCounter,
     /// Cancelled when the queue is to be drained. A crash would then only cost the time of a lease.
     publishing: CancellationToken,
     rng: StdRng,
@@ -55,6 +57,7 @@ impl Consumer {
         Self {
             nodes: nodes.clone(),
             ledger: Arc::clone(ledger),
+            served: ledger.progress.add_client(),
             publishing: publishing.clone(),
             id: rng.random::<u64>().max(1),
             rng: StdRng::seed_from_u64(rng.random()),
@@ -128,6 +131,7 @@ impl Consumer {
         let message = delivery.message.unwrap_or_default();
         let name = name_of(&message.data);
         let lease = Duration::from_millis(delivery.lease_ms);
+        self.served.increment();
         self.ledger.deliver(name, &message.key, lease);
         self.ledger.receipt(&format!("{:x}", delivery.receipt));
         self.received

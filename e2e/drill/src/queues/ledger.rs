@@ -10,6 +10,8 @@ use std::{
 
 use parking_lot::Mutex;
 
+use crate::progress::ClientProgress;
+
 /// By so much a lease may seem to last longer to its consumer than to the partition.
 const MARGIN: Duration = Duration::from_millis(500);
 /// Violations that are told in words.
@@ -27,6 +29,8 @@ pub struct MessageName {
 /// See the module.
 #[derive(Default)]
 pub struct Ledger {
+    /// Each producer's confirmed batches, and each consumer's deliveries.
+    pub progress: ClientProgress,
     state: Mutex<State>,
 }
 

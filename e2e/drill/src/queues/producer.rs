@@ -44,6 +44,7 @@ impl Producer {
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) -> anyhow::Result<()> {
+        let served = self.ledger.progress.add_client();
         while !stop.is_cancelled() {
             if self.ledger.backlog() > MAX_BACKLOG {
                 sleep(PAUSE).await;
@@ -54,6 +55,7 @@ impl Producer {
             self.next += count;
             let begun = Instant::now();
             self.send(batch).await?;
+            served.increment();
             self.ledger.waited(begun.elapsed());
             if !self.think.is_zero() {
                 sleep(self.rng.random_range(Duration::ZERO..self.think)).await;

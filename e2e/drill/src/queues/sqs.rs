@@ -85,6 +85,7 @@ impl Client {
     /// Sends each batch until all of it is acknowledged.
     pub(super) async fn produce(mut self, stop: CancellationToken) -> anyhow::Result<()> {
         let (producer, mut numbers) = (self.rng.random(), 1..);
+        let served = self.ledger.progress.add_client();
         while !stop.is_cancelled() {
             if self.ledger.backlog() > MAX_BACKLOG {
                 sleep(PAUSE).await;
@@ -111,6 +112,7 @@ impl Client {
                     entries.retain(|entry| entry.id != id);
                 }
             }
+            served.increment();
             self.ledger.waited(begun.elapsed());
         }
         Ok(())
@@ -122,6 +124,7 @@ impl Client {
         publishing: CancellationToken,
         stop: CancellationToken,
     ) -> anyhow::Result<()> {
+        let served = self.ledger.progress.add_client();
         while !stop.is_cancelled() {
             let (queue, most, asked) = (
                 self.queue,
@@ -152,6 +155,7 @@ impl Client {
                     VISIBILITY.saturating_sub(asked.elapsed()),
                 );
                 batch.extend(name);
+                served.increment();
                 self.ledger.receipt(&message.receipt_handle);
                 let mut entry = Entry {
                     id: id.to_string(),

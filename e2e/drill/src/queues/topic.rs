@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Ledger, Nodes, QueueLoad, Summary, VISIBILITY, consumer::Consumer, ledger::MessageName,
 };
+use crate::progress::{ClientProgress, ServedCounter};
 
 const TOPIC: &str = "drill";
 /// Each queue, its partitions, and whether it gets only the messages with [`HEADER`].
@@ -39,6 +40,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// See the module.
 pub struct TopicLoad {
+    /// Each producer's confirmed batches.
+    pub progress: ClientProgress,
     client: Client,
     subscriptions: Vec<QueueLoad>,
     publishing: CancellationToken,
@@ -74,15 +77,18 @@ impl TopicLoad {
             subscriptions.push(load);
         }
         let mut producers = JoinSet::new();
+        let progress = ClientProgress::default();
         for _ in 0..each {
             let publisher = Publisher {
                 id: rng.random(),
                 producer: topics.producer(TOPIC),
+                served: progress.add_client(),
                 ledgers: ledgers.clone(),
             };
             producers.spawn(publisher.run(rng.random(), publishing.clone()));
         }
         Ok(Self {
+            progress,
             client,
             subscriptions,
             publishing,
@@ -162,6 +168,7 @@ fn consume(
 struct Publisher {
     id: u64,
     producer: Producer,
+    served: ServedCounter,
     /// Each with whether its subscription has the filter.
     ledgers: Vec<(Arc<Ledger>, bool)>,
 }
@@ -189,6 +196,7 @@ impl Publisher {
                 confirmation.await.context("a message was not confirmed")?;
                 self.note(number, Ledger::acknowledge);
             }
+            self.served.increment();
             for (ledger, _) in &self.ledgers {
                 ledger.waited(begun.elapsed());
             }

@@ -56,7 +56,11 @@ impl Locks {
 
 impl Load for Locks {
     fn progress(&self) -> Vec<u64> {
-        self.load.arena().grants.counts()
+        [
+            self.load.arena().grants.counts(),
+            self.load.progress.counts(),
+        ]
+        .concat()
     }
 
     fn finish(self: Box<Self>, _: usize) -> Verdict {
@@ -97,7 +101,7 @@ pub async fn sqs(plan: &Plan) -> anyhow::Result<QueueLoad> {
 
 impl Load for QueueLoad {
     fn progress(&self) -> Vec<u64> {
-        vec![self.ledger().acknowledged(), self.ledger().deliveries()]
+        self.ledger().progress.counts()
     }
 
     fn finish(self: Box<Self>, _: usize) -> Verdict {
@@ -114,6 +118,7 @@ impl Load for TopicLoad {
         self.subscriptions()
             .iter()
             .flat_map(Load::progress)
+            .chain(self.progress.counts())
             .collect()
     }
 
@@ -202,7 +207,8 @@ async fn change_policies(client: Client) {
 
 impl Load for Cache {
     fn progress(&self) -> Vec<u64> {
-        self.load.ledger().writes().to_vec()
+        let ledger = self.load.ledger();
+        [ledger.writes().to_vec(), ledger.progress.counts()].concat()
     }
 
     fn finish(self: Box<Self>, _: usize) -> Verdict {
