@@ -193,7 +193,7 @@ const HARNESS: Crate = Crate {
 const DRILL: Crate = Crate {
     src: "e2e/drill/src/",
     layers: &[
-        &["channel"],
+        &["channel", "progress"],
         &["gaps", "history", "model_based", "queues"],
         &["linear", "resource"],
         &["caches", "checker"],
