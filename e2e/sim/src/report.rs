@@ -1,4 +1,4 @@
-//! How a seed's process logs and ends. Any panic, and any error that a node logs, is a finding.
+//! How a seed's process logs and ends. Any panic, and any error that the node's own code logs, is a finding.
 //!
 //! Invariant: logging does not change a run.
 
