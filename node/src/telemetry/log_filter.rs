@@ -2,7 +2,7 @@
 //!
 //! Invariant: the first warning of each place in openraft's code is logged at once, and at most
 //! [`BURST`] per interval after that. With many shards and one node away openraft warns hundreds of
-//! times a second about that one node. Errors, and all messages of our own, are always logged.
+//! times a second about that one node. All messages of our own are logged, and all errors but those of [`RAFT_CALLS`].
 
 use std::{
     collections::HashMap,
@@ -20,6 +20,9 @@ use tracing_subscriber::{
 const BURST: u32 = 3;
 /// The interval.
 const INTERVAL: Duration = crate::telemetry::throttle::EVERY;
+/// Where openraft logs an error for each call that finds Raft stopped, as peers' calls do during every orderly stop. The
+/// caller gets that error too, and the replica's host reports a Raft that has failed.
+const RAFT_CALLS: &str = "openraft::raft::raft_inner";
 
 /// See the module. Remembers one entry for each place in the code that warns, which are few.
 #[derive(Debug, Default)]
@@ -51,6 +54,9 @@ impl Thinned {
 
 impl<S> Filter<S> for Thinned {
     fn enabled(&self, about: &Metadata<'_>, _context: &Context<'_, S>) -> bool {
+        if *about.level() == Level::ERROR && about.target() == RAFT_CALLS {
+            return false;
+        }
         let thinned = about.is_event()
             && *about.level() == Level::WARN
             && about.target().starts_with("openraft");
@@ -100,6 +106,7 @@ mod tests {
                 tracing::warn!(target: "openraft::replication", "a node is away");
                 tracing::warn!(target: "openraft::core", "another thing");
                 tracing::error!(target: "openraft::core", "an error");
+                tracing::error!(target: "openraft::raft::raft_inner", "raft stopped");
                 tracing::warn!("one of ours");
             }
         });
@@ -108,5 +115,6 @@ mod tests {
         assert_eq!(count("a node is away"), BURST as usize);
         assert_eq!(count("another thing"), BURST as usize);
         assert_eq!((count("an error"), count("one of ours")), (100, 100));
+        assert_eq!(count("raft stopped"), 0);
     }
 }
