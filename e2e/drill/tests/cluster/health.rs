@@ -249,3 +249,41 @@ async fn short_polls_get_messages_when_a_commit_takes_longer_than_they_wait() ->
     })
     .await
 }
+
+/// A data shard, its leader, and another of its voters, such that the two vote together in as few shards as possible.
+async fn rarest_pair(cluster: &Cluster) -> anyhow::Result<(u32, usize, usize)> {
+    let leadership = cluster.wait_leaders("all shards are led", |_| true).await?;
+    let (mut all, mut pairs) = (Vec::new(), Vec::new());
+    for shard in 1..=cluster.options().shards {
+        let leader = leadership.leader_of(shard).context("no leader")?;
+        let voters = cluster.voters(leader, shard).await?;
+        let followers = voters.iter().filter(|at| **at != leader);
+        pairs.extend(followers.map(|at| (shard, leader, *at)));
+        all.push(voters);
+    }
+    let rarest = pairs.into_iter().min_by_key(|(_, a, b)| {
+        let shared = all.iter().filter(|it| it.contains(a) && it.contains(b));
+        shared.count()
+    });
+    rarest.context("no shard has a follower")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_node_hands_over_a_shard_in_which_it_has_a_majority() -> anyhow::Result<()> {
+    let options = ClusterOptions {
+        nodes: 5,
+        founders: 5,
+        ..ClusterOptions::new("isolated").with_links()
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        cluster.wait_settled("five nodes serve", 5).await?;
+        let (shard, leader, follower) = rarest_pair(cluster).await?;
+        for other in (0..5).filter(|at| ![leader, follower].contains(at)) {
+            cluster.links()?.cut(leader, other);
+        }
+        let what = format!("node-{} gives up shard {shard} too", leader + 1);
+        cluster.wait_leaders(&what, |at| at != leader).await?;
+        Ok(())
+    })
+    .await
+}

@@ -62,6 +62,7 @@ const SLOW_PENALTY: u32 = 20;
 const CUT_PENALTY: u32 = 100;
 const SHORT_PENALTY: u32 = 10_000;
 const SLOW_LINKS_PENALTY: u32 = 15_000;
+const ISOLATED_PENALTY: u32 = 18_000;
 const STALLED_PENALTY: u32 = 20_000;
 
 /// What was measured at one moment.
@@ -315,8 +316,11 @@ impl Judge {
         {
             verdict.refusal.get_or_insert(MISSES_LEADER);
         }
-        // Isolation needs no penalty: Raft takes the leadership away, as from a dead node.
         if self.isolated.update(is_isolated, elapsed) {
+            // Raft takes the leadership away, as from a dead node, unless the remaining peers make some shard's majority.
+            if is_isolated && !verdict.report.reaches.is_empty() {
+                penalize(verdict, &self.isolated, ISOLATED_PENALTY);
+            }
             verdict.problems.push(Problem::Isolated(silent));
             verdict.refusal.get_or_insert(ISOLATED);
         } else if !cut.is_empty() {

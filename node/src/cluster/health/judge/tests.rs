@@ -200,6 +200,19 @@ fn a_starved_or_paused_process_blames_neither_its_disk_nor_its_peers() {
     assert_eq!(cluster.blamed(), NOBODY);
 }
 
+/// With three replicas of each shard, that one peer can keep it the leader of a shard that the others cannot use.
+#[test]
+fn an_isolated_node_hands_over_to_a_peer_that_the_others_reach() {
+    let mut cluster = Cluster::new(5);
+    cluster.cut(4, &[0, 1, 2]);
+    cluster.run(30);
+    assert_eq!(cluster.refusing(), [4]);
+    assert_eq!(cluster.handing_over(), [4]);
+    cluster.cut(3, &[0, 1, 2]);
+    cluster.run(30);
+    assert_eq!(cluster.handing_over(), NOBODY);
+}
+
 #[test]
 fn a_node_that_dies_and_comes_back_is_nobody_elses_problem() {
     let mut cluster = Cluster::new(3);
