@@ -17,7 +17,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures::{StreamExt as _, stream};
@@ -45,6 +45,8 @@ use crate::{
 /// How often the placement is checked even if nothing has changed, to retry what could not be
 /// opened or deleted.
 const PERIOD: Duration = Duration::from_secs(5);
+/// How long the tasks of a closed replica may keep its storage before that is reported as a failure to reopen it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many replicas are opened at a time when the node starts: decoding one keeps a core busy, and holds
 /// its snapshot and its machine in memory; one that is large must not keep all others waiting.
 const OPENED_AT_A_TIME: usize = 4;
@@ -65,6 +67,8 @@ pub struct ReplicaHost {
     stop: CancellationToken,
     /// Stops what looks after each replica.
     tending: Mutex<BTreeMap<ShardId, CancellationToken>>,
+    /// When each shard's replica was last closed.
+    closed_at: Mutex<BTreeMap<ShardId, Instant>>,
     /// Shards of which something may be left on disk, and why it could not be deleted. At most one
     /// entry per shard.
     left_over: Mutex<BTreeMap<ShardId, String>>,
@@ -100,6 +104,7 @@ impl ReplicaHost {
             cache: Arc::clone(&node.cache),
             stop,
             tending: Mutex::default(),
+            closed_at: Mutex::default(),
             left_over: Mutex::new(left_over),
             is_older: AtomicBool::new(false),
         }
@@ -250,6 +255,7 @@ impl ReplicaHost {
         for shard in &placed {
             if self.router.replica(*shard).is_none()
                 && !self.storage.has_diverged(*shard)
+                && !self.is_closing(*shard)
                 && let Some(replica) = self.opener.open(*shard).await
             {
                 tracing::info!(%shard, "replica opened");
@@ -281,7 +287,14 @@ impl ReplicaHost {
         replica.shut_down().await;
     }
 
+    /// Raft's shutdown does not wait for the task of its state machine.
+    fn is_closing(&self, shard: ShardId) -> bool {
+        let closed_at = self.closed_at.lock().get(&shard).copied();
+        closed_at.is_some_and(|at| at.elapsed() < CLOSE_TIMEOUT) && self.storage.is_in_use(shard)
+    }
+
     fn stop_tending(&self, shard: ShardId) {
+        self.closed_at.lock().insert(shard, Instant::now());
         if let Some(tending) = self.tending.lock().remove(&shard) {
             tending.cancel();
         }

@@ -39,6 +39,11 @@ pub(crate) struct Claim {
 }
 
 impl Claims {
+    /// True if any part of a shard is claimed.
+    pub(crate) fn has_any(&self, shard: ShardId) -> bool {
+        self.0.lock().iter().any(|(claimed, _)| *claimed == shard)
+    }
+
     /// Claims a part of a shard.
     pub(crate) fn take(&self, shard: ShardId, part: Part) -> Result<Claim, AlreadyOpen> {
         if self.0.lock().insert((shard, part)) {

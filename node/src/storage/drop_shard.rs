@@ -52,6 +52,11 @@ pub struct HeldClosed {
 }
 
 impl Storage {
+    /// True while a shard's log or machine is in use, so that its replica can be neither opened nor deleted.
+    pub(crate) fn is_in_use(&self, shard: ShardId) -> bool {
+        self.shared.claims.has_any(shard)
+    }
+
     /// Keeps a replica closed until the result is dropped.
     ///
     /// # Errors

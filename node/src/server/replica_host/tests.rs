@@ -36,6 +36,7 @@ use crate::{
         types::{Entry, LeaderId, LogId, Membership, Payload, Vote},
     },
     storage::identity::{Founding, PLANNED},
+    telemetry::logged_errors::logged_errors,
 };
 
 const SHARD: ShardId = ShardId(1);
@@ -322,4 +323,28 @@ async fn a_replica_that_moves_away_during_the_founding_is_no_failure() {
     host.close(Arc::clone(replica)).await;
     let began = first_members(&host.identity, replica, Some(NodeId(1))).await;
     assert!(began.is_ok(), "{began:?}");
+}
+
+#[tokio::test]
+async fn a_replica_that_moves_straight_back_waits_for_its_storage() {
+    let Alone {
+        host,
+        replica,
+        _dir,
+        ..
+    } = Alone::start().await;
+    host.close(replica).await;
+    while host.storage.is_in_use(SHARD) {
+        sleep(Duration::from_millis(5)).await;
+    }
+    let slow_task = host.storage.hold_closed(SHARD).unwrap();
+    assert_eq!(logged_errors(Box::pin(host.reconcile())).await.1, "");
+
+    *host.closed_at.lock().get_mut(&SHARD).unwrap() -= CLOSE_TIMEOUT;
+    let ((), errors) = logged_errors(Box::pin(host.reconcile())).await;
+    assert!(errors.contains("stays closed"), "{errors}");
+
+    drop(slow_task);
+    host.reconcile().await;
+    assert!(host.router.replica(SHARD).is_some());
 }
