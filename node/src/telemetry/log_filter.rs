@@ -2,15 +2,16 @@
 //!
 //! Invariant: the first warning of each place in openraft's code is logged at once, and at most
 //! [`BURST`] per interval after that. With many shards and one node away openraft warns hundreds of
-//! times a second about that one node. All messages of our own are logged, and all errors but those of [`RAFT_CALLS`].
+//! times a second about that one node. All messages of our own are logged, and all errors but those of calls to a stopped Raft.
 
 use std::{
     collections::HashMap,
+    fmt::Debug,
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
-use tracing::{Level, Metadata, callsite::Identifier};
+use tracing::{Event, Level, Metadata, callsite::Identifier, field::Field};
 use tracing_subscriber::{
     filter::LevelFilter,
     layer::{Context, Filter},
@@ -23,6 +24,8 @@ const INTERVAL: Duration = crate::telemetry::throttle::EVERY;
 /// Where openraft logs an error for each call that finds Raft stopped, as peers' calls do during every orderly stop. The
 /// caller gets that error too, and the replica's host reports a Raft that has failed.
 const RAFT_CALLS: &str = "openraft::raft::raft_inner";
+/// Marks the one error of [`RAFT_CALLS`] that the host cannot report: a running Raft has dropped a reply.
+const STILL_RUNNING: &str = "while RaftCore is running";
 
 /// See the module. Remembers one entry for each place in the code that warns, which are few.
 #[derive(Debug, Default)]
@@ -54,13 +57,22 @@ impl Thinned {
 
 impl<S> Filter<S> for Thinned {
     fn enabled(&self, about: &Metadata<'_>, _context: &Context<'_, S>) -> bool {
-        if *about.level() == Level::ERROR && about.target() == RAFT_CALLS {
-            return false;
-        }
         let thinned = about.is_event()
             && *about.level() == Level::WARN
             && about.target().starts_with("openraft");
         !thinned || self.lets(about.callsite(), Instant::now())
+    }
+
+    fn event_enabled(&self, event: &Event<'_>, _context: &Context<'_, S>) -> bool {
+        let about = event.metadata();
+        if *about.level() != Level::ERROR || about.target() != RAFT_CALLS {
+            return true;
+        }
+        let mut is_running = false;
+        event.record(&mut |_: &Field, value: &dyn Debug| {
+            is_running |= format!("{value:?}").contains(STILL_RUNNING);
+        });
+        is_running
     }
 
     /// Without one, the other filter's would not count, and what it never lets through would be looked at each time.
@@ -107,6 +119,7 @@ mod tests {
                 tracing::warn!(target: "openraft::core", "another thing");
                 tracing::error!(target: "openraft::core", "an error");
                 tracing::error!(target: "openraft::raft::raft_inner", "raft stopped");
+                tracing::error!(target: "openraft::raft::raft_inner", "no reply while RaftCore is running");
                 tracing::warn!("one of ours");
             }
         });
@@ -115,6 +128,6 @@ mod tests {
         assert_eq!(count("a node is away"), BURST as usize);
         assert_eq!(count("another thing"), BURST as usize);
         assert_eq!((count("an error"), count("one of ours")), (100, 100));
-        assert_eq!(count("raft stopped"), 0);
+        assert_eq!((count("raft stopped"), count("no reply")), (0, 100));
     }
 }
