@@ -4,6 +4,7 @@
 
 use std::{
     cell::RefCell,
+    collections::BTreeSet,
     env,
     num::{NonZeroU32, NonZeroUsize},
     process::Stdio,
@@ -89,6 +90,7 @@ impl Arguments {
 #[derive(Default)]
 struct Totals {
     started: u32,
+    running: BTreeSet<u64>,
     failed: u32,
     simulated: Duration,
     real: Duration,
@@ -123,10 +125,11 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         signal(SignalKind::terminate())?,
         signal(SignalKind::hangup())?,
     );
+    let running = || campaign.totals.take().running;
     tokio::select! {
         biased;
-        _ = interrupt.recv() => bail!("interrupted"),
-        _ = terminate.recv() => bail!("terminated"),
+        _ = interrupt.recv() => bail!("interrupted during seeds {:?}", running()),
+        _ = terminate.recv() => bail!("terminated during seeds {:?}", running()),
         _ = hangup.recv() => return Ok(false),
         ended = workers => ended?,
     };
@@ -163,8 +166,10 @@ impl Campaign<'_> {
         if is_over || totals.failed > 0 && !self.arguments.keep_going {
             return None;
         }
+        let seed = self.first_seed.wrapping_add(totals.started.into());
         totals.started += 1;
-        Some(self.first_seed.wrapping_add((totals.started - 1).into()))
+        totals.running.insert(seed);
+        Some(seed)
     }
 
     async fn work(&self, cpu: Option<usize>) -> anyhow::Result<()> {
@@ -201,6 +206,7 @@ impl Campaign<'_> {
                 ));
             }
             let mut totals = self.totals.borrow_mut();
+            totals.running.remove(&seed);
             totals.failed += u32::from(!findings.is_empty());
             totals.simulated += simulated;
             totals.real += real;
