@@ -43,7 +43,7 @@ class Deployment(Cluster):
         self._balancers: list[Balancer] = []
         self._ready = [True] * nodes
         command = [program("lockstepctl"), "certs", "init", self._pki, "--nodes", "node-", "--address", "127.0.0.1"]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([*command, "--count", str(max(nodes, 3))], check=True, stdout=subprocess.DEVNULL)
         self.ca = self._pki / "ca.crt"
         self.tls = ssl.create_default_context(cafile=self.ca)
         secure = {"TLS_DIR": str(self._pki / "nodes"), "AUTH_DIR": str(self._pki / "nodes")}
