@@ -13,7 +13,7 @@ export LANGUAGE=en
 
 logs=$(mktemp -d)
 readonly logs started=$((EPOCHSECONDS - SECONDS))
-declare -A job_of=() began_at=()
+declare -A job_of=() began_at=() limit_of=()
 passed=0 failed=0 skipped=0
 summary=
 # Why steps failed, repeated at the end: logs are often cut.
@@ -77,15 +77,16 @@ record() {
     ((f == 0)) || reasons+=$'\n'"=== $name failed"$'\n'$(excerpt "$log")$'\n'
 }
 
-# begin NAME COMMAND...: starts a step in the background.
+# begin NAME COMMAND...: starts a step in the background. It gets the rest of the run's time, or STEP_LIMIT seconds if fewer.
 begin() {
-    local name=$1
+    local name=$1 limit=$((SECONDS < LIMIT ? LIMIT - SECONDS : 1))
     shift
     ((SECONDS < LIMIT)) || set -- bash -c 'exit 124'
+    ((limit <= ${STEP_LIMIT:-$limit})) || limit=$STEP_LIMIT
     : >"$logs/$name"
-    env --default-signal=INT,QUIT timeout --signal=INT --kill-after="$GRACE" "$((SECONDS < LIMIT ? LIMIT - SECONDS : 1))" \
+    env --default-signal=INT,QUIT timeout --signal=INT --kill-after="$GRACE" "$limit" \
         "$@" </dev/null >>"$logs/$name" 2>&1 &
-    job_of[$name]=$! began_at[$name]=$SECONDS
+    job_of[$name]=$! began_at[$name]=$SECONDS limit_of[$name]=$limit
 }
 
 # finish NAME: shows a step's output until it ends, and counts it.
@@ -98,7 +99,7 @@ finish() {
     code=$?
     wait "$viewer"
     unset "job_of[$name]"
-    ((code != 124)) || echo "FAILED: out of time: a run may take $LIMIT s" | tee -a "$logs/$name"
+    ((code != 124)) || echo "FAILED: out of time: this step had ${limit_of[$name]} s of the run's $LIMIT" | tee -a "$logs/$name"
     # A step in the background may have ended long ago, when it last wrote.
     record "$name" "$code" "$(($(stat --format %Y "$logs/$name") - started - ${began_at[$name]}))"
 }

@@ -42,3 +42,8 @@ def test_only_passes_and_listed_skips_are_green(steps, expected):
 
 def test_steps_that_are_out_of_time_fail():
     assert run("step a sleep infinity; step b true", limit=1) == (1, "0 passed, 2 failed, 0 skipped")
+
+
+def test_a_step_past_its_own_limit_fails_and_the_next_one_runs():
+    steps = "STEP_LIMIT=1 step a sleep infinity; step b true"
+    assert run(steps, limit=30) == (1, "1 passed, 1 failed, 0 skipped")
