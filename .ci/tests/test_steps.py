@@ -44,6 +44,6 @@ def test_steps_that_are_out_of_time_fail():
     assert run("step a sleep infinity; step b true", limit=1) == (1, "0 passed, 2 failed, 0 skipped")
 
 
-def test_a_step_past_its_own_limit_fails_and_the_next_one_runs():
-    steps = "STEP_LIMIT=1 step a sleep infinity; step b true"
+def test_a_step_past_its_own_limit_fails_and_the_next_one_may_take_longer():
+    steps = "STEP_LIMIT=1 step a sleep infinity; step b sleep 2"
     assert run(steps, limit=30) == (1, "1 passed, 1 failed, 0 skipped")
