@@ -7,7 +7,7 @@ mod expiry;
 mod recreation;
 mod sessions;
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, sync::atomic::AtomicBool, time::Duration};
 
 use futures::future::LocalBoxFuture;
 use lockstep_client::{Client, ClientConfig};
@@ -23,6 +23,8 @@ use crate::{
 
 /// Loads change settings and send bursts at these moments.
 pub static FAULT_INJECTED: Notify = Notify::const_new();
+/// Set once every client must be served.
+pub static MAJORITY_HEALED: AtomicBool = AtomicBool::new(false);
 
 /// The violations that a checker has found.
 type Verdict = LocalBoxFuture<'static, anyhow::Result<Vec<String>>>;

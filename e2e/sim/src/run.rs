@@ -3,7 +3,7 @@
 //! The drills' clients send as fast as they are answered, and a run's real time goes into their requests. So their
 //! links are slow, except around each fault, where the races are.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use anyhow::ensure;
 use futures::future::join_all;
@@ -154,6 +154,7 @@ async fn serve_with_majority(
 ) -> anyhow::Result<()> {
     tracing::info!("healing a majority");
     let broken = injector.heal_majority()?;
+    loads::MAJORITY_HEALED.store(true, Ordering::Relaxed);
     pass(LAST_FAULT, injector).await?;
     let before: Vec<_> = loads.iter().map(|load| load.progress()).collect();
     let is_served = async || {

@@ -3,7 +3,12 @@
 //! Checks: each queue delivers a key's messages in order. Any of them may be lost with its queue, and a delayed try may
 //! reach a later queue, which cannot know it.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use anyhow::{Context as _, ensure};
 use futures::future::join_all;
@@ -18,7 +23,7 @@ use tokio::{
 };
 use tonic::transport::Channel;
 
-use super::{FAULT_INJECTED, Load, Verdict, report_failure, sdk};
+use super::{FAULT_INJECTED, Load, MAJORITY_HEALED, Verdict, report_failure, sdk};
 use crate::{
     admin::connect,
     cluster::hosts,
@@ -30,7 +35,8 @@ const QUEUE: &str = "recreated";
 const PRODUCERS: usize = 4;
 const KEYS: usize = 3 * PRODUCERS;
 
-static DELETING: Notify = Notify::const_new();
+/// Wakes the producers.
+static SEND: Notify = Notify::const_new();
 
 /// The queues and numbers of each key's messages.
 type Delivered = Arc<Mutex<[BTreeSet<(u64, usize)>; KEYS]>>;
@@ -74,7 +80,7 @@ async fn recreate(queues: Queues, commit_time: Duration) -> anyhow::Result<Infal
             .max_length(pick(&mut rand::rng(), [4_u64, 64]))
             .visibility(2 * SECOND)
             .max_deliveries(1_000);
-        DELETING.notify_waiters();
+        SEND.notify_waiters();
         // Others take the name as soon as it is free.
         let early = (0..3).map(|_| async {
             pause(3 * commit_time).await;
@@ -88,11 +94,15 @@ async fn recreate(queues: Queues, commit_time: Duration) -> anyhow::Result<Infal
         let _ = tokio::join!(delete, join_all(early));
         let _ = queues.declare_with(QUEUE, &options).await;
         pause(SECOND).await;
+        // Behind a slow link, all that is sent during deletions may be deleted too, and would show no progress.
+        if MAJORITY_HEALED.load(Ordering::Relaxed) {
+            SEND.notify_waiters();
+        }
         let _ = timeout(2 * SECOND, FAULT_INJECTED.notified()).await;
     }
 }
 
-/// Sends a few pipelined requests during each deletion, with a message for each of its keys.
+/// Sends a few pipelined requests whenever it is woken, with a message for each of its keys.
 async fn produce(
     id: usize,
     producer: Producer,
@@ -100,7 +110,7 @@ async fn produce(
 ) -> anyhow::Result<Infallible> {
     let mut numbers = (id..).step_by(PRODUCERS);
     loop {
-        DELETING.notified().await;
+        SEND.notified().await;
         pause(3 * commit_time).await;
         let mut confirmations = Vec::new();
         for _ in 0..rand::random_range(2..=3) {
