@@ -76,3 +76,9 @@ fn a_replica_that_diverges_is_found() {
             .contains("replicas have diverged")
     );
 }
+
+#[test]
+fn a_seed_repeats_although_its_restarts_cause_compactions() {
+    let repeated = simulate("--seed=70002 --twice", &[]);
+    assert_eq!(repeated.code, Some(0), "{}", repeated.text);
+}

@@ -1,9 +1,10 @@
-//! Waits for RocksDB's flushes and compactions, whose threads are not simulated. A node can tell how far they have come:
-//! by which table files it can drop, and by what it finds after a crash.
+//! Waits for RocksDB's flushes and compactions, whose threads are not simulated. A node can tell how far they have come
+//! by what it finds after a crash.
 //!
 //! Invariant: after RocksDB has synced a file, no simulated thread passes a stall point until those threads are idle.
 
 use std::{
+    ffi::{c_char, c_void},
     fs,
     path::PathBuf,
     sync::{
@@ -46,6 +47,20 @@ pub(super) fn await_idle() {
     {
         thread::sleep(POLL);
     }
+}
+
+/// Drops no table file, like RocksDB while all are at level 0. Their levels differ between runs despite the wait, and
+/// would decide whether the node has records left to delete.
+#[unsafe(export_name = "__wrap_rocksdb_delete_file_in_range_cf")]
+extern "C" fn drop_no_tables(
+    _db: *mut c_void,
+    _family: *mut c_void,
+    _from: *const c_char,
+    _from_length: usize,
+    _to: *const c_char,
+    _to_length: usize,
+    _error: *mut *mut c_char,
+) {
 }
 
 fn find() -> Vec<PathBuf> {
