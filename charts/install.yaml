@@ -4015,7 +4015,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 spec:
@@ -4038,7 +4038,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 
@@ -4050,7 +4050,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 rules:
@@ -4133,7 +4133,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 rules:
@@ -4162,7 +4162,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -4178,7 +4178,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -4195,7 +4195,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 roleRef:
@@ -4214,7 +4214,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 roleRef:
@@ -4236,7 +4236,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 rules:
@@ -4257,7 +4257,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 roleRef:
@@ -4278,7 +4278,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 spec:
@@ -4300,7 +4300,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 spec:
@@ -4314,7 +4314,7 @@ spec:
       labels:
         app.kubernetes.io/name: lockstep-operator
         app.kubernetes.io/instance: lockstep
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: lockstep
     spec:
@@ -4393,4 +4393,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 3038083785 447103
+# Checksum: 2031291838 447103

@@ -87,7 +87,7 @@ from lockstep.errors import (
     UnreachableError,
 )
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 __all__ = [
     "UNLIMITED",
