@@ -9,7 +9,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/target,sharing=locked \
     docker/sync-mtimes /target/sources \
     && RUSTFLAGS="--remap-path-prefix=/usr/local/cargo=/cargo" CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=/target \
-        cargo build --release --locked --package lockstep-drill --bin lockstep-drill \
+        cargo build --release --locked --package lockstep-drill-cli --bin lockstep-drill \
     && strip --strip-debug -o /lockstep-drill /target/release/lockstep-drill
 
 FROM scratch AS prebuilt

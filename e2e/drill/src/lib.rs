@@ -6,20 +6,18 @@
 //!   write; [`drill`]: faults under load, with a verdict.
 //! - [`gaps`]: how long the SDK's users wait; [`progress`]: whether each client of a load is served.
 //! - [`model_based`]: random programs, checked against a reference model.
-//! - [`demo`]: the walk that `make run` shows.
 //!
 //! Invariant: nothing here is linked into a node or a client: what is tested is what is shipped.
 
 pub mod caches;
-mod channel;
 pub mod checker;
-pub mod demo;
 pub mod drill;
 pub mod gaps;
 pub mod history;
 pub mod linear;
 pub mod load;
 pub mod model_based;
-pub mod progress;
-pub mod queues;
 pub mod resource;
+
+use lockstep_harness::channel;
+pub use lockstep_harness::{progress, queues};

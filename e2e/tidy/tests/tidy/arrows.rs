@@ -183,22 +183,22 @@ const CLI: Crate = Crate {
 const HARNESS: Crate = Crate {
     src: "e2e/harness/src/",
     layers: &[
-        &["violation"],
+        &["progress", "violation"],
         &["console", "credentials", "figure", "link", "poll"],
-        &["cluster"],
+        &["channel", "cluster"],
         &["balancer", "redis", "sqs"],
+        &["queues"],
     ],
 };
 
 const DRILL: Crate = Crate {
     src: "e2e/drill/src/",
     layers: &[
-        &["channel", "progress"],
-        &["gaps", "history", "model_based", "queues"],
+        &["gaps", "history", "model_based"],
         &["linear", "resource"],
         &["caches", "checker"],
         &["load"],
-        &["demo", "drill"],
+        &["drill"],
     ],
 };
 

@@ -12,14 +12,13 @@ mod sqs;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use lockstep_harness::poll::until;
 use lockstep_proto::queue::v1::{self as pb, queue_service_client::QueueServiceClient};
 use rand::{SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::channel;
+use crate::{channel, poll::until};
 
 pub use ledger::{Ledger, Summary};
 

@@ -13,10 +13,12 @@ pub struct ClientProgress(Mutex<Vec<ServedCounter>>);
 
 /// One client's successful operations.
 #[derive(Clone, Default)]
-pub(crate) struct ServedCounter(Arc<AtomicU64>);
+pub struct ServedCounter(Arc<AtomicU64>);
 
 impl ClientProgress {
-    pub(crate) fn add_client(&self) -> ServedCounter {
+    /// Adds a client, and returns its counter.
+    #[must_use]
+    pub fn add_client(&self) -> ServedCounter {
         let counter = ServedCounter::default();
         self.0.lock().push(counter.clone());
         counter
@@ -31,7 +33,8 @@ impl ClientProgress {
 }
 
 impl ServedCounter {
-    pub(crate) fn increment(&self) {
+    /// Counts one operation.
+    pub fn increment(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -1,14 +1,17 @@
 //! `lockstep-demo`: what `make run` starts. Three nodes on this machine, a walk through their
 //! guarantees, and then a cluster to play with until Ctrl-C.
 
+mod demo;
+
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Parser;
-use lockstep_drill::demo::{Demo, DemoOptions};
 use lockstep_harness::{
     console::{Style, say, styled},
     violation::catch,
 };
+
+use self::demo::{Demo, DemoOptions};
 
 /// Starts three nodes and shows what their locks, queues and cache promise, with nodes killed on the way.
 #[derive(Parser)]

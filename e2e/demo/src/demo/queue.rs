@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use lockstep_harness::{cluster::Cluster, poll::until};
+use lockstep_harness::{cluster::Cluster, poll::until, queues::QueueLoad};
 
 use super::stage::Stage;
-use crate::queues::QueueLoad;
 
 /// Half of them produce, half consume.
 const CLIENTS: usize = 8;

@@ -3,12 +3,12 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use lockstep_harness::sqs::{Entry, Sqs};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Ledger, VISIBILITY, ledger::MessageName, producer::name_of};
+use crate::sqs::{Entry, Sqs};
 
 /// The two queues.
 pub(super) const STANDARD: &str = "drill";

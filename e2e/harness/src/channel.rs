@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use lockstep_harness::credentials;
 use tonic::transport::{Channel, Endpoint};
+
+use crate::credentials;
 
 /// How long connecting may take.
 const CONNECT: Duration = Duration::from_secs(1);
@@ -14,7 +15,10 @@ const CONNECT: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// A channel to `HOST:PORT`, which connects when it is used.
-pub(crate) fn open(endpoint: &str) -> anyhow::Result<Channel> {
+///
+/// # Errors
+/// If the endpoint has another form.
+pub fn open(endpoint: &str) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{endpoint}"))
         .with_context(|| format!("{endpoint} is not HOST:PORT"))?;
     let endpoint = endpoint

@@ -8,7 +8,6 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use lockstep_client::{Client, Message, Producer, QueueSettings, Subscription};
-use lockstep_harness::credentials::client_config;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::{
     task::JoinSet,
@@ -19,7 +18,10 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Ledger, Nodes, QueueLoad, Summary, VISIBILITY, consumer::Consumer, ledger::MessageName,
 };
-use crate::progress::{ClientProgress, ServedCounter};
+use crate::{
+    credentials::client_config,
+    progress::{ClientProgress, ServedCounter},
+};
 
 const TOPIC: &str = "drill";
 /// Each queue, its partitions, and whether it gets only the messages with [`HEADER`].

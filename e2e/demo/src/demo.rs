@@ -27,15 +27,15 @@ use self::stage::Stage;
 
 /// What the demo is asked to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DemoOptions {
+pub(crate) struct DemoOptions {
     /// Where the nodes keep data and logs.
-    pub dir: PathBuf,
+    pub(crate) dir: PathBuf,
     /// Whether data of an earlier run is used again, instead of being removed.
-    pub keep: bool,
+    pub(crate) keep: bool,
 }
 
 /// A cluster that has shown what it can.
-pub struct Demo {
+pub(crate) struct Demo {
     cluster: Cluster,
 }
 
@@ -45,7 +45,7 @@ impl Demo {
     /// # Errors
     /// If the nodes do not start, or something that is said does not hold; with the ends of the
     /// logs.
-    pub async fn run(options: &DemoOptions) -> anyhow::Result<Self> {
+    pub(crate) async fn run(options: &DemoOptions) -> anyhow::Result<Self> {
         let mut cluster = start(options).await?;
         match walk(&mut cluster).await {
             Ok(()) => Ok(Self { cluster }),
@@ -54,7 +54,7 @@ impl Demo {
     }
 
     /// Says what can be done with the cluster now.
-    pub fn invite(&self) {
+    pub(crate) fn invite(&self) {
         let endpoints = self.cluster.endpoints();
         say(styled(Style::Bold, "\nThe cluster is yours until Ctrl-C."));
         say(format_args!(
@@ -106,7 +106,7 @@ impl Demo {
     ///
     /// # Errors
     /// If one does not stop so.
-    pub async fn stop(mut self) -> anyhow::Result<()> {
+    pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
         let stopped = self.cluster.terminate_all().await;
         stopped.map_err(|error| self.cluster.explain(error))
     }
