@@ -3,8 +3,9 @@
 #   docker build --file docker/cli.Dockerfile --tag lockstep-cli .
 #
 # BINARIES=source (the default) compiles the program here, which takes about 20 minutes the first time;
+# BINARIES=light compiles the programs of all three images at once, with less optimization;
 # BINARIES=prebuilt takes docker/prebuilt/lockstepctl, as `make images BINARIES=prebuilt` puts it there.
-# The stage of the other one is not built, which takes BuildKit.
+# The stages of the others are not built, which takes BuildKit.
 ARG BINARIES=source
 ARG RUST_VERSION=1.95
 
@@ -22,6 +23,17 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     && docker/sync-mtimes /target/sources \
     && cargo build --release --locked --package lockstep-cli --bin lockstepctl \
     && strip --strip-debug -o /lockstepctl "$CARGO_TARGET_DIR/release/lockstepctl"
+
+FROM rust:${RUST_VERSION}-slim-bookworm AS light
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends g++ jq libclang-dev \
+    && rm -rf /var/lib/apt/lists/*
+WORKDIR /src
+COPY . .
+ARG LOCKSTEP_COMMIT
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,id=lockstep-target,target=/target,sharing=locked \
+    docker/compile-light
 
 FROM scratch AS prebuilt
 COPY docker/prebuilt/lockstepctl /lockstepctl

@@ -32,7 +32,7 @@ services:
       context: ..
       dockerfile: docker/cli.Dockerfile
       args:
-        BINARIES: ${BINARIES:-source}
+        BINARIES: ${BINARIES:-light}
     # The older program docker-compose names containers with underscores.
     command: >-
       certs init /pki --count 20 --address node
@@ -50,7 +50,7 @@ services:
       context: ..
       dockerfile: docker/node.Dockerfile
       args:
-        BINARIES: ${BINARIES:-source}
+        BINARIES: ${BINARIES:-light}
     depends_on:
       init: {condition: service_completed_successfully}
     scale: ${LOCKSTEP_NODES:-3}
@@ -116,7 +116,7 @@ services:
       context: ..
       dockerfile: docker/cli.Dockerfile
       args:
-        BINARIES: ${BINARIES:-source}
+        BINARIES: ${BINARIES:-light}
     environment:
       # Stands for all nodes that run; one that answers is enough.
       LOCKSTEP_ENDPOINTS: node:7400

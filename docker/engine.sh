@@ -25,13 +25,30 @@ find_docker() {
     return 1
 }
 
-# setting NAME DEFAULT: a variable of the environment, or else of .env, which may have quotes, comments and CRLF.
+# Prints .env, if there is one, without the byte order mark that some editors put in front.
+env_lines() {
+    local text
+    [[ -s $env_file ]] || return 0
+    text=$(<"$env_file")
+    printf '%s\n' "${text#$'\357\273\277'}"
+}
+
+# saved_setting NAME: a variable of .env, which may have quotes, comments and CRLF.
+saved_setting() {
+    env_lines | tr -d "\r\"'" | sed -n -E "s/ +#.*//; s/ +\$//; s/^ *(export +)?$1 *= *//p" | tail -n 1
+}
+
+# setting NAME DEFAULT: a variable of the environment, or else of .env.
 setting() {
-    local value=${!1:-}
-    if [[ -z $value && -f $env_file ]]; then
-        value=$(tr -d "\r\"'" <"$env_file" | sed -n -E "s/ +#.*//; s/ +\$//; s/^ *(export +)?$1 *= *//p" | tail -n 1)
-    fi
+    local value=${!1:-$(saved_setting "$1")}
     echo "${value:-$2}"
+}
+
+# save_setting NAME VALUE: replaces a variable of .env.
+save_setting() {
+    local others
+    others=$(env_lines | sed -E "/^ *(export +)?$1 *=/d")
+    printf '%s\n' ${others:+"$others"} "$1=$2" >"$env_file"
 }
 
 # Release 0.2.0 took ranges of ports, within which Docker moves at every start. Keeps the first of each, and puts the
@@ -46,6 +63,24 @@ pin_ports() {
         fi
     done
 }
+
+# Writes what `pin_ports` makes of the ranges in .env back to it. Compose cannot take a range apart, so without this a
+# plain `docker compose up` would move the ports again.
+save_pinned_ports() (
+    local name range
+    unset LOCKSTEP_PUBLISH LOCKSTEP_PUBLISH_SQS LOCKSTEP_PUBLISH_REDIS LOCKSTEP_PUBLISH_HTTP
+    [[ -w $env_file ]] || return 0
+    pin_ports
+    for name in LOCKSTEP_PUBLISH LOCKSTEP_PUBLISH_SQS LOCKSTEP_PUBLISH_REDIS; do
+        range=$(saved_setting "$name")
+        [[ -n ${!name:-} && ${!name} != "$range" ]] || continue
+        save_setting "$name" "${!name} # release 0.2.0 needs the range $range"
+        echo "$env_file: $name is now ${!name}, the first port of its range"
+        if [[ $name == LOCKSTEP_PUBLISH && -n ${LOCKSTEP_PUBLISH_HTTP:-} ]]; then
+            save_setting LOCKSTEP_PUBLISH_HTTP "$LOCKSTEP_PUBLISH_HTTP"
+        fi
+    done
+)
 
 # compose ARGUMENTS...: Compose on this repository's files.
 compose() (

@@ -16,6 +16,28 @@ checked_registry() {
     echo "${registry%/}"
 }
 
+# Fails unless $BINARIES is empty, or names a way to get the programs.
+check_binaries() {
+    case ${BINARIES:-source} in
+        source | light | prebuilt) ;;
+        *) echo "BINARIES=$BINARIES: use source, light or prebuilt" >&2 && return 1 ;;
+    esac
+}
+
+# announce_build TARGET: says how long that target of make compiles, and names the other choice.
+announce_build() {
+    case ${BINARIES:-source} in
+        source)
+            echo "$1: compiling fully optimized programs. The first time, that takes an hour or more on two cores."
+            echo "For slower programs in 15 to 25 minutes, press Ctrl-C and run: make $1 BINARIES=light"
+            ;;
+        light)
+            echo "$1: compiling lightly optimized programs. The first time, that takes 15 to 25 minutes on two cores."
+            echo 'For production, leave BINARIES out: the node is then fully optimized.'
+            ;;
+    esac
+}
+
 # Prints a tag that changes whenever one of the :dev images does. Kubernetes neither pulls nor rolls under an unchanged tag.
 content_tag() {
     local ids

@@ -3,8 +3,9 @@
 #   docker build --file docker/node.Dockerfile --tag lockstep-node .
 #
 # BINARIES=source (the default) compiles the program here, which takes most of an hour on two cores the first time;
+# BINARIES=light compiles the programs of all three images at once, with less optimization;
 # BINARIES=prebuilt takes docker/prebuilt/lockstep-node, as `make images BINARIES=prebuilt` puts it there.
-# The stage of the other one is not built, which takes BuildKit.
+# The stages of the others are not built, which takes BuildKit.
 ARG BINARIES=source
 ARG RUST_VERSION=1.95
 
@@ -28,6 +29,17 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     && export ROCKSDB_LIB_DIR="$(.ci/rocksdb --dir)" ROCKSDB_STATIC=1 \
     && cargo build --profile shipped --locked --package lockstep-node --bin lockstep-node \
     && strip --strip-debug -o /lockstep-node "$CARGO_TARGET_DIR/shipped/lockstep-node"
+
+FROM rust:${RUST_VERSION}-slim-bookworm AS light
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends g++ jq libclang-dev \
+    && rm -rf /var/lib/apt/lists/*
+WORKDIR /src
+COPY . .
+ARG LOCKSTEP_COMMIT
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,id=lockstep-target,target=/target,sharing=locked \
+    docker/compile-light
 
 FROM scratch AS prebuilt
 COPY docker/prebuilt/lockstep-node /lockstep-node

@@ -13,6 +13,7 @@ NAMES = ["lockstep-cli", "lockstep-node", "lockstep-operator"]
 STAND_IN = """#!/bin/sh
 echo "${0##*/} $*" >>calls
 case "$*" in
+    *Server.Arch*) echo linux/arm64 ;;
     version*) echo 28.0.0 ;;
     *'{{.Id}}'*) echo "sha256:$IMAGE_ID" ;;
     build\\ *) echo 'Compiling lockstep-model' ;;
@@ -54,6 +55,54 @@ def images(text):
 def test_a_build_shows_progress(checkout):
     assert run(checkout, "images").stdout.count("Compiling") == len(NAMES)
     assert "--quiet" not in calls(checkout, "docker build ")
+
+
+def test_all_images_share_one_light_stage():
+    dockerfiles = [(ROOT / f"docker/{name}.Dockerfile").read_text() for name in ("node", "cli", "operator")]
+    stages = [
+        re.findall(r"^ARG RUST_VERSION=.*?$|^FROM \S+ AS light$.*?\n\n", text, re.M | re.S) for text in dockerfiles
+    ]
+    assert "docker/compile-light" in stages[0][1]
+    assert stages == [stages[0]] * len(NAMES)
+
+
+@pytest.mark.parametrize(
+    ("script", "chosen", "built"),
+    [
+        ("kind-up", "", "light"),
+        ("kind-up", "source", "source"),
+        ("images", "", "source"),
+        ("push", "", "source"),
+        ("push", "light", "light"),
+    ],
+)
+def test_only_trying_it_out_defaults_to_the_light_build(checkout, script, chosen, built):
+    assert run(checkout, script, REGISTRY="localhost:5000", BINARIES=chosen).returncode == 0
+    assert re.findall(r"BINARIES=(\w*)", calls(checkout, "docker build ")) == [built] * len(NAMES)
+
+
+def test_compose_defaults_to_the_light_build():
+    settings = (ROOT / "docker/docker-compose.yml").read_text() + (ROOT / "docker/.env.example").read_text()
+    assert set(re.findall(r"(?:BINARIES:-|^BINARIES=)(\w+)", settings, re.M)) == {"light"}
+    environment = {"PATH": os.environ["PATH"], "HOME": str(Path.home())}
+    recipe = subprocess.check_output(["make", "-n", "compose-up"], cwd=ROOT, env=environment, text=True)
+    assert recipe.startswith("BINARIES='light' docker/images ")
+
+
+def test_push_names_its_platform_its_time_and_the_light_build_before_it_compiles(checkout):
+    before, _ = run(checkout, "push", REGISTRY="localhost:5000").stdout.split("Compiling", 1)
+    assert re.search(r"linux/arm64.*DOCKER_DEFAULT_PLATFORM.*an hour.*make push BINARIES=light", before, re.S)
+
+
+def test_dist_names_its_time_and_the_light_build_before_it_compiles(checkout):
+    (checkout / ".ci").mkdir()
+    shutil.copy(ROOT / ".ci/dist", checkout / ".ci")
+    (checkout / "bin/cargo").write_text("#!/bin/sh\necho Compiling\nexit 1\n")
+    (checkout / "bin/cargo").chmod(0o755)
+    environment = {"PATH": f"{checkout}/bin:{os.environ['PATH']}", "HOME": str(checkout)}
+    command = [checkout / ".ci/dist", checkout / "target/release", "programs"]
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert re.search(r"an hour.*make dist BINARIES=light.*Compiling", result.stdout, re.S)
 
 
 def test_manifests_name_the_pushed_images(checkout):
