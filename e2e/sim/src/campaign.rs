@@ -39,13 +39,13 @@ const SPEED_GOAL: f64 = 5.0;
 /// The nodes' test hooks, which are all that a seed gets of the environment.
 const HOOKS: [&str; 2] = ["LOCKSTEP_BREAK", "LOCKSTEP_DIVERGE"];
 
-/// Runs Lockstep clusters in a deterministic simulation. Exits with 1 after a finding.
+/// Runs Lockstep clusters in a deterministic simulation. Exits with 1 after a finding, or with fewer seeds than --count.
 #[derive(clap::Parser)]
 pub struct Arguments {
     /// The only seed, or the first with --count or --seconds [default: random]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// Run so many seeds
+    /// Run so many seeds, and fail if --seconds is too short for them
     #[arg(long)]
     count: Option<NonZeroU32>,
     /// Start seeds for so long [default: 60, without --seed and --count]
@@ -103,7 +103,7 @@ struct Campaign<'a> {
     totals: RefCell<Totals>,
 }
 
-/// True if nothing was found.
+/// True if nothing was found, and all planned seeds ran.
 #[tokio::main(flavor = "current_thread")]
 pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let campaign = Campaign {
@@ -134,10 +134,20 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         ended = workers => ended?,
     };
     let totals = campaign.totals.take();
+    let planned = arguments.count.map_or(totals.started, u32::from);
+    let missing = planned - totals.started;
+    // A finding ends the campaign on purpose.
+    let out_of_time = totals.failed == 0 && missing > 0;
+    if out_of_time {
+        say(format_args!(
+            "FAILED: only {} of {planned} seeds were started in time: raise --seconds, or lower --count",
+            totals.started
+        ));
+    }
     say(format_args!(
         "{} passed, {} failed, 0 skipped",
         totals.started - totals.failed,
-        totals.failed
+        if out_of_time { missing } else { totals.failed }
     ));
     let mut figures = Figures::new("simulation");
     figures.note("seeds", totals.started.into(), "count");
@@ -155,7 +165,7 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         Goal::exactly(0.0),
     );
     figures.print()?;
-    Ok(totals.failed == 0)
+    Ok(totals.failed == 0 && !out_of_time)
 }
 
 impl Campaign<'_> {

@@ -64,6 +64,21 @@ fn a_panic_fails_the_run_and_the_printed_command_replays_it() {
 }
 
 #[test]
+fn fewer_seeds_than_planned_are_a_failure() {
+    let late = simulate(
+        "--seed=1 --count=1000 --seconds=1 --jobs=1 --loads=expiry --faults=wrong-clock",
+        &[],
+    );
+    assert_eq!(late.code, Some(1), "{}", late.text);
+    let (started, _) = late.after("FAILED: only ").split_once(" of 1000 ").unwrap();
+    let missing = 1000 - started.parse::<u32>().unwrap();
+    assert_eq!(
+        late.after(" passed, "),
+        format!("{missing} failed, 0 skipped")
+    );
+}
+
+#[test]
 fn a_replica_that_diverges_is_found() {
     let found = simulate(
         "--seed=1 --loads=expiry --faults=wrong-clock",
