@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the scenarios of e2e/kube/run on a Kubernetes made for that: e2e/kind.sh [SCENARIO...]. Needs Docker,
 # kind, kubectl, helm and jq; three workers' worth of memory (about 4 GiB). Of the images, those that
-# NODE_IMAGE, OPERATOR_IMAGE, CLI_IMAGE and LOAD_IMAGE name are taken; the others are built.
+# NODE_IMAGE, OPERATOR_IMAGE, CLI_IMAGE and LOAD_IMAGE name are taken; the others are built. With BINARIES=prebuilt they take
+# the programs in $PROGRAMS, which must run on Debian 12. PROGRAMS_<COMMIT> names such programs of an earlier release.
 #
 # KEEP=1 leaves the Kubernetes there: kind export kubeconfig --name lockstep-e2e.
 set -euo pipefail
@@ -19,15 +20,33 @@ if has_kind_cluster "$name"; then
     exit 1
 fi
 
-# An image that is named is taken as it is. The others are compiled in containers, whatever the host's C library.
+# An image that is named is taken as it is. By default the others are compiled in containers, whatever the host's C library.
 wanted=()
 [[ -n ${NODE_IMAGE:-} ]] || wanted+=(node)
 [[ -n ${OPERATOR_IMAGE:-} ]] || wanted+=(operator)
 [[ -n ${CLI_IMAGE:-} ]] || wanted+=(cli)
-((${#wanted[@]} == 0)) || BINARIES=source docker/images '' "${wanted[@]}"
+((${#wanted[@]} == 0)) || BINARIES=${BINARIES:-light} docker/images "${PROGRAMS:-}" "${wanted[@]}"
 if [[ -z ${LOAD_IMAGE:-} ]]; then
-    docker build --file e2e/compose/load.Dockerfile --build-arg BINARIES=source --tag lockstep-load:dev .
+    load=source
+    if [[ ${BINARIES:-} == prebuilt ]]; then
+        load=prebuilt
+        mkdir -p docker/prebuilt
+        strip --strip-debug -o docker/prebuilt/lockstep-drill "${PROGRAMS:?which directory holds the programs?}/lockstep-drill"
+    fi
+    docker build --file e2e/compose/load.Dockerfile --build-arg "BINARIES=$load" --tag lockstep-load:dev .
 fi
+earlier=()
+for commit in 7544b96 d300cc9 38f53c1 7f1a9c18; do
+    old=PROGRAMS_${commit^^}
+    for pair in node:lockstep-node cli:lockstepctl operator:lockstep-operator; do
+        [[ -n ${!old:-} && -x ${!old}/${pair#*:} ]] || continue
+        component=${pair%:*}
+        image=lockstep-$component:$commit
+        env BINARIES=prebuilt "LOCKSTEP_${component^^}_IMAGE=$image" docker/images "${!old}" "$component"
+        export "${component^^}_IMAGE_${commit^^}=$image"
+        earlier+=("$image")
+    done
+done
 export NODE_IMAGE=${NODE_IMAGE:-lockstep-node:dev} OPERATOR_IMAGE=${OPERATOR_IMAGE:-lockstep-operator:dev}
 export CLI_IMAGE=${CLI_IMAGE:-lockstep-cli:dev} LOAD_IMAGE=${LOAD_IMAGE:-lockstep-load:dev}
 export NEXT_IMAGE=lockstep-node:e2e-next
@@ -41,5 +60,10 @@ clean_up() {
 }
 trap clean_up EXIT
 create_kind_cluster "$name"
-kind load docker-image --name "$name" "$NODE_IMAGE" "$NEXT_IMAGE" "$OPERATOR_IMAGE" "$CLI_IMAGE" "$LOAD_IMAGE"
-e2e/kube/run "$@"
+kind load docker-image --name "$name" "$NODE_IMAGE" "$NEXT_IMAGE" "$OPERATOR_IMAGE" "$CLI_IMAGE" "$LOAD_IMAGE" "${earlier[@]}"
+# Pods reach this machine at the gateway of kind's network, unless the engine runs in a virtual machine.
+gateway=$(docker network inspect kind | jq --raw-output '[.[0].IPAM.Config[].Gateway | strings | select(contains("."))][0]')
+if ip -4 -oneline address | grep --fixed-strings " $gateway/" >/dev/null; then
+    export HOST_ADDRESS=$gateway
+fi
+DISPOSABLE=1 e2e/kube/run "$@"

@@ -166,8 +166,9 @@ restore_shares() { [[ -z ${shares_before:-} ]] || echo "$shares_before" >"$pod_s
 machine_of() { k get pod "$1" --output 'jsonpath={.spec.nodeName}'; }
 api_silent() { [[ $(kubectl get --raw /readyz) == ok ]] || echo 'not ready'; }
 
-# Servers on this machine, which the pods of `kube` reach at this address.
-host_address() { ip -4 -json address show cni0 | jq --raw-output '.[0].addr_info[0].local'; }
+# Servers on this machine, which pods reach at this address. For kind, e2e/kind.sh sets HOST_ADDRESS.
+host_address() { echo "${HOST_ADDRESS:-$(ip -4 -json address show cni0 | jq --raw-output '.[0].addr_info[0].local')}"; }
+pods_reach_host() { has_kube || [[ -n ${HOST_ADDRESS:-} ]]; }
 servers=()
 # start_server PORT COMMAND...
 start_server() {

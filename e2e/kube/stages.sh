@@ -27,8 +27,8 @@ readonly with_own_operators=(
 )
 # So does this one, and its twenty clusters would starve those of any other lane.
 readonly alone=idle
-# These need all of Kubernetes, or a quiet machine. The first five begin without Lockstep installed.
-readonly first_stage='example pages from_d300cc9 from_38f53c1 install create lock scale roll_image partition_gaps nearly_full isolated'
+# These need all of Kubernetes, or a quiet machine. The first six begin without Lockstep installed.
+readonly first_stage='example pages from_d300cc9 from_38f53c1 from_7f1a9c18 install create lock scale roll_image partition_gaps nearly_full isolated'
 readonly last_stage='partition zones releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
 
 run_stages() {
@@ -37,16 +37,45 @@ run_stages() {
     scenarios=($first_stage ${sharing_the_operator[*]} ${with_own_operators[*]} $alone $last_stage)
     # shellcheck disable=SC2086
     run_in_turn $first_stage
-    ensure_installed
-    run_lanes shared "${sharing_the_operator[@]}"
-    scale_operator 0
-    OWN_OPERATOR=1 run_lanes own "${with_own_operators[@]}"
-    OWN_OPERATOR=1 run_lanes alone "$alone"
-    scale_operator 1
+    run_shared_lanes
+    run_own_lanes "${with_own_operators[@]}"
     # shellcheck disable=SC2086
     run_in_turn $last_stage
     judge suite "$SECONDS" s "$suite_goal"
 }
+
+run_shared_lanes() {
+    ensure_installed
+    run_lanes shared "${sharing_the_operator[@]}"
+}
+# run_own_lanes LANE...
+run_own_lanes() {
+    ensure_installed
+    scale_operator 0
+    OWN_OPERATOR=1 run_lanes own "$@"
+    OWN_OPERATOR=1 run_lanes alone "$alone"
+    scale_operator 1
+}
+
+# run_stage NAME: one stage, without the scenarios that need the images of earlier releases.
+run_stage() {
+    local lanes
+    # shellcheck disable=SC2046,SC2086 # they are words
+    case $1 in
+    stage-first) run_in_turn $(without_releases "$first_stage") rbac ;;
+    stage-shared)
+        run_shared_lanes
+        run_in_turn rbac
+        ;;
+    stage-own)
+        mapfile -t lanes < <(without_releases "${with_own_operators[@]}")
+        run_own_lanes "${lanes[@]}"
+        run_in_turn rbac
+        ;;
+    stage-last) run_in_turn $last_stage ;;
+    esac
+}
+without_releases() { printf '%s\n' "$@" | sed -E 's/(from_[0-9a-f]+|stranded) //g'; }
 
 # run_lanes NAME LANE...: runs this script once for each lane, and adds up their counts.
 run_lanes() {

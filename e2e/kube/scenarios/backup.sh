@@ -22,7 +22,7 @@ completed() {
 none_completed() { [[ -n $(completed .metadata.name) ]] || echo none; }
 
 scenario_backup() {
-    if ! has_kube; then
+    if ! pods_reach_host; then
         skip 'backup: pods cannot reach a server on this machine'
         return
     fi

@@ -27,7 +27,7 @@ cache_unlike() {
 }
 
 scenario_redis() {
-    if ! has_kube; then
+    if ! pods_reach_host; then
         skip 'redis: pods cannot reach a server on this machine'
         return
     fi

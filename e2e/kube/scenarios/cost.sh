@@ -97,10 +97,6 @@ scenario_rbac() {
         skip 'rbac: no audit log can be read from here'
         return
     fi
-    if [[ -z $is_staged ]]; then
-        skip 'rbac: only a run of all scenarios uses every right'
-        return
-    fi
     local users=rbac.authorization.k8s.io/aggregate-to
     kubectl get clusterroles,roles --all-namespaces --selector "$operator_label,!$users-view,!$users-edit" --output json |
         jq --raw-output '.items[].rules[] | .apiGroups[] as $group | .resources[] as $resource | .verbs[]
@@ -113,6 +109,10 @@ scenario_rbac() {
     refusals
     check 'rbac: no wildcard' without_wildcard
     check "rbac: nothing is lacking$(paste --serial "$logs/forbidden")" test ! -s "$logs/forbidden"
+    if [[ -z $is_staged ]]; then
+        skip 'rbac: only a run of all scenarios shows which rights are unused'
+        return
+    fi
     comm -23 "$logs/held" "$logs/used" | while read -r group resource verb; do
         printf 'held and not used: %s %s %s%s\n' "$group" "$resource" "$verb" "$(why_held "$resource" "$verb")"
     done | tee "$logs/surplus"

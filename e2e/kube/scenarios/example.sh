@@ -7,6 +7,10 @@ scenario_example() {
         skip 'example: install.yaml needs Kubernetes 1.30'
         return
     fi
+    if ! pods_reach_host; then
+        skip 'example: HOST_ADDRESS names no address for its forwarded ports'
+        return
+    fi
     local here=default desk=$root/$logs/pages start
     prepare_desk
     start=$(now)
@@ -28,6 +32,11 @@ example_ports() {
     quietly command -v redis-cli || quietly apt-get install --yes redis-tools
     entry shop ca.crt >"$ca"
     url=$(entry shop REDIS_URL) sqs=$(entry shop AWS_ENDPOINT_URL_SQS) address=$(k get service demo --output 'jsonpath={.spec.clusterIP}')
+    # Nor does it reach the Services of kind.
+    if ! has_kube; then
+        address=$(host_address)
+        start_server "${sqs##*:}" kubectl --namespace default port-forward --address "$address" service/demo "${url##*:}" "${sqs##*:}"
+    fi
     check 'example: a Redis client counts on' \
         test "$(redis-cli --cacert "$ca" --no-auth-warning -u "${url%@*}@$address:${url##*:}" incr shipped)" = 2
     check 'example: an SQS client sends to its queue' grep --quiet '"MessageId"' <(

@@ -34,7 +34,9 @@ scenario_pages() {
 }
 
 # Whether the scenario installs where the manual says, which it does only on a Kubernetes of its own.
-follows_pages() { [[ ${scenario:-} == pages || ${scenario:-} == example ]] && has_kube && [[ $OPERATOR_IMAGE == lockstep-operator:dev ]]; }
+follows_pages() { [[ ${scenario:-} == pages || ${scenario:-} == example ]] && is_disposable && [[ $OPERATOR_IMAGE == lockstep-operator:dev ]]; }
+# e2e/kind.sh sets DISPOSABLE. `pages` also expands volumes, which kind cannot.
+is_disposable() { has_kube || [[ -n ${DISPOSABLE:-} && $scenario == example ]]; }
 clean_up_pages() {
     local here=default
     # Before the operator, or their finalizers would hold up the CRDs, and so every later scenario.
@@ -47,7 +49,7 @@ clean_up_pages() {
 }
 
 can_follow_pages() {
-    if ! has_kube || [[ ! -x $PLUGIN || $OPERATOR_IMAGE != lockstep-operator:dev ]]; then
+    if ! is_disposable || [[ ! -x $PLUGIN || $OPERATOR_IMAGE != lockstep-operator:dev ]]; then
         skip "$scenario: it needs the plugin, the images of make images, and a Kubernetes whose default namespace may be emptied"
         return 1
     fi

@@ -5,12 +5,19 @@ scenario_from_d300cc9() { upgrade_from d300cc9 2 "$OPERATOR_IMAGE_D300CC9" "$NOD
 scenario_from_38f53c1() {
     upgrade_from 38f53c1 3 "$OPERATOR_IMAGE_38F53C1" "$NODE_IMAGE_38F53C1" '"protocols":{"sqs":true,"redis":true}'
 }
+scenario_from_7f1a9c18() {
+    upgrade_from 7f1a9c18 4 "$OPERATOR_IMAGE_7F1A9C18" "$NODE_IMAGE_7F1A9C18" '"protocols":{"sqs":true,"redis":true}'
+}
+# The highest cluster version of this build.
+newest_version() { sed -n '/ const SUPPORTED:/,/};/s/.* max: ClusterVersion::V\([0-9]*\),/\1/p' libs/model/src/types/cluster_version.rs; }
 
 # upgrade_from COMMIT CLUSTER-VERSION OPERATOR-IMAGE NODE-IMAGE [JSON-OF-FIELDS]
 # The charts, the operator and the nodes of that release are upgraded as the manual says, rolled back before the cluster
 # version is raised, and upgraded again; all under load. It leaves this build installed.
 upgrade_from() {
-    local commit=$1 version=$2 old_operator=$3 old=$4 before objects
+    local commit=$1 version=$2 old_operator=$3 old=$4 before objects newest available=null
+    newest=$(newest_version)
+    ((newest == version)) || available=$newest
     if [[ -z $old || -z $old_operator ]]; then
         skip "$scenario: NODE_IMAGE_${commit^^} and OPERATOR_IMAGE_${commit^^} name no images of that release"
         return
@@ -33,25 +40,27 @@ upgrade_from() {
     helm upgrade "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
     patch_cluster aged '{"upgrade":{"holdClusterVersion":true}}'
     move_release "$NODE_IMAGE" held upgrade
-    check "$commit: the version is held" versions_are aged "$version 4"
+    check "$commit: the version is held" versions_are aged "$version $available"
     check "$commit: the chart's objects keep their names" test -z "$(comm -23 <(echo "$objects") <(chart_objects))"
     move_release "$old" back helm rollback "$release" -n "$operator_namespace" --wait --timeout 120s
     check "$commit: its operator is back" test "$(operator_image)" = "$old_operator"
     check "$commit: the first token and CA work after the rollback" use_first_credentials
     upgrade
     patch_cluster aged '{"upgrade":null}'
-    check "$commit: the version is raised after the roll" versions_are aged '4 null'
-    check "$commit: an event says so" await 30 'there is an event' no_event ClusterVersionRaised
+    check "$commit: the version is $newest after the roll" versions_are aged "$newest null"
+    ((newest == version)) || check "$commit: an event says so" await 30 'there is an event' no_event ClusterVersionRaised
     await "$change_limit" 'aged is as wanted' unsettled aged 3
     check "$commit: no volume goes, no node leaves" same_kept aged "$before"
     check "$commit: its SyncQueue is kept" becomes syncqueue/aged AsWanted
     check "$commit: with its message" grep PRETTY_NAME <(cli aged queue consume aged --count 1 --wait 20s)
     check "$commit: so is a FIFO queue with the old default of partitions" becomes syncqueue/aged.fifo AsWanted
     check "$commit: the first token and CA work after the upgrade" use_first_credentials
-    before=$(belongings aged)
-    patch_cluster aged "{\"image\":\"$old\"}"
-    check "$commit: a rollback is refused" await 60 'it is' unlike aged Degraded 'True IncompatibleImage *version 4*'
-    check "$commit: no pod was touched" unchanged aged "$before"
+    if ((newest > version)); then
+        before=$(belongings aged)
+        patch_cluster aged "{\"image\":\"$old\"}"
+        check "$commit: a rollback is refused" await 60 'it is' unlike aged Degraded "True IncompatibleImage *version $newest*"
+        check "$commit: no pod was touched" unchanged aged "$before"
+    fi
     check "$commit: no violations, no lost sessions" end_load
     recreate_pod aged-1
     check "$commit: a deleted pod comes back with the new image" images_are aged "$NODE_IMAGE"
@@ -142,7 +151,7 @@ stop_and_upgrade() {
     patch_cluster "$cluster" '{"upgrade":{"allowFullStop":true}}'
     await 60 'the full stop begins' field "$cluster" 'select(.status.currentNodes != 0 and .status.clusterVersion == 1) | .status.phase'
     quietly operators_delete --grace-period 0 --force
-    check "$cluster: it reaches version 4" versions_are "$cluster" '4 null'
+    check "$cluster: it reaches the newest version" versions_are "$cluster" "$(newest_version) null"
     await "$change_limit" "$cluster is as wanted" unsettled "$cluster" 3
     figure "${cluster}_full_stop_to_settled" "$(since "$start")" s
     check "$cluster: every pod has the new image" images_are "$cluster" "$NODE_IMAGE"
