@@ -1,4 +1,4 @@
-# Lockstep's entry points. `make` alone lists them.
+# Lockstep's entry points. `make` alone lists the main ones, and `make help-all` all of them.
 #
 # RocksDB comes from .ci/rocksdb, which takes a few minutes; a plain `cargo build` compiles it in its own, much slower way.
 
@@ -8,11 +8,20 @@ SHELL := bash
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
 
+# These targets make what users get, or measure it. All others share one build with debug assertions, the profile
+# `checked` of Cargo.toml. ASSERTIONS=0 or 1 chooses otherwise: make drill NAME=kill ASSERTIONS=0
+OPTIMIZED := build operator install images push dist kind-up compose-up bench% loadtest loadtest-ui check-model fuzz
+ifneq ($(and $(filter undefined,$(origin ASSERTIONS)),$(filter $(OPTIMIZED),$(MAKECMDGOALS)),$(filter test% e2e% drill,$(MAKECMDGOALS))),)
+$(warning these targets usually have different builds, and all get the optimized one: add ASSERTIONS=1 for debug assertions)
+endif
+ASSERTIONS ?= $(if $(filter $(OPTIMIZED),$(MAKECMDGOALS)),0,1)
+
 # Outside of the repository, so that several clones share it.
 CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(HOME)/.cache/lockstep/target)
 # An installed RocksDB that is linked instead: ROCKSDB=/usr/local. In a directory of its own, because cargo
 # would compile everything again after each change between the two.
 ROCKSDB =
+BUILD_ROCKSDB := .ci/rocksdb $(if $(filter 1,$(ASSERTIONS)),--light)
 ifneq ($(ROCKSDB),)
 override CARGO_TARGET_DIR := $(patsubst %-installed,%,$(CARGO_TARGET_DIR))-installed
 export ROCKSDB_LIB_DIR := $(ROCKSDB)/lib
@@ -20,7 +29,7 @@ export ROCKSDB_INCLUDE_DIR := $(ROCKSDB)/include
 export RUSTFLAGS := -C link-arg=-Wl,-rpath,$(ROCKSDB)/lib
 else
 # Empty if the command line, the environment or cargo's configuration has chosen a RocksDB.
-OWN_ROCKSDB := $(shell ROCKSDB_LIB_DIR='$(ROCKSDB_LIB_DIR)' ROCKSDB_COMPILE='$(ROCKSDB_COMPILE)' .ci/rocksdb --used)
+OWN_ROCKSDB := $(shell ROCKSDB_LIB_DIR='$(ROCKSDB_LIB_DIR)' ROCKSDB_COMPILE='$(ROCKSDB_COMPILE)' $(BUILD_ROCKSDB) --used)
 endif
 ifneq ($(OWN_ROCKSDB),)
 export ROCKSDB_LIB_DIR := $(OWN_ROCKSDB)
@@ -29,13 +38,6 @@ endif
 export CARGO_TARGET_DIR
 export PATH := $(shell .ci/setup.sh --tools):$(PATH):$(HOME)/.cargo/bin
 
-# These targets make what users get, or measure it. All others share one build with debug assertions, the profile
-# `checked` of Cargo.toml. ASSERTIONS=0 or 1 chooses otherwise: make drill NAME=kill ASSERTIONS=0
-OPTIMIZED := build operator install images push dist kind-up compose-up bench% loadtest loadtest-ui check-model fuzz
-ifneq ($(and $(filter undefined,$(origin ASSERTIONS)),$(filter $(OPTIMIZED),$(MAKECMDGOALS)),$(filter test% e2e% drill,$(MAKECMDGOALS))),)
-$(warning these targets usually have different builds, and all get the optimized one: add ASSERTIONS=1 for debug assertions)
-endif
-ASSERTIONS ?= $(if $(filter $(OPTIMIZED),$(MAKECMDGOALS)),0,1)
 # The simulation replaces functions of glibc.
 UNSUPPORTED := $(if $(shell getconf GNU_LIBC_VERSION 2>/dev/null),,--exclude lockstep-sim)
 ifeq ($(ASSERTIONS),1)
@@ -48,6 +50,10 @@ PROFILE := release
 PACKAGES := --workspace --exclude lockstep-sim
 endif
 BIN := $(CARGO_TARGET_DIR)/$(PROFILE)
+# `make test` does not compile the programs that it does not run. It names the features that only they turn on, or it
+# could not share its dependencies with the other targets.
+QUICK_PACKAGES := $(PACKAGES) --exclude lockstep-check --exclude lockstep-drill-cli --features serde/rc \
+	$(if $(filter lockstep-sim,$(PACKAGES)),,--exclude lockstep-sim --features rustix/use-libc)
 # With the same packages and an example, cargo always chooses the same features, and compiles no dependency twice.
 ONLY := cargo build --profile $(PROFILE) --locked $(PACKAGES) --example fuzz_codecs
 
@@ -61,6 +67,8 @@ PREFIX = $(HOME)/.local
 
 # For the targets that say so: make run ARGS=--check
 ARGS =
+# Which parts of `make ci` or `make ci-full`.
+PARTS =
 # Which drill.
 NAME =
 # How long `make fuzz` goes on.
@@ -75,22 +83,30 @@ WITH_PROMETHEUS := LOCKSTEP_PROMETHEUS="$$(e2e/bench/peer prometheus '$(PEERS)')
 
 # How many nodes `make compose-scale` leaves.
 N =
-# Where images and `dist` get their programs from: `source` compiles them fully optimized, `prebuilt` takes those of `build`.
-BINARIES := $(or $(BINARIES),source)
+# Where images and `dist` get their programs from: `source` compiles them fully optimized, `light` with little
+# optimization, and `prebuilt` takes those of `build`. `compose-up` and `kind-up` default to `light`, the others to `source`.
+BINARIES ?=
 export BINARIES
 
 .PHONY: chromium fault-tools help setup rocksdb nextest node-modules build run test test-console test-python e2e e2e-compose e2e-kube operator install test-operator check-model test-check gen-crds bench-locks bench-queue bench-cache bench-redis bench-state drill drill-name fuzz gen fmt fmt-check lint deny \
 	images compose-up compose-down compose-scale ci clean
 
-help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+MAIN_TARGETS := run test test-all lint fmt build install compose-up kind-up push clean help-all
+DESCRIBE := awk -F ':.*\#\# ' '/^[a-z0-9-]+:.*\#\# / { printf "  make %-19s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+
+.PHONY: help-all
+help: ## List the main targets
+	@for target in $(MAIN_TARGETS); do $(DESCRIBE) | grep "^  make $$target "; done
+
+help-all: ## List all targets
+	@$(DESCRIBE) | sort
 
 setup: ## Install what the build needs, or say what is missing
 	@.ci/setup.sh
 	@.ci/share-build '$(CARGO_TARGET_DIR)'
 
 rocksdb: setup
-	@$(if $(OWN_ROCKSDB),.ci/rocksdb)
+	@$(if $(OWN_ROCKSDB),$(BUILD_ROCKSDB))
 
 nextest: setup
 	@.ci/setup.sh nextest
@@ -104,7 +120,7 @@ run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: th
 	@'$(BIN)/lockstep-demo' $(ARGS)
 
 # One call, so that everything is announced before anything is installed.
-.PHONY: test-tools test-programs
+.PHONY: test-tools test-programs test-all test-rest test-model
 test-tools:
 	@.ci/setup.sh build nextest python node go chromium faults test-packages
 
@@ -113,13 +129,25 @@ test-programs: rocksdb
 	$(ONLY) --bins --examples --tests
 
 ifeq ($(ARGS),)
-test: test-tools python-client node-modules typescript-example port-clients test-programs ## Run the test suites (ARGS="-- NAME": Rust's whose names contain NAME)
-	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
+test: rocksdb nextest ## Run the crates' own tests and twenty on real nodes (ARGS="-- NAME": any Rust test whose name contains NAME)
+	cargo build --profile $(PROFILE) --locked $(QUICK_PACKAGES) --bin lockstep-node --tests
+	@.ci/quick-tests $(PROFILE) $(QUICK_PACKAGES)
 else
 test: rocksdb nextest python-environment
 	$(ONLY) --bins --examples $(if $(filter --test --lib --doc,$(ARGS)),,--tests)
 	@$(WITH_REDIS) $(SUITES) $(if $(filter --doc,$(ARGS)),doctests $(filter-out --doc,$(ARGS)),workspace $(ARGS))
 endif
+
+test-all test-rest: test-tools python-client node-modules typescript-example port-clients test-programs
+
+test-all: ## Run all test suites; installs Go, Chromium and more, and some tests need root
+	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
+
+test-rest: ## Run the suites and tests of `test-all` that `test` leaves out
+	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES) --rest
+
+test-model: setup ## Test the model with all of its random cases
+	cargo test --profile $(PROFILE) --locked --package lockstep-model $(ARGS)
 
 .PHONY: coverage
 coverage: rocksdb nextest ## Run Rust's tests, and say which share of each crate's lines ran
@@ -280,10 +308,12 @@ check-model: setup ## Explore every order of events in small clusters, about 8 m
 	$(ONLY) --bin lockstep-check
 	@'$(BIN)/lockstep-check' $(ARGS)
 
-.PHONY: simulate
-simulate: rocksdb ## Run whole clusters in a deterministic simulation for a minute (ARGS="--seed 7", ARGS="--seconds 600")
+.PHONY: simulator simulate
+simulator: rocksdb
 	@[ -z '$(filter lockstep-sim,$(PACKAGES))' ] || { echo 'the simulation needs Linux with glibc, and ASSERTIONS=1'; exit 2; }
 	$(ONLY) --bin lockstep-sim
+
+simulate: simulator ## Run whole clusters in a deterministic simulation for a minute (ARGS="--seed 7", ARGS="--seconds 600")
 	@'$(BIN)/lockstep-sim' $(ARGS)
 
 test-check: rocksdb nextest python-environment ## Test the model check, which includes its quick run
@@ -305,18 +335,18 @@ kube-tools:
 e2e-kube: kube-tools build operator ## Run the scenarios on $KUBECONFIG, or else on kind (ARGS="install create")
 	@e2e/kube/local '$(BIN)' '$(BIN)/lockstep-operator' $(ARGS)
 
-images: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the container images (BINARIES=prebuilt: with the programs of `build` and `operator`, if glibc is 2.36 or older)
+images: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the container images (BINARIES=light: sooner, with slower programs; BINARIES=prebuilt: with the programs of `build` and `operator`, if glibc is 2.36 or older)
 	@docker/images '$(BIN)'
 
 .PHONY: push kind-up
-push: $(if $(and $(REGISTRY),$(filter prebuilt,$(BINARIES))),build operator) ## Build and push the images, and say how to install them: REGISTRY=registry.example.com/team (TAG=mine)
+push: $(if $(and $(REGISTRY),$(filter prebuilt,$(BINARIES))),build operator) ## Build and push the images, and say how to install them: REGISTRY=registry.example.com/team (TAG=mine, BINARIES=light)
 	@docker/push '$(BIN)'
 
 kind-up: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the images, and start the operator and the example on kind
 	@docker/kind-up '$(BIN)'
 
 compose-up: $(if $(filter prebuilt,$(BINARIES)),build) ## Start a cluster of three nodes in containers
-	@docker/images '$(BIN)' node cli
+	@BINARIES='$(or $(BINARIES),light)' docker/images '$(BIN)' node cli
 	@docker/up
 
 compose-down: ## Stop it; its data stays
@@ -395,7 +425,7 @@ fmt-check: ## Fail if the Rust code is not formatted
 	cargo fmt --all --check
 
 .PHONY: lint-rust lint-python lint-go lint-js lint-shell
-lint: lint-rust lint-python lint-go lint-js lint-shell ## Run all of the following lints
+lint: lint-rust lint-python lint-go lint-js lint-shell ## Run the lints of all languages
 
 # In a directory of its own, so that it holds up no build.
 lint-rust: rocksdb fmt-check ## Run rustfmt and clippy
@@ -419,9 +449,12 @@ lint-shell: ## Run shellcheck on new shell scripts
 	@.ci/setup.sh shellcheck
 	.ci/new-files shell | xargs shellcheck --external-sources --shell bash
 
-.PHONY: test-install dist
+.PHONY: test-install test-oldest-rust ci-full dist
 test-install: rocksdb ## Check `cargo install --git` of the CLI and the node, and `cargo package` of the SDK
 	@.ci/try-install
+
+test-oldest-rust: rocksdb ## Build the programs with the oldest Rust that Cargo.toml promises
+	@.ci/oldest-rust
 
 dist: setup $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel go charts": these)
 	@.ci/dist '$(BIN)' $(ARGS)
@@ -430,9 +463,12 @@ deny: ## Check dependencies' licences, duplicates and sources (ARGS=advisories: 
 	@.ci/setup.sh deny
 	cargo deny --locked check $(or $(ARGS),bans licenses sources)
 
-ci: ## Run everything that has to pass before a change lands
-	@.ci/run
+ci: ## Run everything that has to pass before a change lands (PARTS="tests lints": these)
+	@.ci/run $(PARTS)
+
+ci-full: ## Run all other checks, which takes hours (PARTS="model compose": these, each in under an hour)
+	@.ci/run $(or $(PARTS),full)
 
 clean: ## Remove everything that was built, RocksDB included, and the demo's data
 	cargo clean
-	rm -rf data dist "$$(.ci/rocksdb --dir)"
+	rm -rf data dist "$$(.ci/rocksdb --dir)" "$$(.ci/rocksdb --light --dir)"

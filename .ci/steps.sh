@@ -3,8 +3,8 @@
 #
 # Invariant: a test that did not run is a failure, unless its step names it in a line `SKIPPED ...` that .ci/skips.txt has.
 
-# Seconds after which a step is stopped and fails, as do all that have not run.
-readonly LIMIT=${CI_LIMIT:-5220}
+# Seconds after which a step is stopped and fails, as do all that have not run. `make ci-full` renews it for each part.
+LIMIT=${CI_LIMIT:-5220}
 # How long a step that is out of time may take to stop the processes that it started.
 readonly GRACE=60
 readonly SKIPS=${BASH_SOURCE[0]%/*}/skips.txt
@@ -73,7 +73,7 @@ record() {
         f=$((f + s - listed)) s=$listed
     fi
     passed=$((passed + p)) failed=$((failed + f)) skipped=$((skipped + s))
-    summary+=$(printf '%-11s %5d s  passed: %d, failed: %d, skipped: %d' "$name" "$3" "$p" "$f" "$s")$'\n'
+    summary+=$(printf '%-17s %5d s  passed: %d, failed: %d, skipped: %d' "$name" "$3" "$p" "$f" "$s")$'\n'
     ((f == 0)) || reasons+=$'\n'"=== $name failed"$'\n'$(excerpt "$log")$'\n'
 }
 
@@ -102,6 +102,14 @@ finish() {
     ((code != 124)) || echo "FAILED: out of time: this step had ${limit_of[$name]} s of the run's $LIMIT" | tee -a "$logs/$name"
     # A step in the background may have ended long ago, when it last wrote.
     record "$name" "$code" "$(($(stat --format %Y "$logs/$name") - started - ${began_at[$name]}))"
+}
+
+# Finishes the steps that still run in the background.
+finish_all() {
+    local name
+    for name in "${!job_of[@]}"; do
+        finish "$name"
+    done
 }
 
 # step NAME COMMAND...

@@ -1,7 +1,8 @@
 """Runs test suites side by side, and ends with one line that counts all their tests.
 
-Usage: suites.py [SUITE [ARGUMENT...]]. Without a suite it runs all; arguments go to the suite's test runner. The
-Makefile calls it, after building the programs and installing the tools.
+Usage: suites.py [--rest | SUITE [ARGUMENT...]]. Without a suite it runs all, and with --rest those tests that
+.ci/quick-tests leaves out. Arguments go to the suite's test runner. The Makefile calls it, after building the programs
+and installing the tools.
 
 Invariant: a test that did not run is never counted as passed, and a suite that fails counts at least one failure.
 """
@@ -40,6 +41,9 @@ LANES = (
     ("go", "loadtest", "monitoring", "interfaces", "ci", "sqs"),
     ("check", "operator", "doctests"),
 )
+REST_LANES = (("rest", "redis"), *LANES[1:-1], ("check",))
+# With the profile `quick`, this selects the Rust tests that neither `make test` nor the suite `check` runs.
+REST = ("--ignore-default-filter", "--filterset", "not (default() | package(lockstep-check))")
 
 
 @dataclass(frozen=True)
@@ -124,6 +128,7 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
     doctests = ["cargo", "test", *cargo_flags("--profile"), "--doc", "--no-fail-fast"]
     return {
         "workspace": lambda: nextest("default" if arguments else "workspace", arguments),
+        "rest": lambda: nextest("quick", [*REST, *arguments]),
         "operator": lambda: nextest("operator", arguments),
         "check": lambda: nextest("check", arguments),
         "doctests": lambda: Suite([*doctests, *arguments]),
@@ -264,12 +269,14 @@ def main(arguments: Sequence[str]) -> int:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, lambda *_: stop.set())
 
+    plan = {(): LANES, ("--rest",): REST_LANES}.get(tuple(arguments), (arguments[:1],))
+
     def run_lane(lane: Sequence[str]) -> dict[str, Results]:
-        is_background = lane is LANES[-1]
+        is_background = len(plan) > 1 and lane is plan[-1]
         return {name: run(name, arguments[1:], stop, is_background=is_background) for name in lane if not stop.is_set()}
 
-    with ThreadPoolExecutor(len(LANES)) as pool:
-        lanes = list(pool.map(run_lane, [arguments[:1]] if arguments else LANES))
+    with ThreadPoolExecutor(len(plan)) as pool:
+        lanes = list(pool.map(run_lane, plan))
     total = Results(failed=["interrupted"] if stop.is_set() else [])
     say("")
     for name, results in (suite for lane in lanes for suite in lane.items()):

@@ -23,6 +23,7 @@ def run(steps, limit=60):
         ("step a true; step b echo '3 passed, 0 failed, 0 skipped'", (0, "4 passed, 0 failed, 0 skipped")),
         ("step a false; step b true", (1, "1 passed, 1 failed, 0 skipped")),
         ("begin a false; step b true; finish a", (1, "1 passed, 1 failed, 0 skipped")),
+        ("begin a false; begin b true; finish_all", (1, "1 passed, 1 failed, 0 skipped")),
         ("step a echo '0 passed, 0 failed, 0 skipped'", (1, "0 passed, 1 failed, 0 skipped")),
         (f"step a printf '{LISTED}\\n2 passed, 0 failed, 1 skipped\\n'", (0, "2 passed, 0 failed, 1 skipped")),
         (f"step a printf '{LISTED}\\n2 passed, 0 failed, 2 skipped\\n'", (1, "2 passed, 1 failed, 1 skipped")),

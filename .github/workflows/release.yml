@@ -1,5 +1,5 @@
-# A tag such as v0.3.0 runs CI, makes the files of `make dist` for amd64 and arm64, and publishes them: images and charts
-# under ghcr.io/OWNER/REPOSITORY, and all files as a release.
+# A tag such as v0.3.0 runs CI and the nightly checks, makes the files of `make dist` for amd64 and arm64, and publishes
+# them: images and charts under ghcr.io/OWNER/REPOSITORY, and all files as a release.
 name: Release
 on:
   push:
@@ -11,6 +11,9 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+
+  ci-full:
+    uses: ./.github/workflows/nightly.yml
 
   dist:
     strategy:
@@ -42,7 +45,7 @@ jobs:
             !dist/SHA256SUMS
 
   publish:
-    needs: [ci, dist]
+    needs: [ci, ci-full, dist]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

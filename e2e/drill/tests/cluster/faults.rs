@@ -1,11 +1,12 @@
-//! Short drills: each fault once or twice, under a load whose history is judged.
+//! Short drills: each fault once or twice, under a load whose history is judged. What a drill of
+//! `make e2e` checks is not repeated here.
 
 use anyhow::ensure;
 use lockstep_drill::{
     checker::Expectations,
     drill::{
         CacheFault, CachePolicy, Cut, DrillOptions, Exercise, Going, MinorityRequest, Outcome,
-        cache, descriptors, kill, pause, removed_voter,
+        cache, descriptors, kill,
     },
 };
 use lockstep_harness::cluster::ClusterOptions;
@@ -31,11 +32,6 @@ fn clean(outcome: &Outcome) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kill9_under_load() -> anyhow::Result<()> {
-    clean(&kill(options(3), ClusterOptions::new("test-kill9")).await?)
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn kill9_of_the_only_lock_leader() -> anyhow::Result<()> {
     let cluster = ClusterOptions::new("test-kill9-default").with_lock_shards(0);
     clean(&kill(options(1), cluster).await?)
@@ -56,20 +52,9 @@ async fn a_handover_loses_no_back_local_write() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_longer_than_an_election() -> anyhow::Result<()> {
-    clean(&pause(options(2), ClusterOptions::new("test-pause")).await?)
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn more_silent_connections_than_open_files() -> anyhow::Result<()> {
     let cluster = ClusterOptions::new("test-descriptors");
     clean(&descriptors(options(1), cluster).await?)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_removed_voter_that_comes_back_elects_nobody_of_old() -> anyhow::Result<()> {
-    let cluster = ClusterOptions::new("test-removed-voter");
-    clean(&removed_voter(options(1), cluster).await?)
 }
 
 /// The leader of a shard is cut off in every way. The others must elect, the minority must refuse,

@@ -10,7 +10,7 @@ use proptest::{
     test_runner::{Config, RngAlgorithm, TestCaseResult, TestRng, TestRunner},
 };
 
-/// Checks a property on `cases` random values.
+/// Checks a property on `cases` random values, or on a fifth of them with `FEWER_CASES`, which `make test` sets.
 pub(crate) fn check<S: Strategy>(
     cases: u32,
     strategy: &S,
@@ -24,6 +24,10 @@ pub(crate) fn check<S: Strategy>(
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
+    let cases = match env::var_os("FEWER_CASES") {
+        Some(_) => cases.div_ceil(5),
+        None => cases,
+    };
     let config = Config {
         cases,
         failure_persistence: None,
