@@ -6,7 +6,7 @@ metadata:
 spec:
   nodes: 5
   replicationFactor: 3
-  shards: 16
+  shards: 5
   image: registry.example.com/lockstep-node:0.4.0
   storage:
     size: 50Gi
