@@ -43,7 +43,7 @@ jobs:
           restore-keys: |
             ${{ env.CACHE }}-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.ci/rocksdb') }}-
             ${{ env.CACHE }}-${{ env.RUSTUP_TOOLCHAIN }}-
-      # The scenarios' verdicts on `health` and on rollbacks need Helm 4.
+      # The scenario `health` needs Helm 4.
       - if: env.ON_HOST == 'true'
         uses: azure/setup-helm@v4
         with:
