@@ -23,8 +23,6 @@ scenario_example() {
     example_ports
     follow 'Remove it'
     check 'example: nothing is left' await 90 'all is gone' k get pods,pvc,secrets --output name
-    # Helm refuses to install over the objects of install.yaml.
-    clean_up_pages
 }
 documented_output() { awk '/^```/ { inside = /text/ && !blocks++; next } inside' docs/start/kubernetes.md; }
 
