@@ -34,6 +34,7 @@ pub mod effect;
 mod expire;
 pub mod export;
 mod failure;
+mod former_ids;
 pub mod id;
 mod import;
 mod index;
@@ -174,6 +175,7 @@ impl Queues {
                 Ok(self.close_producer(queue, producer))
             }
             QueueCommand::InOrder(command, after) => self.in_order(*command, after),
+            QueueCommand::WithFormerIds(command, ids) => self.with_former_ids(*command, ids),
             QueueCommand::Attach { partition, consumer, received } => self.attach(partition, consumer, received),
             QueueCommand::Detach { partition, consumer } => self.detach(partition, consumer),
             QueueCommand::Offer { partition, offers } => {

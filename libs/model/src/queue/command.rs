@@ -21,7 +21,7 @@ use crate::types::{
     body::Body,
     cluster_version::ClusterVersion,
     id::{Millis, Timestamp},
-    properties::{V2, V3, V4, properties},
+    properties::{V2, V3, V4, V5, properties},
 };
 
 /// Most messages in one command: bounds the work of one step, and what one answer says.
@@ -81,6 +81,9 @@ pub enum QueueCommand {
     /// number is stored or answered: the last of a request that was sent before, without waiting for its answer.
     /// Never nested.
     InOrder(Box<Self>, Option<ProducerSequence>),
+    /// A [`Self::Publish`], perhaps within [`Self::InOrder`], with the id under which an earlier cluster version stored
+    /// each of its messages. A message whose former id is still remembered is a duplicate.
+    WithFormerIds(Box<Self>, Vec<Option<MessageId>>),
     /// A consumer comes, for the first time or again: it is sent what it has leased and not received.
     Attach {
         /// The partition.
@@ -265,6 +268,8 @@ properties!(QueueCommand, {
     OpenProducer { .. }               => V2,   false, true,      None, 0;
     CloseProducer { .. }              => V3,   false, true,      None, 0;
     InOrder(inner, _)                 => V3,   inner.grows(), inner.repeatable(), None, inner.weight();
+    WithFormerIds(inner, ids) =>
+        V5, inner.grows(), inner.repeatable(), None, inner.weight() + ids.iter().flatten().map(|id| id.as_str().len()).sum::<usize>();
     Attach { .. }                     => V2,   false, true,      None, 0;
     Detach { .. }                     => V2,   false, true,      None, 0;
     Offer { offers, .. }              => V2,   false, true,      None, offers.len() * EACH;
@@ -298,11 +303,11 @@ impl QueueCommand {
         Self::InOrder(Box::new(self), after)
     }
 
-    /// The command inside [`Self::InOrder`], or else this one.
+    /// The command inside [`Self::InOrder`] and [`Self::WithFormerIds`], or else this one.
     #[must_use]
     pub const fn unwrapped(&self) -> &Self {
-        if let Self::InOrder(command, _) = self {
-            return command;
+        if let Self::InOrder(command, _) | Self::WithFormerIds(command, _) = self {
+            return command.unwrapped();
         }
         self
     }
@@ -317,6 +322,7 @@ impl QueueCommand {
             | Self::OpenProducer { .. }
             | Self::CloseProducer { .. }
             | Self::InOrder(..)
+            | Self::WithFormerIds(..)
             | Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Offer { .. }

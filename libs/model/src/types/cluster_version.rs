@@ -19,8 +19,10 @@ impl ClusterVersion {
     pub const V2: Self = Self(2);
     /// Release 0.2.0: the meta shard and every data directory record the version. Its formats are frozen.
     pub const V3: Self = Self(3);
-    /// Release 0.3.0: new formats and commands belong here.
+    /// Release 0.3.0. Its formats are frozen.
     pub const V4: Self = Self(4);
+    /// Release 0.4.0: new formats, commands and rules of applying belong here.
+    pub const V5: Self = Self(5);
 }
 
 impl fmt::Display for ClusterVersion {
@@ -42,7 +44,7 @@ impl VersionRange {
     /// Those of this build.
     pub const SUPPORTED: Self = Self {
         min: ClusterVersion::V2,
-        max: ClusterVersion::V4,
+        max: ClusterVersion::V5,
     };
     /// Those of a node that reports none.
     pub const UNREPORTED: Self = Self {

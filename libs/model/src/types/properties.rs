@@ -10,6 +10,8 @@ pub(crate) const V2: ClusterVersion = ClusterVersion::V2;
 pub(crate) const V3: ClusterVersion = ClusterVersion::V3;
 /// Short for a table's first column.
 pub(crate) const V4: ClusterVersion = ClusterVersion::V4;
+/// Short for a table's first column.
+pub(crate) const V5: ClusterVersion = ClusterVersion::V5;
 
 /// Makes a method of each column, so that asking for one property computes no other. A row is a variant's pattern, and
 /// then what `min_cluster_version`, `grows`, `repeatable`, `waits` and `weight` return for it.

@@ -213,7 +213,9 @@ impl Naive {
                 }
                 Ok(QueueReply::Done)
             }
-            QueueCommand::InOrder(..) => panic!("histories have none: see the rules"),
+            QueueCommand::InOrder(..) | QueueCommand::WithFormerIds(..) => {
+                panic!("histories have none: see the rules")
+            }
             QueueCommand::OpenProducer {
                 partition,
                 producer,

@@ -19,7 +19,9 @@ use lockstep_model::{
     queue::{
         Published,
         command::{MAX_MESSAGES, NewMessage, Numbering},
-        id::{PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence},
+        id::{
+            MessageId, PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence,
+        },
         route::{partition_of_id, partition_of_producer},
     },
 };
@@ -71,6 +73,8 @@ struct Incoming {
     /// Its place in the request.
     place: usize,
     message: NewMessage,
+    /// The id under which an earlier cluster version stored it, if that is another.
+    former_id: Option<MessageId>,
     body: Bytes,
     /// Bytes of its data, without the envelope.
     length: u32,
@@ -301,14 +305,14 @@ impl Publisher {
         let partitions = queue.record.definition.partitions;
         let mut anywhere = None;
         let mut groups: BTreeMap<_, Vec<Incoming>> = BTreeMap::new();
-        // Before version 4, a retry at an older node would have another id.
         let scopes_ids = sqs::is_fifo(queue.record.name.as_str())
-            && sqs::deduplicates_by_group(&queue.record.definition)
-            && router.directory().version() >= ClusterVersion::V4;
+            && sqs::deduplicates_by_group(&queue.record.definition);
+        let version = router.directory().version();
         let mut room = messages.len();
         for mut incoming in messages {
-            if scopes_ids {
-                sqs::scope_id(&mut incoming.message);
+            // A message comes here again if its queue was deleted and created anew.
+            if let Some(id) = incoming.former_id.take() {
+                incoming.message.id = Some(id);
             }
             let NewMessage {
                 key, id, number, ..
@@ -319,6 +323,11 @@ impl Publisher {
                 (None, None, Some(producer)) => partition_of_producer(producer.id, partitions),
                 (None, None, None) => *anywhere.get_or_insert_with(|| self.anywhere(router, queue)),
             };
+            // After the partition is chosen, so that an id leads to the same one in every cluster version.
+            if scopes_ids {
+                let former = sqs::scope_id(&mut incoming.message, version);
+                incoming.former_id = former.filter(|_| version >= ClusterVersion::V5);
+            }
             // Most requests go to one partition.
             let group = groups
                 .entry(partition)
@@ -370,7 +379,11 @@ impl Publisher {
                 producer: numbering,
                 messages: group.iter().map(|one| one.message.clone()).collect(),
             };
-            let command = command.in_order(router.directory().version(), after);
+            let mut command = command.in_order(router.directory().version(), after);
+            if group.iter().any(|one| one.former_id.is_some()) {
+                let ids = group.iter().map(|one| one.former_id.clone());
+                command = QueueCommand::WithFormerIds(Box::new(command), ids.collect());
+            }
             let bodies = group.iter().map(|one| one.body.clone()).collect();
             let stored = router.store(shard, command.into(), bodies);
             let reply = stored.await?;
@@ -449,6 +462,7 @@ fn read(
         all.push(Incoming {
             place,
             message,
+            former_id: None,
             body: bytes,
             length,
         });

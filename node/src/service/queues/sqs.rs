@@ -3,7 +3,7 @@
 //! Invariant: a queue's delay and deduplication by content are not among them. They apply only to what SQS clients send or move.
 
 use lockstep_model::{
-    Millis,
+    ClusterVersion, Millis,
     queue::{Definition, command::NewMessage, id::MessageId},
 };
 use lockstep_proto::queue::v1 as pb;
@@ -69,16 +69,24 @@ pub fn group_prefix(group: &str) -> String {
     format!("{:016x} ", xxh3_64(group.as_bytes()))
 }
 
-/// Confines a message's id to its group, unless the SQS port has done so.
-pub(super) fn scope_id(message: &mut NewMessage) {
-    let (Some(key), Some(id)) = (&message.key, &message.id) else {
-        return;
+/// Confines a message's id to its group, unless the SQS port has done so. Returns the id that it had, if that has changed.
+///
+/// From cluster version 5 on, messages without a key are a group too. An id without a prefix is then always one from
+/// before the upgrade, so looking it up mistakes no new message for another.
+pub(super) fn scope_id(message: &mut NewMessage, version: ClusterVersion) -> Option<MessageId> {
+    let group = match &message.key {
+        Some(key) if version >= ClusterVersion::V4 => key.as_str(),
+        None if version >= ClusterVersion::V5 => "",
+        // A retry at an older node would have another id.
+        Some(_) | None => return None,
     };
-    let (prefix, id) = (group_prefix(key.as_str()), id.as_str());
-    if !id.starts_with(&prefix) {
-        let scoped = |id: &str| MessageId::new(&format!("{prefix}{id}")).ok();
-        message.id = scoped(id).or_else(|| scoped(&hex::encode(digest(&SHA256, id.as_bytes()))));
+    let (prefix, id) = (group_prefix(group), message.id.as_ref()?.as_str());
+    if id.starts_with(&prefix) {
+        return None;
     }
+    let scoped = |id: &str| MessageId::new(&format!("{prefix}{id}")).ok();
+    let scoped = scoped(id).or_else(|| scoped(&hex::encode(digest(&SHA256, id.as_bytes()))));
+    std::mem::replace(&mut message.id, scoped)
 }
 
 /// Lets messages name no sender but their caller. They are not refused: programs forward messages with all headers.

@@ -52,6 +52,7 @@ tagged!(QueueCommand, "queue command", {
     82 => OfferWithSqs { partition, head, offers: count_within("number of offers", 1..=MAX_OFFERS), sqs },
     83 => ForgetIds { partition, below },
     90 => MoveEach { partition, sequences: count_within("number of messages", 1..=MAX_MESSAGES), to },
+    100 => WithFormerIds(command: decode_without_ids, ids: count_within("number of ids", 1..=MAX_MESSAGES)),
 });
 
 fields!(SqsConsumers {
@@ -64,11 +65,21 @@ tagged!(SqsMode, "mode of an SQS consumer", {
     2 => Fifo,
 });
 
-/// Any command but [`QueueCommand::InOrder`], so that damaged input cannot nest them without end.
+const IN_ORDER: u8 = 25;
+const WITH_FORMER_IDS: u8 = 100;
+
 fn decode_unnested(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
-    const IN_ORDER: u8 = 25;
+    decode_except(&[IN_ORDER, WITH_FORMER_IDS], input)
+}
+
+fn decode_without_ids(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
+    decode_except(&[WITH_FORMER_IDS], input)
+}
+
+/// Any command but these, so that damaged input cannot nest commands without end.
+fn decode_except(tags: &[u8], input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
     match input.clone().byte()? {
-        tag @ IN_ORDER => {
+        tag if tags.contains(&tag) => {
             let what = "queue command";
             Err(DecodeError::UnknownTag { what, tag })
         }
