@@ -50,6 +50,10 @@ const TARGET: u64 = 50;
 /// Every so many looks, log entries that were there the last time leave memory. They would hold on to pages that are
 /// otherwise free, long after the last write.
 const AGING_LOOKS: u64 = 50;
+/// Above this share new hashes stay on disk, in percent. Lines and inline values have given way by then.
+const TIGHT: u64 = 53;
+/// Above this share a namespace that evicts grows no further, in percent: far enough below [`SHORT`] to stop in time.
+const EVICTING: u64 = 59;
 /// Above this share the cache refuses writes, in percent. Its keys never take the rest from locks and queues.
 const SHORT: u64 = 62;
 /// Below this share it takes them again, in percent.
@@ -112,11 +116,27 @@ impl Memory {
         self.short.load(Ordering::Relaxed)
     }
 
+    /// True while what can stay on disk is to stay there.
+    #[must_use]
+    pub fn is_tight(&self) -> bool {
+        self.is_above(TIGHT)
+    }
+
+    /// True while a namespace that evicts is to evict as much as it stores.
+    #[must_use]
+    pub fn demands_eviction(&self) -> bool {
+        self.is_above(EVICTING)
+    }
+
     /// True while the process is about to be killed for its memory.
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
+        self.is_above(EXHAUSTED)
+    }
+
+    fn is_above(&self, percent: u64) -> bool {
         self.limit
-            .is_some_and(|limit| self.used() > limit / 100 * EXHAUSTED)
+            .is_some_and(|limit| self.used() > limit / 100 * percent)
     }
 
     /// Bytes that were used at the last look.

@@ -126,10 +126,10 @@ impl Replica {
         Room::of(&self.space, &self.memory).max(others)
     }
 
-    /// See [`Memory::claim`].
+    /// This node's memory.
     #[must_use]
-    pub fn claim_memory(&self, bytes: u64) -> bool {
-        self.memory.claim(bytes)
+    pub fn node_memory(&self) -> &Memory {
+        &self.memory
     }
 
     /// Why nothing is taken on here that needs more room; none if it is.

@@ -29,7 +29,7 @@ async fn show(client: &Client, output: &Output) -> Result<(), Failure> {
         Format::Json => output.json(&Upgrade::from(&status)),
         Format::Table => {
             let nodes = node_table(&status).render(output.has_colour());
-            output.write(&format!("{nodes}\n{}", summary(&status)))
+            output.write(&format!("{nodes}\n{}{}", summary(&status), costs(&status)))
         }
     }
 }
@@ -63,6 +63,18 @@ fn node_table(status: &UpgradeStatus) -> Table {
         ]);
     }
     nodes
+}
+
+/// What finalizing needs of the nodes' memory, as a line; empty if it changes nothing about that.
+fn costs(status: &UpgradeStatus) -> &'static str {
+    /// From this cluster version on, hashes may live in memory.
+    const COLLECTIONS: u32 = 4;
+    if status.version < Some(COLLECTIONS) && status.available >= Some(COLLECTIONS) {
+        "finalizing needs no memory: stored hashes stay on disk unless they grow beyond 64 KiB, and new ones take memory \
+         only while a node has used less than half of it\n"
+    } else {
+        ""
+    }
 }
 
 /// The cluster version, and what is to be done about it, as a line.

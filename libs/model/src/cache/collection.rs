@@ -71,7 +71,7 @@ pub struct Element<'a> {
 pub struct Size {
     /// Its elements.
     pub len: u64,
-    /// See [`Collection::bytes`].
+    /// See [`Collection::counted_bytes`].
     pub bytes: u64,
 }
 
@@ -104,7 +104,16 @@ impl Collection {
         self.len() == 0
     }
 
-    /// What it counts towards limits: about the memory that it takes.
+    /// What it counts towards its namespace's limit. A hash counts the same in both of its forms.
+    #[must_use]
+    pub fn counted_bytes(&self) -> u64 {
+        match self.kind() == Kind::Hash {
+            true => legacy::length(self) as u64,
+            false => self.bytes(),
+        }
+    }
+
+    /// About the memory that it takes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let trees = if self.kind() == Kind::SortedSet { 2 } else { 1 };

@@ -13,6 +13,7 @@ use std::{
 use super::{
     Memory,
     id::{CacheKey, NamespaceId, Version},
+    memory::limit::Limit,
 };
 
 /// Stamps below this are log indexes, of keys that nobody has used under this home.
@@ -21,6 +22,9 @@ const FIRST_USE: u64 = 1 << 63;
 const MAX_SCANNED: usize = 2_048;
 /// Most evictions under way: each takes a recall and room in a log entry.
 const MAX_LEAVING: usize = 1_024;
+/// Least that a namespace may hold while memory is scarce, so that an empty one still works. In the smallest keys, that
+/// takes about 4 MiB.
+const MIN_CAP_BYTES: u64 = 256 << 10;
 
 /// See the module.
 #[derive(Debug)]
@@ -38,6 +42,8 @@ pub struct Lru {
     is_complete: bool,
     /// The last key that was checked for having lost its value unnoticed.
     pruned: Cursor,
+    /// While memory is scarce: the size that the namespace had when that began.
+    cap: Option<u64>,
 }
 
 /// None: at the beginning.
@@ -57,7 +63,28 @@ impl Lru {
             scan: Some(None),
             is_complete: false,
             pruned: None,
+            cap: None,
         }
+    }
+
+    /// While the node's memory `is_scarce`, the namespace grows no further.
+    pub fn set_pressure(&mut self, memory: &Memory, is_scarce: bool) {
+        let size = || Some(memory.limit(self.namespace)?.bytes.max(MIN_CAP_BYTES));
+        self.cap = self.cap.or_else(size).filter(|_| is_scarce);
+    }
+
+    /// True while the namespace grows no further.
+    #[must_use]
+    pub const fn is_capped(&self) -> bool {
+        self.cap.is_some()
+    }
+
+    /// The limit that the namespace is held to; none if it is gone.
+    #[must_use]
+    pub fn limit(&self, memory: &Memory) -> Option<Limit> {
+        let mut limit = memory.limit(self.namespace)?;
+        limit.max_bytes = limit.max_bytes.min(self.cap.unwrap_or(u64::MAX));
+        Some(limit)
     }
 
     /// Somebody has used a key.
@@ -87,7 +114,7 @@ impl Lru {
     /// The values to delete next, so that `wanted` more bytes fit. [`Self::applied`] has to follow for each.
     pub fn victims(&mut self, memory: &Memory, wanted: u64) -> Vec<(CacheKey, Version)> {
         let mut victims = Vec::new();
-        let Some(limit) = memory.limit(self.namespace) else {
+        let Some(limit) = self.limit(memory) else {
             return victims;
         };
         let keep = limit.max_bytes.saturating_sub(wanted);

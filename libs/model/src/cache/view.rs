@@ -133,6 +133,8 @@ pub struct View {
     now: ShardTime,
     unix_ms: u64,
     cluster_version: ClusterVersion,
+    /// See [`Self::save_memory`].
+    saves_memory: bool,
     slots: Vec<Slot>,
     index: SlotIndex,
     /// So many slots are of reserved keys. The present run has added the others provisionally.
@@ -173,7 +175,7 @@ struct Slot {
     key: CacheKey,
     /// The version of the value that the view began with.
     expected: Option<Version>,
-    /// The size of that value.
+    /// The memory that this value takes, if it is a collection.
     first_bytes: u64,
     /// The last program that has declared it.
     declared_by: u64,
@@ -191,7 +193,7 @@ struct State {
     put_bytes: usize,
     /// Set if it holds a collection.
     lineage: Option<Lineage>,
-    /// The fields of a hash of release 0.2.0, once a program has asked for them.
+    /// The fields of a hash that is one value, once a program has asked for them.
     decoded: Option<Collection>,
 }
 

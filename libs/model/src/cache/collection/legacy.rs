@@ -1,5 +1,5 @@
-//! A hash as one value, as it is stored below cluster version 4: fields and values, each after its length as a
-//! big-endian `u16`.
+//! A hash as one value, which stays on disk: fields and values, each after its length as a big-endian `u16`. Below cluster
+//! version 4 it is the only form.
 //!
 //! Invariant: this format is frozen.
 

@@ -38,7 +38,7 @@ pub(super) const COLLECTION: u8 = 3;
 pub(super) enum Stored {
     /// Bytes in the log.
     Bytes(BodyRef),
-    /// A hash in the log, as it is stored below cluster version 4.
+    /// A hash in the log, as one value.
     LegacyHash(BodyRef),
     /// With the entry that changed it last.
     Collection(Collection, LogIndex),
@@ -56,7 +56,7 @@ impl Stored {
     pub(super) fn bytes(&self) -> u64 {
         match self {
             Self::Bytes(body) | Self::LegacyHash(body) => body.length.into(),
-            Self::Collection(collection, _) => collection.bytes(),
+            Self::Collection(collection, _) => collection.counted_bytes(),
         }
     }
 
@@ -232,7 +232,7 @@ impl RowRef<'_> {
     /// What its value counts towards limits.
     pub(super) fn value_bytes(&self) -> Option<u64> {
         let in_log = self.body.map(|body| body.length.into());
-        in_log.or_else(|| self.collection().map(Collection::bytes))
+        in_log.or_else(|| self.collection().map(Collection::counted_bytes))
     }
 
     pub(super) fn indexed(&self) -> Indexed {

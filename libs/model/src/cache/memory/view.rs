@@ -267,7 +267,7 @@ impl RowRef<'_> {
             body: self.body,
             collection: self.collection().map(|it| Size {
                 len: it.len() as u64,
-                bytes: it.bytes(),
+                bytes: it.counted_bytes(),
             }),
             kind: self.kind,
             expires: self.expires,

@@ -13,7 +13,7 @@ use crate::cache::{
 };
 
 impl View {
-    /// A key's collection as it is now; an empty one if the key has no value. A hash of release 0.2.0 has to be loaded,
+    /// A key's collection as it is now; an empty one if the key has no value. A hash that is one value has to be loaded,
     /// as for [`Self::get`].
     ///
     /// # Errors
@@ -125,9 +125,12 @@ impl View {
         Ok(count)
     }
 
-    /// The lineage of a collection that replicas do not have: a new one, or a hash of release 0.2.0.
+    /// The lineage of a collection that replicas do not have: a new one, or a hash that is one value. Such a hash stays on
+    /// disk, because its cluster may have no memory for it.
     fn log_whole(&mut self, collection: &Collection) -> Lineage {
         let mut lineage = Lineage::new(Origin::Empty);
+        lineage.prefers_value =
+            collection.kind() == Kind::Hash && (self.saves_memory || !collection.is_empty());
         for (rank, element) in collection.iter().enumerate() {
             let edit = Edit::append(collection.kind(), rank, element);
             self.journal.push(&mut lineage, edit);

@@ -20,6 +20,8 @@ pub(super) struct Lineage {
     pub(super) origin: Origin,
     /// Of all its edits.
     pub(super) bytes: usize,
+    /// True for a hash that is stored as one value if it fits into one. No edit is logged then.
+    pub(super) prefers_value: bool,
     last: Option<usize>,
 }
 
@@ -28,6 +30,7 @@ impl Lineage {
         Self {
             origin,
             bytes: 0,
+            prefers_value: false,
             last: None,
         }
     }

@@ -82,12 +82,11 @@ impl Value {
     }
 
     /// What it counts towards limits once it is committed.
-    fn bytes(&self, is_legacy: bool) -> u64 {
+    fn bytes(&self) -> u64 {
         match self {
             Self::Loaded(value) => value.as_bytes().len() as u64,
             Self::Stored(body, _) => body.length.into(),
-            Self::Collection(hash) if is_legacy => legacy::length(hash) as u64,
-            Self::Collection(collection) => collection.bytes(),
+            Self::Collection(collection) => collection.counted_bytes(),
         }
     }
 }
@@ -112,6 +111,7 @@ impl View {
             now,
             unix_ms,
             cluster_version: ClusterVersion::V4,
+            saves_memory: false,
             slots: Vec::with_capacity(count),
             index: SlotIndex::with_capacity(count),
             reserved: 0,
@@ -141,6 +141,11 @@ impl View {
         if self.slots.iter().all(|slot| slot.state.lineage.is_none()) {
             self.cluster_version = version;
         }
+    }
+
+    /// Stores new hashes as one value each while they fit into one, so that they take no replica's memory.
+    pub const fn save_memory(&mut self) {
+        self.saves_memory = true;
     }
 
     /// Seeds [`Self::random`].
@@ -179,7 +184,10 @@ impl View {
         self.slots.push(Slot {
             key,
             expected,
-            first_bytes: found.value.as_ref().map_or(0, |value| value.bytes(false)),
+            first_bytes: match &found.value {
+                Some(Value::Collection(collection)) => collection.bytes(),
+                Some(Value::Loaded(_) | Value::Stored(..)) | None => 0,
+            },
             declared_by: 0,
             state: State {
                 found,
@@ -277,13 +285,9 @@ impl View {
                 .filter(|_| found.version != self.version)
             {
                 let name = slot.key.name().len() as u64;
-                let size = |value: &Value| name + value.bytes(self.is_legacy());
-                let old = found.value.as_ref().map_or(0, size);
-                let new = slot.state.found.value.as_ref().map_or(0, size);
-                // A removal converts a hash of release 0.2.0, which then counts more. A full namespace must allow it.
-                let is_removal = !self.cost.stores && matches!(found.value, Some(Value::Loaded(_)));
-                before += old;
-                after += if is_removal { new.min(old) } else { new };
+                let size = |value: &Value| name + value.bytes();
+                before += found.value.as_ref().map_or(0, size);
+                after += slot.state.found.value.as_ref().map_or(0, size);
             }
         }
         after.saturating_sub(before)
@@ -294,12 +298,16 @@ impl View {
     pub fn finish(mut self, checksum: impl Fn(&[u8]) -> u32) -> Finished {
         self.discard_provisional();
         let is_legacy = self.is_legacy();
+        let max_hash_bytes = legacy::MAX_HASH_BYTES.min(self.max_value_bytes);
         let step_of = self.index.sort(&mut self.slots);
         let (mut finished, mut steps) = (Finished::default(), Vec::with_capacity(self.reserved));
         finished.written.reserve(self.reserved);
         for (step, slot) in self.slots.into_iter().enumerate() {
             let (mut state, expected) = (slot.state, slot.expected);
-            if is_legacy && let Some(Value::Collection(hash)) = &state.found.value {
+            let prefers_value = state.lineage.is_some_and(|it| it.prefers_value);
+            if let Some(Value::Collection(hash)) = &state.found.value
+                && (is_legacy || (prefers_value && legacy::length(hash) <= max_hash_bytes))
+            {
                 state.found.value = Some(Value::Loaded(legacy::encode(hash)));
             } else if let (Change::Value, Some(lineage)) = (state.change, state.lineage) {
                 finished.collections.push(CollectionWrite {

@@ -103,7 +103,7 @@ fn random_programs_leave_in_the_memory_what_their_view_showed() {
 }
 
 #[test]
-fn a_hash_is_one_value_below_version_4_and_is_converted_by_its_next_edit() {
+fn a_hash_is_one_value_below_version_4_and_until_it_outgrows_that() {
     let (mut shard, keys) = (Shard::new(), [key(b"a"), key(b"b")]);
     let put = |view: &mut View, name: &[u8], value: &[u8]| {
         view.edit(b"a", Kind::Hash, Edit::Put { name, value })
@@ -133,14 +133,36 @@ fn a_hash_is_one_value_below_version_4_and_is_converted_by_its_next_edit() {
     put(&mut view, b"x", b"").unwrap();
     assert!(view.lacks_values());
     view.discard();
-    view.load(&keys[0], pinned);
+    view.load(&keys[0], pinned.clone());
     view.begin(&keys);
+    assert_eq!((put(&mut view, b"z", b"2"), view.growth()), (Ok(0), 0));
+    let finished = view.finish(|_| 0);
+    assert_eq!((finished.values.len(), finished.collections), (1, vec![]));
+
+    let mut view = shard.view(&keys);
+    view.load(&keys[0], pinned);
     assert_eq!(put(&mut view, b"x", &[0; 70_000]), Ok(1));
     shard.commit(view);
     let hash = shard.view(&keys).collection(b"a", Kind::Hash).unwrap();
     let fields: Vec<_> = hash.iter().map(|it| (it.name[0], it.value.len())).collect();
     assert_eq!(fields, [(b'z', 1), (b'y', 0), (b'x', 70_000)]);
     assert_eq!(shard.memory().oldest_body(), None);
+}
+
+#[test]
+fn a_new_hash_counts_the_same_in_memory_and_on_disk() {
+    let stored = [false, true].map(|saves_memory| {
+        let mut shard = Shard::new();
+        shard.run(|view| {
+            if saves_memory {
+                view.save_memory();
+            }
+            fill(view, b"a", Kind::Hash, 6);
+        });
+        (shard.used(), shard.memory().oldest_body().is_some())
+    });
+    let bytes = 1 + 6 * (8 + 5 + 4);
+    assert_eq!(stored, [(bytes, false), (bytes, true)]);
 }
 
 #[test]

@@ -160,9 +160,14 @@ impl Runner {
         let (base, now) = (reservation.base, reservation.time());
         let mut view = View::new(namespace, &definition, found, base, now, clock::now().0);
         view.set_keyspace(Box::new(SharedSource(Arc::clone(&source))));
+        if home.saves_memory() {
+            view.save_memory();
+        }
         let batch = Batch {
             budget: (definition.max_bytes < MAX_BYTES).then(|| self.account.open(home)),
-            no_room: reservation.no_room(),
+            no_room: reservation
+                .no_room()
+                .filter(|_| !home.evicts_for_memory(namespace)),
             bytes: 0,
             ran: Vec::new(),
             receipts: BTreeMap::new(),

@@ -21,7 +21,7 @@ use lockstep_model::cache::{
 use parking_lot::Mutex;
 
 use super::ShardHome;
-use crate::service::cache::coherence::now;
+use crate::{replica::room::Room, service::cache::coherence::now};
 
 /// Keys that the homes on this node have evicted, since the start.
 pub static EVICTED_KEYS: AtomicU64 = AtomicU64::new(0);
@@ -83,7 +83,7 @@ impl ShardHome {
         }
     }
 
-    /// Follows the namespaces' settings, and evicts where a limit was lowered.
+    /// Follows the namespaces' settings and the node's memory, and evicts where a limit was lowered.
     pub(super) fn tend_limits(self: &Arc<Self>) {
         self.evict(|state, memory| {
             state.ledgers.retain(|_, ledger| {
@@ -93,7 +93,9 @@ impl ShardHome {
             state.lrus.retain(|namespace, _| memory.evicts(*namespace));
             let mut victims = Vec::new();
             for namespace in memory.evicting() {
-                state.lru(memory, namespace);
+                if let Some(lru) = state.lru(memory, namespace) {
+                    lru.set_pressure(memory, self.replica.node_memory().demands_eviction());
+                }
                 victims.extend(state.victims(memory, namespace));
             }
             victims
@@ -119,7 +121,21 @@ impl ShardHome {
     /// False if this node has no memory for copies of so many bytes. One short command could otherwise end every replica.
     #[must_use]
     pub fn admit_copies(&self, bytes: u64) -> bool {
-        bytes == 0 || self.replica.claim_memory(bytes)
+        bytes == 0 || self.replica.node_memory().claim(bytes)
+    }
+
+    /// True if new hashes are to stay on disk.
+    #[must_use]
+    pub fn saves_memory(&self) -> bool {
+        self.replica.node_memory().is_tight()
+    }
+
+    /// True if a namespace makes up for what it stores by evicting, so that it may be written while memory is short.
+    #[must_use]
+    pub fn evicts_for_memory(&self, namespace: NamespaceId) -> bool {
+        let is_capped = |state: &State| state.lrus.get(&namespace).is_some_and(Lru::is_capped);
+        self.replica.room() == Room::MemoryShort
+            && self.limits.0.lock().as_ref().is_some_and(is_capped)
     }
 
     /// An agent has used keys, in this order.
@@ -143,7 +159,11 @@ impl ShardHome {
     ) -> Credit {
         let (mut credit, time) = (Credit::default(), self.replica.time.now());
         self.evict(|state, memory| {
-            if let Some(limit) = memory.limit(namespace) {
+            let capped = state.lrus.get(&namespace).and_then(|lru| lru.limit(memory));
+            if let Some(mut limit) = capped.or_else(|| memory.limit(namespace)) {
+                // A value may be larger than a namespace was when its size was capped.
+                let own = memory.limit(namespace).map_or(0, |it| it.max_bytes);
+                limit.max_bytes = limit.max_bytes.max(report.needed.min(own));
                 let ledger = state.ledgers.entry(namespace).or_default();
                 credit = ledger.grant(now(), agent, report, limit);
                 if let Some(free) = credit.free.filter(|free| report.wanted > *free) {
