@@ -11,7 +11,11 @@ pub(super) const EVERYBODY: &str = "*";
 
 /// The rules, by whom they are for.
 #[derive(Debug, Default)]
-pub(super) struct Rights(HashMap<String, Vec<Rule>>);
+pub(super) struct Rights {
+    rules: HashMap<String, Vec<Rule>>,
+    /// A warning for each line that release 0.2.0 reads as another rule.
+    pub(super) reinterpreted: Vec<String>,
+}
 
 /// A line that is no rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,8 +29,15 @@ pub struct RightsError {
 
 impl Rights {
     pub(super) fn of<'a>(&'a self, who: &str) -> impl Iterator<Item = &'a Rule> + use<'a> {
-        self.0.get(who).into_iter().flatten()
+        self.rules.get(who).into_iter().flatten()
     }
+}
+
+/// True if this looks like a pattern, a list or a quoted name, although it is taken as one caller's name.
+fn is_misleading(who: &str) -> bool {
+    (who != EVERYBODY && who.contains('*'))
+        || who.contains([',', ';'])
+        || who.starts_with(['"', '\''])
 }
 
 impl FromStr for Rights {
@@ -40,16 +51,26 @@ impl FromStr for Rights {
                 continue;
             }
             let (who, rule) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-            if (who != EVERYBODY && who.contains('*')) || who.starts_with(['"', '\'']) {
+            if is_misleading(who) {
                 tracing::warn!(
-                    "rights, line {}: {who:?} is taken as one caller's name; write a whole name without quotes, or * alone for everybody",
+                    "rights, line {}: {who:?} is taken as one caller's name; write one whole name without quotes, or * alone for everybody",
                     at + 1
                 );
             }
-            let is_quoted = rule.contains('"');
+            let (is_quoted, released) = (rule.contains('"'), rule.parse::<Rule>());
             let (rule, warning) =
                 line::parse(rule).map_err(|what| RightsError { line: at + 1, what })?;
             let [.., name] = rule.words();
+            if released.as_ref() != Ok(&rule) {
+                let before = released.map_or_else(
+                    |_| "refuses this line".to_owned(),
+                    |it| format!("reads the name as {:?}", it.words()[2]),
+                );
+                rights.reinterpreted.push(format!(
+                    "rights, line {}: the rule of {who:?} is for {name:?}, while release 0.2.0 {before}; check that this is what you mean",
+                    at + 1
+                ));
+            }
             if let Some(warning) = warning {
                 tracing::warn!("rights, line {}: {warning}", at + 1);
             } else if !is_quoted && name.contains([' ', ',']) {
@@ -58,8 +79,35 @@ impl FromStr for Rights {
                     at + 1
                 );
             }
-            rights.0.entry(who.to_owned()).or_default().push(rule);
+            rights.rules.entry(who.to_owned()).or_default().push(rule);
         }
         Ok(rights)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_line_that_release_0_2_0_reads_otherwise_is_noted() {
+        let text = "intern * admin * # not before March\nshop lock use a\nquoted lock use \"*\"\ntill lock use till # 1";
+        let rights: Rights = text.parse().unwrap();
+        let lines = rights.reinterpreted.iter();
+        let lines: Vec<_> = lines.filter_map(|it| Some(it.split_once(':')?.0)).collect();
+        assert_eq!(
+            lines,
+            ["rights, line 1", "rights, line 3", "rights, line 4"]
+        );
+        assert!(
+            rights.reinterpreted[2]
+                .contains(r#"for "till", while release 0.2.0 reads the name as "till # 1""#)
+        );
+    }
+
+    #[test]
+    fn a_list_of_callers_is_misleading() {
+        let callers = ["shop,ops", "team-*", "*", "system:serviceaccount:shop:web"];
+        assert_eq!(callers.map(is_misleading), [true, true, false, false]);
     }
 }

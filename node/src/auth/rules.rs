@@ -55,7 +55,7 @@ pub(super) const NEVER: Timestamp = Timestamp(u64::MAX);
 /// See the module.
 pub(super) struct Rules {
     pub(super) files: Files,
-    rights: Rights,
+    pub(super) rights: Rights,
     tokens: Tokens,
     /// None until the meta shard has answered.
     pub(super) accounts: Option<Accounts>,

@@ -25,12 +25,13 @@ pub fn config(
     timing: &Timing,
     snapshot_entries: u64,
 ) -> Result<Arc<openraft::Config>, ConfigError> {
-    let lease = millis(timing.leader_lease());
+    let (lease, heartbeat) = (millis(timing.leader_lease()), millis(timing.heartbeat));
     let config = openraft::Config {
         cluster_name: format!("shard-{shard}"),
-        heartbeat_interval: millis(timing.heartbeat),
+        heartbeat_interval: heartbeat,
         // The leader lease is openraft's `election_timeout_max`; see `Timing::leader_lease`.
-        election_timeout_min: lease * 2 / 5,
+        // Its minimum has to be above the heartbeat, which may be as long as this.
+        election_timeout_min: (lease * 2 / 5).max(heartbeat + 1),
         election_timeout_max: lease,
         max_payload_entries: MAX_PAYLOAD_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
@@ -53,4 +54,23 @@ pub fn config(
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn openraft_accepts_both_ends_of_the_documented_timings() {
+        for election_ms in [300, 500, 1_499, 1_500, 7_500, 60_000] {
+            for heartbeat_ms in [10, election_ms / 5] {
+                let timing = Timing {
+                    heartbeat: Duration::from_millis(heartbeat_ms),
+                    election_timeout: Duration::from_millis(election_ms),
+                };
+                let accepted = config(ShardId(1), &timing, 10).map(drop);
+                assert_eq!(accepted, Ok(()), "{timing:?}");
+            }
+        }
+    }
 }

@@ -125,7 +125,8 @@ fn remarks(status: &UpgradeStatus, node: &NodeStatus) -> Vec<String> {
     }
     if status.avoiding_leadership.contains(&node.id) {
         remarks.push(format!(
-            "{name} avoids leadership since a `leader transfer`; `node activate` ends that"
+            "{name} avoids leadership since a `leader transfer`; `lockstepctl node activate {}` ends that",
+            node.id
         ));
     }
     remarks

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use lockstep_model::text::without_comment;
 use rustls::{
     pki_types::ServerName,
     server::{ClientHello, ResolvesServerCert},
@@ -33,10 +34,15 @@ impl ClientPortsCertificate {
                 "must be an X.509 v3 certificate with subject alternative names",
             ));
         }
-        let excepted = String::from_utf8_lossy(&files.excepted_hosts).to_ascii_lowercase();
+        let (excepted, ignored) = excepted_hosts(&String::from_utf8_lossy(&files.excepted_hosts));
+        for entry in ignored {
+            tracing::warn!(
+                "client-ports.except: {entry:?} is no host name, and is ignored; write one whole name a line, without a wildcard or a port"
+            );
+        }
         Ok(Some(Self {
             key: Arc::new(key),
-            excepted: excepted.split_whitespace().map(str::to_owned).collect(),
+            excepted,
         }))
     }
 
@@ -59,6 +65,21 @@ impl ClientPortsCertificate {
     }
 }
 
+/// The host names in `client-ports.except`, in lower case, and its entries that no caller can ask for.
+fn excepted_hosts(text: &str) -> (Vec<String>, Vec<String>) {
+    let entries = text
+        .lines()
+        .flat_map(|line| without_comment(line).split_whitespace());
+    // SNI never has the trailing dot.
+    let entries = entries.map(|it| it.strip_suffix('.').unwrap_or(it).to_ascii_lowercase());
+    entries.partition(|it| {
+        matches!(
+            ServerName::try_from(it.as_str()),
+            Ok(ServerName::DnsName(_))
+        )
+    })
+}
+
 fn leaf(key: &CertifiedKey) -> Option<EndEntityCert<'_>> {
     EndEntityCert::try_from(key.cert.first()?).ok()
 }
@@ -77,5 +98,21 @@ impl ResolvesServerCert for CertificateResolver {
             Some(second) if second.is_for(self.port, hello.server_name()) => &second.key,
             Some(_) | None => &self.node,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_except_no_host_and_other_entries_are_reported() {
+        let text = "# a.example.test\nB.example.test. # c.example.test\n\n*.example.test d.example.test:443\ne,f 10.0.0.1\n";
+        let (hosts, ignored) = excepted_hosts(text);
+        assert_eq!(hosts, ["b.example.test"]);
+        assert_eq!(
+            ignored,
+            ["*.example.test", "d.example.test:443", "e,f", "10.0.0.1"]
+        );
     }
 }
