@@ -84,7 +84,8 @@ def test_rights_are_on_databases_and_are_audited(secure: Secure) -> None:
         assert viewer(*command).startswith("-NOPERM"), command
     assert "read-only" in viewer("EVAL_RO", "return redis.call('DEL', 'k')", 0)
     assert viewer.pipeline([["MULTI"], ["DEL", "k"], ["EXEC"]])[-1].startswith("-EXECABORT")
-    assert "redis-2 does not exist" in viewer.pipeline([["SELECT", 2], ["GET", "k"]])[-1]
+    assert viewer.pipeline([["SELECT", 2], ["GET", "k"]]) == ["+OK", "$-1"]
+    assert "redis-2 does not exist" in viewer("EVAL_RO", "return redis.call('GET', 'k')", 0)
     assert shop("FLUSHALL").startswith("-NOPERM")
     assert shop.pipeline([["GET", "k"], ["SELECT", 1]]) == [b"1", "+OK"]
     for command in [["GET", "k"], ["KEYS", "*"], ["SCAN", 0], ["DBSIZE"], ["WATCH", "k"]]:

@@ -8,6 +8,7 @@ pub mod broker;
 pub mod cache;
 pub mod connected;
 pub mod context;
+pub mod declared;
 pub mod drain;
 pub mod locks;
 pub mod operation;
@@ -74,8 +75,8 @@ impl Services {
             entry: entry.clone(),
             stop: stop.clone(),
         });
-        let queues = QueueServer::new(entry.clone(), config.queue_defaults, stop.clone());
-        let cache = CacheServer::new(entry.clone(), config.cache_write_policy, stop.clone());
+        let queues = QueueServer::new(entry.clone(), config, stop.clone());
+        let cache = CacheServer::new(entry.clone(), config, stop.clone());
         Self {
             authorizer: authorizer.clone(),
             entry: entry.clone(),

@@ -8,6 +8,8 @@ pub mod backup;
 mod change;
 mod codec;
 pub mod command;
+mod declare;
+pub(crate) mod declared;
 pub mod move_tasks;
 pub(crate) mod namespaces;
 pub mod placement;
@@ -22,6 +24,7 @@ mod restore;
 use std::collections::BTreeMap;
 
 pub use command::MetaCommand;
+pub use declared::Declared;
 pub use namespaces::{MAX_NAMESPACES, NamespaceRecord, UntoldNamespace};
 pub use query::{ClusterView, MetaAnswer, MetaQuery};
 pub use queues::{MAX_QUEUES, QueueRecord, Untold};
@@ -42,7 +45,7 @@ use crate::{
     codec::{DecodeError, check_bounds},
     meta::{
         accounts::{AccountChange, Accounts},
-        backup::{Progress, RestoreCommand, ShardSummary},
+        backup::{BackupId, Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },
     topic::{TopicChange, Topics},
@@ -81,6 +84,9 @@ struct Founded {
     move_tasks: MoveTasks,
     version: ClusterVersion,
     restore: Option<Progress>,
+    /// The restore that is about to replace the tables. They take no change meanwhile.
+    fence: Option<BackupId>,
+    declared: Declared,
 }
 
 impl Meta {
@@ -161,6 +167,9 @@ impl Meta {
                 let all = namespaces.map(|namespaces| namespaces.untold(*limit));
                 MetaAnswer::UntoldNamespaces(all.unwrap_or_default())
             }
+            MetaQuery::Declared => {
+                MetaAnswer::Declared(shown.map(|it| it.declared.clone()).unwrap_or_default())
+            }
         }
     }
 
@@ -194,7 +203,7 @@ impl Meta {
                     command,
                     MetaCommand::DeleteQueue { .. } | MetaCommand::ConcludeQueue { .. }
                 );
-                let reply = self.apply_one(command);
+                let reply = self.apply_and_track(command);
                 if may_delete && let Some(founded) = &mut self.founded {
                     let queues = &founded.queues;
                     founded
@@ -269,6 +278,7 @@ impl Meta {
                 definition,
                 expected,
             } => self.change_namespaces(|all| all.define(name, manager, definition, expected)),
+            MetaCommand::Declare(command) => self.apply_one(*command),
             MetaCommand::DeleteNamespace { namespace, manager } => {
                 self.change_namespaces(|all| all.delete(namespace, &manager))
             }
@@ -368,6 +378,8 @@ impl Founded {
             move_tasks: MoveTasks::default(),
             version,
             restore: None,
+            fence: None,
+            declared: Declared::default(),
         };
         founded.check()?;
         Ok(founded)

@@ -10,6 +10,7 @@ pub mod machine;
 mod meta;
 pub mod outcome;
 pub mod query;
+mod replace;
 pub mod reply;
 mod restore;
 pub mod snapshot;
@@ -20,7 +21,7 @@ use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, sections},
     collections::rows::{Scope, last},
     locks::{Locks, reply::Kernel},
-    meta::backup::Progress,
+    meta::backup::{BackupId, Progress},
     queue::{self, Queues},
     session::SessionCommand,
     shard::{
@@ -40,6 +41,8 @@ use crate::{
 const CLOCK_SECTION: u8 = 1;
 /// The tag of what it remembers of a restore.
 const RESTORE_SECTION: u8 = 8;
+/// The tag of a restore's fence.
+const FENCE_SECTION: u8 = 100;
 
 /// The state of a data shard.
 #[derive(Clone, Debug)]
@@ -50,6 +53,8 @@ pub struct Shard {
     cache: Memory,
     clock: Clock,
     restore: Option<Progress>,
+    /// The restore that is about to replace the shard's contents. Clients can store nothing meanwhile.
+    fence: Option<BackupId>,
 }
 
 /// How large a shard's state is.
@@ -86,6 +91,7 @@ impl Shard {
             cache: Memory::new(),
             clock: Clock::default(),
             restore: None,
+            fence: None,
         }
     }
 
@@ -127,6 +133,10 @@ impl Shard {
     }
 
     fn execute(&mut self, index: LogIndex, command: Command, bodies: &dyn BodySource) -> Outcome {
+        if let Some(refusal) = self.refusal_for_restore(&command) {
+            self.queues.count_bodies(command.bodies().count());
+            return Outcome::Done(Reply::Refused(refusal));
+        }
         self.note_use(&command);
         let at = self.expiry_time();
         let Self {
@@ -136,6 +146,7 @@ impl Shard {
             cache,
             clock,
             restore: _,
+            fence: _,
         } = self;
         match command {
             Command::Restore(command) => Outcome::Done(self.apply_restore(index, command)),
@@ -204,6 +215,7 @@ impl Shard {
             cache,
             clock,
             restore,
+            fence,
         } = self;
         Self {
             kernel: kernel.point(),
@@ -212,6 +224,7 @@ impl Shard {
             cache: cache.point(),
             clock: *clock,
             restore: *restore,
+            fence: *fence,
         }
     }
 
@@ -265,6 +278,7 @@ impl Shard {
             cache,
             clock,
             restore,
+            fence,
         } = self;
         kernel.encode_into(scope, out);
         locks.encode_into(scope, out);
@@ -278,6 +292,7 @@ impl Shard {
         locks.encode_limits(out);
         locks.encode_records(out);
         cache.encode_receipts(out);
+        sections::encode(FENCE_SECTION, fence, out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -308,6 +323,7 @@ impl Shard {
             cache,
             clock,
             restore,
+            fence: sections::decode(FENCE_SECTION, input)?,
         })
     }
 }

@@ -385,6 +385,7 @@ impl From<MetaRefusal> for Fault {
                 failed(Reason::FixedPartitions).with("partitions", partitions)
             }
             MetaRefusal::NotEmpty => failed(Reason::NotEmpty).with("shard", 0),
+            MetaRefusal::HoldsData => failed(Reason::NotEmpty),
             MetaRefusal::RestoreUnfinished => failed(Reason::RestoreUnfinished),
             MetaRefusal::DeadLetterCycle => failed(Reason::DeadLetterCycle),
             MetaRefusal::IsDeadLetter { name, of } => failed(Reason::IsDeadLetterQueue)

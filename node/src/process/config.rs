@@ -123,6 +123,8 @@ pub struct Config {
     pub allowed_hosts: AllowedHosts,
     /// Show every election as an exclusive lock to clients that send no API version.
     pub elections_as_locks: bool,
+    /// Only a caller with the right `admin` creates a queue or a namespace by declaring or using it.
+    pub declare_needs_admin: bool,
     /// Where traces go; none: there are none.
     pub otlp_endpoint: Option<String>,
     /// What to log: a tracing filter.
@@ -314,6 +316,7 @@ impl Checker {
             allowed_hosts,
             encryption_key_file: raw.encryption_key_file,
             elections_as_locks: raw.elections_as_locks,
+            declare_needs_admin: raw.declare_needs_admin,
             otlp_endpoint: raw.otlp_endpoint,
             log: raw.log,
             log_format,

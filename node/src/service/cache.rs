@@ -12,6 +12,7 @@ pub mod blocking;
 pub mod borrow;
 pub mod coherence;
 pub mod convert;
+mod create;
 mod declare;
 pub mod definitions;
 pub mod direct;

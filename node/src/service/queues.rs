@@ -15,6 +15,7 @@ pub mod chores;
 pub mod consumer;
 pub mod content;
 pub mod convert;
+mod create;
 pub mod credit;
 pub mod dead_letter_counts;
 pub mod dead_letter_sources;

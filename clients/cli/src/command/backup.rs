@@ -13,8 +13,8 @@ use std::{
 };
 
 use lockstep_client::{
-    BackupContents, BackupPart, BackupPartKind, Client, Content, ContentKind, Reason, RequestError,
-    RestoreProgress, SeenIds,
+    BackupContents, BackupPart, BackupPartKind, BackupVerifier, Client, Content, ContentKind,
+    Reason, RequestError, RestoreProgress, SeenIds,
 };
 use lockstep_envelope::Keyring;
 use tokio::sync::mpsc;
@@ -220,9 +220,10 @@ async fn restore(
 ) -> Result<(), Failure> {
     let (name, own_keys) = (file.clone(), keys.cloned());
     let opened = tokio::task::spawn_blocking(move || check(&name, own_keys.as_ref()));
-    let (opened, held) = opened
+    let (opened, held, needed) = opened
         .await
         .map_err(|error| Failure::Other(error.to_string()))??;
+    check_cluster_version(client, needed).await?;
     let reader = Reader::new(Sealed::new(BufReader::new(opened), keys))
         .map_err(|error| no_backup(&file, &error))?;
     let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
@@ -308,21 +309,37 @@ fn open(name: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
-/// Reads a backup to its end, to see that it is whole and what it holds.
-fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held), Failure> {
+/// Refuses a cluster that would take the first pieces of a backup, and then fail at a later one.
+async fn check_cluster_version(client: &Client, needed: u32) -> Result<(), Failure> {
+    /// A cluster below this version refuses all contents at once.
+    const FIRST_WITH_PIECES: u32 = 3;
+    if needed > FIRST_WITH_PIECES
+        && let Some(present) = client.upgrade_status().await?.version
+        && present < needed
+    {
+        return Err(Failure::Other(format!(
+            "the backup needs cluster version {needed}, and this cluster is at {present}: upgrade it, and run `lockstepctl upgrade finalize`. Nothing was changed"
+        )));
+    }
+    Ok(())
+}
+
+/// Decodes all of a backup, to see that it is whole, what it holds, and which cluster version it needs.
+fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held, u32), Failure> {
     let unreadable = |error: io::Error| cannot(name, "be read", &error);
     let mut file = open(name).map_err(unreadable)?;
     let damaged = |error: FileError| no_backup(name, &error);
     let mut reader = Reader::new(Sealed::new(BufReader::new(&file), keys)).map_err(damaged)?;
-    let mut counted = Held::default();
+    let (mut verifier, mut counted) = (BackupVerifier::default(), Held::default());
     while let Some(record) = reader.next().map_err(damaged)? {
-        if let Record::Content(content) = record {
-            count(&mut counted, &content);
+        match record {
+            Record::Part(part) => verifier.take(&part).map_err(|it| damaged(it.into()))?,
+            Record::Content(content) => count(&mut counted, &content),
         }
     }
     let held = reader.contents().map_or(counted, held);
     file.rewind().map_err(unreadable)?;
-    Ok((file, held))
+    Ok((file, held, verifier.min_cluster_version()))
 }
 
 /// Reads all records; the id of the cluster that they are of.

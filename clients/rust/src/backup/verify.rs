@@ -57,6 +57,7 @@ pub struct BackupVerifier {
 #[derive(Debug, Default)]
 struct Found {
     pieces: u64,
+    min_cluster_version: u32,
     queues: u64,
     partitions: HashSet<PartitionId>,
     /// Partitions that have had a page. Even an empty one has one.
@@ -101,6 +102,12 @@ impl BackupVerifier {
         Ok(())
     }
 
+    /// The oldest cluster version that can take the contents so far; 0 before the first of them.
+    #[must_use]
+    pub const fn min_cluster_version(&self) -> u32 {
+        self.found.min_cluster_version
+    }
+
     /// Checks that nothing is missing.
     ///
     /// # Errors
@@ -135,6 +142,7 @@ impl Found {
         let bad = |why: &str| bad(format!("piece {number} of the contents: {why}"));
         let (piece, bodies) =
             Piece::decode_with_bodies(bytes).map_err(|error| bad(&error.to_string()))?;
+        self.min_cluster_version = self.min_cluster_version.max(piece.min_cluster_version().0);
         match piece {
             Piece::Queues(records) => {
                 for record in records {

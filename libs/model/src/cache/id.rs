@@ -240,6 +240,10 @@ impl CacheKey {
         self.namespace
     }
 
+    pub(crate) const fn namespace_mut(&mut self) -> &mut NamespaceId {
+        &mut self.namespace
+    }
+
     /// Its name there.
     #[must_use]
     pub fn name(&self) -> &[u8] {

@@ -10,6 +10,7 @@
 
 use super::{LAST_START, Locks};
 use crate::{
+    collections::cow_map::CowMap,
     locks::reply::{Kernel, LockRefusal, Refusal, Reply},
     types::id::FencingToken,
 };
@@ -53,5 +54,11 @@ impl Locks {
         }
         self.last_token = self.last_token.max(above);
         Reply::Done
+    }
+
+    /// Drops the records that an abandoned restore has imported, and raises the tokens. No lock is held.
+    pub(crate) fn restart_above(&mut self, above: FencingToken) {
+        self.records = CowMap::new();
+        self.last_token = self.last_token.max(above);
     }
 }

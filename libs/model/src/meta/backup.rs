@@ -1,12 +1,13 @@
 //! What a backup reads from shards, and how a restore loads it into the shards of a new cluster.
 //!
-//! Invariants: a shard takes one backup, and only while it is unused. The pieces of a backup are numbered, and a shard
+//! Invariants: a shard takes a backup only while no client has stored anything in it. The pieces of a backup are numbered, and a shard
 //! applies each number once, so a restore can be repeated after any interruption. The encoding of [`Piece`] is a file
 //! format.
 
+mod base;
 mod expiry;
 
-pub use self::expiry::Expired;
+pub use self::{base::Base, expiry::Expired};
 use crate::{
     cache::{
         id::{CacheKey, MAX_KEY_BYTES, NamespaceId, Term},
@@ -22,6 +23,7 @@ use crate::{
     topic::Topic,
     types::{
         body::{Body, BodyRef},
+        cluster_version::ClusterVersion,
         id::{FencingToken, LockName, Millis, ShardTime, Timestamp},
         number::number,
     },
@@ -114,6 +116,27 @@ impl Piece {
         bodies_of(items, values)
     }
 
+    /// The oldest cluster version into which it can be restored. Move tasks are left out below version 4.
+    #[must_use]
+    pub fn min_cluster_version(&self) -> ClusterVersion {
+        let has_long_key = |value: &SavedValue| value.key.name().len() > MAX_KEY_BYTES;
+        let needs_version_4 = match self {
+            Self::Messages { items, .. } => items.iter().any(Item::needs_version_4),
+            Self::Values { values, .. } => values.iter().any(has_long_key),
+            Self::Collections { .. } | Self::LockRecords(_) => true,
+            Self::Queues(_)
+            | Self::Namespaces(_)
+            | Self::LastQueue(_)
+            | Self::Accounts(_)
+            | Self::Topics(_)
+            | Self::MoveTasks(_) => false,
+        };
+        match needs_version_4 {
+            true => ClusterVersion::V4,
+            false => ClusterVersion::V3,
+        }
+    }
+
     /// How many messages, or keys with a value, begin in it.
     #[must_use]
     pub fn count(&self) -> u64 {
@@ -185,6 +208,24 @@ pub enum RestoreCommand {
         /// Nothing happens if the shard has another one.
         backup: BackupId,
     },
+    /// Keeps clients from changing a shard that [`Self::Replace`] would accept, so that it still does then.
+    Fence {
+        /// It takes over from any other.
+        backup: BackupId,
+    },
+    /// Lets clients in again, because another shard has refused.
+    Unfence {
+        /// Nothing happens if the fence is another's.
+        backup: BackupId,
+    },
+    /// As [`Self::Begin`], but first drops what holds no client's data: declared queues and namespaces that are empty,
+    /// and the pieces of an unfinished restore. Repeating it only ends a fence.
+    Replace {
+        /// The restore.
+        begin: Begin,
+        /// The meta shard's. That shard ignores it, and chooses one.
+        base: Base,
+    },
 }
 
 /// How a restore begins.
@@ -230,26 +271,30 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub(crate) const fn new(begin: &Begin) -> Self {
+    pub(crate) const fn new(begin: &Begin, base: Base) -> Self {
         Self {
             backup: begin.backup,
             phase: begin.phase,
-            step: 0,
+            step: base.get(),
             is_used: false,
         }
+    }
+
+    /// What the restore adds to the numbers and ids of its pieces.
+    #[must_use]
+    pub const fn base(&self) -> Base {
+        Base::of(self.step)
     }
 }
 
 impl RestoreCommand {
-    /// True if nodes cannot read it before cluster version 4.
-    pub(crate) fn needs_version_4(&self) -> bool {
-        let Self::Import { piece, .. } = self else {
-            return false;
-        };
-        let has_long_key = |value: &SavedValue| value.key.name().len() > MAX_KEY_BYTES;
-        matches!(piece, Piece::Messages { items, .. } if items.iter().any(Item::needs_version_4))
-            || matches!(piece, Piece::Values { values, .. } if values.iter().any(has_long_key))
-            || matches!(piece, Piece::Collections { .. })
+    /// See [`crate::Command::min_cluster_version`].
+    pub(crate) fn min_cluster_version(&self) -> ClusterVersion {
+        match self {
+            Self::Begin(_) | Self::Finish { .. } => ClusterVersion::V3,
+            Self::Import { piece, .. } => piece.min_cluster_version(),
+            Self::Fence { .. } | Self::Unfence { .. } | Self::Replace { .. } => ClusterVersion::V5,
+        }
     }
 
     /// The bodies that come with it, in order.
@@ -257,7 +302,11 @@ impl RestoreCommand {
     pub fn bodies(&self) -> &[Body] {
         match self {
             Self::Import { bodies, .. } => bodies,
-            Self::Begin(_) | Self::Finish { .. } => &[],
+            Self::Begin(_)
+            | Self::Finish { .. }
+            | Self::Fence { .. }
+            | Self::Unfence { .. }
+            | Self::Replace { .. } => &[],
         }
     }
 
@@ -404,6 +453,9 @@ tagged!(RestoreCommand, "restore command", {
     1 => Begin(begin),
     2 => Import { step, piece, bodies },
     3 => Finish { backup },
+    4 => Fence { backup },
+    5 => Unfence { backup },
+    6 => Replace { begin, base },
 });
 
 tagged!(Phase, "phase of a restore", {

@@ -17,6 +17,8 @@ const RESTORE_SECTION: u8 = 8;
 const TOPICS_SECTION: u8 = 30;
 const MOVE_TASKS_SECTION: u8 = 40;
 const LAYOUT_SECTION: u8 = 45;
+const FENCE_SECTION: u8 = 50;
+const DECLARED_SECTION: u8 = 51;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -70,6 +72,8 @@ impl Encode for Founded {
         sections::encode(TOPICS_SECTION, &self.topics, out);
         sections::encode(MOVE_TASKS_SECTION, &self.move_tasks, out);
         sections::encode(LAYOUT_SECTION, &self.layout, out);
+        sections::encode(FENCE_SECTION, &self.fence, out);
+        sections::encode(DECLARED_SECTION, &self.declared, out);
     }
 }
 
@@ -93,6 +97,8 @@ impl Founded {
             topics: sections::decode(TOPICS_SECTION, input)?,
             move_tasks: sections::decode(MOVE_TASKS_SECTION, input)?,
             layout: sections::decode(LAYOUT_SECTION, input)?,
+            fence: sections::decode(FENCE_SECTION, input)?,
+            declared: sections::decode(DECLARED_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

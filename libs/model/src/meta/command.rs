@@ -19,7 +19,7 @@ use crate::{
     types::{
         cluster_version::ClusterVersion,
         id::{ClusterId, NodeId, ShardId},
-        properties::{V2, V3, V4, properties},
+        properties::{V2, V3, V4, V5, properties},
     },
 };
 
@@ -153,6 +153,9 @@ pub enum MetaCommand {
         /// The revision of the definition that it replaces; none: there is no such namespace yet.
         expected: Option<u64>,
     },
+    /// A [`Self::DefineQueue`] or [`Self::DefineNamespace`] of an application: what it creates is
+    /// [declared](super::declared::Declared).
+    Declare(Box<Self>),
     /// Deletes a namespace, and all its keys.
     DeleteNamespace {
         /// The namespace.
@@ -189,6 +192,7 @@ properties!(MetaCommand, {
     ConcludeQueue { .. }               => V2,   false, true,      None, DEFINITION_WEIGHT;
     QueueTold { .. }                   => V2,   false, true,      None, DEFINITION_WEIGHT;
     DefineNamespace { definition, .. } => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
+    Declare(_)                         => V5,   true,  true,      None, DEFINITION_WEIGHT;
     DeleteNamespace { .. }             => V2,   false, true,      None, DEFINITION_WEIGHT;
     NamespaceTold { .. }               => V2,   false, true,      None, DEFINITION_WEIGHT;
 });

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    declared::Declared,
     move_tasks::MoveTask,
     namespaces::{NamespaceRecord, UntoldNamespace},
     queues::{QueueRecord, Untold},
@@ -102,6 +103,8 @@ pub enum MetaQuery {
         /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
+    /// What applications have declared. From cluster version 5 on.
+    Declared,
 }
 
 /// An answer of the meta shard.
@@ -131,6 +134,8 @@ pub enum MetaAnswer {
     Namespaces(Page<NamespaceRecord>),
     /// Changes of namespaces.
     UntoldNamespaces(Vec<UntoldNamespace>),
+    /// See [`MetaQuery::Declared`].
+    Declared(Declared),
 }
 
 /// The meta shard's tables.
@@ -181,6 +186,7 @@ tagged!(MetaQuery, "meta query", {
     101 => Topics { after, limit: decode_limit },
     110 => DeadLetterSources { name, after },
     111 => MoveTasks { source, active_only },
+    130 => Declared,
 });
 
 impl Encode for MetaAnswer {
@@ -199,6 +205,7 @@ impl Encode for MetaAnswer {
             Self::LeavingQueue(queue) => put(out, 8, &[queue]),
             Self::Accounts(accounts) => put(out, 9, &[accounts]),
             Self::MoveTasks(tasks) => put(out, 110, &[tasks]),
+            Self::Declared(declared) => put(out, 130, &[declared]),
             Self::Topic(topic) => put(out, 100, &[topic]),
             Self::Topics(page) => put(out, 101, &[page]),
         }
@@ -220,6 +227,7 @@ impl Decode for MetaAnswer {
             100 => Self::Topic(Decode::decode_from(input)?),
             101 => Self::Topics(Decode::decode_from(input)?),
             110 => Self::MoveTasks(Decode::decode_from(input)?),
+            130 => Self::Declared(Decode::decode_from(input)?),
             10 => {
                 let version = Decode::decode_from(input)?;
                 let Tables(view) = Decode::decode_from(input)?;

@@ -75,6 +75,8 @@ impl Meta {
             move_tasks: old.move_tasks.clone(),
             version: old.version.max(version),
             restore: old.restore,
+            fence: None,
+            declared: old.declared.clone(),
         };
         founded.check()?;
         Ok(Self {

@@ -300,6 +300,15 @@ impl<R: Rules> Register<R> {
         true
     }
 
+    /// Forgets all records at once, and gives no id up to `last` any more. The caller sees to it that the shards do too.
+    pub(super) fn clear(&mut self, last: R::Id) {
+        *self = Self {
+            last: self.last.max(last),
+            revision: self.revision + 1,
+            ..Self::default()
+        };
+    }
+
     /// Gives no id up to this one any more. False if that would leave too few.
     pub(super) fn reserve(&mut self, id: R::Id) -> bool {
         let leaves_enough = id <= R::raise(R::Id::default(), LAST_COUNT / 2);

@@ -226,9 +226,14 @@ pub enum MetaRefusal {
     },
     /// A backup cannot be restored into a cluster that was used.
     #[error(
-        "the cluster has or had queues or namespaces, or has topics, users or roles: restore into a new cluster"
+        "the cluster is in use, with queues, namespaces, topics, users or roles: restore into a new cluster"
     )]
     NotEmpty,
+    /// A backup cannot replace what applications have written.
+    #[error(
+        "the cluster holds messages or cached keys: stop their writers and delete their queues and namespaces, or restore into a new cluster"
+    )]
+    HoldsData,
     /// The tables are being filled from a backup.
     #[error(
         "a restore is not finished: wait for it, or repeat `lockstepctl backup restore` if it was interrupted"
@@ -279,4 +284,5 @@ tagged!(MetaRefusal, "meta refusal", {
     40 => NotEmpty,
     41 => RestoreUnfinished,
     100 => Topics(refusal),
+    130 => HoldsData,
 });

@@ -3,14 +3,16 @@
 //! Invariant: while pieces are imported, the tables of queues and namespaces show nothing and take no change. So clients
 //! find all of a backup or none of it, and a restore that is repeated mixes into nothing of theirs.
 
-use super::{Founded, MetaCommand, MetaRefusal, MoveTaskChange, QueueRecord};
+use super::{Declared, Founded, MetaCommand, MetaRefusal, MoveTaskChange, MoveTasks, QueueRecord};
 use crate::{
+    cache::id::NamespaceId,
     meta::{
         accounts::Accounts,
-        backup::{Phase, Piece, Progress, RestoreCommand, ShardSummary},
+        backup::{Base, Begin, Phase, Piece, Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },
-    topic::TopicChange,
+    queue::id::QueueId,
+    topic::{TopicChange, Topics},
     types::cluster_version::ClusterVersion,
 };
 
@@ -26,12 +28,43 @@ impl Founded {
 
     /// A deleted queue or namespace counts too: the data shards would refuse its id.
     fn is_unused(&self) -> bool {
-        self.restore.is_none()
+        self.is_replaceable()
+            && self.restore.is_none()
+            && self.fence.is_none()
             && self.queues.revision() == 0
             && self.namespaces.revision() == 0
+    }
+
+    /// True if the tables hold nothing that an administrator has defined, or only an unfinished restore.
+    fn is_replaceable(&self) -> bool {
+        if self.restore.is_some() {
+            return self.is_importing();
+        }
+        let Declared { queues, namespaces } = &self.declared;
+        let mut all_namespaces = self.namespaces.records();
+        self.queues.records().all(|it| queues.contains(&it.queue))
+            && all_namespaces.all(|it| namespaces.contains(&it.namespace))
             && self.accounts.users.is_empty()
             && self.accounts.roles.is_empty()
             && self.topics.is_empty()
+    }
+
+    /// Empties the tables for a restore that has fenced them.
+    fn replace(&mut self, begin: &Begin) -> Result<(), MetaRefusal> {
+        if self.restore.is_none_or(|it| it.backup != begin.backup) {
+            let step = self.restore.map_or(0, |it| it.step);
+            let last = step.max(self.queues.last().0).max(self.namespaces.last().0);
+            let base = Base::above(last).filter(|_| self.fence == Some(begin.backup));
+            let base = base.ok_or(MetaRefusal::RestoreUnfinished)?;
+            self.queues.clear(QueueId(base.get()));
+            self.namespaces.clear(NamespaceId(base.get()));
+            self.declared = Declared::default();
+            (self.topics, self.move_tasks) = (Topics::default(), MoveTasks::default());
+            self.import(Piece::Accounts(Accounts::default()));
+            self.restore = Some(Progress::new(begin, base));
+        }
+        self.fence = None;
+        Ok(())
     }
 
     pub(super) fn is_importing(&self) -> bool {
@@ -48,6 +81,7 @@ impl Founded {
             command,
             MetaCommand::DefineQueue { .. }
                 | MetaCommand::DefineNamespace { .. }
+                | MetaCommand::Declare(_)
                 | MetaCommand::Accounts(_)
                 | MetaCommand::Topics(_)
         );
@@ -57,6 +91,9 @@ impl Founded {
                 | MetaCommand::CloseQueue { .. }
                 | MetaCommand::DeleteNamespace { .. }
         );
+        if self.fence.is_some() && (creates || deletes) {
+            return Err(MetaRefusal::RestoreUnfinished);
+        }
         let Some(restore) = self.restore.as_mut().filter(|_| creates || deletes) else {
             return Ok(());
         };
@@ -74,14 +111,30 @@ impl Founded {
             return Err(Refusal::Malformed { what });
         }
         match command {
+            RestoreCommand::Fence { .. } if !self.is_replaceable() => {
+                return Err(MetaRefusal::NotEmpty.into());
+            }
+            RestoreCommand::Fence { backup } => self.fence = Some(backup),
+            RestoreCommand::Unfence { backup } => {
+                self.fence = self.fence.filter(|it| *it != backup);
+            }
+            RestoreCommand::Replace { begin, .. } => self.replace(&begin)?,
+            RestoreCommand::Import { .. } | RestoreCommand::Finish { .. }
+                if self.fence.is_some() =>
+            {
+                return Err(MetaRefusal::RestoreUnfinished.into());
+            }
             RestoreCommand::Begin(begin) => {
                 if self.is_unused() {
-                    self.restore = Some(Progress::new(&begin));
+                    self.restore = Some(Progress::new(&begin, Base::default()));
                 } else if self.restore.is_none_or(|it| it.backup != begin.backup) {
                     return Err(MetaRefusal::NotEmpty.into());
                 }
             }
             RestoreCommand::Import { step, piece, .. } => {
+                if self.restore.is_some_and(|it| Base::of(step) < it.base()) {
+                    return Err(MetaRefusal::RestoreUnfinished.into());
+                }
                 if self.restore.is_some_and(|restore| step <= restore.step) {
                     return Ok(Reply::Done);
                 }

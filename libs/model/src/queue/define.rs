@@ -45,6 +45,20 @@ impl Queues {
         Ok(QueueReply::Done)
     }
 
+    pub(crate) fn remove_all(&mut self) {
+        let all: Vec<_> = self.definitions.iter().map(|(id, _)| *id).collect();
+        for queue in all {
+            self.remove(queue);
+        }
+    }
+
+    /// True if a queue that exists has ever had a message here.
+    pub(crate) fn were_used(&self) -> bool {
+        self.partitions.iter().any(|(id, partition)| {
+            partition.last_sequence.0 > 0 && self.definitions.contains_key(&id.queue)
+        })
+    }
+
     pub(super) fn remove(&mut self, queue: QueueId) -> QueueReply {
         if !self.gone.insert(queue.0) {
             return QueueReply::Done;

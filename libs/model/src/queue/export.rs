@@ -9,7 +9,9 @@ use super::{
     Queues, Totals,
     command::MAX_MESSAGES,
     failure::ErrorText,
-    id::{ConsumerEpoch, MessageId, MoveNumber, PartitionId, ProducerEpoch, Rank, Sequence},
+    id::{
+        ConsumerEpoch, MessageId, MoveNumber, PartitionId, ProducerEpoch, QueueId, Rank, Sequence,
+    },
     partition::{Partition, Round},
     row::{Row, Standing},
     window::{Numberer, Window},
@@ -98,6 +100,30 @@ impl Item {
     /// True if nodes cannot read it before cluster version 4.
     pub(crate) const fn needs_version_4(&self) -> bool {
         matches!(self.saved, Saved::FirstReceived { .. })
+    }
+
+    /// Visits the ids of the other queues that it names.
+    pub(crate) fn for_each_queue(&mut self, mut visit: impl FnMut(&mut QueueId)) {
+        match &mut self.saved {
+            Saved::Window {
+                of: Numberer::Source(source),
+                ..
+            } => visit(&mut source.queue),
+            Saved::Row { row, .. } => {
+                if let Some(origin) = &mut row.origin {
+                    visit(&mut origin.source.queue);
+                }
+                if let Standing::Moving { to, .. } = &mut row.standing {
+                    visit(to);
+                }
+            }
+            Saved::Window { .. }
+            | Saved::Id { .. }
+            | Saved::IdOf { .. }
+            | Saved::Plain { .. }
+            | Saved::FirstReceived { .. }
+            | Saved::Counters(_) => {}
+        }
     }
 
     /// Where its body is, if it is a message.

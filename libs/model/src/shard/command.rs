@@ -9,7 +9,7 @@ mod codec;
 use crate::{
     cache::CacheCommand,
     locks::command::LockCommand,
-    meta::backup::{Piece, RestoreCommand},
+    meta::backup::RestoreCommand,
     meta::command::MetaCommand,
     queue::QueueCommand,
     session::SessionCommand,
@@ -83,12 +83,8 @@ impl Command {
     pub fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Meta(command) => command.min_cluster_version(),
-            Self::Restore(command) if command.needs_version_4() => ClusterVersion::V4,
-            Self::Restore(RestoreCommand::Import {
-                piece: Piece::LockRecords(_),
-                ..
-            }) => ClusterVersion::V4,
-            Self::Clock(_) | Self::Restore(_) => ClusterVersion::V3,
+            Self::Restore(command) => command.min_cluster_version(),
+            Self::Clock(_) => ClusterVersion::V3,
             Self::Queue(command) => command.min_cluster_version(),
             Self::Cache(command) => command.min_cluster_version(),
             Self::Session(command) => command.min_cluster_version(),

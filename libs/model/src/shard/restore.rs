@@ -7,9 +7,10 @@ use crate::{
     cache::{CacheCommand, memory::Place},
     locks::{LAST_START, reply::LockRefusal},
     meta::backup::{
-        BackupAnswer, BackupQuery, Begin, Found, Moment, Phase, Piece, Progress, RestoreCommand,
-        ShardSummary,
+        BackupAnswer, BackupQuery, Base, Begin, Found, Moment, Phase, Piece, Progress,
+        RestoreCommand, ShardSummary,
     },
+    meta::reply::MetaRefusal,
     queue::QueueCommand,
     shard::{
         command::Command,
@@ -64,7 +65,10 @@ impl Shard {
 
     /// Whether there are queues or namespaces is for the meta shard to say.
     fn is_unused(&self) -> bool {
-        self.restore.is_none() && self.last_token() == FencingToken(0) && self.kernel.is_unused()
+        self.restore.is_none()
+            && self.fence.is_none()
+            && self.last_token() == FencingToken(0)
+            && self.kernel.is_unused()
     }
 
     pub(super) fn is_importing(&self) -> bool {
@@ -110,6 +114,12 @@ impl Shard {
     pub(super) fn apply_restore(&mut self, index: LogIndex, command: RestoreCommand) -> Reply {
         let done = match command {
             RestoreCommand::Begin(begin) => self.begin_restore(&begin),
+            RestoreCommand::Fence { backup } => self.fence(backup),
+            RestoreCommand::Unfence { backup } => {
+                self.fence = self.fence.filter(|it| *it != backup);
+                Ok(())
+            }
+            RestoreCommand::Replace { begin, base } => self.replace(&begin, base),
             RestoreCommand::Import {
                 step,
                 piece,
@@ -132,8 +142,14 @@ impl Shard {
         if !self.is_unused() || begin.tokens_above.0 > LAST_START {
             return Err(LockRefusal::NotEmpty { shard: self.id() }.into());
         }
-        self.restore = Some(Progress::new(begin));
         self.locks.raise_tokens(&self.kernel, begin.tokens_above);
+        self.claim(begin, Base::default());
+        Ok(())
+    }
+
+    /// Notes the restore, and moves the cache's terms and the expiry clock beyond those of its backup.
+    pub(super) fn claim(&mut self, begin: &Begin, base: Base) {
+        self.restore = Some(Progress::new(begin, base));
         if let Some(terms_before) = begin.terms_before {
             self.cache.continue_terms(terms_before);
         }
@@ -142,7 +158,6 @@ impl Shard {
         self.clock.time.0 = now.0 + skipped;
         self.clock.origin = Timestamp(self.clock.origin.0.saturating_sub(skipped));
         self.queues.advance(self.clock.time);
-        Ok(())
     }
 
     fn import(
@@ -153,6 +168,9 @@ impl Shard {
         bodies: &[Body],
     ) -> Result<(), Refusal> {
         let ordinal = self.queues.count_bodies(bodies.len());
+        if self.restore.is_some_and(|it| Base::of(step) < it.base()) {
+            return Err(MetaRefusal::RestoreUnfinished.into());
+        }
         if self.restore.is_some_and(|restore| step <= restore.step) {
             return Ok(());
         }

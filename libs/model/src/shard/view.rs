@@ -192,6 +192,7 @@ impl Shard {
             cache: self.cache.successor(),
             clock: self.clock,
             restore: self.restore,
+            fence: None,
         }
     }
 

@@ -33,6 +33,9 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V4, META, 110..=110),
     (ClusterVersion::V4, META, 120..=120),
     (ClusterVersion::V4, 5, 90..=90),
+    (ClusterVersion::V5, 5, 100..=100),
+    (ClusterVersion::V5, META, 130..=130),
+    (ClusterVersion::V5, 8, 4..=6),
 ];
 
 fn version_of(service: u8, tag: u8) -> Option<ClusterVersion> {
@@ -62,7 +65,11 @@ fn every_command_belongs_to_a_cluster_version() {
 
 #[test]
 fn a_released_cluster_version_gets_no_new_command() {
-    for (version, released) in [(ClusterVersion::V2, 59), (ClusterVersion::V3, 19)] {
+    for (version, released) in [
+        (ClusterVersion::V2, 59),
+        (ClusterVersion::V3, 19),
+        (ClusterVersion::V4, 12),
+    ] {
         let rows = TAGS.iter().filter(|(of, ..)| *of == version);
         let commands: usize = rows.map(|(.., tags)| tags.len()).sum();
         assert_eq!(

@@ -32,6 +32,8 @@ mod locks;
 #[cfg(test)]
 mod naive;
 #[cfg(test)]
+mod replacing;
+#[cfg(test)]
 mod requests;
 #[cfg(test)]
 mod seed;

@@ -19,7 +19,7 @@ use crate::{
     auth::Charge,
     error::{fault::Fault, reason::Reason},
     process::clock,
-    service::cache::program::{Database, Program, Thread, View},
+    service::cache::program::{Database, Entry, Program, Thread, View},
     telemetry::metrics,
 };
 
@@ -254,7 +254,15 @@ fn declare(keys: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Runs the steps atomically, and returns their replies. `database` may be missing if no step needs it.
+/// What these keys hold in a database that does not exist.
+pub(super) fn empty_view(keys: &[impl AsRef<[u8]>]) -> View {
+    let absent = keys
+        .iter()
+        .map(|it| (it.as_ref().to_vec(), Entry::default()));
+    View::detached(absent.collect(), clock::now().0)
+}
+
+/// Runs the steps atomically, and returns their replies. Without a `database` they find no key, and must write none.
 pub(super) async fn run(
     steps: &[Step],
     database: Option<&Database>,
@@ -273,15 +281,7 @@ pub(super) async fn run(
         keys.sort_unstable();
         keys.dedup();
         let finished = match database {
-            None => {
-                read(
-                    steps,
-                    View::detached(Vec::new(), clock::now().0),
-                    protocol,
-                    publisher,
-                )
-                .await?
-            }
+            None => read(steps, empty_view(&keys), protocol, publisher).await?,
             Some(database) if is_read => {
                 let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
                 read(steps, database.read(&keys).await?, protocol, publisher).await?

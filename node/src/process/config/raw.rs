@@ -166,6 +166,9 @@ keys! {
     /// Show every election as an exclusive lock to clients that send no API version, so that observers of the first
     /// release see every leader [default: false]
     elections_as_locks["BOOL"]: bool = false;
+    /// Demand the right `admin` of a caller that creates a queue or a namespace by `declare`, by SQS's CreateQueue, or by
+    /// the first write to a Redis database [default: false]
+    declare_needs_admin["BOOL"]: bool = false;
     /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317.
     otlp_endpoint["URL"]: Option<String> = None;
     /// What to log: a filter such as info,lockstep_node=debug [default: info,openraft=warn]

@@ -9,6 +9,7 @@ mod cut;
 mod export;
 pub mod frozen;
 mod import;
+mod replace;
 mod source;
 mod stream;
 
@@ -233,7 +234,7 @@ pub async fn restore(
     access: &Access,
     parts: Incoming,
 ) -> Result<pb::RestoreResponse, Status> {
-    let router = entry.router()?;
+    let router = entry.context()?;
     let mut parts: Source = Box::pin(parts.map_ok(|request| request.part.and_then(|it| it.part)));
     let (above, head) = tokens_above(&mut parts).await?;
     let time = WallTime::read(&router, Median::Earlier).await?;

@@ -6,11 +6,12 @@ use lockstep_proto::cache::v1 as pb;
 
 use super::{
     convert, definitions,
-    service::{CacheServer, namespace_name},
+    service::{CacheServer, is_redis_database, namespace_name},
 };
 use crate::{
     auth::{Call, Verb},
     error::{fault::Fault, reason::Reason},
+    service::declared::Change,
 };
 
 impl CacheServer {
@@ -52,8 +53,13 @@ impl CacheServer {
             // It makes the nodes connect to an address of the caller's choice.
             call.access().may(Verb::Admin, [name.as_str()])?;
         }
+        let change = match Change::of_declaration(call, &name, self.declare_needs_admin)? {
+            // A Redis client creates its database without knowing it, whatever its rights.
+            _ if is_redis_database(&name) => Change::Declare,
+            change => change,
+        };
         let audit = call.access().audit(|| serde_json::json!({"name": name}));
-        let created = self.define(&name, String::new(), settings, None).await;
+        let created = self.define(&name, String::new(), settings, change).await;
         audit.finish(&created);
         created
     }

@@ -37,17 +37,18 @@ use crate::{
     auth::Call,
     cluster::router::{RouteError, unexpected},
     error::fault::Fault,
-    process::repoll::Repoll,
+    process::{config::Config, repoll::Repoll},
     service::{
         cache::coherence::{latency, now},
         context::{EntryPoint, NodeContext},
+        declared::Change,
         propagate::Told as _,
         readable,
     },
 };
 
 /// Redis's clients expect large values, however their database was created.
-fn is_redis_database(namespace: &str) -> bool {
+pub(super) fn is_redis_database(namespace: &str) -> bool {
     let name = namespace
         .split_once('.')
         .map_or(namespace, |(_tenant, name)| name);
@@ -61,20 +62,19 @@ pub struct CacheServer {
     pub(super) entry: EntryPoint,
     /// For namespaces that name none.
     write_policy: pb::WritePolicy,
+    /// The setting of that name.
+    pub(super) declare_needs_admin: bool,
     stop: CancellationToken,
 }
 
 impl CacheServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub const fn new(
-        entry: EntryPoint,
-        write_policy: pb::WritePolicy,
-        stop: CancellationToken,
-    ) -> Self {
+    pub const fn new(entry: EntryPoint, config: &Config, stop: CancellationToken) -> Self {
         Self {
             entry,
-            write_policy,
+            write_policy: config.cache_write_policy,
+            declare_needs_admin: config.declare_needs_admin,
             stop,
         }
     }
@@ -85,9 +85,9 @@ impl CacheServer {
         name: &str,
         manager: String,
         settings: Option<pb::NamespaceSettings>,
-        expected: Option<u64>,
+        change: Change,
     ) -> Result<pb::Namespace, Fault> {
-        let name = namespace_name("name", name)?;
+        let (name, expected) = (namespace_name("name", name)?, change.expected());
         if manager.len() > MAX_MANAGER_BYTES {
             let words = format!("must have at most {MAX_MANAGER_BYTES} bytes");
             return Err(Fault::invalid("manager", words));
@@ -118,7 +118,11 @@ impl CacheServer {
             definition: definition.clone(),
             expected,
         };
-        let (namespace, revision) = changed(context.command(ShardId::META, command.into()).await?)?;
+        let (namespace, revision) = changed(
+            context
+                .command(ShardId::META, change.command(&context, command))
+                .await?,
+        )?;
         let record = NamespaceRecord {
             namespace,
             name,
@@ -192,8 +196,7 @@ impl CacheServer {
         _: &Call,
         request: pb::CreateNamespaceRequest,
     ) -> Result<pb::CreateNamespaceResponse, Fault> {
-        let namespace = self.define(&request.name, request.manager, request.settings, None);
-        let namespace = Some(namespace.await?);
+        let namespace = Some(self.create(request).await?);
         Ok(pb::CreateNamespaceResponse { namespace })
     }
 
@@ -202,8 +205,8 @@ impl CacheServer {
         _: &Call,
         request: pb::UpdateNamespaceRequest,
     ) -> Result<pb::UpdateNamespaceResponse, Fault> {
-        let expected = Some(request.expected_revision);
-        let namespace = self.define(&request.name, request.manager, request.settings, expected);
+        let change = Change::Update(request.expected_revision);
+        let namespace = self.define(&request.name, request.manager, request.settings, change);
         let namespace = Some(namespace.await?);
         Ok(pb::UpdateNamespaceResponse { namespace })
     }

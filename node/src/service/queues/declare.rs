@@ -11,6 +11,7 @@ use super::{
 use crate::{
     auth::Call,
     error::{fault::Fault, reason::Reason},
+    service::declared::Change,
 };
 
 impl QueueServer {
@@ -24,9 +25,10 @@ impl QueueServer {
         let record = if let Some(record) = definitions::of_name(&router, &name).await? {
             record
         } else {
+            let change = Change::of_declaration(call, &request.name, self.declare_needs_admin)?;
             let logged = || serde_json::json!({"name": request.name});
             let audit = call.access().audit(logged);
-            let created = self.define(&request.name, String::new(), request.settings, None);
+            let created = self.define(&request.name, String::new(), request.settings, change);
             let created = Box::pin(created).await;
             audit.finish(&created);
             match created {

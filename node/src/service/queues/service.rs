@@ -44,10 +44,11 @@ use crate::{
     auth::Call,
     cluster::router::{Router, unexpected},
     error::{fault::Fault, reason::Reason},
-    process::config::QueueDefaults,
+    process::config::{Config, QueueDefaults},
     process::repoll::Repoll,
     service::{
         context::EntryPoint,
+        declared::Change,
         queues::propagate::{self, queue_reply},
     },
 };
@@ -62,6 +63,8 @@ const MAX_PUBLISHING: usize = 256;
 pub struct QueueServer {
     pub(super) entry: EntryPoint,
     defaults: QueueDefaults,
+    /// The setting of that name.
+    pub(super) declare_needs_admin: bool,
     stop: CancellationToken,
     pub(super) queues: Arc<Definitions>,
     publisher: Arc<Publisher>,
@@ -71,10 +74,11 @@ pub struct QueueServer {
 impl QueueServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub fn new(entry: EntryPoint, defaults: QueueDefaults, stop: CancellationToken) -> Self {
+    pub fn new(entry: EntryPoint, config: &Config, stop: CancellationToken) -> Self {
         Self {
             entry,
-            defaults,
+            defaults: config.queue_defaults,
+            declare_needs_admin: config.declare_needs_admin,
             stop,
             queues: Arc::default(),
             publisher: Arc::default(),
@@ -104,9 +108,9 @@ impl QueueServer {
         name: &str,
         manager: String,
         settings: Option<pb::QueueSettings>,
-        expected: Option<u64>,
+        change: Change,
     ) -> Result<pb::Queue, Fault> {
-        let name = convert::name("name", name)?;
+        let (name, expected) = (convert::name("name", name)?, change.expected());
         if manager.len() > MAX_MANAGER_BYTES {
             let words = format!("must have at most {MAX_MANAGER_BYTES} bytes");
             return Err(Fault::invalid("manager", words));
@@ -157,7 +161,7 @@ impl QueueServer {
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
         }
-        let record = Self::store(&router, name, manager, definition, expected).await?;
+        let record = Self::store(&router, name, manager, definition, change).await?;
         let wire = convert::queue(&record, dead_letter.map(|record| record.name));
         self.queues.remember(&router, record);
         Ok(wire)
@@ -168,15 +172,20 @@ impl QueueServer {
         name: QueueName,
         manager: String,
         definition: Definition,
-        expected: Option<u64>,
+        change: Change,
     ) -> Result<QueueRecord, Fault> {
+        let expected = change.expected();
         let command = MetaCommand::DefineQueue {
             name: name.clone(),
             manager: manager.clone(),
             definition: definition.clone(),
             expected,
         };
-        let (queue, revision) = changed(router.command(ShardId::META, command.into()).await?)?;
+        let (queue, revision) = changed(
+            router
+                .command(ShardId::META, change.command(router, command))
+                .await?,
+        )?;
         let record = QueueRecord {
             queue,
             name,
@@ -266,9 +275,7 @@ impl QueueServer {
         _: &Call,
         request: pb::CreateQueueRequest,
     ) -> Result<pb::CreateQueueResponse, Fault> {
-        let settings = request.settings;
-        let queue = self.define(&request.name, request.manager, settings, None);
-        let queue = Some(queue.await?);
+        let queue = Some(self.create(request).await?);
         Ok(pb::CreateQueueResponse { queue })
     }
 
@@ -277,8 +284,8 @@ impl QueueServer {
         _: &Call,
         request: pb::UpdateQueueRequest,
     ) -> Result<pb::UpdateQueueResponse, Fault> {
-        let expected = Some(request.expected_revision);
-        let queue = self.define(&request.name, request.manager, request.settings, expected);
+        let change = Change::Update(request.expected_revision);
+        let queue = self.define(&request.name, request.manager, request.settings, change);
         let queue = Some(queue.await?);
         Ok(pb::UpdateQueueResponse { queue })
     }

@@ -152,6 +152,48 @@ async fn what_was_shown_before_is_shown_after_with_other_shards() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_replaces_a_failed_restore_of_another() -> anyhow::Result<()> {
+    const OTHER: &str = "
+        lockstepctl queue create orders --partitions 5
+        seq 3 | lockstepctl queue publish orders
+        lockstepctl cache ns create sessions
+        lockstepctl cache put sessions abandoned red
+        lockstepctl semaphore resize abandoned --size 7
+        lockstepctl user add abandoned";
+    let files = tempfile::tempdir()?;
+    with_cluster(alone("backup-replaced", 3), LIMIT, async |cluster| {
+        shell(cluster, files.path(), FILL).await?;
+        let before = show(cluster, files.path()).await?;
+        start_anew(cluster).await?;
+        shell(cluster, files.path(), OTHER).await?;
+        let client = Client::connect(client_config(cluster.endpoints())).await?;
+        let (mut backup, mut parts) = (client.backup_with_contents(false).await?, Vec::new());
+        while let Some(part) = backup.next().await? {
+            parts.push(part);
+        }
+        start_anew(cluster).await?;
+        let client = Client::connect(client_config(cluster.endpoints())).await?;
+        ensure!(restore(&client, &parts[..parts.len() - 1]).await.is_err());
+
+        shell(
+            cluster,
+            files.path(),
+            "lockstepctl backup restore all.backup",
+        )
+        .await?;
+        cluster.kill(0).await?;
+        cluster.restart(0).await?;
+        compare("", &before, &show(cluster, files.path()).await?)?;
+        let records = cluster.lockstepctl(&["lock", "records"]).await?;
+        ensure!(!records.contains("abandoned"), "{records}");
+        shell(cluster, files.path(), GO_ON).await?;
+        ensure!(restore(&client, &parts).await.is_err());
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_in_use_takes_no_backup() -> anyhow::Result<()> {
     const SAME_CLUSTER: &str = r#"
         lockstepctl backup save empty.backup

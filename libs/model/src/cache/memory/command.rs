@@ -181,6 +181,25 @@ impl CacheCommand {
         self.body().into_iter().chain(several.into_iter().flatten())
     }
 
+    /// The namespace in which it may store a value.
+    pub(crate) fn written_namespace(&self) -> Option<NamespaceId> {
+        let key = match self {
+            Self::Write { key, .. } | Self::Load { key, .. } => Some(key),
+            Self::Transact(transaction) => transaction.0.keys().next(),
+            Self::Commit(commit) => commit.transaction.0.keys().next(),
+            Self::Set { .. }
+            | Self::Remove { .. }
+            | Self::Expire { .. }
+            | Self::Admit { .. }
+            | Self::Dismiss { .. }
+            | Self::Forget
+            | Self::Saved { .. }
+            | Self::Lapse { .. }
+            | Self::Release { .. } => None,
+        };
+        key.map(CacheKey::namespace)
+    }
+
     /// The body of a command of one key.
     const fn body(&self) -> Option<Body> {
         match self {

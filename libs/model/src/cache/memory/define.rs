@@ -54,6 +54,23 @@ impl Memory {
         }
     }
 
+    pub(crate) fn remove_all(&mut self) {
+        let all: Vec<_> = self.namespaces.iter().map(|(id, _)| *id).collect();
+        for namespace in all {
+            self.remove(namespace);
+        }
+    }
+
+    /// True if a namespace that exists has a value here, or a change that its Redis may lack.
+    pub(crate) fn has_values(&self) -> bool {
+        let mut used = self
+            .index
+            .usage
+            .keys()
+            .chain(self.index.unsaved_usage.keys());
+        used.any(|namespace| self.namespaces.contains_key(namespace))
+    }
+
     /// What a removed namespace has left is to go.
     pub(super) fn sweep_at_once(&mut self, namespace: NamespaceId) {
         self.index.set_due(AT_ONCE, Due::Sweep(namespace), true);

@@ -39,7 +39,19 @@ tagged!(MetaCommand, "meta command", {
     100 => Topics(change),
     110 => MoveTasks(change),
     120 => SetLayout(layout),
+    130 => Declare(command: decode_defining),
 });
+
+/// Only a definition, so that damaged input cannot nest commands without end.
+fn decode_defining(input: &mut Reader<'_>) -> Result<Box<MetaCommand>, DecodeError> {
+    const DEFINE_QUEUE: u8 = 7;
+    const DEFINE_NAMESPACE: u8 = 10;
+    if !matches!(input.clone().byte()?, DEFINE_QUEUE | DEFINE_NAMESPACE) {
+        let what = "a declaration that defines nothing";
+        return Err(DecodeError::Inconsistent { what });
+    }
+    Decode::decode_from(input).map(Box::new)
+}
 
 /// A node that joins has no id yet.
 fn decode_joining(input: &mut Reader<'_>) -> Result<NodeRecord, DecodeError> {

@@ -117,15 +117,20 @@ impl Session {
         }
     }
 
-    /// The selected database, which its first use creates.
-    pub(super) async fn database(&mut self) -> Result<Database, Fault> {
-        if let Some(database) = self.selected.fresh() {
-            return Ok(database.clone());
+    /// The selected database; none if nothing has created it. Reading it then finds no key.
+    pub(super) async fn existing_database(&mut self) -> Result<Option<Database>, Fault> {
+        if self.selected.fresh().is_none() {
+            self.selected.database = self.open(&self.selected.namespace).await?;
         }
-        let database = match self.open(&self.selected.namespace).await? {
-            Some(database) => database,
-            None => Box::pin(self.create()).await?,
-        };
+        Ok(self.selected.database.clone())
+    }
+
+    /// The selected database, which is created if need be.
+    pub(super) async fn database(&mut self) -> Result<Database, Fault> {
+        if let Some(database) = self.existing_database().await? {
+            return Ok(database);
+        }
+        let database = Box::pin(self.create()).await?;
         Ok(self.selected.database.insert(database).clone())
     }
 
@@ -162,7 +167,10 @@ impl Session {
     }
 
     pub(super) async fn dbsize(&mut self) -> Outcome {
-        Ok(Reply::count(self.database().await?.count().await?))
+        Ok(Reply::count(match self.existing_database().await? {
+            Some(database) => database.count().await?,
+            None => 0,
+        }))
     }
 
     pub(super) async fn flush(&self, args: &[Bytes], all: bool) -> Outcome {
@@ -182,7 +190,10 @@ impl Session {
 
     pub(super) async fn keys(&mut self, args: &[Bytes]) -> Outcome {
         let ([pattern], _) = split(args)?;
-        let (pattern, database) = (Glob::new(pattern)?, self.database().await?);
+        let pattern = Glob::new(pattern)?;
+        let Some(database) = self.existing_database().await? else {
+            return Ok(Reply::Array(Vec::new()));
+        };
         let (mut found, mut bytes, mut next) = (Vec::new(), 0, Some(Vec::new()));
         while let Some(after) = next {
             let page = page(&database, pattern, &after, *PAGE_KEYS.end()).await?;
@@ -207,7 +218,9 @@ impl Session {
     pub(super) async fn scan(&mut self, args: &[Bytes]) -> Outcome {
         let ([cursor], options) = split(args)?;
         let (cursor, options) = (scan::cursor(cursor)?, scan::Options::parse(options)?);
-        let database = self.database().await?;
+        let Some(database) = self.existing_database().await? else {
+            return Ok(scan::reply(0, Vec::new()));
+        };
         let limit = options.count.clamp(*PAGE_KEYS.start(), *PAGE_KEYS.end());
         let prefix = options.pattern.prefix();
         if let Some((next, keys)) = database.scan_direct(prefix, cursor, limit).await {

@@ -6,6 +6,7 @@
 use super::{Blocked, Session, Tenant, transaction::Queued};
 use crate::{
     auth::Charge,
+    error::fault::Fault,
     frontend::redis::{
         batch::{self, Failure},
         commands::{Command, SessionCommand},
@@ -13,6 +14,7 @@ use crate::{
         publish::Publisher,
         reply::{Error, Outcome, Reply},
     },
+    service::cache::program::Database,
 };
 
 /// A command that waits until the batch before it has run.
@@ -174,12 +176,23 @@ impl Session {
         if !steps.iter().any(Step::needs_keys) {
             return batch::run(steps, None, protocol, publisher).await;
         }
-        let ran = batch::run(steps, Some(&self.database().await?), protocol, publisher).await;
+        let database = self.database_for(steps).await?;
+        let ran = batch::run(steps, database.as_ref(), protocol, publisher).await;
         let Err(Failure::Gone(_)) = ran else {
             return ran;
         };
         self.selected.forget();
-        batch::run(steps, Some(&self.database().await?), protocol, publisher).await
+        let database = self.database_for(steps).await?;
+        batch::run(steps, database.as_ref(), protocol, publisher).await
+    }
+
+    /// The selected database. Only steps that may write create it, and scripts, which run at its leader.
+    async fn database_for(&mut self, steps: &[Step]) -> Result<Option<Database>, Fault> {
+        let mut commands = steps.iter().flat_map(Step::calls).map(|call| call.command);
+        match commands.any(|it| it.writes() || it.uses_lua()) {
+            true => self.database().await.map(Some),
+            false => self.existing_database().await,
+        }
     }
 
     fn begin_refusal(&mut self, error: Error, has_followers: bool) {

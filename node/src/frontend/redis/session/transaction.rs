@@ -185,7 +185,10 @@ impl Session {
         }
         let is_new = |key: &&Bytes| !self.transaction.watched.contains_key(*key);
         let keys: Vec<&[u8]> = keys.iter().filter(is_new).map(|key| &key[..]).collect();
-        let mut view = self.database().await?.read(&keys).await?;
+        let mut view = match self.existing_database().await? {
+            Some(database) => database.read(&keys).await?,
+            None => batch::empty_view(&keys),
+        };
         self.transaction.database = Some(number);
         for key in keys {
             if self.transaction.watched_bytes > MAX_WATCHED_BYTES {

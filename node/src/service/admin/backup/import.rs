@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lockstep_model::{
-    CacheCommand, ClusterVersion, Command, LockRefusal, MetaRefusal, Millis, Refusal, Reply,
-    ShardId, Timestamp,
-    backup::{BackupId, Begin, Expired, Phase, Piece, RestoreCommand},
+    CacheCommand, ClusterVersion, Command, LockRefusal, MetaRefusal, Millis, Refusal, ShardId,
+    Timestamp,
+    backup::{BackupId, Base, Begin, Expired, Phase, Piece, Progress, RestoreCommand},
     body::Body,
     cache::id::{CacheKey, NamespaceId},
     queue::{PRODUCER_LIFE, route::shard_of_partition},
@@ -19,13 +19,14 @@ use lockstep_proto::cluster::v1 as pb;
 use tonic::Status;
 
 use super::{
-    ask::{Summary, summaries},
+    ask::{Summary, accepted, run, summaries, summary, superseded, to_data_shards},
+    replace,
     stream::{PieceReader, bad},
 };
 use crate::{
     cluster::{router::Router, wall_time::WallTime},
     error::{fault::Fault, reason::Reason},
-    service::queues::propagate,
+    service::{context::NodeContext, queues::propagate},
 };
 
 /// How long a replay can be repeated: after that, partitions have forgotten which of its messages they stored.
@@ -35,37 +36,68 @@ const REPLAY_LIFE: Millis = PRODUCER_LIFE;
 pub(super) struct Claim {
     /// True if an earlier restore of it was complete.
     pub(super) was_finished: bool,
+    base: Base,
     /// The last piece that each shard has.
     steps: BTreeMap<ShardId, u64>,
 }
 
 /// Claims all shards, unless they are claimed for this backup already.
-pub(super) async fn claim(router: &Router, begin: Begin, now: Timestamp) -> Result<Claim, Fault> {
-    let shards = summaries(router).await?;
-    let meta = shards.first().and_then(|(_, meta, _)| meta.restore);
-    let meta = meta.filter(|restore| restore.backup == begin.backup);
-    let was_finished = meta.is_some_and(|restore| restore.phase == Phase::Finished);
-    if was_finished {
+pub(super) async fn claim(
+    context: &NodeContext,
+    begin: Begin,
+    now: Timestamp,
+) -> Result<Claim, Fault> {
+    let can_replace = context.directory().version() >= ClusterVersion::V5;
+    let mut shards = summaries(context).await?;
+    let phase = progress(&shards, begin.backup).map(|restore| restore.phase);
+    match phase {
+        None => match claim_unused(context, &shards, begin, now).await {
+            Err(fault) if can_replace && fault.reason == Reason::NotEmpty => {
+                replace::begin(context, &shards, begin, fault).await?;
+            }
+            claimed => claimed?,
+        },
         // The earlier one may have broken off before it told the data shards.
-        finish(router, begin.backup).await?;
+        Some(Phase::Finished) => finish(context, begin.backup).await?,
+        Some(Phase::Importing | Phase::Replaying { .. }) if can_replace => {
+            replace::complete(context, begin).await?;
+        }
+        Some(Phase::Importing | Phase::Replaying { .. }) => {}
     }
+    shards = summaries(context).await?;
     // An import must be able to go on: clients could only take locks meanwhile, and the tokens were raised first.
-    let is_importing = meta.is_some_and(|restore| restore.phase == Phase::Importing);
-    if !is_importing {
+    if phase.is_some_and(|phase| phase != Phase::Importing) {
         shards
             .iter()
             .try_for_each(|shard| check(shard, &begin, now))?;
     }
-    if meta.is_none() {
-        to_data_shards(router, RestoreCommand::Begin(begin).into()).await?;
-        run(router, ShardId::META, RestoreCommand::Begin(begin).into()).await?;
-    }
+    let meta = progress(&shards, begin.backup).ok_or_else(superseded)?;
     let steps = shards.iter();
     let steps = steps.filter_map(|(shard, it, _)| Some((*shard, it.restore?.step)));
     Ok(Claim {
-        was_finished,
+        was_finished: phase == Some(Phase::Finished),
+        base: meta.base(),
         steps: steps.collect(),
     })
+}
+
+/// What the meta shard remembers of this backup's restore.
+fn progress(shards: &[Summary], backup: BackupId) -> Option<Progress> {
+    let (_, meta, _) = shards.first()?;
+    meta.restore.filter(|restore| restore.backup == backup)
+}
+
+async fn claim_unused(
+    router: &Router,
+    shards: &[Summary],
+    begin: Begin,
+    now: Timestamp,
+) -> Result<(), Fault> {
+    shards
+        .iter()
+        .try_for_each(|shard| check(shard, &begin, now))?;
+    to_data_shards(router, RestoreCommand::Begin(begin).into()).await?;
+    run(router, ShardId::META, RestoreCommand::Begin(begin).into()).await
 }
 
 /// Refuses a shard that is in use.
@@ -94,6 +126,7 @@ fn check((shard, summary, _): &Summary, begin: &Begin, now: Timestamp) -> Result
 pub(super) async fn finish(router: &Router, backup: BackupId) -> Result<(), Fault> {
     let finish = Command::from(RestoreCommand::Finish { backup });
     run(router, ShardId::META, finish.clone()).await?;
+    progress(&[summary(router, ShardId::META).await?], backup).ok_or_else(superseded)?;
     to_data_shards(router, finish).await
 }
 
@@ -107,10 +140,11 @@ impl Claim {
         mut pieces: PieceReader,
         time: WallTime,
     ) -> Result<Expired, Status> {
-        let (mut step, mut one_shard) = (0, BTreeSet::new());
+        let (mut step, mut one_shard) = (self.base.get(), BTreeSet::new());
         let (mut retentions, mut expired) = (BTreeMap::new(), Expired::default());
         while let Some((mut piece, bodies)) = pieces.read().await? {
             step += 1;
+            piece.rebase(self.base);
             if !is_announced(&piece, contents) {
                 return Err(bad("the contents are not those that the head describes"));
             }
@@ -254,29 +288,4 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
         | Piece::MoveTasks(_)
         | Piece::Accounts(_) => true,
     }
-}
-
-async fn to_data_shards(router: &Router, command: Command) -> Result<(), Fault> {
-    let shards = (1..=router.directory().settings.shards).map(ShardId);
-    let all = shards.map(|shard| run(router, shard, command.clone()));
-    try_join_all(all).await.map(drop)
-}
-
-async fn run(router: &Router, shard: ShardId, command: Command) -> Result<(), Fault> {
-    accepted(router.command(shard, command).await?)
-}
-
-fn accepted(reply: Reply) -> Result<(), Fault> {
-    if let Reply::Refused(Refusal::Malformed { what }) = reply {
-        return Err(Fault::invalid("part", what));
-    }
-    if let Reply::Refused(refusal @ Refusal::Queue(_)) = reply {
-        let mut fault = Fault::from(refusal);
-        fault.message = format!(
-            "the backup does not fit: restore it into a new cluster with more shards ({})",
-            fault.message
-        );
-        return Err(fault);
-    }
-    propagate::answered(reply).map(drop)
 }

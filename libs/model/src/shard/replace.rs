@@ -1,0 +1,97 @@
+//! Makes room for a restore in a data shard that is not new, but holds nothing that a client has stored.
+//!
+//! Invariants: nothing that was acknowledged to a client is dropped; and no queue or namespace from before comes back.
+
+use super::Shard;
+use crate::{
+    cache::{CacheCommand, CacheRefusal},
+    locks::{LAST_START, reply::LockRefusal},
+    meta::{
+        backup::{BackupId, Base, Begin, Phase},
+        reply::MetaRefusal,
+    },
+    queue::{QueueCommand, QueueRefusal},
+    shard::{command::Command, reply::Refusal},
+    types::id::FencingToken,
+};
+
+impl Shard {
+    pub(super) fn fence(&mut self, backup: BackupId) -> Result<(), Refusal> {
+        self.check_replaceable()?;
+        self.fence = Some(backup);
+        Ok(())
+    }
+
+    pub(super) fn replace(&mut self, begin: &Begin, base: Base) -> Result<(), Refusal> {
+        let present = self.restore.map(|it| (it.backup, it.base()));
+        if present != Some((begin.backup, base)) {
+            self.check_replaceable()?;
+            let is_outdated = present.is_some_and(|(_, other)| other >= base);
+            if is_outdated || begin.tokens_above.0 > LAST_START {
+                return Err(MetaRefusal::RestoreUnfinished.into());
+            }
+            self.queues.remove_all();
+            self.cache.remove_all();
+            self.locks.restart_above(begin.tokens_above);
+            self.claim(begin, base);
+        }
+        self.fence = None;
+        Ok(())
+    }
+
+    fn check_replaceable(&self) -> Result<(), Refusal> {
+        let is_used = match self.restore {
+            Some(restore) => restore.is_used || restore.phase == Phase::Finished,
+            None => self.last_token() != FencingToken(0),
+        };
+        if is_used || !self.kernel.is_unused() {
+            return Err(LockRefusal::NotEmpty { shard: self.id() }.into());
+        }
+        // No client has seen what an unfinished restore has imported.
+        if !self.is_importing() && (self.queues.were_used() || self.cache.has_values()) {
+            return Err(MetaRefusal::HoldsData.into());
+        }
+        Ok(())
+    }
+
+    /// Why a restore keeps a command from being applied. Writers are told that the shard does not know their queue or
+    /// namespace yet, so they try again.
+    pub(super) fn refusal_for_restore(&self, command: &Command) -> Option<Refusal> {
+        let base = self.restore.map_or(0, |it| it.base().get());
+        let is_fenced = self.fence.is_some();
+        if base == 0 && !is_fenced {
+            return None;
+        }
+        match command {
+            Command::Session(_) | Command::Lock(_) if is_fenced => {
+                Some(MetaRefusal::RestoreUnfinished.into())
+            }
+            Command::Queue(command) => {
+                let refusal = if let QueueCommand::Set { queue, .. } = *command {
+                    (queue.0 <= base).then_some(QueueRefusal::QueueGone { queue })
+                } else if let QueueCommand::Publish { partition, .. } = command.unwrapped() {
+                    let queue = partition.queue;
+                    is_fenced.then_some(QueueRefusal::NoQueue { queue })
+                } else {
+                    None
+                };
+                refusal.map(Refusal::from)
+            }
+            Command::Cache(command) => {
+                let refusal = if let CacheCommand::Set { namespace, .. } = *command {
+                    (namespace.0 <= base).then_some(CacheRefusal::NamespaceGone { namespace })
+                } else {
+                    let namespace = command.written_namespace().filter(|_| is_fenced);
+                    namespace.map(|namespace| CacheRefusal::NoNamespace { namespace })
+                };
+                refusal.map(Refusal::from)
+            }
+            Command::Session(_)
+            | Command::Lock(_)
+            | Command::Expire
+            | Command::Meta(_)
+            | Command::Clock(_)
+            | Command::Restore(_) => None,
+        }
+    }
+}
