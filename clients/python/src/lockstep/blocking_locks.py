@@ -65,7 +65,10 @@ def taking(
 
 
 class _Held(Leased[H]):
-    """What a session holds. A `with` block gives it back, and raises `SessionLostError` if it was lost before."""
+    """What a session holds. A `with` block gives it back, and raises `SessionLostError` if it was lost before.
+
+    Unlike a `threading.Lock`, it is one grant: a block after its release, or in a second thread, raises `ReuseError`.
+    """
 
     renew = blocking(aio.Hold.renew)
     wait_lost = blocking(aio.Hold.wait_lost)
@@ -229,9 +232,19 @@ class Job(Face[aio.Job]):
         with on_shutdown(lambda: signalled.append(True)) if stop is None else nullcontext():
             while (run := take(self.inner._next_unless(stopped, run, self.inner._caller()))) is not None:
                 try:
-                    with Run(run) as held:
-                        check_finished(handler(held))
+                    _perform(handler, run)
                 except WrongHandlerError:
                     raise
                 except Exception as error:
                     log_failure(run, error)
+
+
+def _perform(handler: Callable[[Run], object], run: aio.Run) -> None:
+    """Call a handler as if in a `with` block. There is none, so that the handler can begin one in any thread."""
+    run._check_held()
+    try:
+        check_finished(handler(Run(run)))
+    except BaseException as error:
+        wait_for(run.leave(error))
+        raise
+    wait_for(run.leave(None))

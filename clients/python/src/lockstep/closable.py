@@ -16,7 +16,9 @@ class _Closes(Protocol):
 
 
 class _Leaves(Protocol):
-    async def leave(self, error: BaseException | None) -> None: ...
+    def _enter_block(self, *, may_nest: bool) -> None: ...
+
+    async def _exit_block(self, error: BaseException | None) -> None: ...
 
 
 C = TypeVar("C", bound=_Closes)
@@ -46,11 +48,12 @@ class Leased(Face[L]):
     """A hold or a delivery, whose end depends on whether its `with` block has failed."""
 
     def __enter__(self) -> Self:
-        """Keep it for a block."""
+        """Keep it for a block. It must still be held, and guard no block of another thread."""
+        self.inner._enter_block(may_nest=True)
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Release or settle it, unless the block did."""
-        wait_for(self.inner.leave(error))
+        wait_for(self.inner._exit_block(error))

@@ -18,6 +18,7 @@ __all__ = [
     "LockTimeoutError",
     "LockstepError",
     "RefusedError",
+    "ReuseError",
     "SessionLostError",
     "UnknownOutcomeError",
     "UnreachableError",
@@ -51,6 +52,10 @@ class LockstepError(Exception):
 
 class InvalidArgumentError(LockstepError, ValueError):
     """An argument that the cluster would refuse. Nothing was sent."""
+
+
+class ReuseError(LockstepError, RuntimeError):
+    """A `with` block did not begin, because its hold is released, or guards another block. Take one for each block."""
 
 
 class SessionLostError(LockstepError):

@@ -7,6 +7,8 @@ from collections.abc import Coroutine, Generator
 from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
 
+from lockstep.errors import ReuseError
+
 __all__ = ["Opening"]
 
 
@@ -26,15 +28,15 @@ class Opening(Generic[T]):
 
     def __init__(self, opening: Coroutine[Any, Any, T]) -> None:
         """Nothing happens before it is awaited or entered."""
-        self._opening = opening
+        self._opening: Coroutine[Any, Any, T] | None = opening
 
     def __await__(self) -> Generator[Any, None, T]:
         """Wait for it."""
-        return self._opening.__await__()
+        return self._begin().__await__()
 
     async def __aenter__(self) -> T:
         """Wait for it, and enter it."""
-        self._opened = await self._opening
+        self._opened = await self._begin()
         return await self._opened.__aenter__()
 
     async def __aexit__(
@@ -42,3 +44,9 @@ class Opening(Generic[T]):
     ) -> bool | None:
         """End it."""
         return await self._opened.__aexit__(kind, error, trace)
+
+    def _begin(self) -> Coroutine[Any, Any, T]:
+        opening, self._opening = self._opening, None
+        if opening is None:
+            raise ReuseError("this was already awaited or entered: call again for each block, as in `client.lock(...)`")
+        return opening

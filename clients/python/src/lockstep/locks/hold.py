@@ -1,6 +1,7 @@
 """What a session holds: locks, permits of a semaphore, the lead of an election.
 
-Invariant: it is released once: by `release`, at the end of its `async with` block, or with its session.
+Invariants: it is released once: by `release`, at the end of its `async with` block, or with its session. A block begins
+only while it is held.
 """
 
 import asyncio
@@ -15,6 +16,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from lockstep.arguments import as_bytes, seconds
+from lockstep.blocks import Blocks
 from lockstep.connection import clock
 from lockstep.connection.wire import lock
 from lockstep.errors import LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
@@ -32,7 +34,11 @@ class Hold:
     Send `token` with each write, so that the resource behind the lock can refuse a holder that was replaced without
     knowing it. An `async with` block is cancelled at its next `await` if the hold is lost, and ends with
     `SessionLostError`; after its `max_hold`, with a `RefusedError` whose reason is `STALE_TOKEN`.
+
+    Unlike a `threading.Lock`, it is one grant, and guards one block: a second block raises `ReuseError`.
     """
+
+    _REMEDY = "call `client.lock` or `client.semaphore` for each block"
 
     def __init__(self, session: SessionCore, grants: Sequence[Grant]) -> None:
         """Take over what was granted."""
@@ -42,6 +48,7 @@ class Hold:
         self._process = os.getpid()
         self._is_released = False
         self._is_stale = False
+        self._blocks = Blocks(repr(grants[0].name), self._REMEDY)
         self._block = asyncio.timeout(None)
         self._changing: asyncio.Task[Any] | None = None
         """The last change of its mode or value."""
@@ -118,8 +125,7 @@ class Hold:
 
     async def __aenter__(self) -> Self:
         """Hold it for a block."""
-        if (loss := self._loss) is not None:
-            raise loss
+        self._enter_block(may_nest=False)
         await self._block.__aenter__()
         if self._ends < math.inf:
             self._block.reschedule(asyncio.get_running_loop().time() + self._ends - clock.now())
@@ -138,7 +144,7 @@ class Hold:
             if self._loss is None:
                 self._ends = clock.now()
             error = None
-        await self.leave(error)
+        await self._exit_block(error)
 
     async def leave(self, error: BaseException | None) -> None:
         """Give it back at the end of a block."""
@@ -150,6 +156,26 @@ class Hold:
             return
         with contextlib.suppress(RefusedError if error is not None and self._expiry else UnknownOutcomeError):
             await self.release()
+
+    def _check_held(self) -> None:
+        if self._is_released:
+            raise self._blocks.released()
+        if (loss := self._loss) is not None:
+            raise loss
+        if self._is_stale:
+            raise RefusedError(f"{self.name!r} is no longer held under its token", reason="STALE_TOKEN")
+
+    def _enter_block(self, *, may_nest: bool) -> None:
+        """Begin a block, in any thread."""
+        self._check_held()
+        self._blocks.enter(may_nest=may_nest)
+
+    async def _exit_block(self, error: BaseException | None) -> None:
+        """End a block. A nested one keeps the hold for the rest of the block around it."""
+        if self._blocks.exit():
+            await self.leave(error)
+        elif error is None and not self._is_released:
+            self._check_held()
 
     async def _release(self, grant: Grant) -> None:
         if self._changing is not None:
@@ -178,6 +204,8 @@ class Hold:
 
 class Leadership(Hold):
     """The lead of an election."""
+
+    _REMEDY = "call `lead` for each block"
 
     async def proclaim(self, value: bytes | str) -> None:
         """Publish another value: at most 4,096 bytes."""

@@ -38,10 +38,13 @@ _EPOCH = datetime.fromtimestamp(0, UTC)
 class Run(Hold):
     """One period of a job, with the job's lock. A block completes it; an exception or `release` leaves it due."""
 
+    _REMEDY = "call `due` or `next` for each block"
+
     def __init__(self, grants: Sequence[Grant], begun: Any) -> None:
         """Take over the lock."""
         super().__init__(grants[0].session, grants)
         self._start_ms = begun.start_ms
+        self._has_failed = False
         self.start: datetime = _EPOCH + timedelta(milliseconds=begun.start_ms)
         """When the period began, by the cluster's clock."""
         self.skipped: int = begun.skipped
@@ -60,9 +63,14 @@ class Run(Hold):
 
     async def leave(self, error: BaseException | None) -> None:
         """Complete it at the end of a block, unless that failed."""
-        if error is None and not self._is_released:
+        if error is None and not self._is_released and not self._has_failed:
             await self.complete()
         await super().leave(error)
+
+    async def _exit_block(self, error: BaseException | None) -> None:
+        # The block around a nested one may catch its exception.
+        self._has_failed |= error is not None
+        await super()._exit_block(error)
 
     async def _try_to_complete(self) -> None:
         if (loss := self._loss) is not None:

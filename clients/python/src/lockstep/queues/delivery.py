@@ -1,6 +1,7 @@
 """A message that a consumer has.
 
-Invariant: it is settled once: by its consumer, or, if that drops it, by giving it back.
+Invariants: it is settled once: by its consumer, or, if that drops it, by giving it back. A block begins only while it
+is leased and not settled.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from lockstep.arguments import millis
+from lockstep.blocks import Blocks
 from lockstep.connection.wire import queue
 from lockstep.errors import LeaseLostError, UnknownOutcomeError
 from lockstep.queues.dead_letter import Origin
@@ -43,6 +45,8 @@ class Delivery:
         self._leases = leases
         self._lease = lease
         self._loop = asyncio.get_running_loop()
+        self._blocks: Blocks
+        self._allow_block()
         self.message = Message.from_wire(delivery.message)
         self.partition: int = delivery.partition
         self.sequence: int = delivery.sequence
@@ -95,6 +99,7 @@ class Delivery:
 
     async def __aenter__(self) -> Self:
         """Handle it in a block."""
+        self._enter_block(may_nest=True)
         self._lease.block = asyncio.timeout(None)
         await self._lease.block.__aenter__()
         return self
@@ -125,6 +130,20 @@ class Delivery:
                 await self.nack(error=error)
         else:
             self._leases.give_back(self._lease)
+
+    def _allow_block(self) -> None:
+        """Count no block as open: a worker's handler may begin its own, in any task, inside that of the worker."""
+        self._blocks = Blocks("this delivery", "receive one for each block")
+
+    def _enter_block(self, *, may_nest: bool) -> None:
+        """Begin a block, in any thread."""
+        if self._lease.verdict is not None or not self._lease.is_held:
+            raise LeaseLostError("the lease of the message was over, or it was settled before", reason="LEASE_LOST")
+        self._blocks.enter(may_nest=may_nest)
+
+    async def _exit_block(self, error: BaseException | None) -> None:
+        """End a block. A nested one settles the message too, as `ack` in a block does."""
+        await self.leave(error)
 
     def __del__(self) -> None:
         """Give it back: nobody can settle it any more. This may run in any thread."""

@@ -50,6 +50,7 @@ async def work(
         async for delivery in consumer:
             try:
                 async with delivery:
+                    delivery._allow_block()
                     await _call(call, delivery)
             except FAILURES:
                 log_failure(queue_name, delivery)
