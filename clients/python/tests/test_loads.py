@@ -238,3 +238,46 @@ async def test_a_loader_may_ask_for_its_own_key(cluster: Cluster, client: aio.Cl
         cache = blocking.cache(name)
         assert cache.get_or_load("b", lambda: cache.get_or_load("b", lambda: "row", timeout=30)) == b"row"
         assert [row.key for row in cache.scan()] == [b"a", b"b"]
+
+
+@pytest.mark.parametrize(("first_shares", "others_share"), [(False, False), (True, False), (False, True)])
+async def test_an_error_that_is_not_shared_reaches_only_its_caller(
+    client: aio.Client, name: str, first_shares: bool, others_share: bool
+) -> None:
+    cache, began, loads = client.cache(name), asyncio.Event(), []
+    await cache.create()
+
+    async def fail() -> str:
+        began.set()
+        await arrived(client, name, 20)
+        raise ConnectionError
+
+    async def load() -> str:
+        loads.append("row")
+        return "row"
+
+    first = asyncio.create_task(cache.get_or_load("key", fail, share_errors=first_shares))
+    await began.wait()
+    others = [cache.get_or_load("key", load, share_errors=others_share) for _ in range(19)]
+    assert (await asyncio.gather(*others), loads) == ([b"row"] * 19, ["row"])
+    with pytest.raises(ConnectionError):
+        await first
+
+
+@pytest.mark.parametrize(("options", "failures"), [({}, 4), ({"share_errors": False}, 1)])
+def test_threads_share_an_error_by_default(
+    cluster: Cluster, name: str, options: dict[str, bool], failures: int
+) -> None:
+    loads = []
+
+    def fail_once() -> str:
+        loads.append("row")
+        if len(loads) > 1:
+            return "row"
+        until("all wait", lambda: client.inner._loads.flights[lock_name(name, b"key")].arrivals == 4)
+        raise ConnectionError
+
+    with lockstep.connect(*cluster.endpoints) as client, ThreadPoolExecutor(4) as pool:
+        client.cache(name).create()
+        calls = [pool.submit(client.cache(name).get_or_load, "key", fail_once, **options) for _ in range(4)]
+        assert sum(isinstance(call.exception(60), ConnectionError) for call in calls) == failures

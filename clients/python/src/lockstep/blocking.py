@@ -295,6 +295,7 @@ class Cache(Face[aio.Cache]):
         *,
         ttl: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
+        share_errors: bool = True,
     ) -> bytes: ...
 
     @overload
@@ -305,6 +306,7 @@ class Cache(Face[aio.Cache]):
         *,
         ttl: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
+        share_errors: bool = True,
     ) -> bytes | None: ...
 
     def get_or_load(
@@ -314,6 +316,7 @@ class Cache(Face[aio.Cache]):
         *,
         ttl: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
+        share_errors: bool = True,
     ) -> bytes | None:
         """The value of a key. If it has none, one caller among all processes runs `load`, in its own thread.
 
@@ -327,7 +330,7 @@ class Cache(Face[aio.Cache]):
             unreadable = error
         miss = self.inner.begin_load(key, ttl, timeout)
         try:
-            if (entry := wait_for(miss.wait(unreadable))) is not None:
+            if (entry := wait_for(miss.wait(unreadable, share_errors=share_errors))) is not None:
                 return entry.value
             if not miss.must_load:
                 return None
@@ -335,7 +338,7 @@ class Cache(Face[aio.Cache]):
                 loaded = load()
             return wait_for(miss.store(loaded))
         except Exception as error:
-            failure = error
+            failure = error if share_errors else None
             raise
         finally:
             wait_for(miss.end(failure))

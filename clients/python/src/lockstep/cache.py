@@ -202,6 +202,7 @@ class Cache:
         *,
         ttl: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
+        share_errors: bool = True,
     ) -> bytes: ...
 
     @overload
@@ -212,6 +213,7 @@ class Cache:
         *,
         ttl: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
+        share_errors: bool = True,
     ) -> bytes | None: ...
 
     async def get_or_load(
@@ -221,11 +223,13 @@ class Cache:
         *,
         ttl: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
+        share_errors: bool = True,
     ) -> bytes | None:
         """The value of a key. If it has none, one caller among all processes runs `load` and stores the result.
 
         The others wait for that value, for `timeout` seconds at most: then `LockTimeoutError` is raised. What `load`
-        raises also reaches the callers of this client that waited for it. If it returns None, so does this call.
+        raises also reaches the callers of this client that waited for it. With `share_errors=False` it reaches only its
+        own caller, and this call runs its `load` after another has failed. If `load` returns None, so does this call.
 
         Nothing is stored if the key is written or deleted during the load. If the cluster is down or refuses the value,
         the value is returned all the same, and a warning is logged. A miss needs `lock use cache-load/NAMESPACE/*`.
@@ -238,7 +242,7 @@ class Cache:
             unreadable = error
         miss = self.begin_load(key, ttl, timeout)
         try:
-            if (entry := await miss.wait(unreadable)) is not None:
+            if (entry := await miss.wait(unreadable, share_errors=share_errors)) is not None:
                 return entry.value
             if not miss.must_load:
                 return None
@@ -246,7 +250,7 @@ class Cache:
                 loaded = await load()
             return await miss.store(loaded)
         except Exception as error:
-            failure = error
+            failure = error if share_errors else None
             raise
         finally:
             await miss.end(failure)

@@ -116,7 +116,7 @@ class Load:
         self.must_load = False
         """False after a `wait` without a value if another caller's loader has found nothing."""
 
-    async def wait(self, unreadable: LockstepError | None = None) -> Entry | None:
+    async def wait(self, unreadable: LockstepError | None = None, *, share_errors: bool = True) -> Entry | None:
         """Wait for another caller's value or error, or for the turn to load. `unreadable` is why the read failed."""
         if unreadable is not None:
             self._bypass(unreadable)
@@ -131,7 +131,7 @@ class Load:
         except TimeoutError:
             raise LockTimeoutError("another caller is still loading the key", reason="WAIT_TIMEOUT") from None
         self._flight = flight
-        if number < flight.shared_below:
+        if number < flight.shared_below and (share_errors or not isinstance(flight.outcome, Exception)):
             if isinstance(flight.outcome, Exception):
                 raise flight.outcome
             return None if flight.outcome is None else Entry(flight.outcome, Version(0, 0, 0))
