@@ -12,7 +12,8 @@ var errClientClosed = errors.New("lockstep: the client is closed")
 // the new session; a lock that was held is lost. ctx limits only the wait.
 //
 // The deadlock detector knows which goroutine has taken the lock: one of two that take locks in opposite order gets
-// ErrDeadlock, and so does one that would wait for itself. Pass Owner("") if you hand the lock to another goroutine.
+// ErrDeadlock. So does one that waits for itself: when its Timeout or the deadline of ctx ends, and without a Timeout
+// after 30 s at the latest. Pass Owner("") if you hand the lock to another goroutine.
 func (c *Client) Lock(ctx context.Context, name string, options ...Option) (*Lock, error) {
 	return first(c.LockAll(ctx, []LockSpec{{Name: name}}, options...))
 }

@@ -44,6 +44,7 @@ func TestClient(t *testing.T) {
 		"a standby outlasts a token's lapse":                         lapsedToken,
 		"Release and Close work after a signal":                      cleanupAfterSignal,
 		"a goroutine neither waits for itself nor gets in twice":     ownLock,
+		"a lock that was handed on is waited for":                    handedOnLock,
 		"a holder is not held up by its waiters":                     crowdedLock,
 		"a wait ends with the goroutine's other locks":               nestedLoss,
 		"a failed run is repeated, and a signal loses no completion": jobRuns,
@@ -142,10 +143,19 @@ func cleanupAfterSignal(t *testing.T, node *cluster) {
 func ownLock(t *testing.T, node *cluster) {
 	ctx, client := testContext(t), node.client()
 	lock := must(client.Lock(ctx, "own"))
+	soon, cancel := context.WithTimeout(ctx, poll)
+	defer cancel()
+	_, untilDeadline := client.Lock(soon, "own")
+	_, untilTimeout := client.Lock(ctx, "own", Timeout(poll))
+	lock.session.owners.selfWait = poll
 	_, waiting := client.Lock(ctx, "own")
-	_, trying := client.Lock(ctx, "own", NoWait())
-	if !errors.Is(waiting, ErrDeadlock) || !errors.Is(trying, ErrLocked) {
-		t.Fatal(waiting, trying)
+	for _, err := range []error{untilDeadline, untilTimeout, waiting} {
+		if !errors.Is(err, ErrDeadlock) {
+			t.Fatal(untilDeadline, untilTimeout, waiting)
+		}
+	}
+	if _, trying := client.Lock(ctx, "own", NoWait()); !errors.Is(trying, ErrLocked) {
+		t.Fatal(trying)
 	}
 	if err := lock.Release(ctx); err != nil || lock.session.owners.holdsAny(goroutineID()) {
 		t.Fatal("it is remembered: ", err)
@@ -158,6 +168,25 @@ func ownLock(t *testing.T, node *cluster) {
 		t.Fatal(err)
 	}
 	awaitLock(t, client, "own", 0, 0)
+}
+
+// net/http serves all requests of a connection in one goroutine, and a handler may leave the release to another.
+func handedOnLock(t *testing.T, node *cluster) {
+	ctx, client := testContext(t), node.client()
+	defer client.Close()
+	handedOn := make(chan *Lock)
+	twice := inBackground(func() error {
+		handedOn <- must(client.Lock(ctx, "handed"))
+		_, err := client.Lock(ctx, "handed")
+		return err
+	})
+	first := <-handedOn
+	until(t, "it waits or fails", func() bool {
+		return len(twice) > 0 || must(client.GetLock(ctx, "handed")).WaiterCount == 1
+	})
+	if released, err := first.Release(ctx), <-twice; released != nil || err != nil {
+		t.Fatal(released, err)
+	}
 }
 
 func crowdedLock(t *testing.T, node *cluster) {

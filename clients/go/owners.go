@@ -8,13 +8,20 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"time"
 )
+
+// How long a request without a limit waits for a lock of its own goroutine: longer than most work that a lock is handed
+// on with, and short enough that a program which waits for itself does not seem to hang.
+const defaultSelfWait = 30 * time.Second
 
 // owners gives the locks that one goroutine holds at a time the same owner, so that the cluster finds its deadlocks.
 //
 // Mutual exclusion does not rest on this: a lock may have been handed to another goroutine, so such an owner never
-// takes an exclusive lock again.
+// takes an exclusive lock again: it waits for the release like any other caller, and only then calls it a deadlock.
 type owners struct {
+	selfWait time.Duration
+
 	mu sync.Mutex
 	// byGoroutine has an entry only while the goroutine holds something.
 	byGoroutine map[string]*owner
@@ -40,12 +47,10 @@ func newOwnerName(goroutine string) string {
 
 func (s *Session) lockAsGoroutine(ctx context.Context, specs []LockSpec, o options) ([]*Lock, error) {
 	goroutine := goroutineID()
-	var err error
-	if o.owner, err = s.owners.choose(goroutine, specs, o); err != nil {
-		return nil, err
-	}
+	var own []*Lock
+	o.owner, own = s.owners.choose(goroutine, specs, o)
 	o.isNested = s.owners.holdsAny(goroutine)
-	locks, err := s.lockAll(ctx, specs, o)
+	locks, err := s.lockBehind(ctx, own, specs, o)
 	if err != nil {
 		if !errors.Is(err, ErrLocked) && !errors.Is(err, ErrDeadlock) {
 			s.owners.rename(goroutine)
@@ -61,25 +66,64 @@ func (s *Session) lockAsGoroutine(ctx context.Context, specs []LockSpec, o optio
 	return locks, nil
 }
 
+// lockBehind waits for locks. It is a deadlock if the time is up and one of the goroutine's own is still in the way.
+func (s *Session) lockBehind(ctx context.Context, own []*Lock, specs []LockSpec, o options) ([]*Lock, error) {
+	if len(own) == 0 {
+		return s.lockAll(ctx, specs, o)
+	}
+	waiting, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	if o.timeout == nil {
+		defer time.AfterFunc(s.owners.selfWait, func() {
+			if unreleased(own) != nil {
+				giveUp()
+			}
+		}).Stop()
+	}
+	locks, err := s.lockAll(waiting, specs, o)
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return nil, selfDeadlock(own[0].name)
+	}
+	// A lock that ends by its MaxHold lets the request in, although nobody has released it.
+	isOver := err == nil || errors.Is(err, ErrLocked) || errors.Is(err, context.DeadlineExceeded)
+	if lock := unreleased(own); isOver && lock != nil {
+		releaseAll(ctx, locks)
+		return nil, selfDeadlock(lock.name)
+	}
+	return locks, err
+}
+
+func unreleased(locks []*Lock) *Lock {
+	for _, lock := range locks {
+		lock.mu.Lock()
+		released := lock.released
+		lock.mu.Unlock()
+		if !released {
+			return lock
+		}
+	}
+	return nil
+}
+
 func selfDeadlock(name string) error {
 	return &Error{Code: "aborted", Reason: "DEADLOCK", Message: fmt.Sprintf(
 		`this goroutine already holds %q: release it first, or pass Owner("") if another one will`, name)}
 }
 
-// choose returns the owner of a request.
-func (all *owners) choose(goroutine string, specs []LockSpec, o options) (string, error) {
+// choose returns the owner of a request, and the goroutine's locks that the request has to wait for.
+func (all *owners) choose(goroutine string, specs []LockSpec, o options) (name string, conflicts []*Lock) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	own := all.byGoroutine[goroutine]
 	if own == nil {
 		return newOwnerName(goroutine), nil
 	}
-	name := own.name
+	name = own.name
 	for _, spec := range specs {
 		for _, lock := range own.locks[spec.Name] {
 			isHeld, canShare := lock.Err() == nil, spec.Shared && lock.Shared()
 			if isHeld && !canShare && o.mayWait() && !o.waitsForOwn {
-				return "", selfDeadlock(spec.Name)
+				conflicts = append(conflicts, lock)
 			}
 			// A reader keeps its owner where it can, or it would queue behind a writer that waits for it.
 			if !isHeld || !canShare || o.maxHold != nil || lock.maxHold != 0 {
@@ -87,7 +131,7 @@ func (all *owners) choose(goroutine string, specs []LockSpec, o options) (string
 			}
 		}
 	}
-	return name, nil
+	return name, conflicts
 }
 
 // findExclusive returns one of the names that the goroutine holds exclusively, or is upgrading.

@@ -99,7 +99,7 @@ func (c *Client) NewSession(ctx context.Context, options SessionOptions) (*Sessi
 		nested:       make(chan struct{}, maxAcquisitions),
 		ttl:          time.Duration(opened.TTL) * time.Millisecond,
 		confirmed:    sent,
-		owners:       owners{byGoroutine: map[string]*owner{}},
+		owners:       owners{selfWait: defaultSelfWait, byGoroutine: map[string]*owner{}},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	go s.keepAlive(s.ttl, sent)

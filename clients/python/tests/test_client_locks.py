@@ -41,7 +41,7 @@ def test_a_thread_neither_waits_for_itself_nor_gets_in_twice(cluster: Cluster, n
     with lockstep.connect(*cluster.endpoints) as client:
         first, second = client.lock(name, f"{name}/b").split()
         with pytest.raises(DeadlockError, match="this thread already holds"):
-            client.lock(name)
+            client.lock(name, timeout=0.05)
         with pytest.raises(LockTimeoutError):
             client.lock(name, timeout=0)
         first.release()
@@ -53,10 +53,49 @@ def test_a_thread_neither_waits_for_itself_nor_gets_in_twice(cluster: Cluster, n
             session.lock(name, timeout=0.05)
 
 
+async def test_a_wait_for_itself_ends_without_a_timeout_too(
+    client: aio.Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with client.lock(name, shared=True):
+        with monkeypatch.context() as patch:
+            patch.setattr("lockstep.locks.owner._SELF_WAIT", 0.05)
+            with pytest.raises(DeadlockError, match="this task already holds"):
+                await client.lock(name)
+        await await_waiters(client, name, 0)
+
+
+async def test_a_wait_for_itself_is_not_granted_when_max_hold_ends(client: aio.Client, name: str) -> None:
+    while not (outer := await client.lock(name, max_hold=1)).is_held:
+        pass
+    with pytest.raises(DeadlockError, match="this task already holds"):
+        await client.lock(name)
+    assert await use(client, name) > outer.token
+
+
+async def test_a_lock_that_was_handed_on_is_waited_for(
+    client: aio.Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def pass_on_to(other: aio.Session) -> None:
+        await first.release()
+        async with await ahead:
+            # The wait goes on past its bound, now that its own lock is no longer in the way.
+            with pytest.raises(LockTimeoutError):
+                await other.lock(name, timeout=0.5)
+
+    monkeypatch.setattr("lockstep.locks.owner._SELF_WAIT", 0.2)
+    async with client.session() as other:
+        first = await client.lock(name)
+        ahead = asyncio.ensure_future(other.lock(name))
+        await await_waiters(client, name, 1)
+        passing = asyncio.create_task(pass_on_to(other))
+        assert await use(client, name) > first.token
+        await passing
+
+
 async def test_a_child_task_waits_for_its_parent(client: aio.Client, name: str) -> None:
     async with await asyncio.wait_for(client.lock(name), 60) as lock:
         with pytest.raises(DeadlockError, match="this task already holds"):
-            await client.lock(name)
+            await client.lock(name, timeout=0.05)
         child = asyncio.create_task(use(client, name))
         await await_waiters(client, name, 1)
     assert await child > lock.token

@@ -132,8 +132,8 @@ class Client:
         """Take a lock, or several at once, in a session that the client opens, and replaces when it is lost.
 
         The deadlock detector knows which task or thread has taken it: one of two that take locks in opposite order gets
-        `DeadlockError`, and so does one that would wait for itself. Pass `owner=""` if you hand the lock to another.
-        See `Session` for the other options.
+        `DeadlockError`. So does one that waits for itself, when its `timeout` ends, or after 30 seconds without one.
+        Pass `owner=""` if you hand the lock to another. See `Session` for the other options.
         """
         return self._default_session.lock(Request.locks(names, max_hold, shared=shared), timeout, owner)
 

@@ -1,7 +1,7 @@
 """The owner that `client.lock` gives to a thread or task, so that the cluster finds its deadlocks.
 
 Invariant: mutual exclusion does not rest on it. A lock may have been handed to another thread, so such an owner never
-takes an exclusive lock again.
+takes an exclusive lock again: it waits for the release like any other caller, and only then calls it a deadlock.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ import secrets
 import sys
 import threading
 import weakref
+from collections.abc import Awaitable
 
 from lockstep.errors import DeadlockError, LockTimeoutError
 from lockstep.locks.grant import Grant
@@ -19,6 +20,10 @@ from lockstep.locks.request import Request
 from lockstep.locks.session import SessionCore
 
 __all__ = ["Owner", "Owners"]
+
+# How long a request without a timeout waits for a lock of its own thread or task, in seconds: longer than most work
+# that a lock is handed on with, and short enough that a program which waits for itself does not seem to hang.
+_SELF_WAIT = 30.0
 
 
 class Owner:
@@ -41,15 +46,16 @@ class Owner:
         """Take locks in its name. With `waits_for_own`, one that it holds is assumed to have been handed on."""
         self._forget_ended(session)
         again = [grant for grant in self._grants if grant.name in request.names]
-        conflict = next((it for it in again if not (it.is_shared and it.name in request.shared)), None)
-        if conflict is not None and timeout != 0 and not waits_for_own:
-            raise self._deadlock(conflict)
         # A reader keeps its owner where it can, or it would queue behind a writer that waits for it.
         is_limited = any(request.max_hold_ms or grant.ends < math.inf for grant in again)
-        name = self._new_name() if self._pending or conflict or is_limited else self._name
+        conflicts = [grant for grant in again if _excludes(grant, request)]
+        name = self._new_name() if self._pending or conflicts or is_limited else self._name
+        own = [] if timeout == 0 or waits_for_own else conflicts
         self._pending += 1
         try:
-            grants = await request.acquire(session, timeout, name, is_nested=bool(self._grants))
+            grants = await self._wait(
+                request.acquire(session, timeout, name, is_nested=bool(self._grants)), own, timeout
+            )
         except (DeadlockError, LockTimeoutError):
             raise
         except BaseException:
@@ -57,13 +63,37 @@ class Owner:
             raise
         finally:
             self._pending -= 1
+        if not self._pending and not any(grant.state == "held" for grant in self._grants):
+            self._name = name  # so that the cluster connects its next wait with this lock
         self._grants += grants
-        for grant in again:
-            # An upgrade by another thread can overtake a request that takes a shared lock again.
-            if grant.is_held and (grant.is_upgrading or not grant.is_shared):
-                Lock(session, grants).release_soon()
-                raise self._deadlock(grant)
+        # An upgrade by another thread can overtake a request that takes a shared lock again.
+        overtaking = [grant for grant in again if grant.is_held and (grant.is_upgrading or not grant.is_shared)]
+        # A lock that ends by its `max_hold` lets the request in, although nobody has released it.
+        if (grant := _unreleased([*overtaking, *own])) is not None:
+            Lock(session, grants).release_soon()
+            raise self._deadlock(grant)
         return grants
+
+    async def _wait(self, acquiring: Awaitable[list[Grant]], own: list[Grant], timeout: float | None) -> list[Grant]:
+        """Wait for grants. It is a deadlock if the time is up and one of its `own` locks is still in the way."""
+        if not own:
+            return await acquiring
+        limit = asyncio.timeout(None)
+
+        def give_up() -> None:
+            if timeout is None and _unreleased(own) is not None:
+                limit.reschedule(0)
+
+        timer = asyncio.get_running_loop().call_later(_SELF_WAIT, give_up)
+        try:
+            async with limit:
+                return await acquiring
+        except TimeoutError:  # also the cluster's `LockTimeoutError`
+            if limit.expired() or _unreleased(own) is not None:
+                raise self._deadlock(_unreleased(own) or own[0]) from None
+            raise
+        finally:
+            timer.cancel()
 
     def _forget_ended(self, session: SessionCore) -> None:
         """Take a new name if the cluster may still have a hold of the old one, which could make a false victim."""
@@ -78,6 +108,23 @@ class Owner:
     def _deadlock(self, grant: Grant) -> DeadlockError:
         remedy = 'release it first, or pass owner="" if another one will'
         return DeadlockError(f"this {self._kind} already holds {grant.name!r}: {remedy}", reason="DEADLOCK")
+
+
+def _excludes(grant: Grant, request: Request) -> bool:
+    return not (grant.is_shared and grant.name in request.shared)
+
+
+def _unreleased(grants: list[Grant]) -> Grant | None:
+    return next((grant for grant in grants if grant.state == "held"), None)
+
+
+def _task_served() -> object | None:
+    """The task for which this thread of AnyIO's pool works, such as a request of FastAPI; None in other threads.
+
+    AnyIO has no public call for it. If its attributes change, all requests of a thread count as one owner.
+    """
+    state = getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None)
+    return getattr(getattr(state, "current_cancel_scope", None), "_host_task", None)
 
 
 class Owners:
@@ -97,6 +144,9 @@ class Owners:
         if (module := sys.modules.get("greenlet")) and (greenlet := module.getcurrent()).parent is not None:
             return self._tasks.get(greenlet) or self._tasks.setdefault(greenlet, Owner("greenlet"))
         if not hasattr(self._thread, "owner"):
-            self._thread.owner = Owner("thread")
+            self._thread.owner, self._thread.by_task = Owner("thread"), weakref.WeakKeyDictionary()
         owner: Owner = self._thread.owner
+        # FastAPI gives the thread to other requests while a dependency holds its lock.
+        if (served := _task_served()) is not None:
+            owner = self._thread.by_task.setdefault(served, Owner("thread"))
         return owner
