@@ -157,10 +157,11 @@ func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o opt
 	attempts := 0
 	var answer struct{ Grants []grant }
 	err := s.repeat(limited, call{
-		method:  lockService + "Acquire",
-		request: func() any { attempts++; return numbered() },
-		answer:  &answer,
-		waits:   o.mayWait(),
+		method:     lockService + "Acquire",
+		request:    func() any { attempts++; return numbered() },
+		answer:     &answer,
+		waits:      o.mayWait(),
+		isNumbered: true,
 	})
 	if err == nil && len(answer.Grants) != len(specs) {
 		err = fmt.Errorf("lockstep: the node granted %d of %d locks", len(answer.Grants), len(specs))

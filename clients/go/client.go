@@ -44,7 +44,7 @@ func (c *Client) Validate(ctx context.Context, name string, token uint64) (bool,
 	}
 	var answer struct{ Valid bool }
 	request := fixed(holdRef{Name: name, Token: token})
-	err := c.gateway.request(ctx, call{method: lockService + "Validate", request: request, answer: &answer})
+	err := c.gateway.request(ctx, call{method: lockService + "Validate", request: request, answer: &answer, onlyReads: true})
 	return answer.Valid, err
 }
 
@@ -82,7 +82,7 @@ func (c *Client) GetLock(ctx context.Context, name string) (LockInfo, error) {
 	}
 	var answer struct{ Lock LockInfo }
 	request := fixed(map[string]string{"name": name})
-	err := c.gateway.request(ctx, call{method: lockService + "GetLock", request: request, answer: &answer})
+	err := c.gateway.request(ctx, call{method: lockService + "GetLock", request: request, answer: &answer, onlyReads: true})
 	return answer.Lock, err
 }
 

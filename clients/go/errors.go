@@ -20,7 +20,41 @@ var (
 	ErrDeadlock = errors.New("lockstep: deadlock")
 	// ErrUnreachable says that no node answered within the request timeout.
 	ErrUnreachable = errors.New("lockstep: no node answered in time")
+	// ErrUnknownOutcome comes in addition to ErrUnreachable or a refusal, if an attempt may have taken effect all the same.
+	// Without it, those say that nothing was done. The error of a context never says that.
+	ErrUnknownOutcome = errors.New("lockstep: it may have taken effect")
 )
+
+const doubtNote = "; an attempt may have taken effect"
+
+// doubtError is an ErrUnreachable that is an ErrUnknownOutcome too.
+type doubtError struct{ error }
+
+func (e doubtError) Error() string        { return e.error.Error() + doubtNote }
+func (e doubtError) Unwrap() error        { return e.error }
+func (e doubtError) Is(target error) bool { return target == ErrUnknownOutcome }
+
+// inDoubt adds ErrUnknownOutcome to an error. A refusal stays an *Error, for callers that assert its type.
+func inDoubt(err error) error {
+	var refusal *Error
+	if errors.As(err, &refusal) {
+		refusal.isInDoubt = true
+		return err
+	}
+	return doubtError{err}
+}
+
+// mayHaveActed reports whether a request that was sent may have been carried out, although it failed with err.
+func mayHaveActed(err error) bool {
+	switch reasonOf(err) {
+	case "NO_ANSWER", "REAUTHENTICATE", "UNKNOWN_OUTCOME":
+		return true
+	case "":
+		var refusal *Error
+		return !errors.As(err, &refusal) || refusal.status >= http.StatusInternalServerError
+	}
+	return false
+}
 
 // Error is a refusal by the cluster.
 type Error struct {
@@ -35,17 +69,25 @@ type Error struct {
 
 	status     int
 	retryAfter time.Duration
+	isInDoubt  bool
 }
 
 func (e *Error) Error() string {
-	if e.Reason == "" {
-		return fmt.Sprintf("lockstep: %s (HTTP %d)", e.Message, e.status)
+	reason, note := e.Reason, ""
+	if reason == "" {
+		reason = fmt.Sprintf("HTTP %d", e.status)
 	}
-	return fmt.Sprintf("lockstep: %s (%s)", e.Message, e.Reason)
+	if e.isInDoubt {
+		note = doubtNote
+	}
+	return fmt.Sprintf("lockstep: %s (%s)%s", e.Message, reason, note)
 }
 
 // Is matches the reasons that this package has an error value for.
 func (e *Error) Is(target error) bool {
+	if target == ErrUnknownOutcome {
+		return e.isInDoubt
+	}
 	switch e.Reason {
 	case "SESSION_CLOSED", "SESSION_EXPIRED", "SESSION_NOT_FOUND":
 		return target == ErrSessionLost

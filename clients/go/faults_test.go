@@ -65,6 +65,7 @@ func TestFaults(t *testing.T) {
 		"a long wait holds no answers back":                             longWait,
 		"a release ends an upgrade, and outlives its context":           releaseDuringUpgrade,
 		"a leader that is cut off stops, and leads again":               leadAgain,
+		"an error says when an attempt may have taken effect":           doubtfulErrors,
 		"bad arguments are refused":                                     badArguments,
 	} {
 		test := test
@@ -240,6 +241,73 @@ func leadAgain(t *testing.T, node *cluster) {
 		t.Fatalf("%v, with the tokens %v", err, tokens)
 	}
 	awaitLock(t, client, "boss", 0, 0)
+}
+
+func doubtfulErrors(t *testing.T, node *cluster) {
+	ctx := testContext(t)
+	// Each request gets the next of these answers; "lost" is the node's own, which is dropped, and "" passes.
+	script := make(chan string, 2)
+	client := node.through(t, func(method string, w http.ResponseWriter, forward func(http.ResponseWriter)) {
+		reason := ""
+		if method != "KeepAlive" && method != "Abandon" && len(script) > 0 {
+			reason = <-script
+		}
+		switch reason {
+		case "":
+			forward(w)
+		case "lost":
+			forward(httptest.NewRecorder())
+			w.WriteHeader(http.StatusBadGateway)
+		default:
+			http.Error(w, fmt.Sprintf(`{"reason": %q, "message": "refused"}`, reason), http.StatusForbidden)
+		}
+	})
+	session := newSession(t, client, time.Hour)
+	held := must(session.Lock(ctx, "doubt"))
+	resize := func() error { return client.ResizeSemaphore(ctx, "doubt/size", 2) }
+	read := func() error { _, err := client.GetLock(ctx, "doubt"); return err }
+	try := func() error { _, err := session.Lock(ctx, "doubt", NoWait()); return err }
+	for at, test := range []struct {
+		call          func() error
+		first, second string
+		isInDoubt     bool
+	}{
+		{resize, "OVERLOADED", "PERMISSION_DENIED", false},
+		{resize, "lost", "PERMISSION_DENIED", true},
+		{read, "lost", "PERMISSION_DENIED", false},
+		{try, "lost", "", false},
+		{try, "lost", "PERMISSION_DENIED", true},
+		{func() error { return held.Downgrade(ctx) }, "lost", "PERMISSION_DENIED", true},
+	} {
+		script <- test.first
+		script <- test.second
+		err := test.call()
+		if _, isRefusal := err.(*Error); !isRefusal || errors.Is(err, ErrUnknownOutcome) != test.isInDoubt {
+			t.Errorf("case %d: got %v", at, err)
+		}
+	}
+	if !held.Shared() {
+		t.Error("a lock that may have been downgraded counts as exclusive")
+	}
+}
+
+func TestNoAnswerIsInDoubtOnlyIfTheRequestWasSent(t *testing.T) {
+	ctx, cancel := context.WithCancel(testContext(t))
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		cancel()
+		panic(http.ErrAbortHandler)
+	}))
+	client := must(NewClient(Config{Endpoints: []string{server.URL}, RequestTimeout: requestLimit}))
+	captureLog(client)
+	sent := client.gateway.repeat(ctx, call{request: fixed(nil)})
+	server.Close()
+	ctx, cancel = context.WithCancel(testContext(t))
+	defer cancel()
+	unsent := client.gateway.repeat(ctx, call{request: fixed(nil), onFailure: func(error) { cancel() }})
+	if !errors.Is(sent, ErrUnreachable) || !errors.Is(sent, ErrUnknownOutcome) ||
+		!errors.Is(unsent, ErrUnreachable) || errors.Is(unsent, ErrUnknownOutcome) {
+		t.Fatal(sent, unsent)
+	}
 }
 
 func badArguments(t *testing.T, node *cluster) {

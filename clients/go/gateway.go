@@ -10,6 +10,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -63,8 +64,24 @@ type call struct {
 	waits bool
 	// persists says that it is repeated while the token is refused: that may be about to be rotated.
 	persists bool
+	// onlyReads says that an attempt whose answer is lost leaves nothing in doubt.
+	onlyReads bool
+	// isNumbered says that a node gives a repeated request the answer to the first.
+	isNumbered bool
 	// onFailure, if set, hears of each attempt that failed.
 	onFailure func(error)
+}
+
+// leavesDoubt reports whether err, the call's last word, leaves open what became of an attempt whose answer was lost.
+func (c call) leavesDoubt(err error) bool {
+	switch reason := reasonOf(err); {
+	case err == nil || c.onlyReads || reason == "INVALID_ARGUMENT":
+		return false
+	case c.isNumbered:
+		// A node says these before it looks up the first answer.
+		return reason == "" || reason == "LIMIT_EXCEEDED" || reason == "PERMISSION_DENIED" || reason == "UNAUTHENTICATED"
+	}
+	return true
 }
 
 func newGateway(config Config) (*gateway, error) {
@@ -137,25 +154,31 @@ func (g *gateway) request(ctx context.Context, c call) error {
 // repeat asks one node after another until one gives a final answer. When ctx ends it returns ErrUnreachable, or the
 // refusal of a node that is well and has asked to slow down or refuses the token.
 func (g *gateway) repeat(ctx context.Context, c call) error {
+	var isInDoubt bool
 	for {
-		isWaiting, err := g.retry(ctx, c)
+		isWaiting, err := g.retry(ctx, c, &isInDoubt)
 		if isWaiting || err == nil {
 			g.wasAccepted.Store(true)
 			g.outage.succeeded()
 		}
-		if !isWaiting {
+		if !isWaiting && isInDoubt && c.leavesDoubt(err) {
+			return inDoubt(err)
+		} else if !isWaiting {
 			return err
 		}
 	}
 }
 
 // retry is repeat up to the end of one long poll, which isWaiting reports.
-func (g *gateway) retry(ctx context.Context, c call) (isWaiting bool, err error) {
+func (g *gateway) retry(ctx context.Context, c call, isInDoubt *bool) (isWaiting bool, err error) {
 	last, failures, isReported := errors.New("no answer"), 0, false
 	var firstFailure time.Time
 	for ctx.Err() == nil {
 		to, began := g.node(), time.Now()
-		err := g.attempt(ctx, to, c)
+		var isSent atomic.Bool
+		trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { isSent.Store(true) }}
+		err := g.attempt(httptrace.WithClientTrace(ctx, trace), to, c)
+		*isInDoubt = *isInDoubt || err != nil && isSent.Load() && mayHaveActed(err)
 		var refusal *Error
 		if err == nil || errors.As(err, &refusal) && !g.isRetried(refusal, c) {
 			return false, err

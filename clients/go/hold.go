@@ -155,7 +155,7 @@ func (h *Hold) send(method string, operation holdRef, answer any) error {
 	serial := s.serials.begin()
 	defer s.serials.finish(serial)
 	request := s.numbered(serial, operation)
-	return s.repeat(s.ctx, call{method: lockService + method, request: request, answer: answer, persists: true})
+	return s.repeat(s.ctx, call{method: lockService + method, request: request, answer: answer, persists: true, isNumbered: true})
 }
 
 // use runs work when no other operation uses the token. Once begun it runs to its end, even if the caller goes; its
@@ -191,7 +191,7 @@ func await(ctx, limited context.Context, done <-chan error) error {
 	case err := <-done:
 		return err
 	case <-limited.Done():
-		return orCancelled(ctx, fmt.Errorf("%w: the operation goes on in the background", ErrUnreachable))
+		return orCancelled(ctx, inDoubt(fmt.Errorf("%w: the operation goes on in the background", ErrUnreachable)))
 	}
 }
 

@@ -2,6 +2,7 @@ package lockstep
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 )
 
@@ -38,11 +39,12 @@ func (l *Lock) Upgrade(ctx context.Context, options ...Option) error {
 		operation.Wait = o.wait()
 		var answer struct{ Grant grant }
 		err := s.repeat(pending, call{
-			method:   lockService + "Upgrade",
-			request:  s.numbered(serial, operation),
-			answer:   &answer,
-			waits:    o.mayWait(),
-			persists: true,
+			method:     lockService + "Upgrade",
+			request:    s.numbered(serial, operation),
+			answer:     &answer,
+			waits:      o.mayWait(),
+			persists:   true,
+			isNumbered: true,
 		})
 		if err == nil {
 			l.convert(answer.Grant.Token, false)
@@ -66,7 +68,7 @@ func (l *Lock) Downgrade(ctx context.Context) error {
 		err := l.send("Downgrade", l.ref(), &answer)
 		if err == nil {
 			l.convert(answer.Token, true)
-		} else if reasonOf(err) != "" {
+		} else if reasonOf(err) != "" && !errors.Is(err, ErrUnknownOutcome) {
 			l.convert(l.Token(), wasShared)
 		}
 		return err

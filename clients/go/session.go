@@ -207,8 +207,9 @@ func (s *Session) keepAlive(ttl time.Duration, sent instant) {
 			request: func() any { sent = now(); return s.ref },
 			answer:  &answer,
 			// Short enough to try several nodes within the TTL.
-			patience: clamp(ttl/6, leastPatience, mostPatience),
-			persists: true,
+			patience:  clamp(ttl/6, leastPatience, mostPatience),
+			persists:  true,
+			onlyReads: true,
 			onFailure: func(err error) {
 				s.mu.Lock()
 				defer s.mu.Unlock()

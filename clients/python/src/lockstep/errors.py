@@ -1,7 +1,8 @@
 """What can go wrong, and what to do about it.
 
 Invariant: an error says whether something was done: no (`RefusedError`, `UnreachableError`) or unknown
-(`UnknownOutcomeError`). The reason of a refusal, not its text, decides what the client does about it.
+(`UnknownOutcomeError`). One of the first two that follows an attempt in doubt is an `UnknownOutcomeError` too. The
+reason of a refusal, not its text, decides what the client does about it.
 """
 
 from collections.abc import Mapping
@@ -29,6 +30,8 @@ _DOMAIN = "lockstep.dev"
 _TRANSIENT = frozenset(
     {"DISK_LOW", "LIMIT_EXCEEDED", "MEMORY_LOW", "OVERLOADED", "TOO_MANY_IN_FLIGHT", "UNKNOWN_OUTCOME"}
 )
+# These end a call that may have begun.
+_IN_DOUBT = frozenset({"REAUTHENTICATE", "UNKNOWN_OUTCOME"})
 _SESSION_OVER = frozenset({"SESSION_CLOSED", "SESSION_EXPIRED", "SESSION_NOT_FOUND"})
 # What transports and proxies answer when a node is away.
 _NODE_IS_AWAY = frozenset(
@@ -63,7 +66,7 @@ class SessionLostError(LockstepError):
 
 
 class UnreachableError(LockstepError, ConnectionError):
-    """No node answered in time. Nothing was done."""
+    """No node answered in time. Nothing was done, unless the error is an `UnknownOutcomeError` too."""
 
 
 class UnknownOutcomeError(LockstepError):
@@ -71,7 +74,7 @@ class UnknownOutcomeError(LockstepError):
 
 
 class RefusedError(LockstepError):
-    """The cluster refused. Nothing was done."""
+    """The cluster refused. Nothing was done, unless the error is an `UnknownOutcomeError` too."""
 
     def __init__(
         self,
@@ -102,7 +105,7 @@ class RefusedError(LockstepError):
     @property
     def is_in_doubt(self) -> bool:
         """True if the request may have been carried out nevertheless."""
-        return self.reason == "UNKNOWN_OUTCOME" or (not self.reason and self._code in _NODE_IS_AWAY)
+        return self.reason in _IN_DOUBT or (not self.reason and self._code in _NODE_IS_AWAY)
 
     @property
     def is_too_large(self) -> bool:
@@ -134,6 +137,40 @@ class TokenLapseError(RefusedError):
     def is_transient(self) -> bool:
         """Always."""
         return True
+
+
+class UnreachableInDoubtError(UnreachableError, UnknownOutcomeError):
+    """No node answered in time, and an attempt may have taken effect."""
+
+
+class RefusedInDoubtError(RefusedError, UnknownOutcomeError):
+    """The cluster refused, but an earlier attempt, or another part of the request, may have taken effect."""
+
+    _is_transient = False
+
+    @property
+    def is_transient(self) -> bool:
+        """As the refusal itself."""
+        return self._is_transient
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Always."""
+        return True
+
+
+def in_doubt(error: LockstepError, effect: str = "an earlier attempt may have taken effect") -> LockstepError:
+    """The same error, without the claim that nothing was done. Handlers of its old class still catch it."""
+    if isinstance(error, UnknownOutcomeError):
+        return error
+    if isinstance(error, UnreachableError):
+        return UnreachableInDoubtError(f"{error}; {effect}")
+    if not isinstance(error, RefusedError):
+        return error
+    doubtful = RefusedInDoubtError("")
+    vars(doubtful).update(vars(error), _is_transient=error.is_transient)
+    doubtful.args = (f"{error}; {effect}",)
+    return doubtful
 
 
 _KINDS: dict[str, type[RefusedError]] = {

@@ -7,7 +7,8 @@ next begins.
 import asyncio
 import secrets
 from collections import defaultdict
-from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import count
 from typing import Any
 
@@ -15,7 +16,7 @@ from lockstep.caches.homes import Homes
 from lockstep.connection import backoff, clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, Method, cache
-from lockstep.errors import RefusedError, UnknownOutcomeError, UnreachableError, refusal
+from lockstep.errors import LockstepError, RefusedError, UnknownOutcomeError, UnreachableError, in_doubt, refusal
 
 __all__ = ["Caller"]
 
@@ -25,6 +26,7 @@ _MAX_LIMIT = 45.0
 _MAX_WRITES, _MAX_BYTES = 1_000, 1 << 20
 # Fewer, because nobody knows beforehand how large their answer is.
 _MAX_READS = 200
+_EXECUTE_READS = replace(CACHE.Execute, only_reads=True)
 
 
 class Caller:
@@ -70,7 +72,11 @@ class Caller:
         groups: dict[str | None, list[Any]] = defaultdict(list)
         for operation in operations:
             groups[self._homes.of(namespace, operation.key, writes=True)].append(operation)
-        await _all(self._write_at(home, namespace, group) for home, group in groups.items())
+        written = asyncio.Event()
+        try:
+            await _all(self._write_at(home, namespace, group, written) for home, group in groups.items())
+        except LockstepError as error:
+            raise (in_doubt(error, "other keys may have been written") if written.is_set() else error) from None
         if operations:
             await self._homes.wrote(namespace, operations[-1].key)
 
@@ -87,25 +93,34 @@ class Caller:
                 found.update(zip(batch, (result.get for result in results), strict=True))
                 del keys[:size]
 
-    async def _write_at(self, home: str | None, namespace: str, operations: Sequence[Any]) -> None:
+    async def _write_at(
+        self, home: str | None, namespace: str, operations: Sequence[Any], written: asyncio.Event
+    ) -> None:
         for batch in _batches(operations):
             for operation in batch:
                 self._identify(operation)
-            await self._execute(namespace, batch, home)
+            await self._execute(namespace, batch, home, written.set)
 
     def _identify(self, write: Any) -> None:
         write.identity.client_id = self._id
         write.identity.serial = next(self._serials)
 
-    async def _execute(self, namespace: str, operations: Sequence[Any], home: str | None) -> list[Any]:
-        """Carry out one batch, and repeat those of its operations that failed for now."""
+    async def _execute(
+        self, namespace: str, operations: Sequence[Any], home: str | None, on_effect: Callable[[], None] = lambda: None
+    ) -> list[Any]:
+        """Carry out one batch, and repeat those of its operations that failed for now.
+
+        `on_effect` is called once one of them may have been carried out.
+        """
         results: list[Any] = [None] * len(operations)
         pending = dict(enumerate(operations))
         deadline, limit = clock.now() + self._limit, self._limit
         for failures in count(1):
             request = cache.ExecuteRequest(namespace=namespace, operations=pending.values())
             writes = [operation for operation in request.operations if operation.HasField("identity")]
-            answer = await self._send(CACHE.Execute, request, writes, limit, home)
+            answer = await self._send(CACHE.Execute if writes else _EXECUTE_READS, request, writes, limit, home)
+            if any(write.identity.is_repeat for write in writes) or not all(map(_is_refused, answer.results)):
+                on_effect()
             pause = backoff.pause(failures)
             for at, operation, result in zip(list(pending), request.operations, answer.results, strict=True):
                 if not result.HasField("failure"):
@@ -158,7 +173,11 @@ def _outcome(error: UnreachableError | RefusedError, writes: Sequence[Any]) -> E
         return UnknownOutcomeError(f"{error}; the key may have been written: read it") if is_repeat else error
     if error.reason == "OUTCOME_FORGOTTEN" or (error.is_transient and is_repeat):
         return UnknownOutcomeError(str(error))
-    return error
+    return in_doubt(error) if is_repeat and error.reason != "INVALID_ARGUMENT" else error
+
+
+def _is_refused(result: Any) -> bool:
+    return bool(result.HasField("failure")) and not refusal(result.failure).is_in_doubt
 
 
 def _batches(operations: Sequence[Any]) -> Iterator[list[Any]]:

@@ -16,7 +16,14 @@ from lockstep.connection.channels import Channels
 from lockstep.connection.outage import Outage
 from lockstep.connection.ring import VERSION, Ring
 from lockstep.connection.wire import CLUSTER, Method, cluster
-from lockstep.errors import InvalidArgumentError, RefusedError, TokenLapseError, UnreachableError, refusal_of_call
+from lockstep.errors import (
+    InvalidArgumentError,
+    RefusedError,
+    TokenLapseError,
+    UnreachableError,
+    in_doubt,
+    refusal_of_call,
+)
 
 __all__ = ["Nodes"]
 
@@ -30,6 +37,8 @@ _HEAD_START = 0.25
 _SUSPICION = 5.0
 # How long advice is waited for, in seconds.
 _ADVICE_LIMIT = 0.5
+# A node says these before it begins with a call.
+_NOT_ADMITTED = ("ISSUER_UNREACHABLE", "LIMIT_EXCEEDED", "NOT_IN_CLUSTER", "RIGHTS_NOT_READY", "UNAUTHENTICATED")
 
 
 class Nodes:
@@ -132,7 +141,24 @@ class Nodes:
 
         `on_try` is called before each try, and `on_doubt` when one may have been carried out without an answer.
         """
-        limit = limit or self.request_timeout
+        doubts: list[RefusedError] = []
+        try:
+            return await self._call(method, request, limit or self.request_timeout, first, (on_try, on_doubt), doubts)
+        except (RefusedError, UnreachableError) as error:
+            if method.only_reads or not doubts or getattr(error, "reason", "") == "INVALID_ARGUMENT":
+                raise
+            raise in_doubt(error) from None
+
+    async def _call(  # noqa: PLR0917
+        self,
+        method: Method,
+        request: Any,
+        limit: float,
+        first: str | None,
+        hooks: tuple[Callable[[], None], Callable[[], None]],
+        doubts: list[RefusedError],
+    ) -> Any:
+        on_try, on_doubt = hooks
         deadline = clock.now() + limit
         last = _NOBODY
         limited: RefusedError | None = None
@@ -158,6 +184,8 @@ class Nodes:
                         raise
                     if error.is_in_doubt:
                         on_doubt()
+                    if error.is_in_doubt or (method.has_steps and error.reason not in _NOT_ADMITTED):
+                        doubts.append(error)
                     # A try that the deadline has cut short says less than the refusal before it.
                     if error.reason or clock.now() < deadline or last == _NOBODY:
                         last = f"{address}: {error}"
@@ -173,11 +201,11 @@ class Nodes:
 
     async def delete(self, method: Method, request: Any, *, limit: float | None = None) -> bool:
         """Delete by name. False if a retry found the name gone, after an attempt whose answer was lost."""
-        in_doubt = asyncio.Event()
+        is_lost = asyncio.Event()
         try:
-            await self.call(method, request, limit=limit, on_doubt=in_doubt.set)
+            await self.call(method, request, limit=limit, on_doubt=is_lost.set)
         except RefusedError as error:
-            if in_doubt.is_set() and error.reason in ("QUEUE_NOT_FOUND", "TOPIC_NOT_FOUND", "NAMESPACE_NOT_FOUND"):
+            if is_lost.is_set() and error.reason in ("QUEUE_NOT_FOUND", "TOPIC_NOT_FOUND", "NAMESPACE_NOT_FOUND"):
                 return False
             raise
         return True

@@ -35,7 +35,14 @@ class Method:
     path: str
     request: Any
     response: Any
+    only_reads: bool = False
+    """True if an attempt whose answer is lost leaves nothing in doubt."""
+    has_steps: bool = False
+    """True if a node may refuse it after a part is done, such as the purge of the first partitions."""
 
+
+_READS = ("Get", "Inspect", "KeepAlive", "List", "Locate", "Peek", "Scan", "Validate", "WhoAmI")
+_SERVICES_WITH_STEPS = ("ClusterService", "QueueService", "TopicService")
 
 _pool = descriptor_pool.DescriptorPool()
 _descriptors = files(__package__).joinpath("descriptors.bin").read_bytes()
@@ -59,6 +66,8 @@ def _service(name: str) -> SimpleNamespace:
                 path=f"/{service.full_name}/{method.name}",
                 request=message_factory.GetMessageClass(method.input_type),
                 response=message_factory.GetMessageClass(method.output_type),
+                only_reads=method.name.startswith(_READS),
+                has_steps=service.name in _SERVICES_WITH_STEPS or method.name.endswith("Namespace"),
             )
             for method in service.methods
         }

@@ -154,8 +154,14 @@ class Hold:
             if error is None:
                 raise SessionLostError(f"{self.name!r} was lost before its block ended: {loss}") from None
             return
-        with contextlib.suppress(RefusedError if error is not None and self._expiry else UnknownOutcomeError):
+        is_excused = error is not None and self._expiry is not None
+        try:
             await self.release()
+        except RefusedError:
+            if not is_excused:
+                raise
+        except UnknownOutcomeError:
+            pass  # it goes on in the background
 
     def _check_held(self) -> None:
         if self._is_released:

@@ -14,7 +14,14 @@ from typing import Any
 from lockstep.arguments import integer, millis
 from lockstep.connection import backoff, clock
 from lockstep.connection.wire import LOCKS
-from lockstep.errors import InvalidArgumentError, LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
+from lockstep.errors import (
+    InvalidArgumentError,
+    LockstepError,
+    RefusedError,
+    SessionLostError,
+    UnknownOutcomeError,
+    in_doubt,
+)
 from lockstep.handlers import WrongHandlerError, awaitable, check_handler
 from lockstep.locks.default_session import DefaultSession, OwnedOpening, is_outage
 from lockstep.locks.grant import Grant, span_millis
@@ -45,6 +52,7 @@ class Run(Hold):
         super().__init__(grants[0].session, grants)
         self._start_ms = begun.start_ms
         self._has_failed = False
+        self._may_be_completed = False
         self.start: datetime = _EPOCH + timedelta(milliseconds=begun.start_ms)
         """When the period began, by the cluster's clock."""
         self.skipped: int = begun.skipped
@@ -57,6 +65,8 @@ class Run(Hold):
         try:
             while not self.is_completed:
                 await self._try_to_complete()
+        except RefusedError as error:
+            raise (in_doubt(error, "the period may be completed") if self._may_be_completed else error) from None
         finally:
             with contextlib.suppress(LockstepError):
                 await self.release()
@@ -81,6 +91,7 @@ class Run(Hold):
         except LockstepError as error:
             if not is_outage(error):
                 raise
+            self._may_be_completed |= isinstance(error, UnknownOutcomeError)
             await asyncio.sleep(backoff.pause(1))
 
 

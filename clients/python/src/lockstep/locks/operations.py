@@ -32,8 +32,8 @@ class Operation:
     """The field of `lock.v1.Operation` that has the request."""
     request: Any
     answer: asyncio.Future[Any]
-    is_sent: bool = False
-    """False as long as no node can know of it."""
+    times_sent: int = 0
+    """0 as long as no node can know of it."""
     is_abandoned: bool = False
     failures: int = 0
     room: asyncio.Semaphore | None = None
@@ -74,7 +74,7 @@ class Operations:
 
     def message(self, operation: Operation) -> Any:
         """What to send for it, now."""
-        operation.is_sent = True
+        operation.times_sent += 1
         if operation.is_abandoned:
             names = [spec.name for spec in operation.request.locks]
             return lock.SessionRequest(abandon=lock.AbandonOperation(serial=operation.serial, names=names))

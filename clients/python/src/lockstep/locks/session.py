@@ -15,7 +15,7 @@ from lockstep.connection import backoff, clock
 from lockstep.connection.link import Link, keep_linked
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import LOCKS, SESSIONS, Method, lock, sessions
-from lockstep.errors import RefusedError, SessionLostError, UnreachableError, refusal
+from lockstep.errors import RefusedError, SessionLostError, UnreachableError, in_doubt, refusal
 from lockstep.locks.lease import Lease
 from lockstep.locks.operations import Operation, Operations
 
@@ -83,7 +83,8 @@ class SessionCore:
         except TimeoutError as error:
             if isinstance(error, RefusedError):
                 raise
-            raise UnreachableError(f"no answer within {patience:g} s: gave up") from None
+            gave_up = UnreachableError(f"no answer within {patience:g} s: gave up")
+            raise in_doubt(gave_up, "the request may have been granted, and is withdrawn in the background") from None
 
     async def call(self, method: Method, **fields: Any) -> Any:
         """Make a request that needs no serial, because repeating it is harmless."""
@@ -176,7 +177,7 @@ class SessionCore:
                 self.start("release", lock.ReleaseOperation(name=grant.name, token=grant.token))
 
     def _abandon(self, operation: Operation) -> None:
-        if not operation.is_sent:
+        if not operation.times_sent:
             self._finish(operation)
             return
         operation.is_abandoned = True
@@ -291,8 +292,10 @@ class SessionCore:
                 self._retry(link, operation, error)
             else:
                 self._finish(operation)
+                # A node checks the right before it looks up the answer to an earlier attempt.
+                is_in_doubt = error.reason == "PERMISSION_DENIED" and operation.times_sent > 1
                 if not operation.answer.done():
-                    operation.answer.set_exception(error)
+                    operation.answer.set_exception(in_doubt(error) if is_in_doubt else error)
             return
         self._finish(operation)
         if not operation.answer.done():

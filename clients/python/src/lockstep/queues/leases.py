@@ -12,7 +12,7 @@ from typing import Any
 from lockstep.connection import clock
 from lockstep.connection.link import Link
 from lockstep.connection.wire import queue
-from lockstep.errors import LeaseLostError, LockstepError, RefusedError, UnknownOutcomeError, refusal
+from lockstep.errors import LeaseLostError, LockstepError, RefusedError, UnknownOutcomeError, in_doubt, refusal
 
 __all__ = ["Lease", "Leases"]
 
@@ -81,12 +81,7 @@ class Leases:
 
         Return what its node has to know: what was received last, and what is held, which counts as credit.
         """
-        for _, said in self._under_way.values():
-            for lease, verdict in said:
-                lease.in_doubt |= verdict is not None
-                if lease.receipt in self._held:
-                    self._unsaid[lease.receipt] = lease
-        self._under_way.clear()
+        self._take_back()
         self._link = link
         return {"received": list(self._last_receipts.values()), "held": list(self._held)}
 
@@ -153,8 +148,18 @@ class Leases:
 
     def refuse(self, error: LockstepError) -> None:
         """The cluster has refused the consumer: all leases are lost."""
+        self._take_back()
         for lease in self:
-            self._lose(lease, error)
+            self._lose(lease, in_doubt(error) if lease.in_doubt else error)
+
+    def _take_back(self) -> None:
+        """Count what has no answer as unsaid, although the cluster may have heard it."""
+        for _, said in self._under_way.values():
+            for lease, verdict in said:
+                lease.in_doubt |= verdict is not None
+                if lease.receipt in self._held:
+                    self._unsaid[lease.receipt] = lease
+        self._under_way.clear()
 
     def _answered(self, lease: Lease, verdict: Any, error: RefusedError | None, sent: float) -> None:
         if lease.receipt not in self._held:
@@ -167,7 +172,7 @@ class Leases:
                 # The first time may have done it.
                 self._lose(lease)
             else:
-                self._conclude(lease, error)
+                self._conclude(lease, in_doubt(error) if error is not None and lease.in_doubt else error)
         elif error is not None:
             self.lost([lease.receipt])
         elif lease.verdict is None:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from lockstep.connection import clock
 from lockstep.connection.wire import QUEUES, TOPICS
-from lockstep.errors import LockstepError, RefusedError, UnknownOutcomeError, UnreachableError, refusal
+from lockstep.errors import LockstepError, RefusedError, UnknownOutcomeError, UnreachableError, in_doubt, refusal
 from lockstep.queues.send_log import SendLog
 
 __all__ = ["Outbox", "Published"]
@@ -52,6 +52,8 @@ class _Pending:
     """The id under which it has its number; 0 before it is sent."""
     in_doubt: bool = False
     """True if a try of it may have been stored."""
+    is_partial: bool = False
+    """True if one subscription of its topic has refused it: the others may have it."""
     last: LockstepError | None = None
     """Why it has to be sent again."""
 
@@ -186,6 +188,7 @@ class Outbox:
 
     def _refused(self, pending: _Pending, error: RefusedError) -> float | None:
         """A message was refused. How long to wait, if it has to be sent again."""
+        pending.is_partial |= "subscription" in error.metadata
         if error.reason == "PRODUCER_FORGOTTEN":
             if pending.in_doubt:
                 self._conclude(pending, UnknownOutcomeError(str(error)))
@@ -206,6 +209,8 @@ class Outbox:
     def _conclude(self, pending: _Pending, result: Published | LockstepError) -> None:
         self._pending.remove(pending)
         self.size -= pending.size + _OVERHEAD
+        if isinstance(result, LockstepError) and pending.is_partial:
+            result = in_doubt(result, "other subscriptions may have the message")
         if isinstance(result, LockstepError) and (pending.answer.done() or not pending.is_awaited):
             self.log.failed(result)
         if pending.answer.done():
