@@ -16,7 +16,8 @@ const (
 	rateMargin = 20
 	// A silent node is noticed within it, however long the TTL.
 	longestInterval = 10 * time.Second
-	// Bounds of the wait for one keep-alive. With less, a pause of the scheduler would look like a dead node.
+	// Bounds of the wait for a keep-alive before the next node is asked too. With less, a pause of the scheduler would
+	// look like a dead node.
 	leastPatience, mostPatience = 500 * time.Millisecond, 5 * time.Second
 	// Timers stop while the machine is suspended, so the clock is read at least this often.
 	clockInterval = 250 * time.Millisecond
@@ -86,9 +87,8 @@ func (c *Client) NewSession(ctx context.Context, options SessionOptions) (*Sessi
 		sessionRef
 		TTL int64 `json:"ttlMs,string"`
 	}
-	request := func() any { sent = now(); return body }
 	// A repeated request may open a second session; the first then expires unused.
-	err := c.gateway.request(ctx, call{method: sessionService + "OpenSession", request: request, answer: &opened})
+	err := c.gateway.request(ctx, call{method: sessionService + "OpenSession", request: fixed(body), answer: &opened, sent: &sent})
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +204,8 @@ func (s *Session) keepAlive(ttl time.Duration, sent instant) {
 		}
 		err := s.gateway.repeat(s.ctx, call{
 			method:  sessionService + "KeepAlive",
-			request: func() any { sent = now(); return s.ref },
+			request: fixed(s.ref),
+			sent:    &sent,
 			answer:  &answer,
 			// Short enough to try several nodes within the TTL.
 			patience:  clamp(ttl/6, leastPatience, mostPatience),

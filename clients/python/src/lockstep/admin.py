@@ -5,6 +5,7 @@ Invariant: this adds nothing to what the nodes say. Every change may be repeated
 
 import hashlib
 import logging
+import math
 import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -211,7 +212,8 @@ class Admin:
     async def transfer_leaders(self, node: int, *, shard: int | None = None, to: int | None = None) -> list[int]:
         """Hand over the shards that a node leads, and return those that nobody took in time."""
         request = CLUSTER.TransferLeaders.request(node_id=_node_id(node), shard=shard, to_node_id=to)
-        return list((await self._nodes.call(CLUSTER.TransferLeaders, request, limit=_TRANSFER_LIMIT)).kept)
+        done = await self._nodes.call(CLUSTER.TransferLeaders, request, limit=_TRANSFER_LIMIT, patience=math.inf)
+        return list(done.kept)
 
     async def finalize_upgrade(self) -> int:
         """Raise the cluster version, and return it. Older releases cannot join from then on."""

@@ -39,7 +39,7 @@ __all__ = ["Cache", "Caller", "Entry", "Load", "RedisSettings", "Version", "Writ
 
 # A loop of hits lets other tasks run this often: one of them renews the near cache's lease.
 _HITS_PER_YIELD = 64
-# How long deleting a namespace may take at least, in seconds: a node answers after two, and has a third of this.
+# How long deleting a namespace may take at least, in seconds: a node answers after two.
 _DELETING = 10.0
 # What the client waits in the node's place if that answer is lost, in seconds.
 _DELETION_LEASE = 2.5

@@ -22,7 +22,7 @@ from lockstep.cache import Cache, Caller
 from lockstep.caches.entry import CacheActivity
 from lockstep.caches.load import Loads
 from lockstep.caches.namespace import NamespaceDefinition
-from lockstep.connection import clock
+from lockstep.connection.call import CallOptions
 from lockstep.connection.channels import Channels
 from lockstep.connection.credentials import Credentials
 from lockstep.connection.nodes import Nodes
@@ -340,15 +340,10 @@ class Client:
     async def _open_session(self, ttl: float | timedelta, labels: Mapping[str, str], priority: int) -> SessionCore:
         ttl_ms = millis("ttl", ttl)
         request = sessions.OpenSessionRequest(ttl_ms=ttl_ms, labels=_with_origin(labels), priority=priority)
-        tried_at = 0.0
-
-        def on_try() -> None:
-            nonlocal tried_at
-            tried_at = clock.now()
-
         # A repeated request may open a second session; the first then expires unused.
-        opened = await self._nodes.call(SESSIONS.OpenSession, request, on_try=on_try)
-        core = SessionCore(self._nodes, opened.session_id, opened.session_secret, opened.ttl_ms / 1000, tried_at)
+        attempt = await self._nodes.answered(SESSIONS.OpenSession, request, CallOptions(self._nodes.request_timeout))
+        opened = attempt.answer
+        core = SessionCore(self._nodes, opened.session_id, opened.session_secret, opened.ttl_ms / 1000, attempt.sent)
         self._users.add(core)
         return core
 

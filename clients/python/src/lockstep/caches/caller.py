@@ -1,7 +1,7 @@
 """Sending reads and writes.
 
-Invariant: a write takes effect once, however often it is sent: it keeps its identity, and one try has ended before the
-next begins.
+Invariant: a write takes effect once, however often it is sent: it keeps its identity, and says when an earlier try
+may have been carried out.
 """
 
 import asyncio

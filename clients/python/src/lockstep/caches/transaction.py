@@ -18,9 +18,6 @@ from lockstep.errors import UnknownOutcomeError, UnreachableError
 
 __all__ = ["Transacted", "Transaction", "commit"]
 
-# A call gives each try a third of its time. The one try of a transaction gets all of the request timeout.
-_TRIES = 3
-
 
 class Transaction:
     """What `Cache.transact` carries out: all conditions are checked, then the operations run in order.
@@ -130,8 +127,9 @@ async def commit(nodes: Nodes, namespace: str, transaction: Transaction) -> Tran
     def on_doubt() -> NoReturn:
         raise UnknownOutcomeError("the answer was lost: the transaction may have taken effect; read one of its keys")
 
-    request, limit = transaction.to_wire(namespace), _TRIES * nodes.request_timeout
-    answer = await nodes.call(CACHE.Transact, request, limit=limit, on_try=on_try, on_doubt=on_doubt)
+    # A try that begins just before the deadline still gets a whole request timeout, or it would end in doubt.
+    request, limit = transaction.to_wire(namespace), 2 * nodes.request_timeout
+    answer = await nodes.call(CACHE.Transact, request, limit=limit, patience=math.inf, on_try=on_try, on_doubt=on_doubt)
     return Transacted(answer.committed, list(answer.failed_conditions), [_result(it) for it in answer.results])
 
 

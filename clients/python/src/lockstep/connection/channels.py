@@ -31,8 +31,8 @@ _OPTIONS = [
     ("grpc.http2.ping_timeout_ms", 1_500),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
-    # This is also how long one attempt to connect may take.
-    ("grpc.min_reconnect_backoff_ms", 2_000),
+    # This is also how long one attempt to connect may take: with TLS, three round trips to a node that may be busy.
+    ("grpc.min_reconnect_backoff_ms", 8_000),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
     # Which node to ask, and what to repeat, is decided here.

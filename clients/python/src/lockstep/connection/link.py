@@ -1,6 +1,7 @@
 """A stream to some node, for as long as that answers.
 
 Invariant: a stream that fails, or is silent for longer than its user allows, is replaced by one to another node.
+After silence the next one has twice as long, so that a slow cluster is not taken for a dead one.
 """
 
 import asyncio
@@ -9,7 +10,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing
 from typing import Any
 
-from lockstep.connection import backoff
+from lockstep.connection import backoff, clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import Method
 from lockstep.errors import RefusedError
@@ -18,17 +19,24 @@ __all__ = ["Link", "keep_linked"]
 
 _log = logging.getLogger("lockstep")
 
+# Patience grows no further, in seconds: a node that works answers or refuses far sooner.
+_LONGEST_PATIENCE = 20.0
+# After a stream that has lasted so many seconds, the next one begins with the usual patience.
+_SETTLED = 30.0
+
 
 class Link:
     """A stream to one node."""
 
-    def __init__(self, nodes: Nodes) -> None:
-        """Choose the node."""
+    def __init__(self, nodes: Nodes, silences: int = 0) -> None:
+        """Choose the node. `silences` counts the streams before it that were given up for theirs."""
         self.address = nodes.candidates()[0]
         self.has_served = False
         """Set once the node has said something useful."""
         self.silence = asyncio.timeout(None)
+        self.is_left = False
         self._nodes = nodes
+        self._stretch: int = 2 ** min(silences, 10)
         self._outbound: asyncio.Queue[Any] = asyncio.Queue()  # its users bound what is in flight
 
     def open(self, method: Method) -> AbstractAsyncContextManager[AsyncGenerator[Any, None]]:
@@ -39,17 +47,24 @@ class Link:
         """Send a message; None is the last."""
         self._outbound.put_nowait(message)
 
-    def expect_answer(self, within: float | None) -> None:
-        """Give up the stream after so long, unless this is called again; None: never."""
-        if not self.silence.expired():
+    def expect_answer(self, within: float | None, *, waited: float = 0.0) -> None:
+        """Give up the stream after so long, of which `waited` is over, unless this is called again; None: never."""
+        if within is not None:
+            within = max(within, min(within * self._stretch, _LONGEST_PATIENCE)) - waited
+        if not self.silence.expired() and not self.is_left:
             self.silence.reschedule(None if within is None else asyncio.get_running_loop().time() + within)
+
+    def leave(self) -> None:
+        """Give up the stream now, although its node answers."""
+        self.expect_answer(0)
+        self.is_left = True
 
 
 async def keep_linked(nodes: Nodes, serve: Callable[[Link], Awaitable[bool]]) -> None:
     """Call `serve` with a link to one node after another, until it returns True or is refused for good."""
-    failures = 0
+    failures = silences = 0
     while True:
-        link, pause = Link(nodes), 0.0
+        link, pause, began = Link(nodes, silences), 0.0, clock.now()
         try:
             async with link.silence:
                 if await serve(link):
@@ -57,6 +72,7 @@ async def keep_linked(nodes: Nodes, serve: Callable[[Link], Awaitable[bool]]) ->
             words = "the node ended the stream"
         except TimeoutError:
             words = "no answer"
+            silences += not link.is_left
             nodes.outage.failed(f"{link.address}: {words}")
         except RefusedError as error:
             if not error.is_transient:
@@ -64,5 +80,6 @@ async def keep_linked(nodes: Nodes, serve: Callable[[Link], Awaitable[bool]]) ->
             words, pause = str(error), error.retry_after
         _log.debug("%s: %s", link.address, words)
         nodes.suspect(link.address)
+        silences = 0 if clock.now() - began >= _SETTLED else silences
         failures = 1 if link.has_served else failures + 1
         await asyncio.sleep(max(pause, backoff.pause(failures)))

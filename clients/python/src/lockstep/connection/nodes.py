@@ -10,8 +10,12 @@ import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any
 
+import grpc
+
 from lockstep.arguments import text
 from lockstep.connection import backoff, clock
+from lockstep.connection.attempts import Attempt, Attempts
+from lockstep.connection.call import ATTEMPTS_PER_ROUND, Call, CallOptions
 from lockstep.connection.channels import Channels
 from lockstep.connection.outage import Outage
 from lockstep.connection.ring import VERSION, Ring
@@ -20,25 +24,22 @@ from lockstep.errors import (
     InvalidArgumentError,
     RefusedError,
     TokenLapseError,
+    UnknownOutcomeError,
     UnreachableError,
-    in_doubt,
     refusal_of_call,
 )
 
 __all__ = ["Nodes"]
 
 _DEFAULT_PORT = 7400
-_NOBODY = "no node is known"
-# So that each node of a cluster of three is asked once if one is silent.
-_ATTEMPTS_PER_TIMEOUT = 3
+# How long a connection is waited for before another node is asked, in seconds. It goes on connecting meanwhile.
+_CONNECT_WAIT = 2.0
 # How long an endpoint is waited for before the next one is tried as well, in seconds: what RFC 8305 recommends.
 _HEAD_START = 0.25
 # For how long a node that has failed is not preferred as a leader, in seconds.
 _SUSPICION = 5.0
 # How long advice is waited for, in seconds.
 _ADVICE_LIMIT = 0.5
-# A node says these before it begins with a call.
-_NOT_ADMITTED = ("ISSUER_UNREACHABLE", "LIMIT_EXCEEDED", "NOT_IN_CLUSTER", "RIGHTS_NOT_READY", "UNAUTHENTICATED")
 
 
 class Nodes:
@@ -49,8 +50,8 @@ class Nodes:
     ) -> None:
         """Know the endpoints; `follow` learns the other nodes."""
         self.request_timeout = request_timeout
-        self.patience = request_timeout / _ATTEMPTS_PER_TIMEOUT
-        """How long one node's answer is awaited."""
+        self.patience = request_timeout / ATTEMPTS_PER_ROUND
+        """How long a node has at first to answer a new stream."""
         self.outage = Outage()
         self.check_loop = channels.check_loop
         self._channels = channels
@@ -127,77 +128,20 @@ class Nodes:
             failures += 1
             await asyncio.sleep(backoff.pause(failures))
 
-    async def call(
-        self,
-        method: Method,
-        request: Any,
-        *,
-        limit: float | None = None,
-        first: str | None = None,
-        on_try: Callable[[], None] = lambda: None,
-        on_doubt: Callable[[], None] = lambda: None,
-    ) -> Any:
-        """Ask one node after another until one answers, the `first` before all others.
+    async def call(self, method: Method, request: Any, *, limit: float | None = None, **options: Any) -> Any:
+        """Ask one node after another until one answers. `CallOptions` has the options."""
+        return (await self.answered(method, request, CallOptions(limit or self.request_timeout, **options))).answer
 
-        `on_try` is called before each try, and `on_doubt` when one may have been carried out without an answer.
-        """
-        doubts: list[RefusedError] = []
-        try:
-            return await self._call(method, request, limit or self.request_timeout, first, (on_try, on_doubt), doubts)
-        except (RefusedError, UnreachableError) as error:
-            if method.only_reads or not doubts or getattr(error, "reason", "") == "INVALID_ARGUMENT":
-                raise
-            raise in_doubt(error) from None
+    async def answered(self, method: Method, request: Any, options: CallOptions) -> Attempt:
+        """As `call`, but return the attempt that was answered: a lease counts from when that one was sent."""
+        with self.attempts(method, request) as attempts:
+            return await Call(self, method, attempts, options).run()
 
-    async def _call(  # noqa: PLR0917
-        self,
-        method: Method,
-        request: Any,
-        limit: float,
-        first: str | None,
-        hooks: tuple[Callable[[], None], Callable[[], None]],
-        doubts: list[RefusedError],
-    ) -> Any:
-        on_try, on_doubt = hooks
-        deadline = clock.now() + limit
-        last = _NOBODY
-        limited: RefusedError | None = None
-        failures = 0
-        while True:
-            failures += 1
-            pause = backoff.pause(failures)
-            order = self.candidates()
-            if first is not None and failures == 1:
-                order.sort(key=lambda address: address != first)
-            for address in order:
-                left = deadline - clock.now()
-                if left <= 0:
-                    message = f"no answer within {limit:g} s ({last}): does a majority of the nodes run?"
-                    raise limited or UnreachableError(message)
-                on_try()
-                try:
-                    return await self.ask(address, method, request, min(left, limit / _ATTEMPTS_PER_TIMEOUT))
-                except UnreachableError as error:
-                    last = str(error)
-                except RefusedError as error:
-                    if not error.is_transient:
-                        raise
-                    if error.is_in_doubt:
-                        on_doubt()
-                    if error.is_in_doubt or (method.has_steps and error.reason not in _NOT_ADMITTED):
-                        doubts.append(error)
-                    # A try that the deadline has cut short says less than the refusal before it.
-                    if error.reason or clock.now() < deadline or last == _NOBODY:
-                        last = f"{address}: {error}"
-                    if error.reason in ("LIMIT_EXCEEDED", "UNAUTHENTICATED"):
-                        # The node is well, and another would say the same.
-                        limited, pause = error, max(pause, error.retry_after)
-                        if clock.now() + pause >= deadline:
-                            raise
-                        break
-                # A last try that the deadline has cut short says nothing new.
-                limited = limited if clock.now() >= deadline else None
-            await asyncio.sleep(max(0, min(pause, deadline - clock.now())))
+    def attempts(self, method: Method, request: Any) -> Attempts:
+        """For a caller that decides by itself when to ask whom."""
+        self.check()
+        self.check_loop()
+        return Attempts(lambda address, limit, on_send: self.ask(address, method, request, limit, on_send))
 
     async def delete(self, method: Method, request: Any, *, limit: float | None = None) -> bool:
         """Delete by name. False if a retry found the name gone, after an attempt whose answer was lost."""
@@ -205,16 +149,19 @@ class Nodes:
         try:
             await self.call(method, request, limit=limit, on_doubt=is_lost.set)
         except RefusedError as error:
-            if is_lost.is_set() and error.reason in ("QUEUE_NOT_FOUND", "TOPIC_NOT_FOUND", "NAMESPACE_NOT_FOUND"):
+            is_gone = error.reason in ("QUEUE_NOT_FOUND", "TOPIC_NOT_FOUND", "NAMESPACE_NOT_FOUND")
+            if is_gone and is_lost.is_set() and isinstance(error, UnknownOutcomeError):
                 return False
             raise
         return True
 
-    async def ask(self, address: str, method: Method, request: Any, patience: float) -> Any:
-        """Ask one node once. `UnreachableError` says that nothing was sent."""
-        channel = self._channels.to(address)
+    async def ask(
+        self, address: str, method: Method, request: Any, limit: float, on_send: Callable[[], None] = lambda: None
+    ) -> Any:
+        """Ask one node once, within `limit` seconds. `UnreachableError` says that nothing was sent."""
+        channel, deadline = self._channels.to(address), clock.now() + limit
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(min(limit, _CONNECT_WAIT)):
                 await self._connected(channel)
         except (TimeoutError, ConnectionError):
             self.check()
@@ -222,8 +169,9 @@ class Nodes:
             self.outage.failed(f"{address}: no connection")
             raise UnreachableError(f"{address}: no connection") from None
         call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
+        on_send()
         try:
-            answer = await call(request, timeout=patience, metadata=self._channels.metadata())
+            answer = await call(request, timeout=deadline - clock.now(), metadata=self._channels.metadata())
         except self._channels.grpc.aio.AioRpcError as error:
             refused = self._refusal(address, error)
             if not refused.reason:
@@ -255,6 +203,7 @@ class Nodes:
     ) -> AsyncGenerator[Any, None]:
         """The answers of a node to one request, to those of a generator, or of a queue until it gives None."""
         channel = self._channels.to(address)
+        await self._await_connecting(address, channel)
         is_queue = isinstance(requests, asyncio.Queue)
         kind = channel.stream_stream if is_queue or isinstance(requests, AsyncGenerator) else channel.unary_stream
         call = kind(method.path, method.request.SerializeToString, method.response.FromString)
@@ -273,6 +222,17 @@ class Nodes:
             answers.cancel()
             if is_queue:
                 requests.put_nowait(None)
+
+    async def _await_connecting(self, address: str, channel: Any) -> None:
+        """Give up a node that is slow to connect. If connecting fails, the call that follows says why."""
+        try:
+            async with asyncio.timeout(_CONNECT_WAIT):
+                await self._connected(channel)
+        except ConnectionError:
+            self.check()
+        except TimeoutError:
+            self.outage.failed(f"{address}: no connection")
+            raise RefusedError("no connection", code=grpc.StatusCode.UNAVAILABLE) from None
 
     def _refusal(self, address: str, error: Any) -> RefusedError:
         refused = refusal_of_call(error)

@@ -309,7 +309,7 @@ class SessionCore:
         is_lost = error.reason in ("NO_LEADER", "UNKNOWN_OUTCOME") and operation.failures % _FAILURES_BEFORE_DETOUR == 0
         if is_lost or error.reason == "SHUTTING_DOWN":
             # It may be cut off from the others, or is about to stop.
-            link.expect_answer(0)
+            link.leave()
             return
         pause = max(backoff.pause(operation.failures), error.retry_after)
         asyncio.get_running_loop().call_later(pause, self._send_again, link, operation)

@@ -98,7 +98,10 @@ class Leases:
         """Give up the node if it stays silent."""
         if self._link is not None:
             sent, _ = next(iter(self._under_way.values()), (None, []))
-            self._link.expect_answer(_QUIET if sent is None else sent + self._patience - clock.now())
+            if sent is None:
+                self._link.expect_answer(_QUIET)
+            else:
+                self._link.expect_answer(self._patience, waited=clock.now() - sent)
 
     def take(self, delivery: Any) -> Lease | None:
         """A message came. None if it did before."""

@@ -80,6 +80,11 @@ class Outbox:
         """How many messages have no answer."""
         return len(self._pending)
 
+    @property
+    def time_left(self) -> float:
+        """For how many seconds the oldest message is still tried."""
+        return self._pending[0].started + _LIMIT - clock.now()
+
     def put(self, message: Any, *, is_awaited: bool = False) -> asyncio.Future[Published]:
         """Take a message, and return what will say that it is stored."""
         answer: asyncio.Future[Published] = asyncio.get_running_loop().create_future()

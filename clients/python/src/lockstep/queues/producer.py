@@ -18,10 +18,10 @@ from types import TracebackType
 from typing import Any, Self
 
 from lockstep import background
-from lockstep.connection import backoff
+from lockstep.connection import backoff, clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, Method, queue
-from lockstep.errors import LockstepError
+from lockstep.errors import LockstepError, UnknownOutcomeError
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Outbox, Published
 
@@ -149,7 +149,7 @@ class Producer:
     async def _send_all(self) -> None:
         """Send until nothing is left."""
         await self._locate()
-        failures, publish = 0, self._outbox.service.Publish
+        failures = 0
         while True:
             self._outbox.expire()
             self._outbox.log.write_soon()
@@ -161,9 +161,7 @@ class Producer:
             try:
                 if self._shard is not None:
                     address = self._nodes.leader(self._shard) or address
-                # A node that is gone is noticed by the connection; a slow one would be no faster for being asked again.
-                published = await self._nodes.ask(address, publish, request, self._nodes.request_timeout)
-                pause = self._outbox.answered(published.results)
+                pause = self._outbox.answered((await self._publish(address, request)).results)
             except LockstepError as error:
                 pause = self._outbox.failed(error)
             if pause is None:
@@ -173,6 +171,27 @@ class Producer:
             if failures % _FAILURES_BEFORE_DETOUR == 0:
                 self._nodes.suspect(address)
             await asyncio.sleep(max(pause, backoff.pause(failures)))
+
+    async def _publish(self, address: str, request: Any) -> Any:
+        """Ask one node. While no answer comes, ask others beside it, each after twice as long.
+
+        A node that is gone is noticed by the connection, so the first one has a whole request timeout.
+        """
+        patience = self._nodes.request_timeout
+        deadline = clock.now() + max(self._outbox.time_left, patience)
+        with self._nodes.attempts(self._outbox.service.Publish, request) as attempts:
+            attempts.begin(address, deadline - clock.now())
+            while True:
+                ended = await attempts.next_ended(patience if clock.now() + patience < deadline else None)
+                if ended is None:
+                    self._outbox.failed(UnknownOutcomeError(f"{address}: no answer"))
+                    self._nodes.suspect(address)
+                    address, patience = self._nodes.candidates()[0], 2 * patience
+                    attempts.begin(address, deadline - clock.now())
+                elif ended.error is None:
+                    return ended.answer
+                elif not attempts.open:
+                    raise ended.error
 
 
 async def send_and_wait(producer: Producer, message: Message | bytes) -> Published:

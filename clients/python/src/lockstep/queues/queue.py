@@ -5,6 +5,7 @@ leased to it alone as long as it says so.
 """
 
 import asyncio
+import math
 import sys
 import weakref
 from collections.abc import Awaitable, Callable, Mapping
@@ -14,7 +15,7 @@ from typing import Any, Literal, Unpack
 
 from lockstep.arguments import integer
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import QUEUES, queue
+from lockstep.connection.wire import QUEUES, Method, queue
 from lockstep.errors import InvalidArgumentError
 from lockstep.handlers import check_handler
 from lockstep.opening import Opening
@@ -164,7 +165,7 @@ class Queue:
     async def purge(self, *, in_flight: bool = False) -> int:
         """Drop all messages that wait, with `in_flight` those with consumers too; return how many. Dead ones stay."""
         request = queue.PurgeRequest(queue=self.name, in_flight=in_flight)
-        return int((await self._nodes.call(QUEUES.Purge, request, limit=_BULK_LIMIT)).messages)
+        return int((await self._call_in_bulk(QUEUES.Purge, request)).messages)
 
     async def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
         """The first messages that were given up, here or in another queue, by partition. They stay where they are."""
@@ -172,7 +173,7 @@ class Queue:
 
     async def redrive(self) -> Redriven:
         """Give all dead letters another chance, each in the queue that gave it up, or in the one that has its name."""
-        done = await self._nodes.call(QUEUES.Redrive, queue.RedriveRequest(queue=self.name), limit=_BULK_LIMIT)
+        done = await self._call_in_bulk(QUEUES.Redrive, queue.RedriveRequest(queue=self.name))
         return Redriven(done.messages, done.skipped, done.moving)
 
     async def redrive_dead_letter(self, partition: int, sequence: int) -> Redriven:
@@ -189,7 +190,7 @@ class Queue:
     async def purge_dead_letters(self) -> int:
         """Drop all dead letters, and return their number."""
         request = queue.PurgeDeadLettersRequest(queue=self.name)
-        return int((await self._nodes.call(QUEUES.PurgeDeadLetters, request, limit=_BULK_LIMIT)).messages)
+        return int((await self._call_in_bulk(QUEUES.PurgeDeadLetters, request)).messages)
 
     def producer(self) -> Opening[Producer]:
         """Send messages to it."""
@@ -234,6 +235,10 @@ class Queue:
         with on_shutdown(lambda: loop.call_soon_threadsafe(stopping.set)) if stop is None else nullcontext():
             async with self.consumer(concurrency) as consumer:
                 await worker.work(self.name, consumer, handler, concurrency, stopping)
+
+    async def _call_in_bulk(self, method: Method, request: Any) -> Any:
+        """One attempt at a time: a second one beside it would take newer messages too, and split the count."""
+        return await self._nodes.call(method, request, limit=_BULK_LIMIT, patience=math.inf)
 
     async def _describe(self) -> Any:
         return await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))

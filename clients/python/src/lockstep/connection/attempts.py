@@ -1,0 +1,77 @@
+"""The attempts at one request that are under way side by side.
+
+Invariant: an attempt ends by itself, or when its request is over; never because another one begins.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Self
+
+from lockstep.connection import clock
+
+__all__ = ["Ask", "Attempt", "Attempts"]
+
+# Asks the node of an address within so many seconds, and calls its last argument just before it sends.
+Ask = Callable[[str, float, Callable[[], None]], Awaitable[Any]]
+
+
+@dataclass(eq=False)
+class Attempt:
+    """One request to one node."""
+
+    address: str
+    sent: float
+    """When it was sent, by `clock.now`; when it began, while there is no connection."""
+    answer: Any = None
+    error: Exception | None = None
+
+
+class Attempts:
+    """A `with` block cancels those that are still open at its end."""
+
+    def __init__(self, ask: Ask) -> None:
+        """Begin with none."""
+        self._ask = ask
+        self.open: dict[Attempt, asyncio.Task[None]] = {}
+        """Those that `next_ended` has not returned yet, the oldest first."""
+        self._ended: asyncio.Queue[Attempt] = asyncio.Queue()  # bounded by the open ones
+
+    def __enter__(self) -> Self:
+        """Use it for one request."""
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Cancel the open ones."""
+        for task in self.open.values():
+            task.cancel()
+
+    def begin(self, address: str, limit: float) -> Attempt:
+        """Ask one more node, which has `limit` seconds."""
+        attempt = Attempt(address, clock.now())
+        self.open[attempt] = asyncio.create_task(self._run(attempt, limit))
+        return attempt
+
+    async def next_ended(self, within: float | None) -> Attempt | None:
+        """Wait for an attempt to end. None if none does in time."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(within):
+                attempt = await self._ended.get()
+            del self.open[attempt]
+            return attempt
+        return None
+
+    async def _run(self, attempt: Attempt, limit: float) -> None:
+        def on_send() -> None:
+            attempt.sent = clock.now()
+
+        try:
+            attempt.answer = await self._ask(attempt.address, limit, on_send)
+        except Exception as error:
+            attempt.error = error
+        except asyncio.CancelledError:
+            attempt.error = RuntimeError("the event loop has cancelled the request")
+            raise
+        finally:
+            self._ended.put_nowait(attempt)
