@@ -56,7 +56,7 @@ func (g *gateway) send(ctx context.Context, a *attempt, c call, message any) err
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
-	response, err := g.http.Do(request)
+	response, err := g.lanes.of(c.method).http.Do(request)
 	if err != nil && !g.wasAccepted.Load() {
 		// A gRPC port just closes the connection.
 		return fmt.Errorf("%w: is that a node's HTTP port (%s), not its gRPC port, and is TLS set as there?", err, defaultPort)

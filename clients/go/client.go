@@ -33,7 +33,7 @@ func NewClient(config Config) (*Client, error) {
 // sessions first.
 func (c *Client) Close() {
 	c.closeDefaultSession()
-	c.gateway.http.CloseIdleConnections()
+	c.gateway.lanes.closeIdleConnections()
 }
 
 // Validate reports whether a current holder of the lock has this fencing token. It is for resources that cannot

@@ -3,9 +3,8 @@ package lockstep
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log"
-	"net"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +24,7 @@ const (
 type gateway struct {
 	config   Config
 	urls     []string
-	http     *http.Client
+	lanes    *lanes
 	longPoll time.Duration
 	outage   outageLog
 	// wasAccepted says that a request has succeeded, so the credentials were right once.
@@ -101,19 +100,7 @@ func newGateway(config Config) (*gateway, error) {
 		g.urls = append(g.urls, url)
 	}
 	g.current = &node{index: int(random(int64(len(g.urls)))), left: make(chan struct{})}
-	connectLimit := clamp(config.RequestTimeout, defaultRequestTimeout, longestPatience)
-	g.http = &http.Client{
-		// HTTP/1.1, so that a request that times out takes its connection with it, which may lead to a dead node.
-		Transport: &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: connectLimit}).DialContext,
-			TLSClientConfig:     config.TLS.Clone(),
-			TLSHandshakeTimeout: connectLimit,
-			MaxIdleConnsPerHost: 32,
-			IdleConnTimeout:     30 * time.Second,
-		},
-		// A redirect would take the session's secret elsewhere.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+	g.lanes = newLanes(config)
 	return g, nil
 }
 
@@ -147,6 +134,11 @@ func (g *gateway) request(ctx context.Context, c call) error {
 // repeat asks one node after another until one gives a final answer. When ctx ends it returns ErrUnreachable, or the
 // refusal of a node that is well and has asked to slow down or refuses the token.
 func (g *gateway) repeat(ctx context.Context, c call) error {
+	lane := g.lanes.of(c.method)
+	if !lane.enter(ctx) {
+		return fmt.Errorf("%w: the client has %d such requests under way", ErrUnreachable, maxCallsPerLane)
+	}
+	defer lane.leave()
 	var isInDoubt bool
 	for {
 		exchange := g.newExchange(c)

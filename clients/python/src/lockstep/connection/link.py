@@ -5,9 +5,11 @@ After silence the next one has twice as long, so that a slow cluster is not take
 """
 
 import asyncio
+import enum
+import itertools
 import logging
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
 from lockstep.connection import backoff, clock
@@ -15,7 +17,7 @@ from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import Method
 from lockstep.errors import RefusedError
 
-__all__ = ["Link", "keep_linked"]
+__all__ = ["Link", "Priority", "keep_linked"]
 
 _log = logging.getLogger("lockstep")
 
@@ -23,6 +25,14 @@ _log = logging.getLogger("lockstep")
 _LONGEST_PATIENCE = 20.0
 # After a stream that has lasted so many seconds, the next one begins with the usual patience.
 _SETTLED = 30.0
+
+
+class Priority(enum.IntEnum):
+    """Which messages go first. gRPC sends one for each turn of the event loop, so a busy program has a backlog."""
+
+    FIRST = 0
+    URGENT = 1
+    NORMAL = 2
 
 
 class Link:
@@ -37,15 +47,22 @@ class Link:
         self.is_left = False
         self._nodes = nodes
         self._stretch: int = 2 ** min(silences, 10)
-        self._outbound: asyncio.Queue[Any] = asyncio.Queue()  # its users bound what is in flight
+        # Its users bound what is in flight.
+        self._outbound: asyncio.PriorityQueue[tuple[Priority, int, Any]] = asyncio.PriorityQueue()
+        self._numbers = itertools.count()
 
-    def open(self, method: Method) -> AbstractAsyncContextManager[AsyncGenerator[Any, None]]:
+    @asynccontextmanager
+    async def open(self, method: Method) -> AsyncIterator[AsyncGenerator[Any, None]]:
         """Open the stream, and give what the node says."""
-        return aclosing(self._nodes.stream(self.address, method, self._outbound))
+        try:
+            async with aclosing(self._nodes.stream(self.address, method, self._requests())) as answers:
+                yield answers
+        finally:
+            self.send(None, Priority.FIRST)
 
-    def send(self, message: Any) -> None:
-        """Send a message; None is the last."""
-        self._outbound.put_nowait(message)
+    def send(self, message: Any, priority: Priority = Priority.NORMAL) -> None:
+        """Send a message; None is the last. A function is called when its turn comes, for a message or nothing."""
+        self._outbound.put_nowait((priority, next(self._numbers), message))
 
     def expect_answer(self, within: float | None, *, waited: float = 0.0) -> None:
         """Give up the stream after so long, of which `waited` is over, unless this is called again; None: never."""
@@ -58,6 +75,11 @@ class Link:
         """Give up the stream now, although its node answers."""
         self.expect_answer(0)
         self.is_left = True
+
+    async def _requests(self) -> AsyncGenerator[Any, None]:
+        while (message := (await self._outbound.get())[2]) is not None:
+            if not callable(message) or (message := message()) is not None:
+                yield message
 
 
 async def keep_linked(nodes: Nodes, serve: Callable[[Link], Awaitable[bool]]) -> None:

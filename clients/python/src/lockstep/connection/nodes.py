@@ -201,13 +201,12 @@ class Nodes:
     async def stream(
         self, address: str, method: Method, requests: Any, on_open: Callable[[], Awaitable[None]] | None = None
     ) -> AsyncGenerator[Any, None]:
-        """The answers of a node to one request, to those of a generator, or of a queue until it gives None."""
+        """The answers of a node to one request, or to those of a generator."""
         channel = self._channels.to(address)
         await self._await_connecting(address, channel)
-        is_queue = isinstance(requests, asyncio.Queue)
-        kind = channel.stream_stream if is_queue or isinstance(requests, AsyncGenerator) else channel.unary_stream
+        kind = channel.stream_stream if isinstance(requests, AsyncGenerator) else channel.unary_stream
         call = kind(method.path, method.request.SerializeToString, method.response.FromString)
-        answers = call(_drain(requests) if is_queue else requests, metadata=self._channels.metadata())
+        answers = call(requests, metadata=self._channels.metadata())
         try:
             # A call that fails at once has no headers.
             if on_open is not None and await answers.initial_metadata():
@@ -220,8 +219,6 @@ class Nodes:
             raise self._refusal(address, error) from None
         finally:
             answers.cancel()
-            if is_queue:
-                requests.put_nowait(None)
 
     async def _await_connecting(self, address: str, channel: Any) -> None:
         """Give up a node that is slow to connect. If connecting fails, the call that follows says why."""
@@ -297,11 +294,6 @@ class Nodes:
             self.ring = None
         elif self.ring is None or self.ring.shards != shards:
             self.ring = Ring(shards)
-
-
-async def _drain(requests: asyncio.Queue[Any]) -> AsyncGenerator[Any, None]:
-    while (request := await requests.get()) is not None:
-        yield request
 
 
 def _each(endpoints: Iterable[Any]) -> Iterable[str]:

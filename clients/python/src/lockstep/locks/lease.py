@@ -33,13 +33,13 @@ class Lease:
         return self._confirmed + self._ttl * (1 - RATE_MARGIN)
 
     @property
-    def interval(self) -> float:
-        """The time between keep-alives."""
-        return min(self._ttl / 3, _LONGEST_INTERVAL)
+    def due(self) -> float:
+        """When to send the next keep-alive."""
+        return self._confirmed + min(self._ttl / 3, _LONGEST_INTERVAL)
 
     @property
     def patience(self) -> float:
-        """How long an answer to a keep-alive is awaited: short enough to try several nodes within the TTL."""
+        """How long a keep-alive has before another node is asked too: short enough to try several within the TTL."""
         return min(max(self._ttl / 6, _LEAST_PATIENCE), _MOST_PATIENCE)
 
     def confirm(self, sent: float, ttl: float) -> None:

@@ -8,14 +8,15 @@ silent; nothing is lost by that, because what has no answer is sent again.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
 from lockstep.connection import backoff, clock
-from lockstep.connection.link import Link, keep_linked
+from lockstep.connection.link import Link, Priority, keep_linked
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import LOCKS, SESSIONS, Method, lock, sessions
 from lockstep.errors import RefusedError, SessionLostError, UnreachableError, in_doubt, refusal
+from lockstep.locks.keeper import Keeper
 from lockstep.locks.lease import Lease
 from lockstep.locks.operations import Operation, Operations
 
@@ -47,15 +48,19 @@ class SessionCore:
         self._nested_room, self._release_room = asyncio.Semaphore(_RESERVED), asyncio.Semaphore(_RESERVED)
         self._link: Link | None = None
         self._was_attached = False
-        self._nonce, self._sent = 0, opened
-        self._confirmed = asyncio.Event()
+        keep_alive = sessions.KeepAliveRequest(session_id=session_id, session_secret=secret)
+        self._keeper = Keeper(nodes, self._lease, keep_alive)
         self._loss: str | None = None
         """Why the session is over."""
         self._lost = asyncio.Event()
         self.blocks: set[asyncio.Timeout] = set()
         """What is ended when the session is over."""
         self._background: set[asyncio.Task[Any]] = set()
-        self._tasks = [asyncio.create_task(self._run()), asyncio.create_task(self._expire())]
+        self._tasks = [
+            asyncio.create_task(self._until_refused(lambda: keep_linked(nodes, self._serve))),
+            asyncio.create_task(self._until_refused(self._keeper.run)),
+            asyncio.create_task(self._expire()),
+        ]
 
     @property
     def loss(self) -> SessionLostError | None:
@@ -166,7 +171,9 @@ class SessionCore:
         times = 0
         while operation in self._operations:
             if self._link is not None:
-                self._link.send(lock.SessionRequest(cancel=lock.CancelOperation(serial=operation.serial)))
+                self._link.send(
+                    lock.SessionRequest(cancel=lock.CancelOperation(serial=operation.serial)), Priority.URGENT
+                )
             times += 1
             await asyncio.sleep(backoff.pause(times))
 
@@ -186,7 +193,12 @@ class SessionCore:
     def _send(self, operation: Operation) -> None:
         """Send an operation, if there is a stream; else the next stream begins with it."""
         if self._link is not None and operation in self._operations:
-            self._link.send(self._operations.message(operation))
+            # What gives something back, or belongs to a holder, goes before the requests for more.
+            asks_for_more = operation.kind == "acquire" and not operation.is_abandoned
+            priority = Priority.NORMAL if asks_for_more else Priority.URGENT
+            self._link.send(
+                lambda: self._operations.message(operation) if operation in self._operations else None, priority
+            )
 
     def _finish(self, operation: Operation) -> None:
         if operation in self._operations:
@@ -223,18 +235,18 @@ class SessionCore:
         cause = self.nodes.outage.cause
         return f"no keep-alive was confirmed within {self._lease.ttl:g} s{cause and f' ({cause})'}"
 
-    async def _run(self) -> None:
+    async def _until_refused(self, work: Callable[[], Awaitable[None]]) -> None:
         try:
-            await keep_linked(self.nodes, self._serve)
+            await work()
         except RefusedError as error:
             self._lose(str(error))
 
     async def _serve(self, link: Link) -> bool:
         """Serve the session over one node until that fails. True if the session is over."""
         attach = lock.AttachStream(session_id=self.id, session_secret=self._secret, resume=self._was_attached)
-        link.send(lock.SessionRequest(attach=attach))
+        link.send(lock.SessionRequest(attach=attach), Priority.FIRST)
         self._was_attached = True
-        keeper = asyncio.create_task(self._keep_alive(link))
+        self._keeper.use(link)
         self._link = link
         try:
             for operation in self._operations:
@@ -245,33 +257,17 @@ class SessionCore:
                     if self._loss is not None:
                         return True
         finally:
-            keeper.cancel()
+            self._keeper.use(None)
             self._link = None
         return False
-
-    async def _keep_alive(self, link: Link) -> None:
-        """Send keep-alives, and give up a node that does not answer them in time."""
-        while True:
-            self._nonce += 1
-            self._sent = clock.now()
-            self._confirmed.clear()
-            link.send(lock.SessionRequest(keep_alive=lock.StreamKeepAlive(nonce=self._nonce)))
-            link.expect_answer(self._lease.patience)
-            await self._confirmed.wait()
-            link.expect_answer(None)
-            await asyncio.sleep(self._lease.interval)
 
     def _receive(self, link: Link, message: Any) -> None:
         """Take a message of the node. One that comes too late, as after a pause of the process, revives nothing."""
         if self.loss is not None:
             return
+        self._keeper.hear(link, message)
         kind = message.WhichOneof("response")
-        if kind == "kept_alive":
-            if message.kept_alive.nonce == self._nonce:
-                self._lease.confirm(self._sent, message.kept_alive.ttl_ms / 1000)
-                self._confirmed.set()
-                link.has_served = True
-        elif kind == "ended":
+        if kind == "ended":
             self._lose(f"{message.ended.message} ({message.ended.reason})")
         elif kind == "result":
             operation = self._operations.get(message.result.serial)
