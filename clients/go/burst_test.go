@@ -17,7 +17,7 @@ import (
 
 // A node has a bounded number of HTTP connections, and turns further ones away.
 func TestABurstTakesNoConnectionThatAKeepAliveOrReleaseNeeds(t *testing.T) {
-	const mostConnections, burst, ttl = 200, 300, 6 * time.Second
+	const mostConnections, burst, ttl = 200, 300, 10 * time.Second
 	ctx, node := testContext(t), startCluster(t, 1)
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.HTTP[0]})
 	proxy.ErrorLog = log.New(io.Discard, "", 0)

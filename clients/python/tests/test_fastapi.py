@@ -2,11 +2,12 @@
 
 import asyncio
 from collections.abc import Iterator
-from typing import Annotated, Any
+from typing import Annotated
 
 import pytest
 from cluster import Cluster
 from fastapi import Depends, FastAPI
+from serving import get
 
 import lockstep
 from lockstep import DeadlockError, LockTimeoutError, aio
@@ -16,21 +17,6 @@ from lockstep import DeadlockError, LockTimeoutError, aio
 def blocking(cluster: Cluster) -> Iterator[lockstep.Client]:
     with lockstep.connect(*cluster.endpoints, request_timeout=60) as client:
         yield client
-
-
-def get(app: FastAPI, path: str) -> asyncio.Task[int]:
-    """Make a request in a task of its own, as a server does. The result is its status, or the app's exception."""
-    sent: list[Any] = []
-
-    async def send(message: Any) -> None:
-        sent.append(message)
-
-    async def serve() -> int:
-        scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": []}
-        await app(scope, asyncio.Future, send)
-        return sent[0]["status"]
-
-    return asyncio.create_task(serve())
 
 
 async def test_requests_that_share_a_thread_are_no_deadlock(

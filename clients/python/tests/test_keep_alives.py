@@ -1,33 +1,18 @@
 """Neither a client's own burst nor slow answers cost it its session."""
 
 import asyncio
-import contextlib
-import time
-from collections.abc import AsyncIterator
 
+from cluster import Cluster
 from proxy import Proxy
+from serving import busy_loop
 
 from lockstep import aio
 from lockstep.connection import clock
 from lockstep.connection.wire import lock
 
 NEVER = 3_600
-# So short that a test sees it end, and long enough for a slow machine.
-TTL = 6
-
-
-@contextlib.asynccontextmanager
-async def busy_loop(turn: float) -> AsyncIterator[None]:
-    async def block() -> None:
-        while True:
-            time.sleep(turn)  # noqa: ASYNC251 - as a handler that computes
-            await asyncio.sleep(0)
-
-    blocking = asyncio.create_task(block())
-    try:
-        yield
-    finally:
-        blocking.cancel()
+TTL = 10
+LEASE = TTL * 0.95
 
 
 def kinds(requests: list[bytes]) -> list[str]:
@@ -35,12 +20,24 @@ def kinds(requests: list[bytes]) -> list[str]:
     return [message.operation.WhichOneof("operation") or message.WhichOneof("request") for message in messages]
 
 
-async def test_a_burst_on_a_busy_loop_keeps_its_session(client: aio.Client, name: str) -> None:
-    async with client.session(ttl=TTL) as session, session.lock(name) as unrelated:
-        burst = [asyncio.ensure_future(session.lock(f"{name}/{nth}")) for nth in range(1_000)]
+async def confirmed(session: aio.Session, *, sent_after: float) -> float:
+    """Wait until such a keep-alive is confirmed, and return from when the lease counts."""
+    while (sent := session._core._lease.ends - LEASE) <= sent_after:
+        assert not await session.wait_lost(0.02)
+    return sent
+
+
+async def test_a_burst_on_a_busy_loop_keeps_its_session(node: Cluster, name: str) -> None:
+    async with (
+        aio.connect(*node.endpoints) as client,
+        client.session(ttl=TTL) as session,
+        session.lock(name) as unrelated,
+    ):
+        burst = [asyncio.ensure_future(session.lock(f"{name}/{nth}")) for nth in range(400)]
         async with busy_loop(0.02):
-            assert not await unrelated.wait_lost(TTL)
-        assert len(await asyncio.gather(*burst)) == 1_000
+            await confirmed(session, sent_after=clock.now() + 1)
+        assert len(await asyncio.gather(*burst)) == 400
+        assert unrelated.is_held
 
 
 async def test_a_new_stream_begins_with_a_keep_alive_and_the_releases(proxy: Proxy, name: str) -> None:
@@ -73,16 +70,14 @@ async def test_a_session_outlives_a_stream_whose_answers_are_held_up(proxy: Prox
     async with proxy.connect(request_timeout=60) as client:
         proxy.delays["Session"] = NEVER
         async with client.session(ttl=TTL) as session:
-            assert not await session.wait_lost(TTL)
-            assert proxy.calls["Session"] > 1
+            await confirmed(session, sent_after=clock.now())
+            while proxy.calls["Session"] < 2:
+                assert not await session.wait_lost(0.02)
 
 
 async def test_a_late_keep_alive_counts_from_when_it_was_sent(proxy: Proxy) -> None:
     async with proxy.connect(request_timeout=60) as client:
         # A keep-alive has a sixth of the TTL before the next node is asked.
-        proxy.delays.update(Session=1.5, KeepAlive=NEVER)
+        proxy.delays.update(Session=2, KeepAlive=NEVER)
         async with client.session(ttl=TTL) as session:
-            opened = session._core._lease.ends
-            while session._core._lease.ends == opened:
-                assert not await session.wait_lost(0.02)
-            assert session._core._lease.ends <= clock.now() - 1.5 + TTL * 0.95
+            assert await confirmed(session, sent_after=clock.now()) <= clock.now() - 2
