@@ -43,10 +43,10 @@ impl CacheServer {
             return Err(refusal);
         };
         // It fails for a setting that is fixed once a namespace exists.
-        again.await.map_err(|fault| match fault.code {
-            tonic::Code::InvalidArgument => refusal,
-            _ => fault,
-        })
+        match again.await {
+            Err(fault) if fault.code == tonic::Code::InvalidArgument => Err(refusal),
+            defined => defined,
+        }
     }
 }
 

@@ -53,11 +53,11 @@ impl CacheServer {
             // It makes the nodes connect to an address of the caller's choice.
             call.access().may(Verb::Admin, [name.as_str()])?;
         }
-        let change = match Change::of_declaration(call, &name, self.declare_needs_admin)? {
+        let mut change = Change::of_declaration(call, &name, self.declare_needs_admin)?;
+        if is_redis_database(&name) {
             // A Redis client creates its database without knowing it, whatever its rights.
-            _ if is_redis_database(&name) => Change::Declare,
-            change => change,
-        };
+            change = Change::Declare;
+        }
         let audit = call.access().audit(|| serde_json::json!({"name": name}));
         let created = self.define(&name, String::new(), settings, change).await;
         audit.finish(&created);
