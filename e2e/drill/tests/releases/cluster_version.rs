@@ -4,6 +4,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
+use lockstep_model::VersionRange;
 use lockstep_proto::raft::v1::{JoinRequest, peer_service_client::PeerServiceClient};
 use serde_json::json;
 
@@ -11,6 +12,8 @@ use crate::stored::{Recorded, ask};
 
 /// For a scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
+/// The newest cluster version of this build.
+const NEWEST: u32 = VersionRange::SUPPORTED.max.0;
 
 /// The first line of each node's file `VERSION`.
 fn marks(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
@@ -39,7 +42,7 @@ async fn refusal(cluster: &Cluster, asked: &str) -> anyhow::Result<String> {
 async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow::Result<()> {
     let recorded = Recorded::new("d300cc9", "encrypted");
     let mut cluster = recorded.open().await?;
-    assert_eq!(versions(&cluster).await?, json!([2, 4]));
+    assert_eq!(versions(&cluster).await?, json!([2, NEWEST]));
     let status = cluster.lockstepctl(&["status"]).await?;
     assert!(status.contains("upgrade finalize"), "{status}");
 
@@ -50,7 +53,7 @@ async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow
 
     let refused = refusal(&cluster, "upgrade finalize --to 99").await?;
     assert!(
-        refused.contains("supports cluster version 2 to 4"),
+        refused.contains(&format!("supports cluster version 2 to {NEWEST}")),
         "{refused}"
     );
     cluster.terminate(2).await?;
@@ -71,9 +74,12 @@ async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow
     recorded.start_all(&mut cluster).await?;
     for _ in 0..2 {
         let raised = ask(&cluster, "upgrade finalize").await?;
-        assert_eq!(raised, json!({ "cluster_version": 4 }));
+        assert_eq!(raised, json!({ "cluster_version": NEWEST }));
     }
-    assert_eq!(marks(&cluster)?, ["cluster_version = 4"; 3]);
+    assert_eq!(
+        marks(&cluster)?,
+        vec![format!("cluster_version = {NEWEST}"); 3]
+    );
 
     cluster.kill_all().await?;
     recorded.start_all(&mut cluster).await?;
@@ -85,8 +91,8 @@ async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_is_at_the_newest_version_and_admits_no_older_node() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("founded"), LIMIT, async |cluster| {
-        ensure!(versions(cluster).await? == json!([4, null]));
-        ensure!(marks(cluster)? == ["cluster_version = 4"; 3]);
+        ensure!(versions(cluster).await? == json!([NEWEST, null]));
+        ensure!(marks(cluster)? == vec![format!("cluster_version = {NEWEST}"); 3]);
 
         // As release d300cc9 asks.
         let request = JoinRequest {
@@ -104,7 +110,9 @@ async fn a_new_cluster_is_at_the_newest_version_and_admits_no_older_node() -> an
             .await;
         let refused = joined.err().context("it was admitted")?;
         ensure!(
-            refused.message().contains("the cluster is at version 4"),
+            refused
+                .message()
+                .contains(&format!("the cluster is at version {NEWEST}")),
             "{refused}"
         );
         ensure!(cluster.status(0).await?.nodes.len() == 3);
@@ -112,7 +120,7 @@ async fn a_new_cluster_is_at_the_newest_version_and_admits_no_older_node() -> an
         cluster.kill_all().await?;
         cluster.recover(&[0]).await?;
         cluster.restart(0).await?;
-        ensure!(cluster.status(0).await?.cluster_version == 4);
+        ensure!(cluster.status(0).await?.cluster_version == NEWEST);
         Ok(())
     })
     .await
