@@ -10,6 +10,7 @@ use lockstep_harness::{
     console::say,
     figure::{Figures, Goal},
 };
+use lockstep_model::ClusterVersion;
 use lockstep_proto::cache::v1::WritePolicy;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
@@ -202,13 +203,16 @@ impl Upgrade {
         cluster.script(&script, &self.earlier).await.map(drop)
     }
 
-    /// Beside an earlier node, a backup works and is no cut, and the upgrade cannot be finalized.
+    /// Beside an earlier node, a backup works as in that release, and the upgrade cannot be finalized.
     async fn cannot_finalize(&self) -> anyhow::Result<()> {
         let cluster = &self.exercise.cluster;
-        let save = "lockstepctl backup save - | lockstepctl backup verify - | grep -E 'consistent cut +no'";
-        let saved = cluster.script(save, cluster.dir()).await;
-        saved.context("a backup beside an earlier node")?;
         let before = cluster.status(0).await?.cluster_version;
+        let is_cut = before >= ClusterVersion::V4.0;
+        let save = format!(
+            "lockstepctl backup save - | lockstepctl -o json backup verify - | jq -e '.consistent == {is_cut}'"
+        );
+        let saved = cluster.script(&save, cluster.dir()).await;
+        saved.context("a backup beside an earlier node")?;
         match cluster.lockstepctl(&["upgrade", "finalize"]).await {
             // An earlier node has answered, which knows no newer version.
             Ok(said) if said.contains(&format!("is at version {before}\n")) => Ok(()),

@@ -31,9 +31,19 @@ impl Recorded {
     }
 
     /// Of every release but the first, whose data the migration's tests read.
-    fn all(name: &'static str) -> Vec<Self> {
+    pub(crate) fn all(name: &'static str) -> Vec<Self> {
         let releases = releases().into_iter().skip(1);
         releases.map(|release| Self { release, name }).collect()
+    }
+
+    /// The cluster version that it was recorded at.
+    pub(crate) fn version(&self) -> u32 {
+        match self.release.as_str() {
+            "d300cc9" => 2,
+            "38f53c1" => 3,
+            "7f1a9c18" => 4,
+            other => panic!("add the cluster version of release {other} here"),
+        }
     }
 
     fn file(&self, name: &str) -> String {
@@ -93,6 +103,8 @@ impl Recorded {
         for (asked, mut then) in self.answers()? {
             if self.release == "d300cc9" {
                 name_origins(&asked, &mut then);
+            } else if self.release == "7f1a9c18" {
+                recount_hashes(&asked, &mut then);
             }
             let now = ask(cluster, &asked).await?;
             ensure!(
@@ -105,7 +117,7 @@ impl Recorded {
     }
 
     /// Checks that locks get tokens above those that the release gave, and that messages come in their order.
-    async fn check_goes_on(&self, cluster: &Cluster) -> anyhow::Result<()> {
+    pub(crate) async fn check_goes_on(&self, cluster: &Cluster) -> anyhow::Result<()> {
         for (asked, then) in self.answers()? {
             if let Some(name) = asked.strip_prefix("lock show ") {
                 let take =
@@ -188,6 +200,18 @@ fn name_origins(asked: &str, then: &mut Value) {
     }
 }
 
+/// Corrects the sizes of 7f1a9c18's Redis databases. That release counted 192 bytes for a hash and 24 for a field, where
+/// all others count only 4 for a field.
+fn recount_hashes(asked: &str, then: &mut Value) {
+    let (hashes, fields) = match asked.strip_prefix("cache ns describe redis-") {
+        Some("1" | "2" | "3" | "4") => (200, 6),
+        Some("5") => (4, 4),
+        Some(_) | None => return,
+    };
+    let bytes = then["bytes"].as_u64().expect("a size");
+    then["bytes"] = (bytes - hashes * (192 + fields * (24 - 4))).into();
+}
+
 /// Equal, but for ages, and for fields that were added since.
 fn includes(now: &Value, then: &Value) -> bool {
     match (now, then) {
@@ -202,17 +226,23 @@ fn includes(now: &Value, then: &Value) -> bool {
     }
 }
 
+/// Frees all that the recorded clients held.
+pub(crate) async fn close_sessions(cluster: &Cluster) -> anyhow::Result<()> {
+    let sessions = ask(cluster, "session ls").await?;
+    for session in sessions["sessions"].as_array().context("sessions")? {
+        let id = session["session"].as_str().context("an id")?;
+        cluster
+            .lockstepctl(&["session", "close", id, "--now"])
+            .await?;
+    }
+    Ok(())
+}
+
 async fn directories_open(name: &'static str) -> anyhow::Result<()> {
     for recorded in Recorded::all(name) {
         let cluster = recorded.open().await?;
         recorded.check_answers(&cluster).await?;
-        let sessions = ask(&cluster, "session ls").await?;
-        for session in sessions["sessions"].as_array().context("sessions")? {
-            let id = session["session"].as_str().context("an id")?;
-            cluster
-                .lockstepctl(&["session", "close", id, "--now"])
-                .await?;
-        }
+        close_sessions(&cluster).await?;
         recorded.check_goes_on(&cluster).await?;
     }
     Ok(())
@@ -242,7 +272,7 @@ async fn backups_restore(name: &'static str) -> anyhow::Result<()> {
                         );
                         continue;
                     }
-                    ["redis" | "sqs" | "topic", ..] => {
+                    ["redis" | "sqs" | "topic", ..] | ["lock", "records", ..] => {
                         let now = ask(cluster, &asked).await?;
                         ensure!(includes(&now, &then), "{asked}\n was {then}\n is {now}");
                         continue;
