@@ -15,3 +15,5 @@ mod ports;
 mod stored;
 #[cfg(test)]
 mod testdata;
+#[cfg(test)]
+mod workload;

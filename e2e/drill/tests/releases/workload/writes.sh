@@ -1,0 +1,37 @@
+# Uses the locks and queues that .ci/record-data has stored under `name`, once their sessions are closed.
+# `version` is the record's cluster version.
+set -x
+consume() { lockstepctl queue consume "$1" --count "$2" --wait 20s | xargs; }
+refused() { ! "${@:2}" 2>refusal && grep "$1" refusal; }
+job_record() { lockstepctl lock records "$1" -o json | jq -e '.records[0].completed_ms'; }
+
+lockstepctl lock run "${name:?}/read" --shared --timeout 20s -- true
+lockstepctl semaphore run "$name/licences" --size 5 --permits 5 --timeout 20s -- true
+lockstepctl elect run "$name/leader" --value 10.0.0.8:80 --timeout 20s -- lockstepctl elect show "$name/leader" | grep 10.0.0.8
+
+lockstepctl queue redrive "$name-failed"
+test "$(consume "$name" 1)" = poison
+echo next | lockstepctl queue publish "$name-paused"
+lockstepctl queue resume "$name-paused"
+[[ $(consume "$name-paused" 2) =~ ^(urgent next|next urgent)$ ]]
+((${version:?} >= 4)) || exit 0
+
+# The stored sizes override the one that a client names.
+lockstepctl semaphore run "$name/grown" --size 1 --try -- lockstepctl semaphore run "$name/grown" --size 1 --try -- true
+refused 'resized to 2 permits' lockstepctl semaphore run "$name/shrunk" --size 5 --permits 3 --try -- true
+# Whatever today's date is, the completed period does not run again.
+completed=$(job_record "$name/daily")
+# shellcheck disable=SC2016 # the inner shell expands it
+lockstepctl job run "$name/daily" --every 1d --offset 3h --catch-up 0 --once -- sh -c 'test $LOCKSTEP_PERIOD_MS -gt $0' "$completed"
+lockstepctl job run "$name/running" --every 1d --catch-up 0 --once -- true
+job_record "$name/running"
+
+test "$(consume "$name-full" 1)" = 1
+echo 6 | lockstepctl queue publish "$name-full"
+test "$(consume "$name-full" 5)" = '2 3 4 5 6'
+lockstepctl queue redrive "$name-dead"
+test "$(consume "$name-dead" 1)" = poison
+# On any date, one message of a year is there beside this one.
+consume "$name-delayed" 2 | grep 'in a second'
+echo 'order 1.3' | lockstepctl queue publish "$name-keyed.fifo" --key customer-1
+test "$(consume "$name-keyed.fifo" 13 | grep -o '1\..' | xargs)" = '1.1 1.2 1.3'
