@@ -68,7 +68,7 @@ def test_an_administrator_creates_what_an_application_has_declared(deployment: D
         deployment.ctl("cache", "ns", "create", "redis-0", "--max-bytes", "9000", "--eviction", "lru")
         deployment.ctl("queue", "create", "orders", "--partitions", "3")
     assert shown(deployment, "cache", "ns", "describe", "redis-0")["settings"]["max_bytes"] == 9000
-    assert len(shown(deployment, "queue", "describe", "orders")["partitions"]) == 3
+    assert shown(deployment, "queue", "describe", "orders")["settings"]["partitions"] == 3
     assert wire("GET", "k") == b"written"
     # They are the administrator's now.
     assert "NAMESPACE_EXISTS" in run(deployment.admin, "cache", "ns", "create", "redis-0", "--max-bytes", "1").stderr

@@ -50,8 +50,6 @@ const TARGET: u64 = 50;
 /// Every so many looks, log entries that were there the last time leave memory. They would hold on to pages that are
 /// otherwise free, long after the last write.
 const AGING_LOOKS: u64 = 50;
-/// Above this share new hashes stay on disk, in percent. Lines and inline values have given way by then.
-const TIGHT: u64 = 53;
 /// Above this share a namespace that evicts grows no further, in percent: far enough below [`SHORT`] to stop in time.
 const EVICTING: u64 = 59;
 /// Above this share the cache refuses writes, in percent. Its keys never take the rest from locks and queues.
@@ -85,6 +83,7 @@ pub struct Memory {
     calm_looks: AtomicU64,
     low: AtomicBool,
     short: AtomicBool,
+    tight: AtomicBool,
 }
 
 impl Memory {
@@ -99,6 +98,7 @@ impl Memory {
             calm_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
+            tight: AtomicBool::new(false),
         };
         memory.look();
         memory
@@ -119,7 +119,7 @@ impl Memory {
     /// True while what can stay on disk is to stay there.
     #[must_use]
     pub fn is_tight(&self) -> bool {
-        self.is_above(TIGHT)
+        self.tight.load(Ordering::Relaxed)
     }
 
     /// True while a namespace that evicts is to evict as much as it stores.
@@ -289,6 +289,8 @@ pub async fn watch(
             forget_old();
         }
         fit(&memory, &mut share);
+        let is_tight = share.is_tight(memory.limit(), memory.used());
+        memory.tight.store(is_tight, Ordering::Relaxed);
     }
 }
 
@@ -348,6 +350,7 @@ mod tests {
             calm_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
+            tight: AtomicBool::new(false),
         };
         let at = |used| {
             memory.learn(used);

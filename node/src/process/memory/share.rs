@@ -45,6 +45,12 @@ impl Share {
         self.capacity.max(limit / 100 * FLOOR)
     }
 
+    /// True while inline values are to be evicted. What else can stay on disk then stays there.
+    #[must_use]
+    pub fn is_tight(&self, limit: u64, used: u64) -> bool {
+        self.inline_room(limit, used, 0).is_none()
+    }
+
     /// By how many bytes inline values may grow, where they take `inline` now. None: they are to be evicted.
     #[must_use]
     pub fn inline_room(&self, limit: u64, used: u64, inline: u64) -> Option<u64> {
