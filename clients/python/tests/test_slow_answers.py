@@ -101,3 +101,17 @@ async def test_a_node_that_is_overtaken_is_asked_last(monkeypatch: pytest.Monkey
     silent, other = nodes.candidates()
     assert await nodes.call(QUEUES.GetQueue, None, patience=0.01) == other
     assert nodes.candidates() == [other, silent]
+
+
+async def test_an_attempt_that_is_interrupted_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Interrupt(BaseException):
+        pass
+
+    interrupts = [Interrupt(), asyncio.CancelledError()]
+
+    async def ask(*_: Any) -> str:
+        if interrupts:
+            raise interrupts.pop(0)
+        return "answer"
+
+    assert await scripted(monkeypatch, ask).call(QUEUES.GetQueue, None) == "answer"

@@ -9,7 +9,10 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Self
 
+import grpc
+
 from lockstep.connection import clock
+from lockstep.errors import RefusedError
 
 __all__ = ["Ask", "Attempt", "Attempts"]
 
@@ -70,8 +73,9 @@ class Attempts:
             attempt.answer = await self._ask(attempt.address, limit, on_send)
         except Exception as error:
             attempt.error = error
-        except asyncio.CancelledError:
-            attempt.error = RuntimeError("the event loop has cancelled the request")
+        except BaseException as error:
+            # Such as Ctrl-C, which reaches whichever task runs. It must not look like an answer.
+            attempt.error = RefusedError(f"the request was interrupted by {error!r}", code=grpc.StatusCode.CANCELLED)
             raise
         finally:
             self._ended.put_nowait(attempt)
