@@ -405,7 +405,7 @@ pub(crate) enum BackupAction {
     ///
     /// All tokens of the new cluster will be greater than those of the old one. Sessions are leases
     /// and do not come back; their locks are free. Messages that consumers had are delivered again. The
-    /// number of shards may differ. Refused if the cluster was used; repeat it if it is interrupted.
+    /// number of shards may differ. Refused if the cluster holds data; repeat it if it is interrupted.
     Restore {
         /// The file to read; - is standard input
         file: PathBuf,

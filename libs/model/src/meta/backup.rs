@@ -213,11 +213,10 @@ pub enum RestoreCommand {
         /// It takes over from any other.
         backup: BackupId,
     },
-    /// Lets clients in again, because another shard has refused.
-    Unfence {
-        /// Nothing happens if the fence is another's.
-        backup: BackupId,
-    },
+    /// Lets clients in again, whichever restore has fenced the shard.
+    Unfence,
+    /// Changes nothing, and is refused if [`Self::Fence`] would be.
+    Check,
     /// As [`Self::Begin`], but first drops what holds no client's data: declared queues and namespaces that are empty,
     /// and the pieces of an unfinished restore. Repeating it only ends a fence.
     Replace {
@@ -293,7 +292,9 @@ impl RestoreCommand {
         match self {
             Self::Begin(_) | Self::Finish { .. } => ClusterVersion::V3,
             Self::Import { piece, .. } => piece.min_cluster_version(),
-            Self::Fence { .. } | Self::Unfence { .. } | Self::Replace { .. } => ClusterVersion::V5,
+            Self::Fence { .. } | Self::Unfence | Self::Check | Self::Replace { .. } => {
+                ClusterVersion::V5
+            }
         }
     }
 
@@ -305,7 +306,8 @@ impl RestoreCommand {
             Self::Begin(_)
             | Self::Finish { .. }
             | Self::Fence { .. }
-            | Self::Unfence { .. }
+            | Self::Unfence
+            | Self::Check
             | Self::Replace { .. } => &[],
         }
     }
@@ -454,8 +456,9 @@ tagged!(RestoreCommand, "restore command", {
     2 => Import { step, piece, bodies },
     3 => Finish { backup },
     4 => Fence { backup },
-    5 => Unfence { backup },
+    5 => Unfence,
     6 => Replace { begin, base },
+    7 => Check,
 });
 
 tagged!(Phase, "phase of a restore", {

@@ -3,7 +3,7 @@
 //! Invariant: only the command that creates one can mark it, so a declaration never takes it from its administrator.
 
 use super::{Meta, MetaCommand, MetaReply, reply::Reply};
-use crate::types::cluster_version::ClusterVersion;
+use crate::{queue::id::QueueName, topic::TopicChange, types::cluster_version::ClusterVersion};
 
 impl Meta {
     pub(super) fn apply_and_track(&mut self, command: MetaCommand) -> Reply {
@@ -12,6 +12,7 @@ impl Meta {
             command,
             MetaCommand::DefineQueue { .. } | MetaCommand::DefineNamespace { .. }
         );
+        let subscribers = subscribers(&command);
         let founded = self.founded.as_ref();
         let last = founded.map(|it| (it.queues.last(), it.namespaces.last()));
         let reply = self.apply_one(command);
@@ -22,6 +23,13 @@ impl Meta {
             return reply;
         };
         let declared = &mut founded.declared;
+        // A new queue in its place would lack the subscription.
+        for record in subscribers
+            .iter()
+            .filter_map(|it| founded.queues.by_name(it))
+        {
+            declared.queues.remove(&record.queue);
+        }
         if let Reply::Meta(MetaReply::Queue { queue, .. }) = reply {
             if defines || founded.queues.by_id(queue).is_none() {
                 declared.queues.remove(&queue);
@@ -36,5 +44,19 @@ impl Meta {
             }
         }
         reply
+    }
+}
+
+/// The queues that a command subscribes to a topic.
+fn subscribers(command: &MetaCommand) -> Vec<QueueName> {
+    let MetaCommand::Topics(change) = command else {
+        return Vec::new();
+    };
+    match change {
+        TopicChange::Subscribe { queue, .. } => vec![queue.clone()],
+        TopicChange::Put(topic) => topic.subscriptions.keys().cloned().collect(),
+        TopicChange::Create { .. }
+        | TopicChange::Delete { .. }
+        | TopicChange::Unsubscribe { .. } => Vec::new(),
     }
 }

@@ -111,13 +111,12 @@ impl Founded {
             return Err(Refusal::Malformed { what });
         }
         match command {
-            RestoreCommand::Fence { .. } if !self.is_replaceable() => {
+            RestoreCommand::Fence { .. } | RestoreCommand::Check if !self.is_replaceable() => {
                 return Err(MetaRefusal::NotEmpty.into());
             }
             RestoreCommand::Fence { backup } => self.fence = Some(backup),
-            RestoreCommand::Unfence { backup } => {
-                self.fence = self.fence.filter(|it| *it != backup);
-            }
+            RestoreCommand::Unfence => self.fence = None,
+            RestoreCommand::Check => {}
             RestoreCommand::Replace { begin, .. } => self.replace(&begin)?,
             RestoreCommand::Import { .. } | RestoreCommand::Finish { .. }
                 if self.fence.is_some() =>

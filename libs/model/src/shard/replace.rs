@@ -39,8 +39,11 @@ impl Shard {
         Ok(())
     }
 
-    fn check_replaceable(&self) -> Result<(), Refusal> {
+    pub(super) fn check_replaceable(&self) -> Result<(), Refusal> {
+        let has_pieces = self.restore.is_some_and(|it| it.step > it.base().get());
         let is_used = match self.restore {
+            // Clients may have used what they declared before the meta shard was claimed, so only the data counts.
+            Some(_) if !has_pieces => false,
             Some(restore) => restore.is_used || restore.phase == Phase::Finished,
             None => self.last_token() != FencingToken(0),
         };
@@ -48,7 +51,7 @@ impl Shard {
             return Err(LockRefusal::NotEmpty { shard: self.id() }.into());
         }
         // No client has seen what an unfinished restore has imported.
-        if !self.is_importing() && (self.queues.were_used() || self.cache.has_values()) {
+        if !has_pieces && (self.queues.were_used() || self.cache.has_values()) {
             return Err(MetaRefusal::HoldsData.into());
         }
         Ok(())
@@ -94,4 +97,31 @@ impl Shard {
             | Command::Restore(_) => None,
         }
     }
+}
+
+/// True for a late command of a client that still knows a queue or a namespace which the restore has replaced. It stores
+/// nothing, so it is no use of the restored shard.
+pub(super) fn is_for_replaced(command: &Command, base: Base) -> bool {
+    if base == Base::default() {
+        return false;
+    }
+    if let Command::Cache(command) = command {
+        let namespace = command.written_namespace();
+        return namespace.is_none_or(|it| it.0 <= base.get());
+    }
+    let Command::Queue(command) = command else {
+        return false;
+    };
+    matches!(
+        command.unwrapped(),
+        QueueCommand::Publish { partition, .. }
+        | QueueCommand::Attach { partition, .. }
+        | QueueCommand::Purge { partition, .. }
+        | QueueCommand::PurgeAll { partition, .. }
+        | QueueCommand::Redrive { partition, .. }
+        | QueueCommand::RedriveEach { partition, .. }
+        | QueueCommand::MoveEach { partition, .. }
+        | QueueCommand::DropEach { partition, .. }
+        if partition.queue.0 <= base.get()
+    )
 }

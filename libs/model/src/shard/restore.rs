@@ -2,7 +2,7 @@
 //!
 //! Invariant: while pieces are imported, no message leaves its partition: its dead-letter queue may not be here yet.
 
-use super::Shard;
+use super::{Shard, replace::is_for_replaced};
 use crate::{
     cache::{CacheCommand, memory::Place},
     locks::{LAST_START, reply::LockRefusal},
@@ -81,6 +81,9 @@ impl Shard {
         let Some(restore) = &mut self.restore else {
             return;
         };
+        if is_for_replaced(command, restore.base()) {
+            return;
+        }
         let (writes, removes) = if let Command::Queue(command) = command {
             let command = command.unwrapped();
             let removes = matches!(
@@ -115,10 +118,11 @@ impl Shard {
         let done = match command {
             RestoreCommand::Begin(begin) => self.begin_restore(&begin),
             RestoreCommand::Fence { backup } => self.fence(backup),
-            RestoreCommand::Unfence { backup } => {
-                self.fence = self.fence.filter(|it| *it != backup);
+            RestoreCommand::Unfence => {
+                self.fence = None;
                 Ok(())
             }
+            RestoreCommand::Check => self.check_replaceable(),
             RestoreCommand::Replace { begin, base } => self.replace(&begin, base),
             RestoreCommand::Import {
                 step,

@@ -35,7 +35,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V4, 5, 90..=90),
     (ClusterVersion::V5, 5, 100..=100),
     (ClusterVersion::V5, META, 130..=130),
-    (ClusterVersion::V5, 8, 4..=6),
+    (ClusterVersion::V5, 8, 4..=7),
 ];
 
 fn version_of(service: u8, tag: u8) -> Option<ClusterVersion> {

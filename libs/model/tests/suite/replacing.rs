@@ -107,9 +107,10 @@ fn a_fence_holds_writers_off_and_a_message_keeps_a_restore_out() {
     assert_eq!(shard.refusal(RestoreCommand::Fence { backup }), None);
     let unknown = Some(QueueRefusal::NoQueue { queue: QUEUE }.into());
     assert_eq!(shard.refusal(publish()), unknown);
-    assert_eq!(shard.refusal(RestoreCommand::Unfence { backup }), None);
+    assert_eq!(shard.refusal(RestoreCommand::Unfence), None);
     assert_eq!(shard.refusal(publish()), None);
-    for command in [RestoreCommand::Fence { backup }, replace(backup, base(1))] {
+    let fence = RestoreCommand::Fence { backup };
+    for command in [RestoreCommand::Check, fence, replace(backup, base(1))] {
         assert_eq!(shard.refusal(command), Some(MetaRefusal::HoldsData.into()));
     }
     assert_eq!(shard.base(), None);
@@ -134,12 +135,14 @@ fn nothing_from_before_a_replacement_is_accepted_after_it() {
     };
     let gone = Some(CacheRefusal::NamespaceGone { namespace }.into());
     assert_eq!(shard.refusal(set), gone);
-    let import = RestoreCommand::Import {
-        step: base(1).get() + 1,
+    let import = |nth| RestoreCommand::Import {
+        step: base(nth).get() + 1,
         piece: Piece::LockRecords(Vec::new()),
         bodies: Vec::new(),
     };
-    for outdated in [import, replace(BackupId(6), base(1))] {
+    // The late publish has not ended the import.
+    assert_eq!(shard.refusal(import(2)), None);
+    for outdated in [import(1), replace(BackupId(6), base(1))] {
         let refused = Some(MetaRefusal::RestoreUnfinished.into());
         assert_eq!(shard.refusal(outdated), refused);
     }

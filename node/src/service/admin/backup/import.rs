@@ -3,7 +3,10 @@
 //! Invariants: no shard is claimed unless all would accept. Pieces are loaded one after another, in the order of the
 //! backup, so that each shard can tell by their numbers which it has. The meta shard finishes first.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -43,7 +46,7 @@ pub(super) struct Claim {
 
 /// Claims all shards, unless they are claimed for this backup already.
 pub(super) async fn claim(
-    context: &NodeContext,
+    context: &Arc<NodeContext>,
     begin: Begin,
     now: Timestamp,
 ) -> Result<Claim, Fault> {

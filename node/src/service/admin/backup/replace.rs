@@ -3,45 +3,62 @@
 //!
 //! Invariant: nothing is dropped before every shard is fenced, and so has agreed. The meta shard's `Replace` decides.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use lockstep_model::{
     ShardId,
-    backup::{BackupId, Base, Begin, Phase, RestoreCommand},
+    backup::{BackupId, Base, Begin, RestoreCommand},
     cache::lease::Timing,
 };
 use tokio::time::sleep;
 
-use super::ask::{Summary, run, summary, superseded, to_data_shards};
-use crate::{cluster::router::Router, error::fault::Fault, service::context::NodeContext};
+use super::{
+    ask::{Summary, run, summary, superseded, to_data_shards},
+    stopping,
+};
+use crate::{
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+    service::context::NodeContext,
+};
 
 /// Claims all shards. `refusal` says why they are not unused.
 pub(super) async fn begin(
-    context: &NodeContext,
+    context: &Arc<NodeContext>,
     shards: &[Summary],
     begin: Begin,
     refusal: Fault,
 ) -> Result<(), Fault> {
-    // A cluster that is plainly in use is not even fenced.
-    let is_used = shards.iter().any(|(shard, it, _)| match it.restore {
-        Some(restore) => restore.is_used || restore.phase == Phase::Finished,
-        None => *shard != ShardId::META && it.last_token.0 > 0,
+    let is_restored = shards
+        .first()
+        .is_some_and(|(_, meta, _)| meta.restore.is_some());
+    let context = Arc::clone(context);
+    // A client that goes away must leave no fence behind.
+    let claiming = tokio::spawn(async move {
+        let Err(fault) = fence(&context, begin.backup).await else {
+            return complete(&context, begin).await;
+        };
+        // Also those that an earlier attempt has left when its node died.
+        unfence(&context).await?;
+        Err(match is_restored && fault.reason == Reason::NotEmpty {
+            true => refusal,
+            false => fault,
+        })
     });
-    if is_used {
-        return Err(refusal);
+    claiming.await.unwrap_or_else(|_| Err(stopping()))
+}
+
+/// All shards are asked first, so that the clients of a cluster that is in use notice nothing.
+async fn fence(router: &Router, backup: BackupId) -> Result<(), Fault> {
+    for command in [RestoreCommand::Check, RestoreCommand::Fence { backup }] {
+        run(router, ShardId::META, command.clone().into()).await?;
+        // Each to its end, so that no fence arrives after the command that removes it.
+        let shards = router.directory().data_shards();
+        let all = join_all(shards.map(|shard| run(router, shard, command.clone().into()))).await;
+        all.into_iter().collect::<Result<(), _>>()?;
     }
-    let fence = RestoreCommand::Fence {
-        backup: begin.backup,
-    };
-    run(context, ShardId::META, fence.clone().into()).await?;
-    let shards = context.directory().data_shards();
-    let fenced = join_all(shards.map(|shard| run(context, shard, fence.clone().into()))).await;
-    if let Err(fault) = fenced.into_iter().collect::<Result<(), _>>() {
-        unfence(context, begin.backup).await?;
-        return Err(fault);
-    }
-    complete(context, begin).await
+    Ok(())
 }
 
 /// Replaces what the shards hold, or goes on with that. Shards that are claimed for this backup stay as they are.
@@ -61,8 +78,8 @@ pub(super) async fn complete(context: &NodeContext, begin: Begin) -> Result<(), 
 }
 
 /// The meta shard goes last: while it is fenced, it tells administrators to repeat the restore, which ends all fences.
-async fn unfence(router: &Router, backup: BackupId) -> Result<(), Fault> {
-    let unfence = RestoreCommand::Unfence { backup };
+async fn unfence(router: &Router) -> Result<(), Fault> {
+    let unfence = RestoreCommand::Unfence;
     to_data_shards(router, unfence.clone().into()).await?;
     run(router, ShardId::META, unfence.into()).await
 }
