@@ -24,6 +24,7 @@ use lockstep_model::{
         },
         route::{partition_of_id, partition_of_producer},
     },
+    ring::ROUND_ROBIN_RING_VERSION,
 };
 use lockstep_proto::queue::v1 as pb;
 use opentelemetry::{
@@ -326,7 +327,15 @@ impl Publisher {
             // After the partition is chosen, so that an id leads to the same one in every cluster version.
             if scopes_ids {
                 let former = sqs::scope_id(&mut incoming.message, version);
-                incoming.former_id = former.filter(|_| version >= ClusterVersion::V5);
+                // Version 4 stored a message without a key under this id too, in the id's own partition. A cluster with
+                // this ring was founded at version 4 or later, so such an id is not this message's.
+                let is_ambiguous = |id: &MessageId| {
+                    incoming.message.key.is_some()
+                        && router.directory().settings.ring_version >= ROUND_ROBIN_RING_VERSION
+                        && partition_of_id(id, partitions) == partition
+                };
+                incoming.former_id =
+                    former.filter(|id| version >= ClusterVersion::V5 && !is_ambiguous(id));
             }
             // Most requests go to one partition.
             let group = groups

@@ -72,7 +72,7 @@ pub fn group_prefix(group: &str) -> String {
 /// Confines a message's id to its group, unless the SQS port has done so. Returns the id that it had, if that has changed.
 ///
 /// From cluster version 5 on, messages without a key are a group too. An id without a prefix is then always one from
-/// before the upgrade, so looking it up mistakes no new message for another.
+/// before the upgrade, and is forgotten within one id window.
 pub(super) fn scope_id(message: &mut NewMessage, version: ClusterVersion) -> Option<MessageId> {
     let group = match &message.key {
         Some(key) if version >= ClusterVersion::V4 => key.as_str(),
