@@ -6,11 +6,15 @@ mod cluster_version;
 #[cfg(test)]
 mod failover;
 #[cfg(test)]
+mod from_version_3;
+#[cfg(test)]
 mod migration;
 #[cfg(test)]
 mod old_clients;
 #[cfg(test)]
 mod ports;
+#[cfg(test)]
+mod rights;
 #[cfg(test)]
 mod stored;
 #[cfg(test)]

@@ -15,7 +15,10 @@ use lockstep_harness::{
 use self::{
     old_cluster::{Old, options},
     old_peer::OldPeer,
-    recorded::{check_clients_go_on, check_replicas_are_equal, check_state, file, last_token},
+    recorded::{
+        check_clients_go_on, check_every_hold_is_released, check_replicas_are_equal, check_state,
+        file, last_token,
+    },
 };
 
 /// Node 1 has snapshots and all that was acknowledged, node 2 a log with one more entry, and node 3 lags.
@@ -48,6 +51,20 @@ async fn snapshots_open_and_a_late_node_gives_up_its_uncommitted_entry() -> anyh
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_has_its_old_effect_even_after_d300cc9_has_damaged_it() -> anyhow::Result<()> {
     a_majority_then_the_third("damaged", AHEAD, COMPLETE).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_sessions_go_on_working_after_the_upgrade_is_finalized() -> anyhow::Result<()> {
+    let mut old = Old::unpack("plain", options()).await?;
+    old.start(&ALL).await?;
+    let finalize = || async {
+        let raised = old.cluster.lockstepctl(&["upgrade", "finalize"]).await;
+        raised.map_err(|error| format!("{error:#}"))
+    };
+    until("the cluster version is raised", READY_LIMIT, finalize).await?;
+    check_state(&old.cluster, COMPLETE, None).await?;
+    check_clients_go_on(&old.cluster).await?;
+    check_every_hold_is_released(&old.cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, READY_LIMIT, with_cluster},
+    cluster::{Cluster, ClusterOptions, Protection, READY_LIMIT, with_cluster},
     poll::until,
 };
 use serde_json::Value;
@@ -46,7 +46,7 @@ impl Recorded {
         }
     }
 
-    fn file(&self, name: &str) -> String {
+    pub(crate) fn file(&self, name: &str) -> String {
         folder(&self.release).join(name).display().to_string()
     }
 
@@ -56,10 +56,16 @@ impl Recorded {
 
     /// Starts this build's nodes on a copy of the directories.
     pub(crate) async fn open(&self) -> anyhow::Result<Cluster> {
+        self.open_with(Protection::Off).await
+    }
+
+    /// As [`Self::open`], with TLS and authentication if `protection` has them.
+    pub(crate) async fn open_with(&self, protection: Protection) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster::prepare(
             ClusterOptions::new("stored")
                 .with_lock_shards(0)
                 .with_shards(4)
+                .with_protection(protection)
                 .with_front_ends(),
         )
         .await?;

@@ -1,7 +1,12 @@
 //! A workload that fitted its limits and rights before an upgrade still runs after it.
 
+mod cache;
+mod queues;
+pub(crate) mod redis;
+
 use anyhow::Context as _;
-use lockstep_harness::cluster::Cluster;
+use lockstep_client::Client;
+use lockstep_harness::{cluster::Cluster, credentials::client_config};
 use serde_json::json;
 
 use crate::{
@@ -41,7 +46,7 @@ async fn repeat_creates(recorded: &Recorded, cluster: &Cluster) -> anyhow::Resul
 }
 
 async fn goes_on_working(recorded: &Recorded) -> anyhow::Result<()> {
-    let cluster = recorded.open().await?;
+    let mut cluster = recorded.open().await?;
     if recorded.version() >= 4 {
         cluster.script(FINISH_MOVES, cluster.dir()).await?;
     }
@@ -50,17 +55,30 @@ async fn goes_on_working(recorded: &Recorded) -> anyhow::Result<()> {
     cluster.lockstepctl(&["upgrade", "finalize"]).await?;
     repeat_creates(recorded, &cluster).await?;
 
+    let client = Client::connect(client_config(cluster.endpoints())).await?;
+    cache::rewrite_all(&cluster, &client).await?;
     close_sessions(&cluster).await?;
     recorded.check_goes_on(&cluster).await?;
     for name in ["early", "late"] {
         let script = format!("name={name} version={}\n{WRITES}", recorded.version());
         cluster.script(&script, cluster.dir()).await?;
     }
-    Ok(())
+    queues::use_and_delete(&client).await?;
+    cluster.compare_replicas().await.map_err(anyhow::Error::msg)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_release_goes_on_working() -> anyhow::Result<()> {
     let last = Recorded::all("plain").pop().context("a release")?;
     goes_on_working(&last).await
+}
+
+/// The migration's tests do the same for the first release.
+#[tokio::test(flavor = "multi_thread")]
+async fn earlier_releases_go_on_working() -> anyhow::Result<()> {
+    for recorded in Recorded::all("plain").iter().rev().skip(1) {
+        let worked = goes_on_working(recorded).await;
+        worked.with_context(|| format!("from cluster version {}", recorded.version()))?;
+    }
+    Ok(())
 }

@@ -224,6 +224,37 @@ pub(super) async fn check_clients_go_on(cluster: &Cluster) -> anyhow::Result<()>
     check_leader(cluster, "bob:1").await
 }
 
+/// Lets each old session release what it holds, and then what it is granted in turn, until only barriers are left.
+pub(super) async fn check_every_hold_is_released(cluster: &Cluster) -> anyhow::Result<()> {
+    let mut service = cluster.locks(0)?;
+    // Above the serials that the sessions have used.
+    let mut serial = 200;
+    loop {
+        let listed = service.list_locks(pb::ListLocksRequest::default()).await?;
+        let locks = listed.into_inner().locks;
+        let held = locks
+            .iter()
+            .find_map(|lock| Some((lock, lock.holders.first()?)));
+        let Some((lock, holder)) = held else {
+            let are_barriers = locks.iter().all(|lock| lock.name.ends_with("/barrier"));
+            ensure!(are_barriers, "{locks:#?}");
+            return Ok(());
+        };
+        ensure!(serial < 400, "{} is still held", lock.name);
+        serial += 1;
+        let release = pb::ReleaseRequest {
+            session_id: holder.session_id,
+            serial,
+            operation: Some(pb::ReleaseOperation {
+                name: lock.name.clone(),
+                token: holder.token,
+            }),
+            ..Default::default()
+        };
+        service.release(release).await.context(lock.name.clone())?;
+    }
+}
+
 /// Checks that today's clients see an election with this value.
 async fn check_leader(cluster: &Cluster, value: &str) -> anyhow::Result<()> {
     let shown = cluster
