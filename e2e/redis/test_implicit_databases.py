@@ -4,6 +4,7 @@ import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from cluster import program, until
@@ -45,7 +46,7 @@ def run(user: User, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, env=user.environment, capture_output=True, text=True, check=False)
 
 
-def shown(deployment: Deployment, *arguments: str):
+def shown(deployment: Deployment, *arguments: str) -> Any:
     return json.loads(deployment.ctl("-o", "json", *arguments))
 
 

@@ -196,7 +196,7 @@ def test_a_delete_by_any_protocol_voids_a_load(deployment: Deployment) -> None:
 
         user = deployment.user("redis", "cache use redis-0")
         cache = client.cache("redis-0")
-        assert (redis(f"AUTH {user.token}"), redis("GET key")) == (b"+OK", b"$-1")  # creates the namespace
+        assert (redis(f"AUTH {user.token}"), redis("DEL key")) == (b"+OK", b":0")  # creates the namespace
         assert deployment.ctl("cache", "ns", "declare", "redis-0") == "redis-0 exists\n"
         for command, reply in (("DEL key", b":0"), ("UNLINK other key", b":0"), ("GETDEL key", b"$-1")):
             assert (cache.get_or_load("key", lambda command=command: redis(command)), cache.get("key")) == (reply, None)

@@ -205,8 +205,8 @@ async fn connect_redis(
     let mut connection = redis
         .get_multiplexed_async_connection_with_config(&config)
         .await?;
-    // The first command creates the namespace.
-    redis::cmd("GET")
+    // The first write creates the namespace.
+    redis::cmd("DEL")
         .arg("any")
         .exec_async(&mut connection)
         .await?;
