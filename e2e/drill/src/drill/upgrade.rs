@@ -1,12 +1,12 @@
-//! A cluster of an earlier release is rolled to this build and back, node by node, while all three services are used.
-//! In the end the cluster version is raised, after which the earlier release must refuse the data. Leaders of the cache are
-//! killed while both releases run, and around the raise.
+//! A cluster of an earlier release is rolled to this build and back, node by node, while all three services are used,
+//! and the Redis port's collections if that release has them. In the end the cluster version is raised, after which the
+//! earlier release must refuse the data. Leaders of the cache are killed while both releases run, and around the raise.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use lockstep_harness::{
-    cluster::{ClusterOptions, READY_LIMIT},
+    cluster::{ClusterOptions, Protection, READY_LIMIT},
     console::say,
     figure::{Figures, Goal},
 };
@@ -19,7 +19,11 @@ use super::{
     raise::{kill_home, raise_amid_kills},
     roll,
 };
-use crate::{caches::CacheLoad, checker::Expectations, queues::QueueLoad};
+use crate::{
+    caches::{CacheLoad, collections::CollectionLoad},
+    checker::Expectations,
+    queues::QueueLoad,
+};
 
 /// Few, so that each release writes snapshots that the other has to read.
 const SNAPSHOT_ENTRIES: u32 = 500;
@@ -42,11 +46,14 @@ enum Release {
     This,
 }
 
-/// The cluster and its three loads.
+/// The cluster and its loads.
 struct Upgrade {
     exercise: Exercise,
     queue: QueueLoad,
     cache: CacheLoad,
+    collections: Option<CollectionLoad>,
+    /// The earlier release's newest, at which the cluster is founded.
+    version: ClusterVersion,
     /// Where the earlier release's programs are.
     earlier: PathBuf,
     /// The longest time without a grant in each step, in seconds, and which release the step went to.
@@ -68,6 +75,8 @@ pub async fn upgrade(
     let earlier = std::path::absolute(earlier)?;
     let cluster = ClusterOptions {
         program: Some(earlier.join("lockstep-node")),
+        // The Redis clients have no TLS.
+        front_ends: cluster.protection == Protection::Off,
         ..cluster.with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES)
     };
     let expectations = Expectations {
@@ -75,10 +84,17 @@ pub async fn upgrade(
     };
     let mut exercise = Exercise::start("upgrade", options, cluster, expectations).await?;
     let (endpoints, rng) = (exercise.cluster.endpoints(), &mut exercise.rng);
-    let policy = WritePolicy::Back;
+    let (cluster, policy) = (&exercise.cluster, WritePolicy::Back);
+    let version = ClusterVersion(cluster.status(0).await?.cluster_version);
+    let cache = CacheLoad::start(&endpoints, "drill", CLIENTS, policy, rng.random()).await?;
+    let ports = (0..cluster.size()).map(|at| Ok(cluster.addresses(at)?.redis));
+    let ports = ports.collect::<anyhow::Result<_>>()?;
+    let has_collections = cluster.options().front_ends && version >= ClusterVersion::V4;
     let mut upgrade = Upgrade {
         queue: QueueLoad::start(&endpoints, "drill", CLIENTS, rng.random()).await?,
-        cache: CacheLoad::start(&endpoints, "drill", CLIENTS, policy, rng.random()).await?,
+        collections: has_collections.then(|| CollectionLoad::start(ports, cache.ledger(), rng)),
+        cache,
+        version,
         exercise,
         earlier,
         gaps: Vec::new(),
@@ -118,7 +134,10 @@ impl Upgrade {
             let Exercise { cluster, rng, .. } = &mut self.exercise;
             longest = longest.max(kill_home(cluster, &self.cache, rng).await?);
         }
-        let goal = Goal::seconds(cache::LONG_GOAL);
+        let goal = Goal::seconds(match self.version >= ClusterVersion::V4 {
+            true => cache::FAILOVER_GOAL,
+            false => cache::LONG_GOAL,
+        });
         self.failovers
             .judge("failover_before_raise", longest, "s", goal);
         if raises {
@@ -137,7 +156,7 @@ impl Upgrade {
         let newest = this
             .get("max_cluster_version")
             .and_then(serde_json::Value::as_u64);
-        Ok(newest > Some(cluster.status(0).await?.cluster_version.into()))
+        Ok(newest > Some(self.version.0.into()))
     }
 
     fn program(&self, release: Release) -> Option<PathBuf> {
@@ -193,6 +212,9 @@ impl Upgrade {
         }
         self.queue.serving().await?;
         self.cache.serving().await?;
+        if let Some(collections) = &self.collections {
+            collections.serving().await?;
+        }
         let used = self.old_client(OLD_CLIENT).await;
         used.with_context(|| format!("the earlier lockstepctl {when}"))
     }
@@ -206,8 +228,8 @@ impl Upgrade {
     /// Beside an earlier node, a backup works as in that release, and the upgrade cannot be finalized.
     async fn cannot_finalize(&self) -> anyhow::Result<()> {
         let cluster = &self.exercise.cluster;
-        let before = cluster.status(0).await?.cluster_version;
-        let is_cut = before >= ClusterVersion::V4.0;
+        let before = self.version.0;
+        let is_cut = self.version >= ClusterVersion::V4;
         let save = format!(
             "lockstepctl backup save - | lockstepctl -o json backup verify - | jq -e '.consistent == {is_cut}'"
         );
@@ -248,7 +270,11 @@ impl Upgrade {
             self.queue.finish().await?,
             Some(queue::GAP_LIMIT),
         );
-        let cache = cache::judge(&mut of_cache, self.cache.finish(rng).await?);
+        let mut summary = self.cache.finish(rng).await?;
+        if let Some(collections) = self.collections {
+            collections.finish(&mut summary, &mut of_cache).await?;
+        }
+        let cache = cache::judge(&mut of_cache, summary);
         self.exercise.include("queue", &of_queue, queue);
         self.exercise.include("cache", &of_cache, cache);
         let figures = self.exercise.figures();
