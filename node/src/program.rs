@@ -32,6 +32,9 @@ use crate::{
 /// How long an idle blocking thread stays. The allocator returns what it has read only when it ends, and after tokio's
 /// ten seconds a node with little memory to spare would have refused locks.
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
+/// A script's JSON and MessagePack nest a thousand levels deep, which overflows the default of 2 MiB in a light build.
+/// Only the pages that a thread touches take memory.
+const THREAD_STACK_BYTES: usize = 8 << 20;
 /// How long the health subcommand waits for an answer.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -96,6 +99,7 @@ fn serve(flags: &Flags) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_keep_alive(IDLE_THREAD_LIFE)
+        .thread_stack_size(THREAD_STACK_BYTES)
         .build()?;
     runtime.block_on(run_node(flags))
 }
