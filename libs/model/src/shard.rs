@@ -292,6 +292,7 @@ impl Shard {
         locks.encode_limits(out);
         locks.encode_records(out);
         cache.encode_receipts(out);
+        cache.encode_forgotten_deletions(out);
         sections::encode(FENCE_SECTION, fence, out);
     }
 
@@ -316,6 +317,7 @@ impl Shard {
         locks.decode_limits(input)?;
         locks.decode_records(input)?;
         cache.decode_receipts(input)?;
+        cache.decode_forgotten_deletions(input)?;
         Ok(Self {
             kernel,
             locks,

@@ -83,7 +83,7 @@ impl Services {
                     commit.transaction.0 = [(aim, step)].into();
                 }
             }
-            CacheCommand::Forget => {}
+            CacheCommand::Forget | CacheCommand::ForgetDeletions => {}
         }
         Some(command.into())
     }

@@ -80,6 +80,18 @@ struct Dropped {
 }
 
 impl Answers {
+    pub(crate) fn of_one(answer: KeptAnswer) -> Self {
+        Self {
+            kept: vec![answer],
+            ..Self::default()
+        }
+    }
+
+    /// All of them, unless some were dropped.
+    pub(crate) fn complete(&self) -> Option<&[KeptAnswer]> {
+        (self.dropped.is_empty() && self.crowded_out.is_none()).then_some(self.kept.as_slice())
+    }
+
     /// The answer to an operation.
     #[must_use]
     pub fn find(&self, client: ClientId, serial: Serial) -> Option<&KeptAnswer> {

@@ -14,6 +14,7 @@ pub mod commit;
 mod define;
 pub mod definition;
 mod expire;
+pub(super) mod footprint;
 pub mod history;
 mod inline;
 pub mod limit;
@@ -26,6 +27,7 @@ mod row;
 pub mod saving;
 mod snapshot;
 mod table;
+pub mod tombstones;
 pub mod transact;
 mod view;
 mod write;
@@ -51,6 +53,7 @@ use commit::Garbage;
 use history::History;
 use receipt::{Receipts, SlotId};
 use table::RowTable;
+use tombstones::Tombstones;
 
 /// How long answers are kept for those who ask again. Clients give up before.
 pub const REPEAT_LIFE: Millis = Millis(60_000);
@@ -75,6 +78,8 @@ pub struct Memory {
     unsaved: CowMap<CacheKey, Change>,
     last_change: Change,
     receipts: Receipts,
+    /// See [`Self::forgotten_deletion`].
+    forgotten_deletions: BTreeMap<NamespaceId, Version>,
     index: Index,
     history: History,
     /// See [`Self::take_garbage`].
@@ -95,8 +100,11 @@ struct Known {
 struct Index {
     /// When values are too old.
     ages: BTreeSet<(ShardTime, CacheKey)>,
+    tombstones: Tombstones,
     /// What is due otherwise.
     due: BTreeSet<(ShardTime, Due)>,
+    /// See [`footprint`].
+    footprints: BTreeMap<NamespaceId, u64>,
     usage: BTreeMap<NamespaceId, Usage>,
     /// Namespaces that have a Redis behind them.
     backed: BTreeSet<NamespaceId>,
@@ -193,6 +201,7 @@ impl Memory {
                 self.agents.remove(&agent);
             }
             CacheCommand::Forget => return Ok(self.forget(place.at)),
+            CacheCommand::ForgetDeletions => return Ok(self.forget_deletions()),
             CacheCommand::Load { key, load } => self.load(place, &key, &load, bodies),
             CacheCommand::Saved { namespace, to } => return Ok(self.saved(namespace, to)),
             CacheCommand::Release { key, version } => self.release(&key, version),

@@ -7,12 +7,14 @@ mod collections;
 mod index;
 mod journal;
 mod keyspace;
+mod need;
 mod round;
 mod undo;
 
 use std::collections::BTreeSet;
 
 pub use keyspace::Keyspace;
+pub use need::Need;
 pub use round::{Finished, Found, Value};
 pub use undo::Savepoint;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -62,7 +64,8 @@ fields!(Entry {
 
 impl Entry {
     /// True if the key was not written, and has not expired, since it was read with this version. A key that had no
-    /// value and has none counts as unchanged once its last deletion is forgotten, a minute later.
+    /// value and has none counts as unchanged once its last deletion is forgotten, a minute later. Ask
+    /// [`View::may_hide_deletion`] too.
     #[must_use]
     pub fn is_unchanged_since(&self, watched: Version, had_value: bool) -> bool {
         match self.value {
@@ -168,6 +171,8 @@ struct Cost {
     copied: u64,
     /// False if they only remove, rename, or change TTLs.
     stores: bool,
+    /// True if they removed a key or an element before they stored anything.
+    removes_first: bool,
 }
 
 #[derive(Debug)]
@@ -347,6 +352,7 @@ impl View {
         let has_value = found.value.is_some();
         if has_value || found.is_loading {
             self.write(at, None, None, Change::Value)?;
+            self.cost.removes_first |= has_value && !self.cost.stores;
         }
         Ok(has_value)
     }
@@ -357,6 +363,21 @@ impl View {
     /// If the key is not declared.
     pub fn version(&mut self, key: &[u8]) -> Result<Version, Undeclared> {
         Ok(self.found(key)?.version)
+    }
+
+    /// What a watch of a key that has no value now has to remember: earlier writes have no greater version, and all
+    /// later ones have.
+    #[must_use]
+    pub const fn present_version(&self) -> Version {
+        self.version
+    }
+
+    /// True if a key that has no row may have been deleted since it was watched at this version.
+    #[must_use]
+    pub fn may_hide_deletion(&self, entry: &Entry, watched: Version) -> bool {
+        let keyspace = self.keyspace.as_ref();
+        entry.version == Version::NONE
+            && keyspace.is_some_and(|it| it.forgotten_deletion() > watched)
     }
 
     fn is_legacy(&self) -> bool {

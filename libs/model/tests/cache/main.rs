@@ -29,6 +29,8 @@ mod repeats;
 #[path = "../suite/seed.rs"]
 mod seed;
 #[cfg(test)]
+mod tombstones;
+#[cfg(test)]
 mod transactions;
 #[cfg(test)]
 mod ttl;

@@ -91,6 +91,11 @@ impl Naive {
                 None
             }
             CacheCommand::Forget => return Ok(self.forget()),
+            // No history deletes enough keys: see `tombstones.rs`.
+            CacheCommand::ForgetDeletions => {
+                let (count, more) = (0, false);
+                return Ok(CacheReply::Forgotten { count, more });
+            }
             // Their namespaces have a Redis behind them: see `redis.rs`.
             CacheCommand::Load { .. }
             | CacheCommand::Lapse { .. }

@@ -16,7 +16,7 @@ use crate::{
         body::Body,
         cluster_version::ClusterVersion,
         id::{Millis, ShardTime},
-        properties::{V2, V3, V4, properties},
+        properties::{V2, V3, V4, V5, properties},
     },
 };
 
@@ -108,6 +108,9 @@ pub enum CacheCommand {
     Transact(Transaction),
     /// The same, with what cluster version 4 adds.
     Commit(Box<Commit>),
+    /// The oldest tombstones without an answer go early, down to [`super::tombstones::MAX_DELETION_BYTES`]. At most
+    /// [`MAX_FORGOTTEN`] of them.
+    ForgetDeletions,
 }
 
 /// What was read from the Redis behind a key.
@@ -166,6 +169,7 @@ properties!(CacheCommand, {
     Release { key, .. }    => V2,   false, true,      None, key.name().len();
     Transact(transaction)  => V3,   false, false,     None, transaction.weight();
     Commit(commit)         => V4,   false, false,     None, commit.weight();
+    ForgetDeletions        => V5,   false, true,      None, 0;
 });
 
 impl CacheCommand {
@@ -193,6 +197,7 @@ impl CacheCommand {
             | Self::Admit { .. }
             | Self::Dismiss { .. }
             | Self::Forget
+            | Self::ForgetDeletions
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. } => None,
@@ -214,6 +219,7 @@ impl CacheCommand {
             | Self::Admit { .. }
             | Self::Dismiss { .. }
             | Self::Forget
+            | Self::ForgetDeletions
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. }

@@ -49,6 +49,7 @@ impl Memory {
         self.index.backed.remove(&namespace);
         self.index.evicting.remove(&namespace);
         self.history.forget(namespace);
+        self.forgotten_deletions.remove(&namespace);
         if self.has_left(namespace) {
             self.sweep_at_once(namespace);
         }

@@ -3,7 +3,9 @@
 //! Invariants: a value goes only once its home has recalled the line, and only the one that was too old;
 //! one command forgets at most [`MAX_FORGOTTEN`] things, the earliest first.
 
-use super::{CacheReply, Due, Memory, command::MAX_FORGOTTEN, define::AT_ONCE, row::Row};
+use super::{
+    CacheReply, Due, Memory, command::MAX_FORGOTTEN, define::AT_ONCE, packed::Tombstone, row::Row,
+};
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
     types::{body::NoBodies, id::ShardTime},
@@ -35,7 +37,16 @@ impl Memory {
     /// When [`super::CacheCommand::Forget`] is to be proposed; none if nothing will be due.
     #[must_use]
     pub fn next_due(&self) -> Option<ShardTime> {
-        self.index.due.first().map(|(at, _)| *at)
+        let tombstone = self.index.tombstones.first().map(Tombstone::until);
+        let other = self.index.due.first().map(|(at, _)| *at);
+        tombstone.into_iter().chain(other).min()
+    }
+
+    fn first_due(&self) -> Option<(ShardTime, Due)> {
+        let tombstone = self.index.tombstones.first();
+        let tombstone = tombstone.map(|it| (it.until(), Due::Answers(it.key())));
+        let other = self.index.due.first().cloned();
+        tombstone.into_iter().chain(other).min()
     }
 
     /// True if the value is gone by it.
@@ -66,10 +77,10 @@ impl Memory {
     pub(super) fn forget(&mut self, now: ShardTime) -> CacheReply {
         let mut count = 0;
         while count < MAX_FORGOTTEN
-            && let Some((at, due)) = self.index.due.first()
-            && *at <= now
+            && let Some((at, due)) = self.first_due()
+            && at <= now
         {
-            match due.clone() {
+            match due {
                 Due::Sweep(namespace) => self.sweep_one(namespace),
                 Due::Answers(key) => self.forget_answers(&key),
                 Due::Receipt(slot) => self.expire_receipt(now, slot),
@@ -94,7 +105,7 @@ impl Memory {
         }
     }
 
-    fn forget_answers(&mut self, key: &CacheKey) {
+    pub(super) fn forget_answers(&mut self, key: &CacheKey) {
         self.update_row(key, &NoBodies, |row, _| row.remembered = None);
     }
 }

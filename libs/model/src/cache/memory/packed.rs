@@ -4,12 +4,16 @@
 //! name's length u8 | name | flags u8 | version | [entry] | [ordinal, length] | [expiry] | [inline value]
 //! ```
 //!
-//! Numbers are varints. The layout never leaves the process, so it is no format.
+//! Numbers are varints. The layout never leaves the process, so it is no format. Most keys without a value have a
+//! [`Tombstone`] instead.
 //!
 //! Invariant: the bytes never change, so a snapshot shares them with the live state.
 
-use std::sync::Arc;
+mod tombstone;
 
+use std::{borrow::Cow, sync::Arc};
+
+pub(super) use self::tombstone::Tombstone;
 use super::row::{Remembered, Row, Stored};
 use crate::{
     cache::{
@@ -26,11 +30,15 @@ use crate::{
 /// A longer name is not copied into its row, but shared with the indexes of deadlines and of eviction.
 const MAX_PACKED_NAME_BYTES: usize = 128;
 
+/// In place of the length of a tombstone's longer name, which follows as a varint.
+const LONG_NAME: u8 = u8::MAX;
+
 const HAS_VALUE: u8 = 1;
 const HAS_BODY: u8 = 2;
 const IS_LEGACY_HASH: u8 = 4;
 const EXPIRES: u8 = 8;
 const IS_INLINE: u8 = 16;
+const IS_TOMBSTONE: u8 = 32;
 
 #[derive(Clone, Debug)]
 pub(super) struct PackedRow {
@@ -64,6 +72,8 @@ pub struct RowRef<'a> {
     /// The entry that last changed the value, if there is one.
     pub(super) written_at: Option<LogIndex>,
     extras: Option<&'a Extras>,
+    /// The bytes of its row, if that is a [`Tombstone`].
+    tombstone: Option<&'a Arc<[u8]>>,
 }
 
 impl Keyed for PackedRow {
@@ -81,6 +91,10 @@ impl PackedRow {
         inline: Option<&[u8]>,
         buffer: &mut Vec<u8>,
     ) -> Self {
+        if let Some(Tombstone(bytes)) = Tombstone::new(key, &row, buffer) {
+            let extras = None;
+            return Self { bytes, extras };
+        }
         let is_long = key.name().len() > MAX_PACKED_NAME_BYTES;
         let name = if is_long { &[] } else { key.name() };
         let value = match row.value {
@@ -93,9 +107,7 @@ impl PackedRow {
         buffer.push(name.len() as u8);
         buffer.extend_from_slice(name);
         buffer.push(value | row.expires.map_or(0, |_| EXPIRES) | inline.map_or(0, |_| IS_INLINE));
-        put_number(buffer, row.version.term.0);
-        put_number(buffer, row.version.grant.0);
-        put_number(buffer, row.version.sequence);
+        put_version(buffer, row.version);
         if let Some(value) = &row.value {
             put_number(buffer, value.written_at().0);
         }
@@ -122,13 +134,19 @@ impl PackedRow {
     /// The name, and the bytes after it.
     #[inline]
     fn split(&self) -> (&[u8], &[u8]) {
-        let (len, rest) = self.bytes.split_first().unwrap_or((&0, &[]));
-        if *len == 0
+        let (name, rest) = split_name(&self.bytes);
+        if name.is_empty()
             && let Some(key) = self.extras.as_ref().and_then(|it| it.long_key.as_ref())
         {
             return (key.name(), rest);
         }
-        rest.split_at_checked(usize::from(*len)).unwrap_or_default()
+        (name, rest)
+    }
+
+    #[inline]
+    pub(super) fn tombstone(&self) -> Option<Tombstone> {
+        let (_, rest) = split_name(&self.bytes);
+        (rest.first() == Some(&IS_TOMBSTONE)).then(|| Tombstone(Arc::clone(&self.bytes)))
     }
 
     #[inline]
@@ -136,11 +154,7 @@ impl PackedRow {
         let (name, mut rest) = self.split();
         let flags = rest.split_off_first().copied().unwrap_or(0);
         let has = |flag: u8| flags & flag != 0;
-        let version = Version {
-            term: Term(take_number(&mut rest)),
-            grant: GrantNumber(take_number(&mut rest)),
-            sequence: take_number(&mut rest),
-        };
+        let version = take_version(&mut rest);
         let written_at = has(HAS_VALUE).then(|| LogIndex(take_number(&mut rest)));
         let body = written_at.filter(|_| has(HAS_BODY)).map(|index| BodyRef {
             index,
@@ -163,6 +177,7 @@ impl PackedRow {
             kind: kind.unwrap_or(Kind::Bytes),
             written_at,
             extras,
+            tombstone: has(IS_TOMBSTONE).then_some(&self.bytes),
         }
     }
 
@@ -179,7 +194,10 @@ impl PackedRow {
             version: packed.version,
             value,
             expires: packed.expires,
-            remembered: extras.remembered,
+            remembered: match packed.tombstone() {
+                Some(tombstone) => Some(Box::new(tombstone.remembered())),
+                None => extras.remembered,
+            },
         };
         (row, packed.inline, extras.long_key)
     }
@@ -211,8 +229,41 @@ impl<'a> RowRef<'a> {
         shared.unwrap_or_else(|| CacheKey::from_prefix(namespace, self.name))
     }
 
-    pub(super) fn remembered(&self) -> Option<&'a Remembered> {
-        self.extras?.remembered.as_deref()
+    pub(super) fn tombstone(&self) -> Option<Tombstone> {
+        self.tombstone.map(|bytes| Tombstone(Arc::clone(bytes)))
+    }
+
+    pub(super) fn remembered(&self) -> Option<Cow<'a, Remembered>> {
+        match self.tombstone() {
+            Some(tombstone) => Some(Cow::Owned(tombstone.remembered())),
+            None => self.extras?.remembered.as_deref().map(Cow::Borrowed),
+        }
+    }
+}
+
+/// The name that a row's bytes begin with, and the bytes after it.
+#[inline]
+fn split_name(mut bytes: &[u8]) -> (&[u8], &[u8]) {
+    let len = match bytes.split_off_first().copied().unwrap_or(0) {
+        LONG_NAME => take_number(&mut bytes) as usize,
+        len => len.into(),
+    };
+    bytes.split_at_checked(len).unwrap_or_default()
+}
+
+#[inline]
+fn put_version(out: &mut Vec<u8>, version: Version) {
+    put_number(out, version.term.0);
+    put_number(out, version.grant.0);
+    put_number(out, version.sequence);
+}
+
+#[inline]
+fn take_version(input: &mut &[u8]) -> Version {
+    Version {
+        term: Term(take_number(input)),
+        grant: GrantNumber(take_number(input)),
+        sequence: take_number(input),
     }
 }
 

@@ -4,7 +4,7 @@
 //! says of each row what the row says.
 
 use super::{
-    Due, Index, Memory, REPEAT_LIFE, RowRef, Usage, commit::Garbage, define::AT_ONCE,
+    Due, Index, Memory, REPEAT_LIFE, RowRef, Usage, commit::Garbage, define::AT_ONCE, footprint,
     inline::Inline,
 };
 use crate::{
@@ -90,12 +90,22 @@ impl Row {
         }
     }
 
-    fn indexed(&self) -> Indexed {
-        Indexed {
-            expires: self.expires.filter(|_| !self.is_empty()),
-            remembered_until: self.remembered.as_ref().map(|it| it.until),
-            value_bytes: self.value.as_ref().map(Stored::bytes),
+    fn indexed(&self, name: &[u8]) -> Indexed {
+        if self.is_empty() {
+            return Indexed::default();
         }
+        if self.as_tombstone().is_some() {
+            return Indexed::of_tombstone(name);
+        }
+        let memory = self.value.as_ref().map_or(0, |value| match value {
+            Stored::Bytes(body) | Stored::LegacyHash(body) => {
+                footprint::of_bytes(body.length.into())
+            }
+            Stored::Collection(collection, _) => footprint::of_collection(collection),
+        });
+        let until = self.remembered.as_ref().map(|it| it.until);
+        let value_bytes = self.value.as_ref().map(Stored::bytes);
+        Indexed::new(name, self.expires, until, (value_bytes, memory))
     }
 
     /// Keeps more answers, and all of them longer.
@@ -121,8 +131,35 @@ impl Row {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Indexed {
     expires: Option<ShardTime>,
+    /// None for a tombstone, which has its own index.
     remembered_until: Option<ShardTime>,
     value_bytes: Option<u64>,
+    footprint: u64,
+}
+
+impl Indexed {
+    /// Of a value, it takes what that counts towards limits, and its memory.
+    fn new(
+        name: &[u8],
+        expires: Option<ShardTime>,
+        remembered_until: Option<ShardTime>,
+        (value_bytes, memory): (Option<u64>, u64),
+    ) -> Self {
+        let answers = remembered_until.map_or(0, |_| footprint::ANSWERS_BYTES);
+        Self {
+            expires,
+            remembered_until,
+            value_bytes,
+            footprint: footprint::of_row(name, memory, expires.is_some()) + answers,
+        }
+    }
+
+    fn of_tombstone(name: &[u8]) -> Self {
+        Self {
+            footprint: footprint::of_row(name, 0, false) + footprint::TOMBSTONE_BYTES,
+            ..Self::default()
+        }
+    }
 }
 
 impl Memory {
@@ -134,12 +171,18 @@ impl Memory {
         change: impl FnOnce(&mut Row, &mut Garbage),
     ) {
         let mut removed = None;
-        self.rows.update(key, Inline::From(bodies), |key, row| {
-            let before = row.indexed();
+        let (was, is) = self.rows.update(key, Inline::From(bodies), |key, row| {
+            let before = row.indexed(key.name());
             change(row, &mut self.garbage);
-            self.index.update(key, before, row.indexed());
+            self.index.update(key, before, row.indexed(key.name()));
             removed = row.is_empty().then_some(row.version);
         });
+        if let Some(tombstone) = was {
+            self.index.tombstones.remove(&tombstone);
+        }
+        if let Some(tombstone) = is {
+            self.index.tombstones.insert(tombstone);
+        }
         if let Some(version) = removed {
             self.floor = self.floor.max(version);
             let namespace = key.namespace();
@@ -172,6 +215,13 @@ impl Index {
                 if let Some(until) = until {
                     self.set_due(until, Due::Answers(key.clone()), is_in);
                 }
+            }
+        }
+        if old.footprint != new.footprint {
+            let bytes = self.footprints.entry(key.namespace()).or_default();
+            *bytes = *bytes - old.footprint + new.footprint;
+            if *bytes == 0 {
+                self.footprints.remove(&key.namespace());
             }
         }
         if old.value_bytes == new.value_bytes {
@@ -236,11 +286,14 @@ impl RowRef<'_> {
     }
 
     pub(super) fn indexed(&self) -> Indexed {
-        Indexed {
-            expires: self.expires,
-            remembered_until: self.remembered().map(|it| it.until),
-            value_bytes: self.value_bytes(),
+        if self.tombstone().is_some() {
+            return Indexed::of_tombstone(self.name);
         }
+        let in_log = self.body.map(|it| footprint::of_bytes(it.length.into()));
+        let memory = in_log.or_else(|| self.collection().map(footprint::of_collection));
+        let value = (self.value_bytes(), memory.unwrap_or(0));
+        let until = self.remembered().map(|it| it.until);
+        Indexed::new(self.name, self.expires, until, value)
     }
 
     /// Appends what a [`Row`] is decoded from.
@@ -251,7 +304,7 @@ impl RowRef<'_> {
             None => put_body(out, self.body, self.kind),
         }
         self.expires.encode_into(out);
-        self.remembered().encode_into(out);
+        self.remembered().as_deref().encode_into(out);
     }
 }
 

@@ -25,8 +25,9 @@ impl Encode for Memory {
             terms_before,
             unsaved,
             last_change,
-            // In a section of their own.
+            // In sections of their own.
             receipts: _,
+            forgotten_deletions: _,
             index: _,
             history: _,
             garbage: _,
@@ -81,6 +82,7 @@ impl Memory {
             unsaved: self.unsaved.freeze(),
             last_change: self.last_change,
             receipts: self.receipts.freeze(),
+            forgotten_deletions: self.forgotten_deletions.clone(),
             ..Self::default()
         }
     }
@@ -101,6 +103,9 @@ impl Memory {
             }
             self.index
                 .update(&row.key(namespace), Indexed::default(), row.indexed());
+            if let Some(tombstone) = row.tombstone() {
+                self.index.tombstones.insert(tombstone);
+            }
         }
         for (namespace, known) in &self.namespaces {
             if known.definition.redis.is_some() {

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use super::{
     inline::{Inline, budgeted_bytes},
-    packed::{PackedRow, RowRef},
+    packed::{PackedRow, RowRef, Tombstone},
     row::Row,
 };
 use crate::{
@@ -106,16 +106,18 @@ impl RowTable {
     }
 
     /// Changes a key's row. A missing row starts empty, and one that ends empty is removed. `change` gets the copy of the
-    /// key that indexes should share.
+    /// key that indexes should share. Returns the tombstones that the row was, and is.
     pub(super) fn update(
         &mut self,
         key: &CacheKey,
         inline: Inline<'_>,
         change: impl FnOnce(&CacheKey, &mut Row),
-    ) {
+    ) -> (Option<Tombstone>, Option<Tombstone>) {
+        let (mut before, mut after) = (None, None);
         let tree = self.trees.entry(key.namespace()).or_default();
         tree.update(key.name(), |old| {
             self.len -= usize::from(old.is_some());
+            before = old.as_deref().and_then(PackedRow::tombstone);
             let (mut row, old_bytes, shared_key) = old.map(PackedRow::take).unwrap_or_default();
             self.inline_bytes -= budgeted_bytes(old_bytes);
             let (key, old_body) = (shared_key.as_ref().unwrap_or(key), row.body());
@@ -126,11 +128,14 @@ impl RowTable {
             let bytes = inline.choose(&row, old_body, old_bytes);
             self.len += 1;
             self.inline_bytes += budgeted_bytes(bytes);
-            Some(PackedRow::new(key, row, bytes, &mut self.buffer))
+            let packed = PackedRow::new(key, row, bytes, &mut self.buffer);
+            after = packed.tombstone();
+            Some(packed)
         });
         if tree.is_empty() {
             self.trees.remove(&key.namespace());
         }
+        (before, after)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Several keys change at once, if all of them hold what their writer saw.
 //!
 //! Invariants: all of a transaction is applied or nothing; a key that it deletes keeps its version for
-//! [`REPEAT_LIFE`], so that whoever watches an absent key can tell that it was written meanwhile.
+//! [`REPEAT_LIFE`], so that whoever watches an absent key can tell that it was written meanwhile. See
+//! [`super::tombstones`] for when that ends earlier.
 
 use std::collections::BTreeMap;
 

@@ -232,7 +232,7 @@ impl RowRef<'_> {
     #[must_use]
     pub fn answers(&self) -> Answers {
         let remembered = self.remembered();
-        remembered.map_or_else(Answers::default, |it| it.answers.clone())
+        remembered.map_or_else(Answers::default, |it| it.into_owned().answers)
     }
 
     /// True if it has no value, and a client is loading one.

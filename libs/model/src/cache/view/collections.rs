@@ -119,6 +119,7 @@ impl View {
         }
         self.cost.written += logged;
         self.cost.stores |= stores;
+        self.cost.removes_first |= !self.cost.stores;
         let kept = (!collection.is_empty()).then_some((Value::Collection(collection), lineage));
         let (value, lineage) = kept.unzip();
         self.write(at, value, expires, Change::Value)?.lineage = lineage;

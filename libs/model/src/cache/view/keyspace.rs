@@ -11,7 +11,7 @@ use std::{
 use super::{Found, Undeclared, Value, View};
 use crate::{
     cache::{
-        id::{CacheKey, CacheValue, Kind, max_key_bytes},
+        id::{CacheKey, CacheValue, Kind, Version, max_key_bytes},
         memory::transact::{MAX_KEYS, MAX_NAME_BYTES},
     },
     types::body::BodyRef,
@@ -34,6 +34,11 @@ pub trait Keyspace: Send + Sync {
     /// A value from the log; none if it cannot be read here and now.
     fn load(&self, _body: BodyRef) -> Option<CacheValue> {
         None
+    }
+
+    /// See [`crate::cache::Memory::forgotten_deletion`]. It is at least as recent as what was found before.
+    fn forgotten_deletion(&self) -> Version {
+        Version::NONE
     }
 
     /// False if other shards have keys of the namespace too. Programs may then use only those that they declare.

@@ -82,7 +82,7 @@ impl Value {
     }
 
     /// What it counts towards limits once it is committed.
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         match self {
             Self::Loaded(value) => value.as_bytes().len() as u64,
             Self::Stored(body, _) => body.length.into(),
@@ -267,7 +267,7 @@ impl View {
         self.cost.copied
     }
 
-    /// True if the present program stores something, which a shard without room refuses.
+    /// True if the present program stores something, which a shard without disk space refuses.
     #[must_use]
     pub const fn needs_room(&self) -> bool {
         self.cost.stores
@@ -277,36 +277,42 @@ impl View {
     #[must_use]
     pub fn growth(&self) -> u64 {
         let (mut before, mut after) = (0, 0);
-        for (at, State { found, .. }) in &self.undo {
-            // Only a key's first entry holds what it had before the program.
-            if let Some(slot) = self
-                .slots
-                .get(*at)
-                .filter(|_| found.version != self.version)
-            {
-                let name = slot.key.name().len() as u64;
-                let size = |value: &Value| name + value.bytes();
-                before += found.value.as_ref().map_or(0, size);
-                after += slot.state.found.value.as_ref().map_or(0, size);
-            }
+        for (slot, first) in self.written_slots() {
+            let size = |value: &Value| slot.key.name().len() as u64 + value.bytes();
+            before += first.found.value.as_ref().map_or(0, size);
+            after += slot.state.found.value.as_ref().map_or(0, size);
         }
         after.saturating_sub(before)
+    }
+
+    /// The slots that the present program has written, each with what it held before.
+    pub(super) fn written_slots(&self) -> impl Iterator<Item = (&Slot, &State)> {
+        // Only a key's first entry holds what it had before the program.
+        let undo = self.undo.iter();
+        let firsts = undo.filter(|(_, state)| state.found.version != self.version);
+        firsts.filter_map(|(at, state)| Some((self.slots.get(*at)?, state)))
+    }
+
+    /// True if a slot's collection is a hash that is committed as one value.
+    pub(super) fn stays_on_disk(&self, state: &State, hash: &Collection) -> bool {
+        let max_bytes = legacy::MAX_HASH_BYTES.min(self.max_value_bytes);
+        let prefers_value = state.lineage.is_some_and(|it| it.prefers_value);
+        self.is_legacy() || (prefers_value && legacy::length(hash) <= max_bytes)
     }
 
     /// All programs have run.
     #[must_use]
     pub fn finish(mut self, checksum: impl Fn(&[u8]) -> u32) -> Finished {
         self.discard_provisional();
-        let is_legacy = self.is_legacy();
-        let max_hash_bytes = legacy::MAX_HASH_BYTES.min(self.max_value_bytes);
-        let step_of = self.index.sort(&mut self.slots);
+        let mut slots = std::mem::take(&mut self.slots);
+        let index = std::mem::replace(&mut self.index, SlotIndex::with_capacity(0));
+        let step_of = index.sort(&mut slots);
         let (mut finished, mut steps) = (Finished::default(), Vec::with_capacity(self.reserved));
         finished.written.reserve(self.reserved);
-        for (step, slot) in self.slots.into_iter().enumerate() {
+        for (step, slot) in slots.into_iter().enumerate() {
             let (mut state, expected) = (slot.state, slot.expected);
-            let prefers_value = state.lineage.is_some_and(|it| it.prefers_value);
             if let Some(Value::Collection(hash)) = &state.found.value
-                && (is_legacy || (prefers_value && legacy::length(hash) <= max_hash_bytes))
+                && self.stays_on_disk(&state, hash)
             {
                 state.found.value = Some(Value::Loaded(legacy::encode(hash)));
             } else if let (Change::Value, Some(lineage)) = (state.change, state.lineage) {

@@ -9,7 +9,7 @@ use lockstep_model::{
         collection::Edit,
         id::{CacheKey, CacheValue, Kind, MAX_LONG_KEY_BYTES},
         operation::Ttl,
-        view::{Found, Keyspace, View, WriteError},
+        view::{Found, Keyspace, Need, View, WriteError},
     },
 };
 use proptest::prelude::*;
@@ -163,6 +163,52 @@ fn a_new_hash_counts_the_same_in_memory_and_on_disk() {
     });
     let bytes = 1 + 6 * (8 + 5 + 4);
     assert_eq!(stored, [(bytes, false), (bytes, true)]);
+}
+
+#[test]
+fn what_a_program_needs_of_a_full_node_follows_from_its_growth_and_its_first_write() {
+    let mut shard = Shard::new();
+    shard.run(|view| {
+        fill(view, b"a", Kind::List, 9);
+        fill(view, b"b", Kind::List, 9);
+        view.put(b"c", Kind::Bytes, b"old", Ttl::Never).unwrap();
+    });
+    let need = |program: &dyn Fn(&mut View)| {
+        let mut view = shard.view(&NAMES.map(key));
+        program(&mut view);
+        view.memory_need()
+    };
+    let edit = |view: &mut View, key: &[u8], edit: Edit<'_>| {
+        view.edit(key, Kind::List, edit).unwrap();
+    };
+    let pop = |view: &mut View| edit(view, b"a", Edit::RemoveRange { start: 0, end: 1 });
+    let push = |view: &mut View, len: usize| {
+        let name = &vec![0; len];
+        edit(view, b"b", Edit::Insert { rank: 0, name });
+    };
+    let pop_and_push = |len| {
+        need(&|view| {
+            pop(view);
+            push(view, len);
+        })
+    };
+    assert_eq!(
+        [7, 108].map(pop_and_push),
+        [Need::Nothing, Need::Reserve(100)]
+    );
+    let push_and_pop = |view: &mut View| {
+        push(view, 108);
+        pop(view);
+    };
+    assert_eq!(need(&push_and_pop), Need::Room);
+    let overwrite = |view: &mut View| view.put(b"c", Kind::Bytes, b"new", Ttl::Never).unwrap();
+    assert_eq!(need(&overwrite), Need::Reserve(0));
+    let expire = |view: &mut View| view.set_ttl(b"c", Ttl::After(Millis(9))).unwrap();
+    assert_eq!(need(&expire), Need::Reserve(85));
+    let rename = |view: &mut View| assert_eq!(view.rename(b"a", b"d"), Ok(true));
+    assert_eq!(need(&rename), Need::Reserve(89));
+    let delete = |view: &mut View| assert_eq!(view.delete(b"c"), Ok(true));
+    assert_eq!(need(&delete), Need::Nothing);
 }
 
 #[test]

@@ -223,7 +223,10 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
         }),
         agent().prop_map(|agent| CacheCommand::Admit { agent }),
         agent().prop_map(|agent| CacheCommand::Dismiss { agent }),
-        Just(CacheCommand::Forget),
+        prop_oneof![
+            Just(CacheCommand::Forget),
+            Just(CacheCommand::ForgetDeletions)
+        ],
         transaction.prop_map(CacheCommand::Transact),
         commit(),
         (key(), version(), version()).prop_map(|(key, version, then)| CacheCommand::Lapse {

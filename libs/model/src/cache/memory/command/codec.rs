@@ -23,6 +23,7 @@ tagged!(CacheCommand, "cache command", {
     18 => Lapse { key, version, then },
     90 => Transact(transaction),
     91 => Commit(commit: boxed),
+    100 => ForgetDeletions,
 });
 
 fn boxed<T: Decode>(input: &mut Reader<'_>) -> Result<Box<T>, DecodeError> {

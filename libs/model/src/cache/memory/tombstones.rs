@@ -1,0 +1,105 @@
+//! What is left of deleted keys: their version, for `WATCH`, and their writer's answer, for a retry.
+//!
+//! A tombstone stays for [`super::REPEAT_LIFE`]. Those without an answer may go earlier, when there are many, so that
+//! deleting makes room.
+//!
+//! Invariant: a namespace's [`Memory::forgotten_deletion`] is at least the version of each tombstone that went early.
+
+use std::collections::BTreeSet;
+
+use super::{CacheReply, Memory, command::MAX_FORGOTTEN, packed::Tombstone};
+use crate::{
+    cache::id::{NamespaceId, Version},
+    codec::{DecodeError, Reader, Sink, sections},
+};
+
+const SECTION: u8 = 91;
+/// Bytes of tombstones without an answer that a shard keeps for their full time: about 9,000 short keys. Part of the rules
+/// of applying.
+pub const MAX_DELETION_BYTES: u64 = 1 << 20;
+/// What a tombstone counts towards that beside its name.
+const FIXED_BYTES: u64 = 96;
+
+/// The tombstones of a shard, in the order in which they are due.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tombstones {
+    with_answer: BTreeSet<Tombstone>,
+    without_answer: BTreeSet<Tombstone>,
+    /// Of those without an answer.
+    bytes: u64,
+}
+
+impl Tombstones {
+    pub(super) fn insert(&mut self, tombstone: Tombstone) {
+        if tombstone.has_answer() {
+            self.with_answer.insert(tombstone);
+        } else {
+            self.bytes += counted_bytes(&tombstone);
+            self.without_answer.insert(tombstone);
+        }
+    }
+
+    pub(super) fn remove(&mut self, tombstone: &Tombstone) {
+        if tombstone.has_answer() {
+            self.with_answer.remove(tombstone);
+        } else if self.without_answer.remove(tombstone) {
+            self.bytes -= counted_bytes(tombstone);
+        }
+    }
+
+    /// The one that is due first.
+    pub(super) fn first(&self) -> Option<&Tombstone> {
+        let firsts = [self.with_answer.first(), self.without_answer.first()];
+        firsts.into_iter().flatten().min()
+    }
+}
+
+fn counted_bytes(tombstone: &Tombstone) -> u64 {
+    FIXED_BYTES + tombstone.name().len() as u64
+}
+
+impl Memory {
+    /// Bytes of the tombstones that [`super::CacheCommand::ForgetDeletions`] would drop.
+    #[must_use]
+    pub const fn excess_deletion_bytes(&self) -> u64 {
+        let bytes = self.index.tombstones.bytes;
+        bytes.saturating_sub(MAX_DELETION_BYTES)
+    }
+
+    /// The latest deletion in a namespace whose tombstone went early. Any key without a row may have had this version.
+    #[must_use]
+    pub fn forgotten_deletion(&self, namespace: NamespaceId) -> Version {
+        let version = self.forgotten_deletions.get(&namespace);
+        version.copied().unwrap_or_default()
+    }
+
+    pub(super) fn forget_deletions(&mut self) -> CacheReply {
+        let mut count = 0;
+        while (count as usize) < MAX_FORGOTTEN
+            && self.excess_deletion_bytes() > 0
+            && let Some(oldest) = self.index.tombstones.without_answer.first()
+        {
+            let (key, version) = (oldest.key(), oldest.version());
+            if !self.is_gone(key.namespace()) {
+                let latest = self.forgotten_deletions.entry(key.namespace()).or_default();
+                *latest = version.max(*latest);
+            }
+            self.forget_answers(&key);
+            count += 1;
+        }
+        let more = self.excess_deletion_bytes() > 0;
+        CacheReply::Forgotten { count, more }
+    }
+
+    pub(crate) fn encode_forgotten_deletions(&self, out: &mut dyn Sink) {
+        sections::encode(SECTION, &self.forgotten_deletions, out);
+    }
+
+    pub(crate) fn decode_forgotten_deletions(
+        &mut self,
+        input: &mut Reader<'_>,
+    ) -> Result<(), DecodeError> {
+        self.forgotten_deletions = sections::decode(SECTION, input)?;
+        Ok(())
+    }
+}

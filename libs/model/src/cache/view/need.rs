@@ -1,0 +1,54 @@
+//! What a program asks of a node whose memory is full.
+//!
+//! Invariant: a program that takes more memory than it frees never counts as [`Need::Nothing`].
+
+use super::{State, Value, View};
+use crate::cache::{collection::legacy, id::Version, memory::footprint};
+
+/// How much memory a program's writes need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// None: they only remove, or begin with a removal and free more than they take.
+    Nothing,
+    /// So many bytes of a reserve: they begin with a removal, replace data with as much, or only rename and set TTLs.
+    Reserve(u64),
+    /// They add data.
+    Room,
+}
+
+impl View {
+    /// What the present program needs.
+    #[must_use]
+    pub fn memory_need(&self) -> Need {
+        let (mut before, mut after) = (0, 0);
+        for (slot, first) in self.written_slots() {
+            before += self.footprint(slot.key.name(), first);
+            after += self.footprint(slot.key.name(), &slot.state);
+        }
+        let (stores, removes_first) = (self.cost.stores, self.cost.removes_first);
+        if (!stores && after <= before) || (removes_first && after < before) {
+            Need::Nothing
+        } else if !stores || removes_first || after <= before {
+            Need::Reserve(after.saturating_sub(before))
+        } else {
+            Need::Room
+        }
+    }
+
+    /// A deleted key counts too, for its tombstone.
+    fn footprint(&self, name: &[u8], state: &State) -> u64 {
+        let found = &state.found;
+        let value = match &found.value {
+            None if found.version == Version::NONE => return 0,
+            None => 0,
+            Some(Value::Collection(hash)) if self.stays_on_disk(state, hash) => {
+                footprint::of_bytes(legacy::length(hash) as u64)
+            }
+            Some(Value::Collection(collection)) => footprint::of_collection(collection),
+            Some(value @ (Value::Loaded(_) | Value::Stored(..))) => {
+                footprint::of_bytes(value.bytes())
+            }
+        };
+        footprint::of_row(name, value, found.expires.is_some())
+    }
+}

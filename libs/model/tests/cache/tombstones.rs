@@ -1,0 +1,192 @@
+//! What deleted keys leave behind, and when that goes.
+
+use lockstep_model::{
+    Batch, CacheCommand, LogIndex, Machine, Serial, ShardId, ShardTime, Timestamp,
+    body::Body,
+    cache::{
+        Memory,
+        content::{Answers, KeptAnswer, Told},
+        id::{CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
+        memory::{
+            Definition, REPEAT_LIFE,
+            command::{MAX_FORGOTTEN, RowWrite, ValueWrite},
+            tombstones::MAX_DELETION_BYTES,
+            transact::{KeyStep, KeyWrite, Transaction},
+        },
+        operation::Ttl,
+    },
+};
+
+const NAMESPACE: NamespaceId = NamespaceId(1);
+const PUT: ValueWrite = ValueWrite::Put(Body {
+    length: 8,
+    checksum: 0,
+});
+
+struct Shard {
+    machine: Machine,
+    index: u64,
+    now: u64,
+}
+
+impl Shard {
+    fn new() -> Self {
+        let mut shard = Self {
+            machine: Machine::new_data(ShardId(1)),
+            index: 0,
+            now: 0,
+        };
+        shard.apply(CacheCommand::Set {
+            namespace: NAMESPACE,
+            revision: 1,
+            definition: Definition::default(),
+        });
+        shard
+    }
+
+    fn apply(&mut self, command: CacheCommand) {
+        self.index += 1;
+        let batch = Batch {
+            at: ShardTime(self.now),
+            wall: Timestamp(0),
+            commands: vec![command.into()],
+        };
+        let _ = self.machine.apply(LogIndex(self.index), batch);
+    }
+
+    fn restart(&mut self) {
+        let before = self.memory().memory_of(NAMESPACE);
+        self.machine = Machine::restore(&self.machine.point().snapshot()).unwrap();
+        assert_eq!(self.memory().memory_of(NAMESPACE), before);
+    }
+
+    fn memory(&self) -> &Memory {
+        let Machine::Data(shard) = &self.machine else {
+            panic!("no data shard")
+        };
+        shard.cache()
+    }
+
+    const fn next_version(&self) -> Version {
+        Version {
+            term: Term(1),
+            grant: GrantNumber(self.index),
+            sequence: 1,
+        }
+    }
+
+    fn transact(&mut self, keys: &[CacheKey], value: ValueWrite) -> Version {
+        let version = self.next_version();
+        let steps = keys.iter().map(|key| {
+            let found = self.memory().found(key);
+            let write = KeyWrite {
+                version,
+                value,
+                kind: Kind::Bytes,
+                expires: None,
+            };
+            let step = KeyStep {
+                expected: found.value.map(|_| found.version),
+                write: Some(write),
+            };
+            (key.clone(), step)
+        });
+        self.apply(CacheCommand::Transact(Transaction(steps.collect())));
+        version
+    }
+
+    /// Writes as a native client does, and returns the answer that its retry has to find.
+    fn write(&mut self, key: &CacheKey, value: ValueWrite) -> Answers {
+        let (version, mut answers) = (self.next_version(), Answers::default());
+        answers.keep(KeptAnswer {
+            client: ClientId(u64::MAX),
+            serial: Serial(self.index),
+            version,
+            told: Told::Written,
+        });
+        let write = RowWrite {
+            base: self.memory().get(key).version,
+            version,
+            value,
+            ttl: Ttl::Unchanged,
+            answers: answers.clone(),
+        };
+        let key = key.clone();
+        self.apply(CacheCommand::Write { key, write });
+        answers
+    }
+
+    fn has_row(&self, key: &CacheKey) -> bool {
+        self.memory().row(NAMESPACE, key.name()).is_some()
+    }
+}
+
+fn keys(count: usize, len: usize) -> Vec<CacheKey> {
+    let key = |nth| CacheKey::new(NAMESPACE, format!("{nth:0len$}").as_bytes()).unwrap();
+    (0..count).map(key).collect()
+}
+
+#[test]
+fn the_oldest_deletions_go_early_and_leave_their_version_but_answers_stay() {
+    for (count, len) in [(20_000, 16), (2_000, 1_000)] {
+        let (mut shard, keys) = (Shard::new(), keys(count + 1, len));
+        let (native, keys) = keys.split_first().unwrap();
+        shard.transact(std::slice::from_ref(native), PUT);
+        let answers = shard.write(native, ValueWrite::Remove);
+        let mut versions = Vec::new();
+        for page in keys.chunks(1_000) {
+            shard.now += 1;
+            shard.transact(page, PUT);
+            versions.push(shard.transact(page, ValueWrite::Remove));
+        }
+        shard.restart();
+        assert_eq!(shard.memory().forgotten_deletion(NAMESPACE), Version::NONE);
+        for _ in 0..count.div_ceil(MAX_FORGOTTEN) {
+            shard.apply(CacheCommand::ForgetDeletions);
+        }
+        shard.restart();
+        let gone = count - MAX_DELETION_BYTES as usize / (96 + len);
+        let rows: Vec<_> = keys.iter().map(|key| shard.has_row(key)).collect();
+        assert_eq!(rows, [vec![false; gone], vec![true; count - gone]].concat());
+        let forgotten = shard.memory().forgotten_deletion(NAMESPACE);
+        assert_eq!(forgotten, versions[(gone - 1) / 1_000]);
+        assert_eq!(shard.memory().get(native).answers, answers);
+    }
+}
+
+/// Nodes of earlier releases forget in this order, so their digests depend on it.
+#[test]
+fn tombstones_and_answers_that_are_due_together_go_in_the_order_of_their_keys() {
+    let (mut shard, keys) = (Shard::new(), keys(MAX_FORGOTTEN + 3, 16));
+    for (nth, key) in keys.iter().enumerate().rev() {
+        match nth % 3 {
+            0 => drop(shard.write(key, PUT)),
+            1 => drop(shard.write(key, ValueWrite::Remove)),
+            _ => {
+                shard.transact(std::slice::from_ref(key), ValueWrite::Remove);
+            }
+        }
+    }
+    shard.now += REPEAT_LIFE.0;
+    shard.apply(CacheCommand::Forget);
+    let remembers = |key: &&CacheKey| {
+        let row = shard.memory().row(NAMESPACE, key.name());
+        row.is_some_and(|row| !row.has_value() || !row.answers().is_empty())
+    };
+    assert!(keys.iter().filter(remembers).eq(&keys[MAX_FORGOTTEN..]));
+}
+
+#[test]
+fn a_namespace_has_an_estimate_of_its_memory_until_its_last_row_is_gone() {
+    let (mut shard, keys) = (Shard::new(), keys(1_000, 16));
+    shard.transact(&keys, PUT);
+    let estimates = |shard: &Shard| shard.memory().memory_by_namespace().collect::<Vec<_>>();
+    assert_eq!(estimates(&shard), [(NAMESPACE, 112_000)]);
+    shard.transact(&keys[..500], ValueWrite::Remove);
+    shard.write(&keys[500], PUT);
+    shard.restart();
+    let namespace = NAMESPACE;
+    shard.apply(CacheCommand::Remove { namespace });
+    shard.apply(CacheCommand::Forget);
+    assert_eq!(estimates(&shard), []);
+}
