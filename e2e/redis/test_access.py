@@ -5,6 +5,7 @@ import os
 import ssl
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from cluster import Cluster, program, until
 from wire import Wire
 
 RIGHTS = "ops * admin *\nshop cache use redis-0\nviewer cache read redis-*\nhasty cache use redis-0\ngone cache use *\n"
+RIGHTS += "popper cache use redis-1\n"
 RATE = 100
 
 
@@ -48,10 +50,11 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secure]:
     (auth / "rights").write_text(RIGHTS)
     (pki / "auth").symlink_to(auth)
     tokens = {
-        user: ctl("token", "new", user, "--add-to", auth / "tokens") for user in ["shop", "viewer", "hasty", "gone"]
+        user: ctl("token", "new", user, "--add-to", auth / "tokens")
+        for user in ["shop", "viewer", "hasty", "gone", "popper"]
     }
     settings = {"TLS_DIR": str(pki / "node-1"), "AUTH_DIR": str(auth), "AUDIT_FILE": str(pki / "audit")}
-    settings |= {"LIMIT_REQUESTS_PER_SECOND": str(RATE), "SHARDS": "1"}
+    settings |= {"LIMIT_REQUESTS_PER_SECOND": str(RATE), "SHARDS": "1", "AUDIT_PREFIXES": "redis-1"}
     cluster = Cluster(tmp_path_factory.mktemp("secure"), 1, settings, front_ends=True)
     try:
         secure = Secure(cluster.redis_addresses[0], pki, tokens)
@@ -104,6 +107,16 @@ def test_the_rate_limit_counts_commands(secure: Secure) -> None:
     assert replies[: len(counts)] == counts, "the pipeline has a hole"
     assert wire.read() is None
     assert secure.connect("ops")("GET", "n") == b"%d" % len(counts)
+
+
+def test_a_blocked_pop_ends_with_its_right(secure: Secure) -> None:
+    wire, file = secure.connect("popper"), secure.pki / "auth/rights"
+    assert wire("SELECT", 1) == "+OK"
+    with ThreadPoolExecutor() as pool:
+        popping = pool.submit(wire, "BLPOP", "nothing", 30)
+        until("it waits", lambda: any(it["who"] == "popper" and it["method"] == "blpop" for it in secure.audited()))
+        file.write_text(RIGHTS.replace("popper cache use", "popper cache read"))
+        assert popping.result().startswith("-NOPERM")
 
 
 def test_a_revoked_token_stops_working_on_an_open_connection(secure: Secure) -> None:

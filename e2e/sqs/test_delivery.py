@@ -227,3 +227,10 @@ def test_a_graceful_stop_leaves_in_flight_only_what_workers_got(tmp_path: Path) 
             worker.result()
         until("nothing else is in flight", lambda: counts(other, "q") == [total - len(got), len(got), 0])
         assert [handle for handle in got if handle.startswith("-")] == []
+
+
+def test_a_fifo_message_without_a_key_is_a_group_of_its_own(cluster: Deployment, sqs: Any, name: str) -> None:
+    queue = create(sqs, f"{name}.fifo")
+    sdk.native(cluster, "Publish", queue=queue, messages=[{"data": "eA=="}])
+    [message] = receive(sqs, queue)
+    assert message["Attributes"]["MessageGroupId"] == message["MessageId"]

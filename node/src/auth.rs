@@ -9,6 +9,7 @@ mod caller;
 mod declaration;
 mod gate;
 mod issuers;
+mod lapse;
 mod limits;
 mod redaction;
 mod rights;
@@ -34,6 +35,7 @@ pub use self::{
     call::{AuthorizedStream, Call, Failure, Responses},
     caller::{Access, AuditGuard, Caller},
     declaration::{DESCRIPTORS, Declaration, Need, Scope, Shape},
+    lapse::Right,
     limits::{Charge, LARGE_ANSWER_BYTES, SessionSlot, answer_dropped, charged},
 };
 use crate::{

@@ -1,6 +1,7 @@
 //! A call of an operation, from the check of its right to its end.
 //!
-//! Invariants: once the rules have changed, nothing more is sent on a stream before its right is checked again.
+//! Invariants: a stream, and a call that waits, end when their right lapses. Once the rules have changed, nothing more is
+//! sent on a stream before its right is checked again.
 //! Administration is audited however it ends, even if its caller does not wait for the result.
 
 use std::{
@@ -9,19 +10,18 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use futures::{Stream, StreamExt as _, stream::BoxStream};
+use futures::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use lockstep_model::rule::Verb;
 use prost::Message;
 use serde_json::Value;
-use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use super::{
     caller::{Access, AuditGuard, Caller},
     declaration::{Declaration, Need, Scope},
+    lapse::Right,
     limits::Charge,
     redaction::{MAX_SHOWN_BYTES, redacted},
-    rules::Rules,
 };
 use crate::error::{fault::Fault, reason::Reason};
 
@@ -33,8 +33,8 @@ pub struct Call {
     /// The request counts as in flight until the result, or the end of a stream of responses.
     bytes: Option<Charge>,
     audit: AuditGuard,
-    /// Of a stream of responses, if callers are known.
-    right: Option<Right>,
+    /// Watched only for a stream of responses, and for a call that waits.
+    right: Right,
 }
 
 impl Call {
@@ -54,11 +54,11 @@ impl Call {
             is_unchecked: AtomicBool::new(declaration.is_checked_by_body),
             bytes: None,
             audit: AuditGuard::NONE,
-            right: None,
+            right: Right::default(),
         };
-        let Some(known) = caller.known() else {
+        if caller.known().is_none() {
             return Ok(call);
-        };
+        }
         if !shape.streams_requests {
             let length = request.encoded_len();
             // Padding must not keep administration out of the audit log.
@@ -68,15 +68,10 @@ impl Call {
             }
             call.bytes = caller.hold_request(declaration, length)?;
         }
-        if shape.streams_responses {
-            let (access, request) = (call.access.clone(), request.clone());
-            // Subscribed before the check, so that no change falls between the two.
-            call.right = Some(Right {
-                changes: known.gate.rules.subscribe(),
-                access,
-                check: Box::new(move |access| scope(&request, &Need { access, verb })),
-                _bytes: call.bytes.take(),
-            });
+        if shape.streams_responses || declaration.is_waiting {
+            let request = request.clone();
+            let check = move |access: &Access| scope(&request, &Need { access, verb });
+            call.right = Right::new(&call.access, check);
         }
         let access = &call.access;
         scope(request, &Need { access, verb })?;
@@ -103,6 +98,14 @@ impl Call {
         &self.access
     }
 
+    /// Runs the body of a unary operation. One that waits is dropped as soon as its right lapses.
+    ///
+    /// # Errors
+    /// Then, and if the body fails.
+    pub async fn run<T>(&self, body: BoxFuture<'_, Result<T, Fault>>) -> Result<T, Fault> {
+        self.right.clone().during(body).await
+    }
+
     /// Audits the body's result, and withholds it if the body has skipped its checks.
     ///
     /// # Errors
@@ -122,7 +125,9 @@ impl Call {
     pub fn authorize<T>(self, Responses(inner): Responses<T>) -> AuthorizedStream<T> {
         AuthorizedStream {
             inner: Some(inner),
+            next_check: Box::pin(self.right.next_check()),
             right: self.right,
+            _bytes: self.bytes,
         }
     }
 }
@@ -155,35 +160,14 @@ impl<T> Responses<T> {
     }
 }
 
-type Check = Box<dyn Fn(&Access) -> Result<(), Fault> + Send + Sync>;
-
-/// The right to a stream of responses.
-struct Right {
-    changes: watch::Receiver<Rules>,
-    access: Access,
-    check: Check,
-    _bytes: Option<Charge>,
-}
-
-impl Right {
-    /// Checks it again if the rules have changed, or the token has expired.
-    fn recheck(&mut self) -> Result<(), Fault> {
-        let has_expired = |known: &super::caller::Known| known.identity.has_expired();
-        if !self.changes.has_changed().unwrap_or_default()
-            && !self.access.known().is_some_and(has_expired)
-        {
-            return Ok(());
-        }
-        self.changes.mark_unchanged();
-        (self.check)(&self.access)
-    }
-}
-
 /// A stream of responses that ends with an error once its caller has lost the right to it.
 pub struct AuthorizedStream<T> {
     /// None after that error.
     inner: Option<BoxStream<'static, Result<T, Status>>>,
-    right: Option<Right>,
+    right: Right,
+    /// Wakes a stream that has nothing to send.
+    next_check: BoxFuture<'static, ()>,
+    _bytes: Option<Charge>,
 }
 
 impl<T> Stream for AuthorizedStream<T> {
@@ -193,9 +177,16 @@ impl<T> Stream for AuthorizedStream<T> {
         let Some(inner) = &mut self.inner else {
             return Poll::Ready(None);
         };
-        let next = ready!(inner.poll_next_unpin(cx));
-        let Some(Err(fault)) = self.right.as_mut().map(Right::recheck) else {
-            return Poll::Ready(next);
+        let next = inner.poll_next_unpin(cx);
+        let fault = loop {
+            if let Err(fault) = self.right.recheck() {
+                break fault;
+            }
+            if next.is_ready() {
+                return next;
+            }
+            ready!(self.next_check.poll_unpin(cx));
+            self.next_check = Box::pin(self.right.next_check());
         };
         self.inner = None;
         // Not a denial: what is withheld may be the response to something that was done.

@@ -43,6 +43,8 @@ pub struct Declaration {
     pub is_paced: bool,
     /// Its result is withheld unless its body has asked for [`super::Call::access`].
     pub is_checked_by_body: bool,
+    /// It waits for other clients, so it ends when its right lapses.
+    pub is_waiting: bool,
 }
 
 impl Declaration {
@@ -57,6 +59,13 @@ impl Declaration {
     #[must_use]
     pub const fn checked_by_body(mut self) -> Self {
         self.is_checked_by_body = true;
+        self
+    }
+
+    /// For a unary call that waits for a lock or a message. Its body gives back what it took when it is dropped.
+    #[must_use]
+    pub const fn waiting(mut self) -> Self {
+        self.is_waiting = true;
         self
     }
 

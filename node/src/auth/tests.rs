@@ -1,6 +1,6 @@
 //! What callers may do, without a node.
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use lockstep_model::rule::What;
 use lockstep_proto::{lock::v1 as lock, queue::v1 as queue};
 
@@ -97,6 +97,50 @@ async fn a_stream_ends_with_the_right_to_it() {
         assert_eq!(last.code(), tonic::Code::Unavailable);
         assert!(heard.next().await.is_none());
     }
+}
+
+#[tokio::test]
+async fn what_waits_ends_with_its_right_although_nothing_else_happens() {
+    const HELD: &str = "app * use a";
+    let app = caller("app", HELD);
+    let current = app.known().unwrap().gate.rules.clone();
+    let receive = queue::ReceiveRequest {
+        queue: "a".to_owned(),
+        ..queue::ReceiveRequest::default()
+    };
+    let call = begin(&app, Queues::Receive, &receive).unwrap();
+    let mut waiting = Box::pin(call.run::<()>(Box::pin(std::future::pending())));
+    let consume = begin(&app, Queues::Consume, &queue::ConsumeRequest::default());
+    let idle = Responses::<()>::new(stream::pending());
+    let mut heard = consume.unwrap().authorize(idle);
+    current.send_replace(rules(&format!("{HELD}\nothers * read *"), ""));
+    assert!((&mut waiting).now_or_never().is_none());
+    assert!(heard.next().now_or_never().is_none());
+    let heard = tokio::spawn(async move { heard.next().await });
+    tokio::task::yield_now().await;
+    current.send_replace(rules("app * read a", ""));
+    assert_eq!(
+        waiting.await.unwrap_err().code,
+        tonic::Code::PermissionDenied
+    );
+    let last = heard.await.unwrap().unwrap().unwrap_err();
+    assert_eq!(last.code(), tonic::Code::Unavailable);
+}
+
+#[tokio::test]
+async fn a_right_lapses_when_its_token_expires() {
+    let rules = rules("app * use a", "");
+    let gate = Arc::new(Gate::new(&AuthConfig::default(), rules).unwrap());
+    let identity = Identity {
+        name: "app".into(),
+        groups: Arc::default(),
+        proof: Proof::Oidc,
+        until: crate::process::clock::now().plus(lockstep_model::Millis(100)),
+    };
+    let remote = Remote::of(&http::Extensions::new());
+    let app = Caller::new(Some(Known::new(&gate, identity, None)), &remote);
+    let mut right = Right::to_use(&app.access(Service::Queue, "Receive"), ["a"]);
+    assert_eq!(right.lapsed().await.reason, Reason::Reauthenticate);
 }
 
 #[test]

@@ -41,4 +41,5 @@ mod sessions;
     reason = "a command has its kinds of reply; every other one is a peer's mistake"
 )]
 pub mod stream;
+mod waiter;
 pub mod watch;

@@ -108,7 +108,7 @@ pub(crate) async fn unary<S, M: Payload, R>(
     request: M,
 ) -> Result<R, Fault> {
     let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
-    let result = (operation.body)(server, &call, request).await;
+    let result = call.run((operation.body)(server, &call, request)).await;
     call.finish(result)
 }
 
@@ -165,7 +165,7 @@ pub(crate) async fn bidirectional<S, M: Payload, R>(
 /// - `body` is an async method of the server that takes a `&Call` and the request. For a unary operation, the entry gets
 ///   a method of the same name that takes a `&Caller`.
 /// - `SCOPE` says on which names the right is needed: see [`crate::auth::Need`].
-/// - `FLAG` is `unpaced` or `checked_by_body`: see [`Declaration`].
+/// - `FLAG` is `unpaced`, `checked_by_body` or `waiting`: see [`Declaration`].
 macro_rules! operations {
     (
         $(#[$doc:meta])*
@@ -201,6 +201,7 @@ macro_rules! operations {
                             max_request_bytes: $most,
                             is_paced: true,
                             is_checked_by_body: false,
+                            is_waiting: false,
                         }$(.$flag())*,
                         scope: $scope,
                         body: operations!(@body $shape $body),

@@ -22,6 +22,7 @@ use super::{
     settle::hide_for,
 };
 use crate::{
+    auth::{Right, Service},
     error::{fault::Fault, reason::Reason},
     process::clock,
     service::queues::{
@@ -144,12 +145,14 @@ impl Call<'_> {
         let until = Instant::now() + wait;
         let mut turn = None;
         if !wait.is_zero() {
-            let Ok(given) = timeout_at(until, self.server.polls.turn(queue.record.queue)).await
-            else {
+            let access = self.caller.access(Service::Queue, "Receive");
+            let right = Right::to_use(&access, [queue.record.name.as_str()]);
+            let waiting = Box::pin(async { Ok(self.server.polls.turn(queue.record.queue).await) });
+            let Ok(given) = timeout_at(until, right.during(waiting)).await else {
                 // Others have watched the queue all the time.
                 return Ok(Vec::new());
             };
-            turn = Some(given);
+            turn = Some(given?);
         }
         let left = until.saturating_duration_since(Instant::now());
         let request = pb::ReceiveRequest {
@@ -247,6 +250,11 @@ impl Call<'_> {
         if !names.is_empty() {
             attributes =
                 self.system_attributes(name, &delivery, &content, delivered.first_received);
+            if is_fifo(name) {
+                // Every FIFO message has a group. One without a key is ordered with no other.
+                let group = attributes.entry("MessageGroupId");
+                group.or_insert_with(|| message_id.clone());
+            }
             if delivery.origin.is_some() && (is_fifo(name) || !content.id.is_empty()) {
                 // Sent back with its first id, a dead letter would be dropped as a duplicate.
                 attributes.insert("MessageDeduplicationId", message_id.clone());

@@ -90,7 +90,7 @@ pub async fn detached(router: Arc<Router>, acquisition: Acquisition) -> Result<V
 
 /// Cancels an acquisition until it has ended: on its way from one shard to the next it waits in neither, and would
 /// then wait with nobody to cancel it.
-async fn cancelled<T>(
+pub(super) async fn cancelled<T>(
     mut acquiring: impl Future<Output = T> + Unpin,
     router: &Router,
     (session, serial): (SessionId, Serial),

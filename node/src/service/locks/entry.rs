@@ -37,7 +37,7 @@ operations! {
         Use, |_, need| need.any(), checked_by_body, unpaced;
 
     unary Acquire acquire(pb::AcquireRequest) -> pb::AcquireResponse:
-        Use, |it, need| need.names(it.operation.iter().flat_map(|it| &it.locks).map(|it| &it.name)), checked_by_body;
+        Use, |it, need| need.names(it.operation.iter().flat_map(|it| &it.locks).map(|it| &it.name)), checked_by_body, waiting;
     unary Abandon abandon(pb::AbandonRequest) -> pb::AbandonResponse:
         Use, |it, need| need.names(&it.names), checked_by_body, unpaced;
     unary Release release(pb::ReleaseRequest) -> pb::ReleaseResponse:
@@ -45,7 +45,7 @@ operations! {
     unary Renew renew(pb::RenewRequest) -> pb::RenewResponse:
         Use, |it, need| need.names(it.operation.iter().map(|it| &it.name)), checked_by_body, unpaced;
     unary Upgrade upgrade(pb::UpgradeRequest) -> pb::UpgradeResponse:
-        Use, |it, need| need.names(it.operation.iter().map(|it| &it.name)), checked_by_body;
+        Use, |it, need| need.names(it.operation.iter().map(|it| &it.name)), checked_by_body, waiting;
     unary Cancel cancel(pb::CancelRequest) -> pb::CancelResponse:
         Use, |it, need| need.name(&it.name), checked_by_body, unpaced;
     unary Downgrade downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse:

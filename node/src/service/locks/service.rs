@@ -22,6 +22,7 @@ use super::{
     listing, look, operation,
     owner::Owners,
     stream::{self, SessionStream, Shared, acked, acked_below, session_id, unary_serial},
+    waiter::Waiter,
     watch,
 };
 use crate::{
@@ -155,7 +156,13 @@ impl LockServer {
             Api::Current
         };
         let acquisition = operation::acquisition(id, request.operation, api)?;
-        let grants = detached(router, acquisition).await;
+        let names = acquisition.locks.iter().map(|lock| lock.name.as_str());
+        // Without a serial, it ends with its call anyway.
+        let waiter = Waiter::of(&router, call.access(), id, names);
+        let grants = match waiter.filter(|_| !id.serial.is_ephemeral()) {
+            Some(waiter) => waiter.run(Box::pin(detached(router, acquisition))).await,
+            None => detached(router, acquisition).await,
+        };
         let grants = grants.map_err(|fault| cycle::redacted(call.access(), fault))?;
         Ok(pb::AcquireResponse {
             grants: grants
@@ -224,7 +231,14 @@ impl LockServer {
             &request.acked,
         )?;
         let router = self.router()?;
-        let grant = operation::upgrade(&router, id, request.operation).await;
+        let names = request.operation.iter().map(|it| it.name.as_str());
+        let waiter = Waiter::of(&router, call.access(), id, names);
+        let upgrading =
+            Box::pin(async move { operation::upgrade(&router, id, request.operation).await });
+        let grant = match waiter {
+            Some(waiter) => waiter.run(upgrading).await,
+            None => upgrading.await,
+        };
         let grant = grant.map_err(|fault| cycle::redacted(call.access(), fault))?;
         Ok(pb::UpgradeResponse {
             grant: Some(convert::grant(&grant, Api::Current)),

@@ -2,7 +2,7 @@
 //!
 //! Invariant: operations are proposed in order of arrival, and answered as their results come. The
 //! end of a stream ends nothing else: a blocked operation stays blocked, and whoever repeats it
-//! gets its answer.
+//! gets its answer. Only the loss of its right [cancels](super::waiter) it.
 
 use std::{
     collections::BTreeMap,
@@ -24,9 +24,9 @@ use opentelemetry::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{cycle, legacy::Api, operation, owner::Owners};
+use super::{cycle, legacy::Api, operation, owner::Owners, waiter::Waiter};
 use crate::{
-    auth::{Access, Verb},
+    auth::{Access, Right, Verb},
     cluster::router::{RouteError, Router, unexpected},
     error::{fault::Fault, reason::Reason},
     service::locks::session_ends::SessionEnds,
@@ -317,6 +317,10 @@ impl<Requests> SessionStream<Requests> {
         if !shards.is_empty() {
             self.blocked_in.insert(serial, shards);
         }
+        let waiter = may_block(&operation)
+            .then(|| Waiter::of(&router, &self.access, request, names_of(&operation)))
+            .flatten()
+            .map(|waiter| Box::new((waiter, Right::to_use(&self.access, names_of(&operation)))));
         let allowed = self.access.may(Verb::Use, names_of(&operation));
         let allowed = allowed.and_then(|()| match &operation.operation {
             Some(pb::operation::Operation::Release(_) | pb::operation::Operation::Renew(_)) => {
@@ -326,8 +330,16 @@ impl<Requests> SessionStream<Requests> {
         });
         let (span, api) = (span_of(&operation), self.api);
         self.pending.push(Box::pin(async move {
-            let result = match allowed {
-                Ok(_charge) => {
+            let result = match (allowed, waiter) {
+                (Ok(_charge), Some(waiter)) => {
+                    let (waiter, right) = *waiter;
+                    let waiting = Box::pin(async move {
+                        operation::carry_out(&router, request, operation.operation, api).await
+                    });
+                    span.around(right.during(Box::pin(waiter.run(waiting))))
+                        .await
+                }
+                (Ok(_charge), None) => {
                     span.around(operation::carry_out(
                         &router,
                         request,
@@ -336,7 +348,7 @@ impl<Requests> SessionStream<Requests> {
                     ))
                     .await
                 }
-                Err(fault) => Err(fault),
+                (Err(fault), _) => Err(fault),
             };
             let result = result.unwrap_or_else(|fault| {
                 span.fail(fault.reason.as_str());
@@ -429,14 +441,17 @@ fn names_of(operation: &pb::Operation) -> impl Iterator<Item = &str> + Clone {
     names.map(String::as_str)
 }
 
-/// Where an operation can be blocked, each shard once. Empty if there is only one to ask anyway.
-fn shards_of(router: &Router, operation: &pb::Operation) -> Vec<ShardId> {
+const fn may_block(operation: &pb::Operation) -> bool {
     use pb::operation::Operation;
-    let may_block = matches!(
+    matches!(
         operation.operation,
         Some(Operation::Acquire(_) | Operation::Upgrade(_))
-    );
-    if !may_block || router.directory().settings.lock_shards == 1 {
+    )
+}
+
+/// Where an operation can be blocked, each shard once. Empty if there is only one to ask anyway.
+fn shards_of(router: &Router, operation: &pb::Operation) -> Vec<ShardId> {
+    if !may_block(operation) || router.directory().settings.lock_shards == 1 {
         return Vec::new();
     }
     let mut shards: Vec<_> = names_of(operation)

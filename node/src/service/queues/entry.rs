@@ -55,7 +55,7 @@ operations! {
     bidirectional Consume consume(pb::ConsumeRequest) -> pb::ConsumeResponse:
         Use, |_, need| need.any(), checked_by_body;
     unary Receive receive(pb::ReceiveRequest) -> pb::ReceiveResponse:
-        Use, |it, need| need.name(&it.queue);
+        Use, |it, need| need.name(&it.queue), waiting;
     unary Settle settle(pb::SettleRequest) -> pb::SettleResponse:
         Use, |it, need| need.name(&it.queue), unpaced;
 
@@ -89,7 +89,8 @@ impl Queues {
         let operation = Self::Receive;
         let _open = caller.admit(&operation.declaration)?;
         let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
-        let result = Box::pin(self.0.receive_as(&call, request, Some(mode))).await;
+        let receiving = Box::pin(self.0.receive_as(&call, request, Some(mode)));
+        let result = call.run(receiving).await;
         call.finish(result)
     }
 

@@ -101,6 +101,24 @@ struct Receiver {
 
 type Received = Result<Vec<Delivered>, Fault>;
 
+/// Gives back the deliveries of an answer if its call ends before it has read that answer.
+struct Unclaimed {
+    router: Arc<Router>,
+    queue: Arc<Queue>,
+    receipts: Vec<Receipt>,
+}
+
+impl Drop for Unclaimed {
+    fn drop(&mut self) {
+        if self.receipts.is_empty() {
+            return;
+        }
+        let all: Vec<_> = self.receipts.drain(..).map(Said::give_back).collect();
+        let (router, queue) = (Arc::clone(&self.router), Arc::clone(&self.queue));
+        tokio::spawn(async move { settle(&router, &queue, &all).await });
+    }
+}
+
 impl Receivers {
     /// Waits for messages.
     ///
@@ -131,8 +149,15 @@ impl Receivers {
             receiver.consumer.resize(0);
             let is_usable = received.is_ok();
             let receipts: Vec<_> = received.iter().flatten().map(|one| one.receipt).collect();
-            if answer.send(received).is_ok() {
-                receiver.hand_over(&receipts);
+            let unclaimed = Unclaimed {
+                router: Arc::clone(&router),
+                queue: Arc::clone(&receiver.consumer.queue),
+                receipts: receipts.clone(),
+            };
+            match answer.send((received, unclaimed)) {
+                Ok(()) => receiver.hand_over(&receipts),
+                // The consumer still has them, and gives them back below.
+                Err((_, mut unclaimed)) => unclaimed.receipts.clear(),
             }
             if receiver.rest(&router).await && is_usable {
                 let visibility = receiver.consumer.queue.record.definition.visibility;
@@ -140,7 +165,9 @@ impl Receivers {
                 receivers.keep(&router, receiver, idle);
             }
         });
-        answered.await.map_err(|_| stopping())?
+        let (received, mut unclaimed) = answered.await.map_err(|_| stopping())?;
+        unclaimed.receipts.clear();
+        received
     }
 
     /// The oldest consumer that is idle: where a single one is active, it is that one.

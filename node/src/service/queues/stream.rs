@@ -26,7 +26,7 @@ use super::{
     settle::{Said, Settled, settle},
 };
 use crate::{
-    auth::{Access, Verb},
+    auth::{Access, Right, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
     process::repoll::Repoll,
@@ -43,6 +43,8 @@ const MAX_SETTLING: usize = 256;
 /// How long after the end of a client's requests it may show that it was cut off: both ends of a stream that is
 /// cancelled come together.
 const PARTING: Duration = Duration::from_millis(500);
+/// How long a stream that has lost its right waits for deliveries on their way, to give them back.
+const LATE: Duration = Duration::from_secs(5);
 /// How often in a lease the oldest delivery is checked: it is reported at the second time, well before the lease ends.
 const CHECKS_PER_LEASE: u32 = 4;
 /// And at least so often, because the check also ends isolations.
@@ -75,7 +77,8 @@ pub fn serve(
     let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
     tokio::spawn(async move {
         let served = async {
-            let (consumer, can_return) = open(&router, &access, &queues, &mut requests).await?;
+            let (consumer, can_return, right) =
+                open(&router, &access, &queues, &mut requests).await?;
             let session = Session {
                 router: &router,
                 queues: &queues,
@@ -89,7 +92,7 @@ pub fn serve(
                 consumer,
                 settling: FuturesUnordered::new(),
             };
-            session.run(requests, stop, &drain).await
+            session.run(requests, right, stop, &drain).await
         };
         if let Err(fault) = Repoll::new(Box::pin(served)).await {
             let _ = answers.send(Err(fault.into())).await;
@@ -103,13 +106,13 @@ fn list(client: &Client, consumer: &Consumer) -> Listed {
     client.list(queue, consumer.id, now, Some(consumer.window()))
 }
 
-/// The consumer, and whether its client has named it, so as to come back on another stream.
+/// The consumer; whether its client has named it, so as to come back on another stream; and the right to its queue.
 async fn open(
     router: &Arc<Router>,
     access: &Access,
     queues: &Definitions,
     requests: &mut Streaming<pb::ConsumeRequest>,
-) -> Result<(Consumer, bool), Fault> {
+) -> Result<(Consumer, bool, Right), Fault> {
     let first = requests.message().await.ok().flatten();
     let Some(Request::Open(open)) = first.and_then(|first| first.request) else {
         return Err(Fault::invalid(
@@ -117,6 +120,7 @@ async fn open(
             "must be `open` in the first message of a stream",
         ));
     };
+    let right = Right::to_use(access, [open.queue.as_str()]);
     access.may(Verb::Use, [open.queue.as_str()])?;
     let name = convert::name("open.queue", &open.queue)?;
     let credit = credit("open.credit", open.credit)?;
@@ -136,7 +140,7 @@ async fn open(
         id => id,
     };
     let consumer = Consumer::open(router, queue, ConsumerId(id), credit, resumed, None);
-    Ok((consumer, open.consumer_id != 0))
+    Ok((consumer, open.consumer_id != 0, right))
 }
 
 /// What a consumer says it has of a queue.
@@ -196,6 +200,7 @@ impl Session<'_> {
     async fn run(
         mut self,
         mut requests: Streaming<pb::ConsumeRequest>,
+        mut right: Right,
         stop: CancellationToken,
         drain: &Drain,
     ) -> Result<(), Fault> {
@@ -205,8 +210,10 @@ impl Session<'_> {
         let mut open = true;
         let mut checks = interval(LONGEST_CHECK.min(self.lease / CHECKS_PER_LEASE));
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut lapsed = Box::pin(right.lapsed());
         loop {
             tokio::select! {
+                fault = &mut lapsed => return Err(self.refuse(fault, Vec::new()).await),
                 request = requests.message(), if open && self.settling.len() < MAX_SETTLING => match request {
                     Ok(Some(request)) => self.carry_out(request)?,
                     Ok(None) => {
@@ -244,9 +251,11 @@ impl Session<'_> {
     }
 
     async fn deliver(&mut self, all: Vec<Delivered>) -> Result<(), Fault> {
-        // Rules may have changed. What he does not get is delivered to others when its lease is over.
-        self.access
-            .may(Verb::Use, [self.consumer.queue.record.name.as_str()])?;
+        // The rules may have changed in this very moment.
+        let name = self.consumer.queue.record.name.as_str();
+        if let Err(fault) = self.access.may(Verb::Use, [name]) {
+            return Err(self.refuse(fault, all).await);
+        }
         if let Some(last) = all.last() {
             self.lease = Duration::from_millis(last.delivery.lease_ms);
         }
@@ -257,6 +266,27 @@ impl Session<'_> {
         )
         .await;
         Ok(())
+    }
+
+    /// The right has lapsed: gives back `taken` and what is on its way, uncounted. What the client has keeps its leases.
+    async fn refuse(&mut self, fault: Fault, mut taken: Vec<Delivered>) -> Fault {
+        let name = self.consumer.queue.record.name.as_str();
+        if self.can_return && !self.access.is_denied(name) {
+            // It comes back with a new token, and is then sent what was on its way.
+            return fault;
+        }
+        self.consumer.resize(0);
+        while let Ok(Some(news)) = timeout(LATE, self.consumer.next_expected()).await {
+            match news {
+                News::Deliveries(all) => taken.extend(all),
+                News::Lost(_) => {}
+                News::Over(_) => break,
+            }
+        }
+        let receipts = taken.iter().map(|one| one.receipt);
+        let all: Vec<_> = receipts.map(Said::give_back).collect();
+        settle(self.router, &self.consumer.queue, &all).await;
+        fault
     }
 
     /// The node stops: completes the settlements and deliveries that are under way, and ends the stream.

@@ -17,7 +17,7 @@ impl Link {
     /// Returns once the command has its reply, or the connection is to be closed.
     pub(super) async fn block(&mut self, mut blocked: Blocked) -> io::Result<()> {
         let mut grace = Some(HALF_CLOSE_GRACE);
-        while self.attempt(&mut blocked, grace.take()).await && self.wait(&blocked).await? {}
+        while self.attempt(&mut blocked, grace.take()).await && self.wait(&mut blocked).await? {}
         Ok(())
     }
 
@@ -44,10 +44,11 @@ impl Link {
     }
 
     /// True if it is time for another attempt.
-    async fn wait(&mut self, blocked: &Blocked) -> io::Result<bool> {
+    async fn wait(&mut self, blocked: &mut Blocked) -> io::Result<bool> {
         while !self.session.is_closing {
+            let deadline = blocked.deadline;
             let expired = async {
-                match blocked.deadline {
+                match deadline {
                     Some(deadline) => sleep_until(deadline).await,
                     None => pending().await,
                 }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::Session;
 use crate::{
+    auth::{Right, Service},
     frontend::redis::{
         commands::arguments,
         frames,
@@ -29,6 +30,7 @@ pub(in crate::frontend::redis) struct Blocked {
     pub(in crate::frontend::redis) deadline: Option<Instant>,
     /// None before its first attempt.
     waiter: Option<Waiter>,
+    right: Right,
 }
 
 impl Blocked {
@@ -46,14 +48,18 @@ impl Blocked {
             kind: wait.kind,
             deadline: wait.timeout.and_then(|it| Instant::now().checked_add(it)),
             waiter: None,
+            right: Right::default(),
         }))
     }
 
-    /// Cancel safe.
-    pub(in crate::frontend::redis) async fn woken(&self) {
-        match &self.waiter {
-            Some(waiter) => waiter.woken().await,
-            None => pending().await,
+    /// Waits until another attempt may succeed, or would be refused. Cancel safe.
+    pub(in crate::frontend::redis) async fn woken(&mut self) {
+        let Some(waiter) = &self.waiter else {
+            return pending().await;
+        };
+        tokio::select! {
+            () = waiter.woken() => {}
+            _ = Box::pin(self.right.lapsed()) => {}
         }
     }
 }
@@ -70,8 +76,13 @@ impl Session {
     }
 
     async fn pop_or_wait(&mut self, blocked: &mut Blocked) -> Result<Option<Vec<u8>>, Error> {
+        let name = blocked.call.command.name;
+        if let Some(caller) = self.caller() {
+            let access = caller.access(Service::Cache, name);
+            blocked.right = Right::to_use(&access, [&*self.selected.namespace]);
+        }
         // The right may have been taken away during the wait.
-        self.may(blocked.call.command.name, true)?;
+        self.may(name, true)?;
         let reply = self.run(&[Step::Single(blocked.call.clone())]).await?;
         if !frames::is_nil(&reply) {
             return Ok(Some(reply));
