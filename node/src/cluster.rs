@@ -22,4 +22,5 @@ pub mod replication;
 pub mod router;
 pub mod shard_state;
 pub mod status;
+mod wall_clocks;
 pub mod wall_time;

@@ -187,6 +187,26 @@ groups:
           summary: "Clients of {{ $labels.job }} keep deadlocking."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdeadlocksfrequent
 
+      - alert: LockstepClocksDisagree
+        expr: max by (namespace, job) (lockstep_clock_skew_seconds) > 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The wall clocks of the nodes of {{ $labels.job }} are over two seconds apart."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepclocksdisagree
+
+      - alert: LockstepJobOverdue
+        expr: |-
+          max by (namespace, job, name) (
+            lockstep_job_due_age_seconds > lockstep_job_period_seconds
+            or (lockstep_job_due_age_seconds > 3600 and min_over_time(lockstep_job_running[15m]) == 0)
+            or lockstep_job_ahead_seconds > 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Periodic job {{ $labels.name }} of {{ $labels.job }} does not run on schedule."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepjoboverdue
+
       - alert: LockstepQueueStalled
         expr: |-
           queue:lockstep_queue_messages:sum{state="ready"} > 0
@@ -209,7 +229,12 @@ groups:
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepqueuebehind
 
       - alert: LockstepMessagesDying
-        expr: delta(queue:lockstep_queue_messages:sum{state="dead"}[15m]) > 0
+        # Messages also move in a redrive, but without failing.
+        expr: |-
+          sum by (namespace, job, queue) (delta(queue:lockstep_queue_messages:sum{state="dead"}[15m])) > 0
+          or (
+            sum by (namespace, job, queue) (increase(lockstep_queue_dropped_total{reason="moved"}[15m])) > 0
+            and sum by (namespace, job, queue) (increase(lockstep_queue_failed_total[20m])) > 0)
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} of {{ $labels.job }} gives up messages."

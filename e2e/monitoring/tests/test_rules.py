@@ -77,6 +77,21 @@ CASES = [
     ("CertificateExpiring", {"lockstep_certificate_expires_at_seconds": ("250000x60", "0x60")}),
     ("AuditIncomplete", {"lockstep_audit_dropped_total": ("0x55 3x4", "0x30 3x29")}),
     ("DeadlocksFrequent", {'lockstep_refusals_total reason="DEADLOCK"': ("0+7x60", "0+5x60")}),
+    ("ClocksDisagree", {"lockstep_clock_skew_seconds": ("0x50 3x9", "1x60")}),
+    (
+        "JobOverdue",
+        {"lockstep_job_due_age_seconds": ("0+60x60", "50x60"), "lockstep_job_period_seconds": ("60x60", "60x60")},
+    ),
+    # A daily job that nobody runs, and one whose run takes hours.
+    (
+        "JobOverdue",
+        {
+            "lockstep_job_due_age_seconds": ("3000+60x60", "3000+60x60"),
+            "lockstep_job_period_seconds": ("86400x60", "86400x60"),
+            "lockstep_job_running": ("0x60", "1x60"),
+        },
+    ),
+    ("JobOverdue", {"lockstep_job_ahead_seconds": ("86400-60x60", "60 0x59")}),
     (
         "QueueStalled",
         {
@@ -92,6 +107,14 @@ CASES = [
             'lockstep_queue_messages state="dead",shard="1"': ("3x55 4x4", "3x44 stale 3x14"),
             'lockstep_queue_messages state="dead",shard="1",instance="2"': ("_", "_x60 3"),
             'lockstep_queue_messages state="dead",shard="2"': ("0x60", "0x60"),
+        },
+    ),
+    # In the good cluster, dead letters are redriven.
+    (
+        "MessagesDying",
+        {
+            'lockstep_queue_dropped_total reason="moved"': ("0x55 1x4", "0x55 1x4"),
+            "lockstep_queue_failed_total": ("0x55 3x4", "3x60"),
         },
     ),
     (

@@ -44,6 +44,7 @@ def use(cluster: Cluster) -> None:
     with lockstep.connect(*cluster.endpoints) as client, client.session() as one, client.session() as other:
         with one.lock("a"), pytest.raises(lockstep.LockTimeoutError):
             other.lock("a", timeout=0.01)
+        client.job("report", every=86_400).due().complete()
         client.queue("mails").create()
         with client.queue("mails").producer() as producer:
             producer.publish("hello")

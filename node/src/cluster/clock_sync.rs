@@ -4,26 +4,30 @@
 //! since the clock's origin by the voters' wall clocks.
 //!
 //! Invariant: wall clocks move the expiry clock only then, and only as far as a majority of those that answered agree.
+//! The same goes for its origin, by which periodic jobs tell the time.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use futures::future::join_all;
 use lockstep_model::{
-    ClockCommand, ClusterVersion, Command, Machine, NodeId, ShardId, ShardTime, Timestamp,
+    ClockCommand, ClusterVersion, Command, Machine, Millis, NodeId, ShardId, ShardTime, Timestamp,
     clock::Clock,
 };
 use lockstep_proto::raft::v1 as pb;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::router::Router,
+    cluster::{
+        router::Router,
+        wall_clocks::{Reading, Skew, WallClocks},
+    },
     process::{boot_time::BootTime, clock},
     replica::Replica,
+    telemetry::{self, throttle::Throttle},
 };
 
 /// How often a sync that failed is tried again.
@@ -31,8 +35,8 @@ const RETRY: Duration = Duration::from_millis(200);
 /// How often a leader compares the origin with the wall clocks. A step of these that it has not seen when the cluster
 /// stops counts as downtime.
 const CHECK: Duration = Duration::from_secs(5);
-/// How long a voter may take to answer. A later reading would be too inexact.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// Clocks that are further apart get a warning. NTP keeps them a hundred times closer.
+const MAX_SKEW: Millis = Millis(2_000);
 /// Milliseconds by which the origin may be off before it is corrected: above the noise of a reading, so that an idle
 /// shard writes nothing.
 const TOLERANCE_MS: u64 = 200;
@@ -44,6 +48,7 @@ pub async fn run(replica: Arc<Replica>, router: Arc<Router>, stop: CancellationT
         return replica.time.set_synced();
     }
     let _ = stop.run_until_cancelled(keep(&replica, &router)).await;
+    telemetry::metrics::get().clocks.forget(replica.shard);
 }
 
 /// What this replica tells another that asks.
@@ -67,6 +72,9 @@ async fn keep(replica: &Replica, router: &Router) {
         }
         let leads = metrics.borrow_watched().state == ServerState::Leader;
         if !leads {
+            if checked.take().is_some() {
+                telemetry::metrics::get().clocks.forget(replica.shard);
+            }
             if !replica.time.is_synced() && replica.leader().is_some() && is_on(replica, router) {
                 ask_voters(replica, router).await;
             }
@@ -100,7 +108,8 @@ async fn check(replica: &Replica, router: &Router) -> Option<()> {
         return None;
     }
     let walls = ask_voters(replica, router).await?;
-    let (earliest, latest) = walls.medians(BootTime::now())?;
+    let at = BootTime::now().millis();
+    let (earliest, latest) = walls.medians(at)?;
     let origin = stored(replica).origin;
     if !time.is_synced() && origin != Timestamp(0) {
         let before = time.now();
@@ -108,21 +117,39 @@ async fn check(replica: &Replica, router: &Router) -> Option<()> {
         let skipped_ms = time.now().since(before).0;
         tracing::info!(shard = %replica.shard, skipped_ms, "no replica kept the time: TTLs and delays catch up by the wall clocks");
     }
-    let now = time.now();
-    // The later median here and the earlier one above: if two nodes disagree, nothing expires early.
-    let measured = Timestamp(latest.0.saturating_sub(now.0));
-    if measured.0.abs_diff(origin.0) > TOLERANCE_MS {
-        // An origin that is right by the earlier median stays: the other clock may be far ahead.
-        let is_disputed = earliest.0.saturating_sub(now.0).abs_diff(origin.0) <= TOLERANCE_MS;
-        if !is_disputed {
-            let set = Command::Clock(ClockCommand::SetOrigin { origin: measured });
-            replica.proposer.propose(set).await.ok()?;
-        }
+    if let Some(origin) = corrected(origin, (earliest, latest), time.now()) {
+        let set = Command::Clock(ClockCommand::SetOrigin { origin });
+        replica.proposer.propose(set).await.ok()?;
     }
+    report(replica.shard, walls.skew(at)?);
     // Starts a clock that was the shard's time so far. Not earlier: a leader that failed above would count ahead of the next.
     time.raise(time.now());
     time.set_synced();
     Some(())
+}
+
+/// The nearest origin by which the time is between the medians; none if this one is close enough.
+///
+/// So of two clocks that disagree, neither moves the origin beyond the other.
+fn corrected(
+    origin: Timestamp,
+    (earliest, latest): (Timestamp, Timestamp),
+    now: ShardTime,
+) -> Option<Timestamp> {
+    let (least, most) = (
+        earliest.0.saturating_sub(now.0),
+        latest.0.saturating_sub(now.0),
+    );
+    let nearest = origin.0.max(least).min(most);
+    (nearest.abs_diff(origin.0) > TOLERANCE_MS).then_some(Timestamp(nearest))
+}
+
+fn report(shard: ShardId, Skew { by, behind, ahead }: Skew) {
+    static WARNINGS: Throttle = Throttle::new();
+    telemetry::metrics::get().clocks.measured(shard, by);
+    if by > MAX_SKEW && WARNINGS.happened().is_some() {
+        tracing::warn!(%behind, %ahead, skew_ms = by.0, "the wall clocks of two nodes disagree, and periodic jobs depend on them: check NTP on both");
+    }
 }
 
 /// Reads the voters' clocks, and syncs with each one that is synced. None unless a majority answers.
@@ -133,57 +160,42 @@ async fn ask_voters(replica: &Replica, router: &Router) -> Option<WallClocks> {
         let voters = metrics.membership_config.membership().voter_ids();
         voters.map(NodeId).collect()
     };
-    let asked = voters.iter().map(|node| async move {
-        let answer = ask(replica, router, *node).await?;
-        if let Some(time) = answer.expiry_time_ms {
-            replica.time.raise(ShardTime(time));
-            replica.time.set_synced();
-        }
-        Some((Timestamp(answer.unix_ms), BootTime::now()))
-    });
-    let readings: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-    (readings.len() > voters.len() / 2).then_some(WallClocks(readings))
+    let majority = voters.len() / 2 + 1;
+    let asked: Vec<_> = voters
+        .iter()
+        .map(|node| ask(replica, router, *node))
+        .collect();
+    let clocks = WallClocks::gather(asked, majority).await;
+    (clocks.count() >= majority).then_some(clocks)
 }
 
-async fn ask(replica: &Replica, router: &Router, node: NodeId) -> Option<pb::ReadClockResponse> {
+async fn ask(replica: &Replica, router: &Router, node: NodeId) -> Option<Reading> {
     if node == router.directory().me {
-        return Some(reading(replica));
+        return Some(Reading::own(node));
     }
-    read_peer(router, node, replica.shard).await
+    let (reading, expiry_time) = Reading::of_peer(router, node, replica.shard).await?;
+    if let Some(time) = expiry_time {
+        replica.time.raise(ShardTime(time));
+        replica.time.set_synced();
+    }
+    Some(reading)
 }
 
-/// The clocks of another node and of its replica of a shard; none unless it answers in time.
-pub(super) async fn read_peer(
-    router: &Router,
-    node: NodeId,
-    shard: ShardId,
-) -> Option<pb::ReadClockResponse> {
-    let address = router.directory().node(node)?.peer_address;
-    let mut client = router.peers().get(node, &address).ok()?.client();
-    let to = Some(router.peers().addressee(node, shard));
-    let asked = client.read_clock(pb::ReadClockRequest { to });
-    Some(
-        timeout(ANSWER_TIMEOUT, asked)
-            .await
-            .ok()?
-            .ok()?
-            .into_inner(),
-    )
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// What the wall clocks of several nodes read, and when.
-pub(super) struct WallClocks(pub(super) Vec<(Timestamp, BootTime)>);
-
-impl WallClocks {
-    /// The lower and the upper median of what they read now: the same for an odd number of clocks.
-    pub(super) fn medians(&self, now: BootTime) -> Option<(Timestamp, Timestamp)> {
-        let present = self.0.iter().map(|(wall, at)| {
-            let passed = now.millis().saturating_sub(at.millis());
-            Timestamp(wall.0.saturating_add(passed))
-        });
-        let mut present: Vec<_> = present.collect();
-        present.sort_unstable();
-        let lower = present.get(present.len().checked_sub(1)? / 2)?;
-        Some((*lower, *present.get(present.len() / 2)?))
+    #[test]
+    fn one_of_two_clocks_moves_the_origin_no_further_than_the_other() {
+        const DAY: u64 = 86_400_000;
+        let moved = |earliest: u64, latest: u64| {
+            let medians = (Timestamp(earliest), Timestamp(latest));
+            corrected(Timestamp(2 * DAY), medians, ShardTime(DAY)).map(|origin| origin.0)
+        };
+        assert_eq!(moved(3 * DAY + 1_000, 4 * DAY), Some(2 * DAY + 1_000));
+        assert_eq!(moved(2 * DAY, 3 * DAY - 1_000), Some(2 * DAY - 1_000));
+        assert_eq!(moved(2 * DAY, 4 * DAY), None);
+        assert_eq!(moved(3 * DAY + TOLERANCE_MS, 4 * DAY), None);
+        assert_eq!(moved(4 * DAY, 4 * DAY), Some(3 * DAY));
     }
 }

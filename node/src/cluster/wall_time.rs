@@ -8,13 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::join_all;
 use lockstep_model::{ClusterVersion, Millis, NodeId, ShardId, Timestamp};
 use tokio::time::sleep;
 
 use super::{
-    clock_sync::{WallClocks, read_peer},
     router::Router,
+    wall_clocks::{Reading, WallClocks},
 };
 use crate::{
     error::{fault::Fault, reason::Reason},
@@ -59,12 +58,13 @@ impl WallTime {
         }
         let (others, since) = (other_nodes(router), Instant::now());
         let nodes = others.len() + 1;
+        let enough = ENOUGH.min(nodes / 2 + 1);
         loop {
-            let clocks = read_all(router, &others).await;
-            let (answers, at) = (clocks.0.len(), BootTime::now());
+            let clocks = read_all(router, &others, enough).await;
+            let (answers, at) = (clocks.count(), BootTime::now());
             let is_last = since.elapsed() > RETRY_LIMIT;
-            let is_enough = answers >= ENOUGH || answers > nodes / 2;
-            if let Some((earlier, later)) = clocks.medians(at).filter(|_| is_enough) {
+            let is_enough = answers >= enough;
+            if let Some((earlier, later)) = clocks.medians(at.millis()).filter(|_| is_enough) {
                 let is_disputed = later.since(earlier) > TOLERANCE;
                 // A silent node could still break the tie.
                 if !is_disputed || answers == nodes || is_last {
@@ -107,15 +107,21 @@ fn other_nodes(router: &Router) -> BTreeMap<NodeId, ShardId> {
     nodes
 }
 
-async fn read_all(router: &Router, others: &BTreeMap<NodeId, ShardId>) -> WallClocks {
-    let mut asked = Vec::new();
+async fn read_all(
+    router: &Router,
+    others: &BTreeMap<NodeId, ShardId>,
+    enough: usize,
+) -> WallClocks {
+    let mut asked = vec![read(router, router.directory().me, None)];
     for (&node, &shard) in others {
-        asked.push(async move {
-            let answer = read_peer(router, node, shard).await?;
-            Some((Timestamp(answer.unix_ms), BootTime::now()))
-        });
+        asked.push(read(router, node, Some(shard)));
     }
-    let mut readings: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-    readings.push((clock::now(), BootTime::now()));
-    WallClocks(readings)
+    WallClocks::gather(asked, enough).await
+}
+
+async fn read(router: &Router, node: NodeId, shard: Option<ShardId>) -> Option<Reading> {
+    match shard {
+        Some(shard) => Some(Reading::of_peer(router, node, shard).await?.0),
+        None => Some(Reading::own(node)),
+    }
 }

@@ -53,6 +53,7 @@ pub struct Shard {
 }
 
 mod backups;
+mod clocks;
 mod connections;
 mod damage;
 mod digests;
@@ -83,6 +84,8 @@ pub struct Metrics {
     pub certificate_expiry: Gauge<u64, AtomicU64>,
     /// Of backups.
     pub backups: backups::Backups,
+    /// Of the wall clocks.
+    pub clocks: clocks::Clocks,
     /// Of the listeners.
     pub connections: Connections,
     /// Of the scrub and of repairs.
@@ -163,6 +166,7 @@ impl Metrics {
         snapshots.register(&mut registry);
         Self {
             backups: backups::Backups::registered(&mut registry),
+            clocks: clocks::Clocks::registered(&mut registry),
             damage: damage::Damage::registered(&mut registry),
             digests: digests::Digests::registered(&mut registry),
             redis: redis::Redis::registered(&mut registry),

@@ -14,7 +14,7 @@ use crate::{
     exit::Failure,
     output::Output,
     row::{Lock, LockList, Validated, mode},
-    span::show_age,
+    span::{self, show_age},
     table::{Table, printable},
 };
 
@@ -87,9 +87,15 @@ pub(crate) async fn records(
             "completed_ms": completed.map(|since| since.as_millis()),
         }));
         let size = record.size.map_or("-".to_owned(), |size| size.to_string());
-        let age = record.completed.map_or("-".to_owned(), |start| {
-            format!("began {} ago", show_age(start))
-        });
+        let age = record
+            .completed
+            .map_or("-".to_owned(), |start| match start.elapsed() {
+                Ok(age) => format!("began {} ago", span::show(age)),
+                Err(early) => format!(
+                    "begins in {}: a clock is or was wrong",
+                    span::show(early.duration())
+                ),
+            });
         table.row([
             record.name.as_str().into(),
             kind.into(),

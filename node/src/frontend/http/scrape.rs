@@ -6,6 +6,7 @@
 mod cache;
 mod disk;
 mod health;
+mod jobs;
 mod memory;
 mod queues;
 
@@ -32,6 +33,7 @@ struct Figures {
     registry: Registry,
     shards: Shards,
     queues: queues::Queues,
+    jobs: jobs::Jobs,
     storage: StorageGauges,
     disk: disk::Disk,
     health: health::Health,
@@ -88,6 +90,8 @@ impl Figures {
         shards.register(&mut registry);
         let queues = queues::Queues::default();
         queues.register(&mut registry);
+        let jobs = jobs::Jobs::default();
+        jobs.register(&mut registry);
         let storage = StorageGauges::default();
         storage.register(&mut registry);
         let disk = disk::Disk::default();
@@ -102,6 +106,7 @@ impl Figures {
             registry,
             shards,
             queues,
+            jobs,
             storage,
             disk,
             health,
@@ -117,6 +122,7 @@ impl Figures {
         if let Some(router) = router {
             self.shards.look_up(router);
             self.queues.look_up(router);
+            self.jobs.look_up(router);
         }
         self.storage.look_up(storage);
         self.disk.look_up(router, storage);
