@@ -93,7 +93,7 @@ impl Accounts {
     pub async fn who_am_i(&self) -> Result<Caller, RequestError> {
         let told = self
             .client
-            .unary(AuthServiceClient::who_am_i, wire::WhoAmIRequest {})
+            .query(AuthServiceClient::who_am_i, wire::WhoAmIRequest {})
             .await?;
         Ok(Caller {
             name: Some(told.name).filter(|name| !name.is_empty()),
@@ -109,7 +109,7 @@ impl Accounts {
     pub async fn users(&self) -> Result<Vec<User>, RequestError> {
         let told = self
             .client
-            .unary(AuthServiceClient::list_users, wire::ListUsersRequest {})
+            .query(AuthServiceClient::list_users, wire::ListUsersRequest {})
             .await?;
         Ok(told.users.into_iter().map(User::from).collect())
     }
@@ -174,7 +174,7 @@ impl Accounts {
     pub async fn roles(&self) -> Result<Vec<(String, Vec<Rule>)>, RequestError> {
         let told = self
             .client
-            .unary(AuthServiceClient::list_roles, wire::ListRolesRequest {})
+            .query(AuthServiceClient::list_roles, wire::ListRolesRequest {})
             .await?;
         Ok(told
             .roles

@@ -257,7 +257,7 @@ impl Cache {
             namespace: self.namespace.to_string(),
             key: Bytes::copy_from_slice(key.as_ref()),
         };
-        let found = self.client.unary(CacheServiceClient::inspect, request);
+        let found = self.client.query(CacheServiceClient::inspect, request);
         Ok(found.await?.into())
     }
 
@@ -294,7 +294,7 @@ impl Cache {
             page_token: page_token.to_owned(),
             keys_only,
         };
-        let found = self.client.unary(CacheServiceClient::scan, request);
+        let found = self.client.query(CacheServiceClient::scan, request);
         let found = found.await?;
         let rows = found.entries.into_iter().map(|row| {
             let collection = CollectionInfo::of(&row);

@@ -2,6 +2,7 @@
 //!
 //! Invariant: every request ends within the request timeout, whatever the nodes do.
 
+mod attempts;
 mod backup;
 mod call;
 pub(crate) mod compare;
@@ -24,6 +25,7 @@ use lockstep_proto::session::v1::{
 };
 use tokio::sync::watch;
 
+pub(crate) use self::attempts::Effect;
 use crate::{
     address::Address,
     cache_pipe::Pipes,
@@ -134,7 +136,13 @@ impl Client {
         };
         let (limit, key) = (self.request_timeout(), Key::Session(id));
         let closed = self
-            .unary_for(limit, &key, SessionServiceClient::close_session, request)
+            .unary_for(
+                limit,
+                &key,
+                Effect::Change,
+                SessionServiceClient::close_session,
+                request,
+            )
             .await?;
         Ok(Duration::from_millis(closed.lease_ms))
     }

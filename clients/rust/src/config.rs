@@ -8,6 +8,8 @@ use std::{path::PathBuf, time::Duration};
 /// Most operations of one session in flight: half of the 4,096 unanswered requests that a node
 /// accepts on one stream, because each may be followed by its cancellation.
 pub const MAX_IN_FLIGHT: usize = 2_000;
+/// Releases that may be in flight beyond that. They are never cancelled, so they fit into what is left of the 4,096.
+pub(crate) const RESERVED_FOR_RELEASES: usize = 32;
 /// The first pause before a retry: with a shorter one the retry would meet the same state.
 pub const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause before a retry: an election takes one to two seconds, so a longer one would
@@ -24,7 +26,7 @@ pub const KEEP_ALIVE_ANSWERS_PER_TTL: u32 = 6;
 /// Least time for an answer to a keep-alive: with less, a pause of the scheduler would look like a
 /// dead node.
 pub const MIN_KEEP_ALIVE_PATIENCE: Duration = Duration::from_millis(500);
-/// Most time for an answer to a keep-alive, however long the TTL.
+/// Most time for an answer to a keep-alive, however long the TTL, unless the last answer was slow too.
 pub const MAX_KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(5);
 /// HTTP/2 ping interval: with [`PING_TIMEOUT`], how soon a node that vanished without closing its
 /// connections is noticed.
@@ -42,7 +44,7 @@ pub const QUIET_WATCH_TIMEOUTS: u32 = 3;
 pub const MAX_ANSWER_BYTES: usize = 32 * 1024 * 1024;
 /// Most messages queued on one stream: each operation in flight, its cancellation, and the
 /// keep-alives. A stream with more than this is stuck, and is replaced.
-pub(crate) const STREAM_QUEUE: usize = 2 * MAX_IN_FLIGHT + 64;
+pub(crate) const STREAM_QUEUE: usize = 2 * MAX_IN_FLIGHT + RESERVED_FOR_RELEASES + 64;
 
 /// How to reach a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -53,10 +53,8 @@ pub enum ConnectError {
 /// Why a request that is not part of a session's stream failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum RequestError {
-    /// No node answered within the request timeout.
-    #[error(
-        "the cluster did not answer within {after:?} ({last}): check that a majority of its nodes is running"
-    )]
+    /// No node answered within the request timeout, or the cluster was full all that time. See [`Self::is_in_doubt`].
+    #[error("{}", unserved(*.after, .last))]
     Unreachable {
         /// The time that was spent.
         after: Duration,
@@ -66,7 +64,7 @@ pub enum RequestError {
     /// The name is not a lock's name.
     #[error(transparent)]
     InvalidName(#[from] NameError),
-    /// The cluster refused.
+    /// The cluster refused. See [`Self::is_in_doubt`].
     #[error(transparent)]
     Refused(#[from] ServerError),
     /// The backup is damaged or incomplete.
@@ -74,7 +72,37 @@ pub enum RequestError {
     Backup(#[from] BackupError),
 }
 
+/// Ends the text of an error after an attempt that may have taken effect. Released variants can get no field for that.
+pub(crate) const DOUBT: &str = "; an attempt may have taken effect";
+
+/// The message for a request that ran out of time, and whose last error was `last`.
+fn unserved(after: Duration, last: &str) -> String {
+    if names_full(last) {
+        return format!("the cluster is full, and refused the request for {after:.1?}: {last}");
+    }
+    format!(
+        "the cluster did not answer within {after:?} ({last}): check that a majority of its nodes is running"
+    )
+}
+
+/// True if this is the text of a refusal for lack of memory or disk space.
+fn names_full(last: &str) -> bool {
+    let last = last.strip_suffix(DOUBT).unwrap_or(last);
+    last.ends_with("(MEMORY_LOW)") || last.ends_with("(DISK_LOW)")
+}
+
 impl RequestError {
+    /// True if the request may have taken effect all the same, because an attempt got no final answer. Otherwise nothing
+    /// was done.
+    #[must_use]
+    pub fn is_in_doubt(&self) -> bool {
+        match self {
+            Self::Unreachable { last, .. } => last.ends_with(DOUBT),
+            Self::Refused(refusal) => refusal.is_in_doubt(),
+            Self::InvalidName(_) | Self::Backup(_) => false,
+        }
+    }
+
     /// The manager that a refusal names as the only one that may make the change.
     pub(crate) fn manager(&self) -> Option<String> {
         let Self::Refused(refusal) = self else {

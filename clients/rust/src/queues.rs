@@ -47,7 +47,7 @@ pub use self::{
 };
 use crate::{
     channels::Way,
-    client::Client,
+    client::{Client, Effect},
     error::RequestError,
     locks::view::Page,
     millis::{millis, to_millis},
@@ -172,7 +172,7 @@ impl Queues {
         };
         Ok(self
             .client
-            .unary(QueueServiceClient::get_queue, request)
+            .query(QueueServiceClient::get_queue, request)
             .await?
             .topics)
     }
@@ -189,7 +189,7 @@ impl Queues {
         };
         let found = self
             .client
-            .unary(QueueServiceClient::get_queue, request)
+            .query(QueueServiceClient::get_queue, request)
             .await?;
         let extra = found.queue.as_ref().map(ExtraSettings::of);
         let received = found
@@ -235,7 +235,7 @@ impl Queues {
         };
         let listed = self
             .client
-            .unary(QueueServiceClient::list_queues, request)
+            .query(QueueServiceClient::list_queues, request)
             .await?;
         // A node of an earlier release ignores the prefix.
         let queues = listed
@@ -308,7 +308,7 @@ impl Queues {
         request: R,
     ) -> Result<T, RequestError> {
         self.client
-            .unary_for(BULK_LIMIT, &Key::Any, method, request)
+            .unary_for(BULK_LIMIT, &Key::Any, Effect::Exclusive, method, request)
             .await
     }
 }

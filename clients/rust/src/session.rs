@@ -13,6 +13,7 @@ mod link;
 mod links;
 mod pending;
 mod reply;
+mod room;
 mod secret;
 mod shared;
 

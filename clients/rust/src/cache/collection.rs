@@ -121,7 +121,7 @@ impl Cache {
             offset,
             page_size,
         };
-        let found = self.client.unary(CacheServiceClient::get_elements, request);
+        let found = self.client.query(CacheServiceClient::get_elements, request);
         let found = found.await?;
         let Some(kind) = CollectionKind::from_wire(found.kind()) else {
             return Ok(None);

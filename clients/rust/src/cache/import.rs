@@ -12,7 +12,7 @@ use super::{
     Cache, CollectionKind, Element,
     entry::{from_wire, to_wire},
 };
-use crate::{error::RequestError, placement::Key};
+use crate::{client::Effect, error::RequestError, placement::Key};
 
 /// A request may have 16 MiB, and an import should outlast an election.
 const MIN_TIMEOUT: Duration = Duration::from_secs(45);
@@ -97,7 +97,13 @@ impl Cache {
         let limit = self.client.request_timeout().max(MIN_TIMEOUT);
         let done = self
             .client
-            .unary_for(limit, &Key::Any, CacheServiceClient::import_keys, request)
+            .unary_for(
+                limit,
+                &Key::Any,
+                Effect::Change,
+                CacheServiceClient::import_keys,
+                request,
+            )
             .await?;
         let versions = done.versions.into_iter().map(Some).map(from_wire);
         Ok(done.committed.then(|| versions.collect()))

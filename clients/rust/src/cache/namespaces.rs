@@ -280,7 +280,7 @@ impl Namespaces {
         };
         let found = self
             .client
-            .unary(CacheServiceClient::get_namespace, request);
+            .query(CacheServiceClient::get_namespace, request);
         let found = found.await?;
         let namespace = found.namespace.unwrap_or_default();
         let (eviction, one_shard) = (Eviction::of(&namespace), has_one_shard(&namespace));
@@ -314,7 +314,7 @@ impl Namespaces {
         };
         let listed = self
             .client
-            .unary(CacheServiceClient::list_namespaces, request);
+            .query(CacheServiceClient::list_namespaces, request);
         let listed = listed.await?;
         Ok(Page {
             items: listed.namespaces.into_iter().map(Into::into).collect(),

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     cache_pipe::odd_answer,
+    client::Effect,
     error::{RequestError, cache::CacheError, may_have_run},
     placement::Key,
 };
@@ -201,23 +202,38 @@ impl Transaction {
         let client = &self.cache.client;
         let after = client.request_timeout();
         let deadline = Instant::now() + after;
+        let full = &parking_lot::Mutex::new(None);
         // An attempt that the loop gave up would be repeated, so each ends by itself, long before that.
-        let attempts = client.call_for(after.saturating_mul(16), &Key::Any, |address| {
-            let (mut service, request) = (client.channels().caches(&address), self.request.clone());
-            async move {
-                if Instant::now() >= deadline {
-                    let last = "no node took the transaction".to_owned();
-                    return Ok(Err(CacheError::Unreachable { after, last }));
+        let attempts = client.call_for(
+            after.saturating_mul(16),
+            &Key::Any,
+            Effect::None,
+            |address| {
+                let (mut service, request) =
+                    (client.channels().caches(&address), self.request.clone());
+                async move {
+                    if Instant::now() >= deadline {
+                        let last = full.lock().take();
+                        let last =
+                            last.unwrap_or_else(|| "no node took the transaction".to_owned());
+                        return Ok(Err(CacheError::Unreachable { after, last }));
+                    }
+                    let last = match timeout_at(deadline, service.transact(request)).await {
+                        Ok(Ok(response)) => return Ok(Ok(response.into_inner())),
+                        Ok(Err(status)) if !may_have_run(&status) => {
+                            let error = crate::error::ServerError::from_status(&status);
+                            if error.is_full() {
+                                *full.lock() = Some(format!("{address}: {error}"));
+                            }
+                            return Err(status);
+                        }
+                        Ok(Err(status)) => format!("{address}: {}", status.message()),
+                        Err(_) => format!("{address}: no answer"),
+                    };
+                    Ok(Err(CacheError::UnknownOutcome { after, last }))
                 }
-                let last = match timeout_at(deadline, service.transact(request)).await {
-                    Ok(Ok(response)) => return Ok(Ok(response.into_inner())),
-                    Ok(Err(status)) if !may_have_run(&status) => return Err(status),
-                    Ok(Err(status)) => format!("{address}: {}", status.message()),
-                    Err(_) => format!("{address}: no answer"),
-                };
-                Ok(Err(CacheError::UnknownOutcome { after, last }))
-            }
-        });
+            },
+        );
         attempts.await.map_err(|error| match error {
             RequestError::Refused(error) => CacheError::Refused(error),
             RequestError::Unreachable { after, last } => CacheError::Unreachable { after, last },

@@ -369,6 +369,7 @@ impl Outbox {
     fn refused(&mut self, serial: u64, error: ServerError, now: LeaseTime) -> Option<String> {
         let pending = self.pending.get(&serial)?;
         let (after, failures) = (now - pending.submission.started, pending.failures);
+        let was_in_doubt = pending.in_doubt && pending.lane == Lane::Writes;
         #[expect(
             clippy::wildcard_enum_match_arm,
             reason = "the others are told as they are, or pass"
@@ -383,6 +384,11 @@ impl Outbox {
             Reason::NoLeader => failures >= MAX_REFUSALS,
             _ if error.may_pass() => false,
             _ => {
+                let error = if was_in_doubt {
+                    error.in_doubt()
+                } else {
+                    error
+                };
                 self.conclude(serial, Err(error.into()));
                 return None;
             }

@@ -51,7 +51,7 @@ impl Client {
     }
 
     async fn request_backup(&self, request: BackupRequest) -> Result<Backup, RequestError> {
-        let response = self.unary(ClusterServiceClient::backup, request).await?;
+        let response = self.query(ClusterServiceClient::backup, request).await?;
         Ok(Backup::new(response))
     }
 
@@ -124,7 +124,10 @@ impl Client {
             Ok(Err(status)) => Err(ServerError::from_status(&status).into()),
             Err(_) => Err(RequestError::Unreachable {
                 after: RESTORE_LIMIT,
-                last: format!("{address}: the restore did not end in time"),
+                last: format!(
+                    "{address}: the restore did not end in time{}",
+                    crate::error::DOUBT
+                ),
             }),
         }
     }

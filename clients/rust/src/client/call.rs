@@ -1,20 +1,25 @@
 //! Unary calls: to the leader first, then to the other nodes, with pauses, until the timeout.
 //!
-//! Invariant: a call ends within its time limit, the request timeout unless it says otherwise, and only requests that are safe to repeat are
-//! made here.
+//! Invariants: a call ends within its time limit, the request timeout unless it says otherwise, and only requests that are
+//! safe to repeat are made here. A slow node is not taken for a dead one: when an attempt is overdue, the next node is asked
+//! as well, and the first answer counts.
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep};
 use tonic::{Response, Status};
 
-use super::Client;
+use super::{
+    Client,
+    attempts::{Effect, Failures},
+};
 use crate::{
     address::Address,
     backoff,
     channels::Service,
     config::ATTEMPTS_PER_TIMEOUT,
-    error::{Disposition, Reason, RequestError, ServerError},
+    error::{Disposition, RequestError, may_have_run},
     placement::Key,
 };
 
@@ -31,14 +36,26 @@ impl Client {
         order
     }
 
-    /// Sends a request to any node, and again until one answers. `method` is that of a generated client, such as
-    /// `QueueServiceClient::get_queue`.
+    /// Sends a change to any node, and again until one answers. `method` is that of a generated client, such as
+    /// `QueueServiceClient::create_queue`.
     pub(crate) async fn unary<S: Service, R: Clone, T>(
         &self,
         method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
         request: R,
     ) -> Result<T, RequestError> {
-        self.unary_for(self.request_timeout(), &Key::Any, method, request)
+        let limit = self.request_timeout();
+        self.unary_for(limit, &Key::Any, Effect::Change, method, request)
+            .await
+    }
+
+    /// As [`Self::unary`], for a request that changes nothing.
+    pub(crate) async fn query<S: Service, R: Clone, T>(
+        &self,
+        method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
+        request: R,
+    ) -> Result<T, RequestError> {
+        let limit = self.request_timeout();
+        self.unary_for(limit, &Key::Any, Effect::None, method, request)
             .await
     }
 
@@ -47,18 +64,19 @@ impl Client {
         &self,
         limit: Duration,
         key: &Key,
+        effect: Effect,
         method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
         request: R,
     ) -> Result<T, RequestError> {
         let (method, request) = (&method, &request);
-        let response = self.call_for(limit, key, |address| async move {
+        let response = self.call_for(limit, key, effect, |address| async move {
             let mut service = S::at(self.channels(), &address);
             method(&mut service, request.clone()).await
         });
         Ok(response.await?.into_inner())
     }
 
-    /// Calls any service, where an attempt is more than one request.
+    /// Calls any service, where an attempt is more than one request, and has [no effect](Effect::None).
     pub(crate) async fn call<T, F>(
         &self,
         key: &Key,
@@ -67,7 +85,8 @@ impl Client {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        self.call_for(self.request_timeout(), key, request).await
+        self.call_for(self.request_timeout(), key, Effect::None, request)
+            .await
     }
 
     /// Calls any service, for so long at most.
@@ -75,62 +94,133 @@ impl Client {
         &self,
         limit: Duration,
         key: &Key,
+        effect: Effect,
         request: impl Fn(Address) -> F,
     ) -> Result<T, RequestError>
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let started = Instant::now();
-        let mut failures = 0;
-        let mut last = "no node is known".to_owned();
-        let mut lapse: Option<ServerError> = None;
-        let give_up = |lapse: Option<ServerError>, last| {
-            lapse.map_or(
-                RequestError::Unreachable { after: limit, last },
-                RequestError::Refused,
-            )
+        // This also bounds the attempts that are open at a time.
+        let patience = match effect {
+            Effect::None | Effect::Change => limit / ATTEMPTS_PER_TIMEOUT,
+            Effect::Exclusive => limit,
         };
+        let (started, silent) = (Instant::now(), &self.inner.cluster.follower.silent);
+        let (mut open, mut failures) = (FuturesUnordered::new(), Failures::new(effect));
+        let (mut round, mut rounds) = (None, 0);
+        // The latest attempt, known by when it began; and when the next one is due. Both count from `started`.
+        let (mut awaited, mut due) = (None::<(Address, Duration)>, Duration::ZERO);
         loop {
-            // The placement may have changed since the last round.
-            for address in self.candidates(key) {
-                let left = limit.saturating_sub(started.elapsed());
-                if left.is_zero() {
-                    return Err(give_up(lapse, last));
-                }
-                let patience = left.min(limit / ATTEMPTS_PER_TIMEOUT);
-                let error = match timeout(patience, request(address.clone())).await {
-                    Ok(Ok(response)) => return Ok(response),
-                    Ok(Err(status)) => self.channels().error(&status),
-                    Err(_) => {
-                        self.inner.cluster.follower.silent.note(&address);
-                        last = format!("{address}: no answer");
-                        continue;
-                    }
-                };
-                // Without a reason it is the connection that failed.
-                if error.reason.as_str().is_empty() && error.disposition() == Disposition::Retry {
-                    self.inner.cluster.follower.silent.note(&address);
-                }
-                match error.disposition() {
-                    Disposition::Retry if error.is_token_lapse() => lapse = Some(error),
-                    Disposition::Retry => {
-                        // Any other answer of a node shows that it has accepted the token.
-                        lapse = lapse.filter(|_| {
-                            matches!(error.reason, Reason::Unknown(_) | Reason::LimitExceeded)
-                        });
-                        last = format!("{address}: {error}");
-                    }
-                    Disposition::SessionOver | Disposition::Final => {
-                        return Err(RequestError::Refused(error));
-                    }
+            let now = started.elapsed();
+            if let Some((address, _)) = awaited.take_if(|_| now >= due.min(limit)) {
+                silent.note(&address);
+                failures.silence(&address);
+            }
+            // An attempt that is still open may be why a later one of the same change was refused.
+            if now >= limit || failures.is_refused() && (open.is_empty() || effect == Effect::None)
+            {
+                return Err(failures.conclude(limit, !open.is_empty()));
+            }
+            if failures.is_refused() {
+                due = limit;
+            } else if now >= due {
+                // The placement may have changed since the last round.
+                let order = round.get_or_insert_with(|| self.candidates(key).into_iter());
+                if let Some(address) = order.next() {
+                    (awaited, due) = (Some((address.clone(), now)), now.saturating_add(patience));
+                    open.push(request(address.clone()).map(move |result| (address, now, result)));
+                } else {
+                    rounds += 1;
+                    (round, due) = (None, now + backoff::pause(rounds));
                 }
             }
-            failures += 1;
-            let left = limit.saturating_sub(started.elapsed());
-            sleep(backoff::pause(failures).min(left)).await;
-            if left.is_zero() {
-                return Err(give_up(lapse, last));
+            let (address, began, status) = tokio::select! {
+                biased;
+                Some((address, began, result)) = open.next() => match result {
+                    Ok(response) => return Ok(response),
+                    Err(status) => (address, began, status),
+                },
+                () = sleep(due.min(limit).saturating_sub(now)) => continue,
+            };
+            if awaited.take_if(|(_, since)| *since == began).is_some() {
+                due = Duration::ZERO;
             }
+            let error = self.channels().error(&status);
+            // Without a reason it is the connection that failed.
+            if error.reason.as_str().is_empty() && error.disposition() == Disposition::Retry {
+                silent.note(&address);
+            }
+            failures.add(&address, error, may_have_run(&status));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        collections::HashMap,
+        future::pending,
+        sync::atomic::{AtomicU32, Ordering::Relaxed},
+    };
+
+    use tokio::sync::Notify;
+    use tonic::Code;
+    use tonic_types::{ErrorDetails, StatusExt as _};
+
+    use super::*;
+    use crate::fake::FakeCluster;
+
+    fn refusal(code: Code, reason: &str) -> Status {
+        let details =
+            ErrorDetails::with_error_info(reason, "lockstep.dev", HashMap::<String, String>::new());
+        Status::with_error_details(code, "no", details)
+    }
+
+    #[tokio::test]
+    async fn a_late_answer_counts_although_its_retry_was_refused() {
+        let fake = FakeCluster::start(2).await;
+        let client = fake.client().await.unwrap();
+        let (count, retried) = (&AtomicU32::new(0), &Notify::new());
+        let limit = client.request_timeout() * 2;
+        let answer = client.call_for(limit, &Key::Any, Effect::Change, |_| async move {
+            if count.fetch_add(1, Relaxed) > 0 {
+                retried.notify_one();
+                return Err(refusal(Code::AlreadyExists, "QUEUE_EXISTS"));
+            }
+            retried.notified().await;
+            Ok("first")
+        });
+        assert_eq!(answer.await, Ok("first"));
+    }
+
+    #[tokio::test]
+    async fn an_error_says_whether_something_may_be_done_and_whether_the_cluster_is_full() {
+        let fake = FakeCluster::start(2).await;
+        let client = fake.client().await.unwrap();
+        let denied = Some((Code::PermissionDenied, "PERMISSION_DENIED"));
+        let lost = Some((Code::Unknown, "UNKNOWN_OUTCOME"));
+        let full = Some((Code::ResourceExhausted, "MEMORY_LOW"));
+        // None is silence.
+        for (effect, first, later, is_in_doubt, words) in [
+            (Effect::Change, denied, None, false, "no (PERMISSION"),
+            (Effect::Change, lost, denied, true, "no; an attempt may"),
+            (Effect::Change, None, None, true, "the cluster did not"),
+            (Effect::None, None, None, false, "the cluster did not"),
+            (Effect::None, full, None, false, "the cluster is full"),
+            (Effect::Change, full, full, true, "the cluster is full"),
+        ] {
+            let count = &AtomicU32::new(0);
+            let limit = Duration::from_secs(1);
+            let failed = client.call_for(limit, &Key::Any, effect, |_| async move {
+                let is_first = count.fetch_add(1, Relaxed) == 0;
+                match if is_first { first } else { later } {
+                    Some((code, reason)) => Err::<(), _>(refusal(code, reason)),
+                    None => pending().await,
+                }
+            });
+            let error = failed.await.unwrap_err();
+            assert_eq!(error.is_in_doubt(), is_in_doubt, "{error}");
+            assert!(error.to_string().starts_with(words), "{error}");
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use lockstep_model::{NodeId, ShardId};
 use lockstep_proto::cluster::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 
-use super::Client;
+use super::{Client, Effect};
 use crate::{config::ATTEMPTS_PER_TIMEOUT, error::RequestError, placement::Key};
 
 /// How long one attempt may take: nodes hash all that they have in memory.
@@ -53,7 +53,9 @@ impl Client {
             ClusterServiceClient::compare_replicas,
             pb::CompareReplicasRequest {},
         );
-        let response = self.unary_for(limit, &Key::Any, method, request).await?;
+        let response = self
+            .unary_for(limit, &Key::Any, Effect::None, method, request)
+            .await?;
         let shards = response.shards.into_iter().map(|shard| ShardComparison {
             shard: ShardId(shard.shard),
             index: shard.index,

@@ -9,7 +9,7 @@ use std::{
 
 use tonic::{Response, Status};
 
-use super::Client;
+use super::{Client, Effect};
 use crate::{
     channels::Service,
     error::{Reason, RequestError, may_have_run},
@@ -25,7 +25,7 @@ impl Client {
         request: R,
     ) -> Result<Option<T>, RequestError> {
         let (method, request, in_doubt) = (&method, &request, &AtomicUsize::new(0));
-        let response = self.call_for(limit, &Key::Any, |address| async move {
+        let response = self.call_for(limit, &Key::Any, Effect::Change, |address| async move {
             let mut service = S::at(self.channels(), &address);
             // Counted first, because an attempt that times out is dropped.
             in_doubt.fetch_add(1, Relaxed);

@@ -11,7 +11,7 @@ use lockstep_proto::{
     session::v1::{ListSessionsRequest, session_service_client::SessionServiceClient},
 };
 
-use super::Client;
+use super::{Client, Effect};
 use crate::{
     error::RequestError,
     locks::{
@@ -38,7 +38,7 @@ impl Client {
             page_token: page_token.to_owned(),
         };
         let response = self
-            .unary(SessionServiceClient::list_sessions, request)
+            .query(SessionServiceClient::list_sessions, request)
             .await?;
         Ok(Page {
             items: response.sessions.into_iter().map(Into::into).collect(),
@@ -57,6 +57,7 @@ impl Client {
             .unary_for(
                 self.request_timeout(),
                 &key,
+                Effect::None,
                 LockServiceClient::get_session,
                 request,
             )
@@ -85,7 +86,7 @@ impl Client {
             page_size,
             page_token: page_token.to_owned(),
         };
-        let response = self.unary(LockServiceClient::list_locks, request).await?;
+        let response = self.query(LockServiceClient::list_locks, request).await?;
         Ok(Page {
             items: response.locks.into_iter().map(Into::into).collect(),
             next_page_token: Some(response.next_page_token).filter(|token| !token.is_empty()),
@@ -105,6 +106,7 @@ impl Client {
             .unary_for(
                 self.request_timeout(),
                 &key,
+                Effect::None,
                 LockServiceClient::get_lock,
                 request,
             )
@@ -134,6 +136,7 @@ impl Client {
             .unary_for(
                 self.request_timeout(),
                 &key,
+                Effect::None,
                 LockServiceClient::validate,
                 request,
             )
@@ -155,7 +158,7 @@ impl Client {
     /// If the cluster does not answer.
     pub async fn deadlocks(&self) -> Result<Deadlocks, RequestError> {
         let response = self
-            .unary(LockServiceClient::list_deadlocks, ListDeadlocksRequest {})
+            .query(LockServiceClient::list_deadlocks, ListDeadlocksRequest {})
             .await?;
         Ok(response.into())
     }

@@ -20,7 +20,7 @@ impl Client {
     /// If no node answers.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, RequestError> {
         let response = self
-            .unary(ClusterServiceClient::get_status, GetStatusRequest {})
+            .query(ClusterServiceClient::get_status, GetStatusRequest {})
             .await?;
         Ok(response.into())
     }

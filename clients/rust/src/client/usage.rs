@@ -40,7 +40,7 @@ impl Client {
     /// If no node answers.
     pub async fn node_usage(&self) -> Result<Vec<NodeUsage>, RequestError> {
         let response = self
-            .unary(ClusterServiceClient::get_status, GetStatusRequest {})
+            .query(ClusterServiceClient::get_status, GetStatusRequest {})
             .await?;
         Ok(response.nodes.into_iter().map(usage).collect())
     }

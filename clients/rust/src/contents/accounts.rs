@@ -26,7 +26,7 @@ impl Accounts {
     pub(super) async fn save(&self) -> Result<Option<Saved>, RequestError> {
         let users = match self
             .client
-            .unary(AuthServiceClient::list_users, wire::ListUsersRequest {})
+            .query(AuthServiceClient::list_users, wire::ListUsersRequest {})
             .await
         {
             // A version without users.
@@ -40,12 +40,12 @@ impl Accounts {
         };
         let roles = self
             .client
-            .unary(AuthServiceClient::list_roles, wire::ListRolesRequest {})
+            .query(AuthServiceClient::list_roles, wire::ListRolesRequest {})
             .await?
             .roles;
         let mut tokens = self
             .client
-            .unary(
+            .query(
                 AuthServiceClient::export_tokens,
                 wire::ExportTokensRequest {},
             )

@@ -103,7 +103,7 @@ impl Client {
             ..ListQueuesRequest::default()
         };
         loop {
-            let listed = self.unary(QueueServiceClient::list_queues, request.clone());
+            let listed = self.query(QueueServiceClient::list_queues, request.clone());
             let listed = listed.await?;
             queues.extend(listed.queues);
             if listed.next_page_token.is_empty() {
@@ -122,7 +122,7 @@ impl Client {
     ) -> Result<(), E> {
         let is_gone = |error: &RequestError| is(error, &[Reason::QueueNotFound, Reason::QueueGone]);
         let name = queue.name.clone();
-        let found = self.unary(
+        let found = self.query(
             QueueServiceClient::get_queue,
             GetQueueRequest {
                 name,
@@ -144,7 +144,7 @@ impl Client {
             };
             while left > 0 {
                 request.limit = u32::try_from(left).map_or(PAGE, |left| left.min(PAGE));
-                let seen = self.unary(QueueServiceClient::peek, request.clone());
+                let seen = self.query(QueueServiceClient::peek, request.clone());
                 let seen = match seen.await {
                     Ok(seen) => seen.messages,
                     Err(error) if is_gone(&error) => return Ok(()),
@@ -171,7 +171,7 @@ impl Client {
             ..Default::default()
         };
         loop {
-            let listed = self.unary(CacheServiceClient::list_namespaces, request.clone());
+            let listed = self.query(CacheServiceClient::list_namespaces, request.clone());
             let listed = listed.await?;
             namespaces.extend(listed.namespaces);
             if listed.next_page_token.is_empty() {
@@ -192,7 +192,7 @@ impl Client {
             ..ScanRequest::default()
         };
         loop {
-            let found = self.unary(CacheServiceClient::scan, request.clone());
+            let found = self.query(CacheServiceClient::scan, request.clone());
             let found = match found.await {
                 Ok(found) => found,
                 Err(error) if is(&error, &[Reason::NamespaceNotFound, Reason::NamespaceGone]) => {

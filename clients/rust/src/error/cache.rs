@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::error::ServerError;
+use super::{ServerError, names_full, unserved};
 
 /// Why an operation on a key has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,11 +15,11 @@ pub enum CacheError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The cluster refused. Nothing was changed.
+    /// The cluster refused. Nothing was changed, unless [`ServerError::is_in_doubt`].
     #[error(transparent)]
     Refused(#[from] ServerError),
-    /// No node answered in time. Nothing was changed.
-    #[error("no answer within {after:.1?} ({last}): check that a majority of the nodes is running")]
+    /// No node answered in time, or the cluster was full all that time. Nothing was changed.
+    #[error("{}", unanswered(*.after, .last))]
     Unreachable {
         /// For how long it was tried.
         after: Duration,
@@ -37,4 +37,11 @@ pub enum CacheError {
         /// The last error.
         last: String,
     },
+}
+
+fn unanswered(after: Duration, last: &str) -> String {
+    if names_full(last) {
+        return unserved(after, last);
+    }
+    format!("no answer within {after:.1?} ({last}): check that a majority of the nodes is running")
 }

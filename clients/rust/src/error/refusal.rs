@@ -10,8 +10,8 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::{
-    AcquireError, DowngradeError, Loss, ProclaimError, ReleaseError, RenewError, RequestError,
-    UpgradeError,
+    AcquireError, DOUBT, DowngradeError, Loss, ProclaimError, ReleaseError, RenewError,
+    RequestError, UpgradeError,
     reason::{DOMAIN, Disposition, Reason},
 };
 
@@ -42,6 +42,23 @@ impl fmt::Display for ServerError {
 impl std::error::Error for ServerError {}
 
 impl ServerError {
+    /// True if the request may have taken effect all the same, because an earlier attempt got no final answer.
+    #[must_use]
+    pub fn is_in_doubt(&self) -> bool {
+        self.reason == Reason::UnknownOutcome || self.message.ends_with(DOUBT)
+    }
+
+    /// The same refusal, after an attempt that may have taken effect.
+    pub(crate) fn in_doubt(mut self) -> Self {
+        self.message.push_str(DOUBT);
+        self
+    }
+
+    /// True if the cluster lacks memory or disk space.
+    pub(crate) const fn is_full(&self) -> bool {
+        matches!(self.reason, Reason::MemoryLow | Reason::DiskLow)
+    }
+
     /// An answer that does not fit its question.
     pub(crate) fn protocol(message: impl Into<String>) -> Self {
         Self::new(Code::Internal, Reason::Unknown(String::new()), message)
@@ -246,7 +263,13 @@ impl From<ServerError> for Failure {
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         match error {
-            RequestError::Unreachable { after, .. } => Self::NoAnswer { after },
+            RequestError::Unreachable { after, last } => {
+                // The errors of locks have no field for the cause.
+                if super::names_full(&last) {
+                    tracing::warn!("{}", super::unserved(after, &last));
+                }
+                Self::NoAnswer { after }
+            }
             RequestError::Refused(error) if error.disposition() == Disposition::SessionOver => {
                 Self::Lost(Loss::Ended {
                     reason: error.reason,

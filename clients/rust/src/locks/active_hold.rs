@@ -15,6 +15,7 @@ use tonic::{Response, Status};
 
 use crate::{
     channels::Service,
+    client::Effect,
     error::{Failure, Loss, Reason, ReleaseError, RenewError, unexpected},
     lease_time::LeaseTime,
     locks::task_owner::Claim,
@@ -157,7 +158,13 @@ impl ActiveHold {
     ) -> Result<T, Failure> {
         let (client, key) = (self.handle.client(), Key::Lock(self.hold.name.clone()));
         Ok(client
-            .unary_for(self.request_timeout(), &key, method, request)
+            .unary_for(
+                self.request_timeout(),
+                &key,
+                Effect::Change,
+                method,
+                request,
+            )
             .await?)
     }
 

@@ -35,6 +35,8 @@ use crate::{
 
 /// The longest sleep before the cluster is asked again: bounds the effect of drift and of a suspended machine.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
+/// The longest pause after a failed run: a job is back soon after its cause is fixed.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(300);
 
 /// A periodic job. Each period is run under the lock of the job's name, and is due until a run of it is completed.
 /// So a run that is cut short is repeated: use [`Period::start`] as an idempotency key.
@@ -84,8 +86,16 @@ impl Session {
 impl Job {
     /// The default of [`Self::catch_up`]: covers any failover, and bounds the burst after a long pause.
     pub const DEFAULT_CATCH_UP: u32 = 100;
-    /// How long a replica pauses after a failed run, unless a period is shorter.
+    /// How long a replica pauses after a first failed run, unless a period is shorter.
     pub const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+    /// The pause after so many failed runs of one period. It doubles, up to five minutes or the period `every`.
+    #[must_use]
+    pub fn retry_pause(every: Duration, failures: u32) -> Duration {
+        let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
+        let pause = Self::RETRY_PAUSE.saturating_mul(factor);
+        pause.min(MAX_RETRY_PAUSE).min(every)
+    }
 
     const fn new(source: SessionSource, name: String, every: Duration) -> Self {
         Self {
@@ -117,7 +127,7 @@ impl Job {
     }
 
     /// Calls `handler` for each period that this replica gets, until the future is dropped. A handler is cancelled if
-    /// the lock is lost. Failures are logged, and the period is tried again.
+    /// the lock is lost. Failures are logged, and the period is tried again after [`Self::retry_pause`].
     ///
     /// # Errors
     /// As [`Self::next`].
@@ -142,8 +152,11 @@ impl Job {
         F: Future<Output = Result<(), E>>,
         E: fmt::Display,
     {
+        let mut failures = 0_u32;
+        let mut failed = None;
         loop {
             let run = self.next().await?;
+            let start = run.start_ms;
             let work = handler(run.period());
             let work = async { work.await.map_err(|error| error.to_string()) };
             let worked = run
@@ -159,7 +172,13 @@ impl Job {
             };
             if let Err(error) = outcome {
                 tracing::warn!(job = self.name, error, "a run failed");
-                sleep(self.every.min(Self::RETRY_PAUSE)).await;
+                let is_again = failed.replace(start) == Some(start);
+                failures = if is_again {
+                    failures.saturating_add(1)
+                } else {
+                    1
+                };
+                sleep(Self::retry_pause(self.every, failures)).await;
             }
         }
     }
@@ -317,5 +336,20 @@ impl JobRun {
     /// As [`crate::LockGuard::release`].
     pub async fn release(mut self) -> Result<(), ReleaseError> {
         self.hold.release().await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_after_a_failure_doubles_up_to_its_bounds() {
+        let pauses = |every| {
+            [1, 2, 3, 7, u32::MAX]
+                .map(|it| Job::retry_pause(Duration::from_secs(every), it).as_secs())
+        };
+        assert_eq!(pauses(86_400), [5, 10, 20, 300, 300]);
+        assert_eq!(pauses(8), [5, 8, 8, 8, 8]);
     }
 }

@@ -52,7 +52,7 @@ impl Client {
             page_token: page_token.to_owned(),
         };
         let page = self
-            .unary(LockServiceClient::list_lock_records, request)
+            .query(LockServiceClient::list_lock_records, request)
             .await?;
         let records = page.records.into_iter().map(|record| LockRecord {
             name: record.name,

@@ -61,7 +61,7 @@ impl Queues {
         };
         let listed = self
             .client
-            .unary(QueueServiceClient::list_consumers, request)
+            .query(QueueServiceClient::list_consumers, request)
             .await?;
         Ok(ConsumerList {
             consumers: listed.consumers.into_iter().map(consumer).collect(),

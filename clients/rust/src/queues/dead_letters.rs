@@ -69,7 +69,7 @@ impl Queues {
     }
 
     async fn peek_by(&self, request: PeekRequest) -> Result<Vec<PeekedDetails>, RequestError> {
-        let seen = self.client.unary(QueueServiceClient::peek, request).await?;
+        let seen = self.client.query(QueueServiceClient::peek, request).await?;
         let details = seen.messages.into_iter().map(|mut seen| PeekedDetails {
             last_error: Some(std::mem::take(&mut seen.last_error)).filter(|text| !text.is_empty()),
             peeked: seen.into(),

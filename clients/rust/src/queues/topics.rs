@@ -129,7 +129,7 @@ impl Topics {
     pub async fn get(&self, name: &str) -> Result<Topic, RequestError> {
         let name = name.to_owned();
         let request = wire::GetTopicRequest { name };
-        let found = self.client.unary(TopicServiceClient::get_topic, request);
+        let found = self.client.query(TopicServiceClient::get_topic, request);
         Ok(found.await?.topic.unwrap_or_default().into())
     }
 
@@ -147,7 +147,7 @@ impl Topics {
             page_size,
             page_token: page_token.to_owned(),
         };
-        let listed = self.client.unary(TopicServiceClient::list_topics, request);
+        let listed = self.client.query(TopicServiceClient::list_topics, request);
         let listed = listed.await?;
         Ok(Page {
             items: listed.topics.into_iter().map(Into::into).collect(),

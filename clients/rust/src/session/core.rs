@@ -16,24 +16,24 @@ use lockstep_model::id::SessionId;
 use lockstep_proto::lock::v1::{
     SessionEnded, SessionResponse, operation_result::Result as Answer, session_response::Response,
 };
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use super::{
     acks::Acks,
     lease::Lease,
     links::{LinkId, Links, Opening},
     pending::{Hold, Outcome, Pending, Place, Sink, Work},
+    room::Room,
     secret::Secret,
 };
 use crate::{
     address::Address,
-    config::MAX_IN_FLIGHT,
     error::{Disposition, Failure, Loss, Reason, ServerError},
     lease_time::LeaseTime,
     placement::{Key, Placement},
 };
 
-/// An operation to be started; it has one of the session's permits.
+/// An operation to be started; it has a place in the session's [`Room`].
 pub(super) struct Submission {
     pub(super) work: Work,
     pub(super) traceparent: String,
@@ -62,9 +62,11 @@ pub(super) struct Core {
     early: bool,
     /// Nodes whose streams were lost.
     lost_nodes: Vec<Address>,
-    permits: Arc<Semaphore>,
+    room: Arc<Room>,
     /// Releases that nobody waits for, until there is room: at most one for each guard.
     releases: VecDeque<Hold>,
+    /// The log says that the cluster is full, and nothing was granted since.
+    has_warned_of_full: bool,
 }
 
 impl Core {
@@ -88,13 +90,14 @@ impl Core {
             wake: opened,
             early: false,
             lost_nodes: Vec::new(),
-            permits: Arc::new(Semaphore::new(MAX_IN_FLIGHT)),
+            room: Arc::new(Room::new()),
             releases: VecDeque::new(),
+            has_warned_of_full: false,
         }
     }
 
-    pub(super) fn permits(&self) -> Arc<Semaphore> {
-        Arc::clone(&self.permits)
+    pub(super) fn room(&self) -> Arc<Room> {
+        Arc::clone(&self.room)
     }
 
     /// True while a release or a cancelled acquisition of one of these locks is unconfirmed.
@@ -220,6 +223,7 @@ impl Core {
             Some(Response::KeptAlive(kept)) => {
                 if let Some(sent) = self.links.kept_alive(link, kept.nonce) {
                     self.lease.confirm(sent, Duration::from_millis(kept.ttl_ms));
+                    self.lease.note_round_trip(now - sent);
                 }
             }
             Some(Response::Result(result)) => self.answer(link, result, now),
@@ -243,7 +247,10 @@ impl Core {
                     message: error.message,
                 });
             }
-            Some(_) | None => self.close_link(link, now),
+            Some(_) | None => {
+                self.close_link(link, now);
+                self.links.forget(link);
+            }
         }
         self.sweep(now);
     }
@@ -335,7 +342,7 @@ impl Core {
         if !first {
             return;
         }
-        self.permits.close();
+        self.room.close();
         self.links.close_all();
         self.timers.clear();
         self.releases.clear();

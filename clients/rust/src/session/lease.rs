@@ -24,6 +24,8 @@ pub(super) struct Lease {
     ttl: Duration,
     /// When the latest confirmed keep-alive was sent.
     confirmed: LeaseTime,
+    /// How long the latest answer to a keep-alive took.
+    round_trip: Duration,
 }
 
 impl Lease {
@@ -31,6 +33,7 @@ impl Lease {
         Self {
             ttl,
             confirmed: opened,
+            round_trip: Duration::ZERO,
         }
     }
 
@@ -51,15 +54,22 @@ impl Lease {
         }
     }
 
+    /// A keep-alive was answered after so long.
+    pub(super) const fn note_round_trip(&mut self, time: Duration) {
+        self.round_trip = time;
+    }
+
     /// The time between keep-alives: three in a TTL.
     pub(super) fn interval(&self) -> Duration {
         (self.ttl / 3).min(MAX_KEEP_ALIVE_INTERVAL)
     }
 
-    /// How long an answer to a keep-alive is awaited before its node counts as silent.
+    /// How long an answer to a keep-alive is awaited before its node counts as silent. Longer while answers are slow, so
+    /// that the operations of a slow session are not moved from node to node.
     pub(super) fn patience(&self) -> Duration {
-        (self.ttl / KEEP_ALIVE_ANSWERS_PER_TTL)
-            .clamp(MIN_KEEP_ALIVE_PATIENCE, MAX_KEEP_ALIVE_PATIENCE)
+        let usual = (self.ttl / KEEP_ALIVE_ANSWERS_PER_TTL)
+            .clamp(MIN_KEEP_ALIVE_PATIENCE, MAX_KEEP_ALIVE_PATIENCE);
+        usual.max((self.round_trip * 2).min(self.ttl / 3))
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: every stream starts with an attach and a keep-alive. If that keep-alive is not
 //! answered in time the stream is given up, and its node is avoided for a growing, bounded pause.
+//! The stream then takes nothing new, but its late answers count until a later keep-alive is confirmed.
 //! Nothing waits for a stream to open while another one is open: an address may be obsolete, and
 //! any node serves any request.
 
@@ -17,7 +18,7 @@ use super::{lease::Lease, secret::Secret};
 use crate::{
     address::Address,
     backoff,
-    config::{MAX_RETRY_PAUSE, STREAM_QUEUE},
+    config::{KEEP_ALIVE_ANSWERS_PER_TTL, MAX_RETRY_PAUSE, STREAM_QUEUE},
     lease_time::LeaseTime,
     placement::{Key, Placement},
 };
@@ -63,6 +64,8 @@ pub(super) struct Links {
     session: SessionId,
     secret: Secret,
     open: Vec<Link>,
+    /// Given up while a keep-alive was unanswered, oldest first.
+    overdue: Vec<Link>,
     /// By address; at most one entry for each node of the placement.
     avoided: BTreeMap<Address, Avoided>,
     /// True if a stream was lost and not yet replaced.
@@ -79,6 +82,7 @@ impl Links {
             session,
             secret,
             open: Vec::new(),
+            overdue: Vec::new(),
             avoided: BTreeMap::new(),
             lost_one: false,
             next_id: 1,
@@ -168,8 +172,11 @@ impl Links {
 
     /// The keep-alive of this number is confirmed: when it was sent, if it was the awaited one.
     pub(super) fn kept_alive(&mut self, id: LinkId, nonce: u64) -> Option<LeaseTime> {
-        let link = self.open.iter_mut().find(|link| link.id == id)?;
+        let mut all = self.open.iter_mut().chain(&mut self.overdue);
+        let link = all.find(|link| link.id == id)?;
         let (_, sent) = link.unanswered.take_if(|(awaited, _)| *awaited == nonce)?;
+        self.overdue
+            .retain(|link| link.unanswered.is_some_and(|(_, other)| other > sent));
         Some(sent)
     }
 
@@ -210,7 +217,7 @@ impl Links {
         self.broken.pop()
     }
 
-    /// Closes a stream and leaves its node alone for a while. None if it was closed before.
+    /// Gives up a stream and leaves its node alone for a while. None if it was given up before.
     pub(super) fn close(&mut self, id: LinkId, now: LeaseTime) -> Option<Address> {
         let at = self.open.iter().position(|link| link.id == id)?;
         let link = self.open.swap_remove(at);
@@ -221,7 +228,19 @@ impl Links {
         });
         avoided.failures = avoided.failures.saturating_add(1);
         avoided.until = now + backoff::pause(avoided.failures);
-        Some(link.address)
+        let address = link.address.clone();
+        if link.unanswered.is_some() {
+            if self.overdue.len() >= KEEP_ALIVE_ANSWERS_PER_TTL as usize {
+                self.overdue.remove(0);
+            }
+            self.overdue.push(link);
+        }
+        Some(address)
+    }
+
+    /// A stream that was given up has ended.
+    pub(super) fn forget(&mut self, id: LinkId) {
+        self.overdue.retain(|link| link.id != id);
     }
 
     /// Sends nothing new to the node of a stream for a while; the stream stays.
@@ -244,6 +263,7 @@ impl Links {
     /// Closes everything.
     pub(super) fn close_all(&mut self) {
         self.open.clear();
+        self.overdue.clear();
         self.openings.clear();
         self.broken.clear();
     }

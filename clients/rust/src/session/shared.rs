@@ -9,7 +9,7 @@ use lockstep_model::id::SessionId;
 use parking_lot::Mutex;
 use tokio::{
     runtime,
-    sync::{Notify, Semaphore, TryAcquireError, oneshot, watch},
+    sync::{Notify, oneshot, watch},
     time::timeout,
 };
 
@@ -19,6 +19,7 @@ use super::{
     keeper, link,
     pending::{Hold, Sink, Work},
     reply::Reply,
+    room::Room,
     secret::Secret,
 };
 use crate::{
@@ -38,7 +39,7 @@ pub(crate) struct Shared {
     /// Wakes the keeper before its time.
     early: Notify,
     /// Bounds what is under way; closed when the session is over.
-    permits: Arc<Semaphore>,
+    room: Arc<Room>,
     loss: watch::Receiver<Option<Loss>>,
     /// Guards may be dropped outside of the runtime.
     runtime: runtime::Handle,
@@ -112,7 +113,7 @@ impl Handle {
             client,
             secret,
             early: Notify::new(),
-            permits: core.permits(),
+            room: core.room(),
             loss: core.watch_loss(),
             core: Mutex::new(core),
             runtime: runtime::Handle::current(),
@@ -139,7 +140,7 @@ impl Handle {
 
     /// How many more operations can start without waiting for others.
     pub(crate) fn free_slots(&self) -> usize {
-        self.shared.permits.available_permits()
+        self.shared.room.available()
     }
 
     /// See [`Core::is_giving_up`].
@@ -200,11 +201,9 @@ impl Handle {
     ) -> Result<Reply, Failure> {
         let started = LeaseTime::now();
         let deadline = patience.map(|patience| started + patience);
-        match self.shared.permits.try_acquire() {
-            Ok(permit) => permit.forget(),
-            Err(TryAcquireError::NoPermits | TryAcquireError::Closed) => {
-                self.wait_for_permit(started, deadline).await?;
-            }
+        let is_release = matches!(work, Work::Release(_));
+        if self.shared.room.try_take(is_release).is_err() {
+            self.wait_for_room(is_release, started, deadline).await?;
         }
         let (caller, answer) = oneshot::channel();
         let submission = Submission {
@@ -223,30 +222,27 @@ impl Handle {
         self.shared.with(|core, now| core.release_hold(hold, now));
     }
 
-    async fn wait_for_permit(
+    async fn wait_for_room(
         &self,
+        is_release: bool,
         started: LeaseTime,
         deadline: Option<LeaseTime>,
     ) -> Result<(), Failure> {
-        let permit = self.shared.permits.acquire();
-        let permit = match deadline {
-            None => permit.await,
+        let taking = self.shared.room.take(is_release);
+        let is_taken = match deadline {
+            None => taking.await,
             Some(deadline) => {
-                timeout(deadline.left(), permit)
+                timeout(deadline.left(), taking)
                     .await
                     .map_err(|_| Failure::NoAnswer {
                         after: LeaseTime::now() - started,
                     })?
             }
         };
-        match permit {
-            Ok(permit) => {
-                permit.forget();
-                Ok(())
-            }
-            // Closed: the session is over.
-            Err(_) => Err(Failure::Lost(self.lost().await)),
+        if is_taken {
+            return Ok(());
         }
+        Err(Failure::Lost(self.lost().await))
     }
 }
 

@@ -14,7 +14,7 @@ use lockstep_proto::lock::v1::{
 };
 
 use super::*;
-use crate::config::MAX_RETRY_PAUSE;
+use crate::config::{MAX_IN_FLIGHT, MAX_RETRY_PAUSE, RESERVED_FOR_RELEASES};
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -116,7 +116,7 @@ impl Rig {
             deadline,
             sink: Sink::Caller(caller),
         };
-        self.core.permits.try_acquire().unwrap().forget();
+        self.core.room.try_take(false).unwrap();
         let serial = self.core.submit(submission, self.now).unwrap();
         (serial, answer)
     }
@@ -276,6 +276,34 @@ fn a_silent_node_is_left_for_another_before_the_session_is_lost() {
     assert!(
         !rig.core.take_lost_nodes().is_empty(),
         "the placement is not learnt from them"
+    );
+}
+
+#[test]
+fn a_session_outlives_nodes_that_all_answer_late() {
+    let (mut rig, mut coming) = (Rig::new(3), VecDeque::new());
+    for _ in 0..600 {
+        rig.pass(Duration::from_millis(100));
+        for opening in &mut rig.opened {
+            while let Ok(message) = opening.outbound.try_recv() {
+                if let Some(Request::KeepAlive(keep_alive)) = message.request {
+                    coming.push_back((rig.now + TTL / 4, opening.id, keep_alive.nonce));
+                }
+            }
+        }
+        while let Some(&(_, link, nonce)) = coming.front().filter(|(at, ..)| *at <= rig.now) {
+            coming.pop_front();
+            let ttl_ms = u64::try_from(TTL.as_millis()).unwrap();
+            let response = Some(Response::KeptAlive(StreamKeptAlive { nonce, ttl_ms }));
+            rig.core
+                .receive(link, SessionResponse { response }, rig.now);
+        }
+    }
+    assert_eq!(rig.loss(), None);
+    assert_eq!(
+        rig.opened.len(),
+        2,
+        "it stays once it knows how slow they are"
     );
 }
 

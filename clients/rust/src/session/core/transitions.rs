@@ -9,7 +9,7 @@ use lockstep_proto::lock::v1::{
     AbandonOperation, CancelOperation, Grants, Operation, OperationAbandoned, OperationResult,
     ReleaseOperation, operation_result::Result as Answer, session_request::Request,
 };
-use tokio::sync::{SemaphorePermit, TryAcquireError};
+use tokio::sync::TryAcquireError;
 
 use super::{Core, Submission};
 use crate::{
@@ -209,7 +209,10 @@ impl Core {
                     Disposition::Final => Err(Failure::Refused(error)),
                 }
             }
-            Some(answer) => Ok(answer),
+            Some(answer) => {
+                self.has_warned_of_full &= !matches!(answer, Answer::Granted(_));
+                Ok(answer)
+            }
             None => Err(Failure::Refused(ServerError::protocol(
                 "the server's answer is of a kind that this client does not know: update it",
             ))),
@@ -270,6 +273,10 @@ impl Core {
         if pending.place != Place::On(link) {
             return;
         }
+        // The errors of locks have no field for the cause, and a wait without a timeout has no error.
+        if error.is_full() && !std::mem::replace(&mut self.has_warned_of_full, true) {
+            tracing::warn!("the cluster is full, still trying: {error}");
+        }
         pending.failures = pending.failures.saturating_add(1);
         let pause = backoff::pause(pending.failures);
         let pause = error.retry_after.map_or(pause, |least| least.max(pause));
@@ -298,7 +305,7 @@ impl Core {
         }
         match self.releases.pop_front() {
             Some(hold) => self.start_release(&hold, now),
-            None => self.permits.add_permits(1),
+            None => self.room.free(),
         }
         Some(pending)
     }
@@ -322,8 +329,7 @@ impl Core {
 
     /// Releases a hold, now or as soon as there is room.
     pub(super) fn release(&mut self, hold: Hold, now: LeaseTime) {
-        let permit = self.permits.try_acquire().map(SemaphorePermit::forget);
-        match permit {
+        match self.room.try_take(true) {
             Ok(()) => self.start_release(&hold, now),
             Err(TryAcquireError::NoPermits) => self.releases.push_back(hold),
             // The session is over, and has released it.

@@ -102,6 +102,15 @@ fn releases_wait_for_room_and_go_before_anything_new() {
         .map(|_| rig.submit(acquire(), None))
         .collect();
     rig.sent();
+    for _ in 0..RESERVED_FOR_RELEASES {
+        rig.core.release_hold(hold(9), rig.now);
+    }
+    let reserved = operations(&rig.sent());
+    assert_eq!(
+        reserved.len(),
+        RESERVED_FOR_RELEASES,
+        "waiters do not hold them up"
+    );
     rig.core.release_hold(hold(1), rig.now);
     rig.core.release_hold(hold(2), rig.now);
     assert_eq!(releases(&rig.sent()), [] as [u64; 0], "the bound is kept");
@@ -109,5 +118,8 @@ fn releases_wait_for_room_and_go_before_anything_new() {
         rig.answer(*serial, refused(tonic::Code::Aborted, "WAIT_TIMEOUT", 0));
     }
     assert_eq!(releases(&rig.sent()), [1, 2]);
-    assert_eq!(rig.core.permits.available_permits(), 1);
+    for (serial, _) in reserved {
+        rig.answer(serial, Answer::Released(Released { holds: 0 }));
+    }
+    assert_eq!(rig.core.room.available(), 1);
 }
