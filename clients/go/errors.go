@@ -18,7 +18,7 @@ var (
 	ErrLocked = errors.New("lockstep: the lock is not free")
 	// ErrDeadlock says that the wait was failed to break a deadlock: release what you hold, then start over.
 	ErrDeadlock = errors.New("lockstep: deadlock")
-	// ErrUnreachable says that no node answered within the request timeout.
+	// ErrUnreachable says that no node answered within the request timeout, or that the cluster was full all that time.
 	ErrUnreachable = errors.New("lockstep: no node answered in time")
 	// ErrUnknownOutcome comes in addition to ErrUnreachable or a refusal, if an attempt may have taken effect all the same.
 	// Without it, those say that nothing was done. The error of a context never says that.
@@ -33,6 +33,14 @@ type doubtError struct{ error }
 func (e doubtError) Error() string        { return e.error.Error() + doubtNote }
 func (e doubtError) Unwrap() error        { return e.error }
 func (e doubtError) Is(target error) bool { return target == ErrUnknownOutcome }
+
+// fullError is an ErrUnreachable after refusals for lack of memory or disk space.
+type fullError struct{ message, reason string }
+
+func (e fullError) Error() string {
+	return fmt.Sprintf("lockstep: the cluster is full: %s (%s)", e.message, e.reason)
+}
+func (e fullError) Unwrap() error { return ErrUnreachable }
 
 // inDoubt adds ErrUnknownOutcome to an error. A refusal stays an *Error, for callers that assert its type.
 func inDoubt(err error) error {

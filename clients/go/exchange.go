@@ -32,6 +32,8 @@ type exchange struct {
 	overdue  int
 	// isInDoubt says that an attempt may have taken effect without an answer.
 	isInDoubt bool
+	// full is set if the last refusal was for lack of room. A node that is silent or down does not hide that.
+	full error
 
 	last         error
 	failures     int
@@ -78,6 +80,9 @@ func (x *exchange) run(ctx context.Context) (isWaiting bool, err error) {
 	}
 	if reason := reasonOf(x.last); reason == "LIMIT_EXCEEDED" || reason == "UNAUTHENTICATED" {
 		return false, x.last
+	}
+	if x.full != nil {
+		return false, x.full
 	}
 	return false, fmt.Errorf("%w (%v)", ErrUnreachable, x.last)
 }
@@ -186,7 +191,13 @@ func (x *exchange) fail(a *attempt) time.Duration {
 	// The first round through the nodes is quick.
 	pause := backoff(1 + (x.failures-1)/len(g.urls))
 	var refusal *Error
-	if errors.As(a.err, &refusal) && refusal.Reason == "LIMIT_EXCEEDED" {
+	if errors.As(a.err, &refusal) && refusal.Reason != "" {
+		x.full = nil
+		if refusal.Reason == "MEMORY_LOW" || refusal.Reason == "DISK_LOW" {
+			x.full = fullError{refusal.Message, refusal.Reason}
+		}
+	}
+	if refusal != nil && refusal.Reason == "LIMIT_EXCEEDED" {
 		if refusal.retryAfter > pause {
 			return refusal.retryAfter
 		}

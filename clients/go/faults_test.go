@@ -310,6 +310,31 @@ func TestNoAnswerIsInDoubtOnlyIfTheRequestWasSent(t *testing.T) {
 	}
 }
 
+func TestAFullClusterIsCalledFull(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusTooManyRequests)
+		_, _ = io.WriteString(w, `{"code": "resource_exhausted", "reason": "MEMORY_LOW", "message": "no room"}`)
+	}))
+	defer server.Close()
+	client := must(NewClient(Config{Endpoints: []string{server.URL}, RequestTimeout: requestLimit}))
+	captureLog(client)
+	ctx, cancel := context.WithCancel(testContext(t))
+	defer cancel()
+	err := client.gateway.repeat(ctx, call{request: fixed(nil), onFailure: func(error) { cancel() }})
+	if !errors.Is(err, ErrUnreachable) || err.Error() != "lockstep: the cluster is full: no room (MEMORY_LOW)" {
+		t.Fatal(err)
+	}
+}
+
+func TestThePauseAfterAFailedRunDoubles(t *testing.T) {
+	daily, brisk := &Job{every: 24 * time.Hour}, &Job{every: time.Second}
+	pauses := fmt.Sprint(daily.pauseAfter(0), daily.pauseAfter(jobRetryPause), daily.pauseAfter(time.Hour), brisk.pauseAfter(0))
+	if pauses != "5s 10s 5m0s 1s" {
+		t.Fatal(pauses)
+	}
+}
+
 func badArguments(t *testing.T, node *cluster) {
 	ctx, client := testContext(t), node.client()
 	session := newSession(t, client, 0)

@@ -13,8 +13,9 @@ const (
 	defaultCatchUp = 100
 	// The cluster is asked at least this often, because its clock may be set, and timers stop during a suspend.
 	longestJobSleep = time.Minute
-	// A run that failed is tried again after this, or after a period if that is shorter.
-	jobRetryPause = 5 * time.Second
+	// A run that failed is tried again after this, and twice as long each time, but at most after a period.
+	jobRetryPause        = 5 * time.Second
+	longestJobRetryPause = 5 * time.Minute
 )
 
 // Job runs once for each period, across all processes that use its name. A period that was not completed is run
@@ -59,6 +60,8 @@ func (c *Client) Job(name string, every time.Duration, options ...Option) *Job {
 //
 // It outlasts outages, and returns when ctx ends or the cluster refuses.
 func (j *Job) Run(ctx context.Context, work func(context.Context, *Run) error) error {
+	var failed time.Time
+	var pause time.Duration
 	for ctx.Err() == nil {
 		run, err := j.Next(ctx)
 		if err != nil {
@@ -66,10 +69,19 @@ func (j *Job) Run(ctx context.Context, work func(context.Context, *Run) error) e
 		}
 		if err := run.perform(ctx, work); err != nil {
 			j.client.gateway.config.Logf("lockstep: job %q failed for the period from %v: %v", j.name, run.Start, err)
-			sleep(ctx, clamp(j.every, 0, jobRetryPause))
+			if !run.Start.Equal(failed) {
+				failed, pause = run.Start, 0
+			}
+			pause = j.pauseAfter(pause)
+			sleep(ctx, pause)
 		}
 	}
 	return ctx.Err()
+}
+
+// pauseAfter returns the pause after a failed run, given the one before for the same period.
+func (j *Job) pauseAfter(previous time.Duration) time.Duration {
+	return clamp(j.every, 0, clamp(2*previous, jobRetryPause, longestJobRetryPause))
 }
 
 // Next waits until a period is due and falls to this process. Complete or release the run.

@@ -28,7 +28,7 @@ pub(crate) use self::{
     queue::{
         ConsumeOptions, MessageAt, OverflowOption, PublishOptions, QueueAction, SettingOptions,
     },
-    run::{ElectRun, JobOptions, LockRun, RunTerms, SemaphoreRun, Supervised},
+    run::{ElectRun, JobOptions, JobSchedule, LockRun, RunTerms, SemaphoreRun, Supervised},
     topic::TopicAction,
     upgrade::UpgradeAction,
 };

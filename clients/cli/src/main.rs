@@ -29,8 +29,7 @@ use lockstep_client::{Client, ClientConfig, Release};
 use self::{
     args::{
         Action, Args, BackupAction, BarrierAction, ElectAction, EncryptionAction, Format,
-        JobAction, LeaderAction, LockAction, SemaphoreAction, SessionAction, ShardAction,
-        TokenAction,
+        LeaderAction, LockAction, SemaphoreAction, SessionAction, ShardAction, TokenAction,
     },
     exit::Failure,
     output::Output,
@@ -203,9 +202,7 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
     let client = Client::connect(config(&args)).await?;
     match args.action {
         Action::Lock { action } => return lock(&client, action, output).await,
-        Action::Job {
-            action: JobAction::Run(options),
-        } => return command::job::run(&client, &options, output).await,
+        Action::Job { action } => return command::job::act(&client, action, output).await,
         Action::Semaphore {
             action: SemaphoreAction::Resize { name, size },
         } => client.resize_semaphore(&name, size).await?,

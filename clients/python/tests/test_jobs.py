@@ -1,12 +1,15 @@
 """Jobs that run once for each period."""
 
 import asyncio
+import re
 import signal
+import subprocess
 import threading
+import urllib.request
 from datetime import datetime, timedelta
 
 import pytest
-from cluster import Cluster
+from cluster import Cluster, until
 
 import lockstep
 from lockstep import aio
@@ -94,3 +97,29 @@ async def test_a_wrong_job_is_refused(client: aio.Client, name: str) -> None:
         await client.job("", every=60).next()
     with pytest.raises(TypeError, match="handler"):
         await client.job(name, every=60).run(lambda _: None)
+
+
+async def test_the_pause_doubles_while_one_period_fails(client: aio.Client, name: str) -> None:
+    job = client.job(name, every=YEAR)
+    run = await job.next()
+    await run.release()
+    assert [job._pause_after(run) for _ in range(8)] == [5, 10, 20, 40, 80, 160, 300, 300]
+    run.start += TENTH
+    assert job._pause_after(run) == 5
+
+
+def test_an_operator_sees_a_due_period_and_skips_it(node: Cluster, name: str) -> None:
+    def due_age() -> float:
+        with urllib.request.urlopen(f"http://{node.http_addresses[0]}/metrics") as answer:
+            found = re.search(rf'^lockstep_job_due_age_seconds{{name="{name}".*}} (.*)', answer.read().decode(), re.M)
+        return float(found[1]) if found else -1
+
+    skip = ("job", "skip", name, "--every", "366d")
+    with pytest.raises(subprocess.CalledProcessError):
+        node.ctl(*skip)
+    with lockstep.connect(*node.endpoints) as client:
+        job = client.job(name, every=YEAR)
+        job.next().release()
+        until("the period is due", lambda: due_age() > 0)
+        node.ctl(*skip)
+        assert (job.due(), due_age()) == (None, 0)

@@ -9,7 +9,7 @@ import grpc
 import pytest
 from proxy import DENIED, LOST, NO_LEADER, Proxy, Refusal
 
-from lockstep import RefusedError, UnknownOutcomeError, UnreachableError, aio
+from lockstep import RefusedError, Transaction, UnknownOutcomeError, UnreachableError, aio
 from lockstep.connection.wire import queue as wire
 from lockstep.queues.leases import Leases
 
@@ -110,3 +110,17 @@ async def test_an_acknowledgement_without_an_answer_is_in_doubt_when_its_consume
     second = leases.settle(unsent, ack=wire.Ack())
     leases.refuse(RefusedError("no right", reason="PERMISSION_DENIED"))
     assert [await classes_of(first), await classes_of(second)] == [{RefusedError, UnknownOutcomeError}, {RefusedError}]
+
+
+@pytest.mark.parametrize("reason", ["DISK_LOW", "MEMORY_LOW"])
+async def test_a_full_cluster_is_called_full(proxy: Proxy, name: str, reason: str) -> None:
+    calls: dict[str, Callable[[aio.Client], Awaitable[Any]]] = {
+        "OpenSession": lambda client: client.session(),
+        "Increment": lambda client: client.cache(name).increment("key"),
+        "Transact": lambda client: client.cache(name).transact(Transaction().put("key", "value")),
+    }
+    async with proxy.connect(request_timeout=1) as client:
+        for method, call in calls.items():
+            proxy.rules[method] = lambda _: Refusal(reason, grpc.StatusCode.RESOURCE_EXHAUSTED)
+            with pytest.raises(UnreachableError, match=rf"^the cluster is full: refused \({reason}\)"):
+                await call(client)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use lockstep_client::FencingToken;
 
-use super::{DEFAULT_ROWS, ElectRun, JobOptions, LockRun, SemaphoreRun};
+use super::{DEFAULT_ROWS, ElectRun, JobOptions, JobSchedule, LockRun, SemaphoreRun};
 use crate::{exit, span};
 
 /// What to do with locks.
@@ -90,6 +90,10 @@ pub(crate) enum JobAction {
     /// `lock run`, and finds the period's start in LOCKSTEP_PERIOD_MS, as Unix time.
     #[command(after_long_help = exit::HELP)]
     Run(JobOptions),
+    /// Complete the oldest due period without running it, so that later periods can run
+    ///
+    /// Give the same schedule as the job's runners do.
+    Skip(JobSchedule),
 }
 
 /// What to do with elections.

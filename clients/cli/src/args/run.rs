@@ -58,9 +58,9 @@ pub(crate) struct RunTerms {
     pub(crate) supervised: Supervised,
 }
 
-/// How to run a command once for each period.
+/// A job and its periods.
 #[derive(Debug, clap::Args)]
-pub(crate) struct JobOptions {
+pub(crate) struct JobSchedule {
     /// The name of the job and of its lock, 1 to 512 bytes
     pub(crate) name: String,
     /// The length of a period, 100ms to 366d
@@ -72,6 +72,13 @@ pub(crate) struct JobOptions {
     /// How many missed periods are still run, oldest first
     #[arg(long, value_name = "N", default_value_t = lockstep_client::Job::DEFAULT_CATCH_UP)]
     pub(crate) catch_up: u32,
+}
+
+/// How to run a command once for each period.
+#[derive(Debug, clap::Args)]
+pub(crate) struct JobOptions {
+    #[command(flatten)]
+    pub(crate) schedule: JobSchedule,
     /// Exit when no period is due, or a run has failed: for cron
     #[arg(long)]
     pub(crate) once: bool,

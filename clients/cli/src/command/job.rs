@@ -1,10 +1,10 @@
-//! `job run`: runs a command once for each period, across machines.
+//! `job run` and `job skip`: runs a command once for each period, across machines.
 //!
-//! Invariant: a period is completed only if its command exited with 0 under the job's lock.
+//! Invariant: a period is completed only if its command exited with 0 under the job's lock, or if it is skipped.
 
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use lockstep_client::{AcquireError, Client, Job, JobRun, Session, SessionState};
+use lockstep_client::{AcquireError, Client, Job, JobRun, Session, SessionOptions, SessionState};
 use tokio::time::sleep;
 
 use super::{
@@ -12,21 +12,76 @@ use super::{
     wait::{close, open},
 };
 use crate::{
-    args::JobOptions,
+    args::{JobAction, JobOptions, JobSchedule},
     child::signals::Signals,
     exit::{self, Failure},
     output::Output,
+    span::show_age,
 };
 
-/// Runs periods until a signal ends it, or as `--once` says; the exit code.
-pub(crate) async fn run(
+/// Does what the action says; the exit code.
+pub(crate) async fn act(
     client: &Client,
-    options: &JobOptions,
+    action: JobAction,
     output: &Output,
 ) -> Result<u8, Failure> {
-    let mut signals = Signals::listen()?;
+    match action {
+        JobAction::Run(options) => Box::pin(run(client, &options, output)).await,
+        JobAction::Skip(schedule) => {
+            let session = client.open_session(SessionOptions::default()).await?;
+            let skipped = Box::pin(skip(client, &session, &schedule, output)).await;
+            close(&session, output).await;
+            skipped.map(|()| exit::OK)
+        }
+    }
+}
+
+async fn skip(
+    client: &Client,
+    session: &Session,
+    schedule: &JobSchedule,
+    output: &Output,
+) -> Result<(), Failure> {
+    let before = last_completed(client, &schedule.name).await?;
+    let Some(run) = job(session, schedule).due().await? else {
+        return Err(Failure::Other("no period is due".to_owned()));
+    };
+    // It has waited for a run that was under way.
+    if last_completed(client, &schedule.name).await? != before {
+        let words = "the job has just completed a period, so none was skipped";
+        return Err(Failure::Other(words.to_owned()));
+    }
+    let age = show_age(run.period().start);
+    run.complete()
+        .await
+        .map_err(|error| Failure::Other(format!("the skip was not confirmed: {error}")))?;
+    output.hint(format_args!("skipped the period that began {age} ago"));
+    Ok(())
+}
+
+/// Fails for a name that is no job, so that a typo does not create one.
+async fn last_completed(client: &Client, name: &str) -> Result<Option<SystemTime>, Failure> {
+    let page = client.list_lock_records(name, 1, "").await?;
+    match page.items.first() {
+        Some(record) if record.name == name && record.size.is_none() => Ok(record.completed),
+        Some(_) | None => Err(Failure::Other(format!(
+            "there is no job {name:?}: `lockstepctl lock records` lists them"
+        ))),
+    }
+}
+
+/// The period that was begun last, and how often in a row.
+#[derive(Default)]
+struct Attempts {
+    period: Option<SystemTime>,
+    count: u32,
+}
+
+/// Runs periods until a signal ends it, or as `--once` says; the exit code.
+async fn run(client: &Client, options: &JobOptions, output: &Output) -> Result<u8, Failure> {
+    let (mut signals, mut attempts) = (Signals::listen()?, Attempts::default());
     loop {
-        let ended = in_new_session(client, options, &mut signals, output).await;
+        let ended = in_new_session(client, options, &mut attempts, &mut signals, output).await;
         if options.once || signals.ended_by().is_some() {
             return ended;
         }
@@ -36,7 +91,8 @@ pub(crate) async fn run(
             Err(failure) => return Err(failure),
         };
         output.hint(format_args!("{cause}; trying again"));
-        interruptible(sleep(options.every.min(Job::RETRY_PAUSE)), &mut signals).await?;
+        let pause = Job::retry_pause(options.schedule.every, attempts.count);
+        interruptible(sleep(pause), &mut signals).await?;
     }
 }
 
@@ -54,6 +110,7 @@ async fn interruptible<T>(
 async fn in_new_session(
     client: &Client,
     options: &JobOptions,
+    attempts: &mut Attempts,
     signals: &mut Signals,
     output: &Output,
 ) -> Result<u8, Failure> {
@@ -61,7 +118,7 @@ async fn in_new_session(
         return Err(Failure::Usage("no command is given".to_owned()));
     };
     let session = interruptible(open(client, options.supervised.ttl, program), signals).await??;
-    let ended = Box::pin(run_periods(&session, options, signals, output)).await;
+    let ended = Box::pin(run_periods(&session, options, attempts, signals, output)).await;
     if let SessionState::Alive { .. } = session.state() {
         close(&session, output).await;
     }
@@ -72,6 +129,7 @@ async fn in_new_session(
 async fn run_periods(
     session: &Session,
     options: &JobOptions,
+    attempts: &mut Attempts,
     signals: &mut Signals,
     output: &Output,
 ) -> Result<u8, Failure> {
@@ -81,6 +139,10 @@ async fn run_periods(
             break;
         };
         let period = run.period();
+        if attempts.period.replace(period.start) != Some(period.start) {
+            attempts.count = 0;
+        }
+        attempts.count = attempts.count.saturating_add(1);
         if period.skipped > 0 {
             output.hint(format_args!(
                 "skipping {} periods that are too old for --catch-up",
@@ -89,12 +151,12 @@ async fn run_periods(
         }
         let start = period.start.duration_since(UNIX_EPOCH).unwrap_or_default();
         let environment = vec![
-            ("LOCKSTEP_LOCK", options.name.clone()),
+            ("LOCKSTEP_LOCK", options.schedule.name.clone()),
             ("LOCKSTEP_PERIOD_MS", start.as_millis().to_string()),
         ];
         let supervision = Supervision {
             terms: &options.supervised,
-            what: format!("job {:?}", options.name),
+            what: format!("job {:?}", options.schedule.name),
             session,
             token: run.token(),
             time_left: &|| run.time_left(),
@@ -110,11 +172,15 @@ async fn run_periods(
     Ok(exit::OK)
 }
 
+fn job(session: &Session, schedule: &JobSchedule) -> Job {
+    session
+        .job(&schedule.name, schedule.every)
+        .offset(schedule.offset)
+        .catch_up(schedule.catch_up)
+}
+
 async fn next_run(session: &Session, options: &JobOptions) -> Result<Option<JobRun>, Failure> {
-    let mut job = session
-        .job(&options.name, options.every)
-        .offset(options.offset)
-        .catch_up(options.catch_up);
+    let mut job = job(session, &options.schedule);
     if let Some(limit) = options.supervised.max_hold {
         job = job.max_hold(limit);
     }

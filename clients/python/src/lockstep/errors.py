@@ -66,7 +66,7 @@ class SessionLostError(LockstepError):
 
 
 class UnreachableError(LockstepError, ConnectionError):
-    """No node answered in time. Nothing was done, unless the error is an `UnknownOutcomeError` too."""
+    """No node answered in time, or the cluster was full. Nothing was done, unless it is also `UnknownOutcomeError`."""
 
 
 class UnknownOutcomeError(LockstepError):
@@ -171,6 +171,11 @@ def in_doubt(error: LockstepError, effect: str = "an earlier attempt may have ta
     vars(doubtful).update(vars(error), _is_transient=error.is_transient)
     doubtful.args = (f"{error}; {effect}",)
     return doubtful
+
+
+def cluster_full(error: RefusedError) -> UnreachableError | None:
+    """What to raise if time runs out after this refusal, if the refusal is for lack of memory or disk space."""
+    return UnreachableError(f"the cluster is full: {error}") if error.reason in ("DISK_LOW", "MEMORY_LOW") else None
 
 
 _KINDS: dict[str, type[RefusedError]] = {

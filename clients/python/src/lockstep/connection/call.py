@@ -12,7 +12,7 @@ from typing import Protocol
 from lockstep.connection import backoff, clock
 from lockstep.connection.attempts import Attempt, Attempts
 from lockstep.connection.wire import Method
-from lockstep.errors import LockstepError, RefusedError, UnreachableError, in_doubt
+from lockstep.errors import LockstepError, RefusedError, UnreachableError, cluster_full, in_doubt
 
 __all__ = ["ATTEMPTS_PER_ROUND", "Call", "CallOptions"]
 
@@ -66,6 +66,8 @@ class Call:
         """The last failure, if it came from a node that is well: another would say the same."""
         self._refusal: RefusedError | None = None
         """Why no further attempt begins."""
+        self._full: UnreachableError | None = None
+        """Set if the last refusal was for lack of room. A node that is silent or down does not hide that."""
         self._is_in_doubt = False
 
     async def run(self) -> Attempt:
@@ -92,7 +94,10 @@ class Call:
         """Begin an attempt, and wait until one is answered, or this one has failed or is overdue."""
         if self._attempts.open:
             self._options.on_doubt()
-        self._options.on_try()
+        try:
+            self._options.on_try()
+        except UnreachableError as error:
+            raise self._full or error from None
         left = self._deadline - clock.now()
         attempt = self._attempts.begin(address, left)
         answered = await self._listen(self._patience if self._patience < left else None, attempt)
@@ -122,7 +127,7 @@ class Call:
             if (ended := await self._attempts.next_ended(None)) is not None and self._accept(ended):
                 return ended
         message = f"no answer within {self._options.limit:g} s ({self._last}): does a majority of the nodes run?"
-        error: LockstepError = self._refusal or self._limited or UnreachableError(message)
+        error: LockstepError = self._refusal or self._limited or self._full or UnreachableError(message)
         raise in_doubt(error) if self._is_in_doubt and not self._method.only_reads else error
 
     def _accept(self, attempt: Attempt) -> bool:
@@ -153,6 +158,8 @@ class Call:
         if error.is_in_doubt:
             self._options.on_doubt()
         self._is_in_doubt |= error.is_in_doubt or (self._method.has_steps and error.reason not in _NOT_ADMITTED)
+        if error.reason:
+            self._full = cluster_full(error)
         if error.reason or not is_cut_short or self._last == _NOBODY:
             self._last = f"{address}: {error}"
         if error.reason in ("LIMIT_EXCEEDED", "UNAUTHENTICATED"):

@@ -37,8 +37,9 @@ _log = logging.getLogger("lockstep")
 
 # The cluster is asked at least this often, in seconds: its clock may be set, and timers stop during a suspend.
 _LONGEST_SLEEP = 60.0
-# A run that failed is tried again after so many seconds, or after a period if that is shorter.
+# A run that failed is tried again after so many seconds, and twice as many each time, but at most after a period.
 _RETRY_PAUSE = 5.0
+_LONGEST_RETRY_PAUSE = 300.0
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -117,7 +118,9 @@ class Job:
         self._session = session
         self._request = Request.locks([name], max_hold)
         self._schedule = {"period_ms": period_ms, "offset_ms": offset_ms, "catch_up": catch_up}
-        self._retry_pause = min(period_ms / 1000, _RETRY_PAUSE)
+        self._longest_pause = min(period_ms / 1000, _LONGEST_RETRY_PAUSE)
+        self._failed: tuple[datetime, float] | None = None
+        """The period that has failed last, and the pause after that."""
 
     async def due(self) -> Run | None:
         """The oldest period that is due, if any. It waits for a run of another process, which may yet fail."""
@@ -154,11 +157,18 @@ class Job:
         found = await self._poll(caller)
         return found if isinstance(found, Run) else None
 
+    def _pause_after(self, last: Run | None) -> float:
+        if last is None or last.is_completed:
+            return 0
+        pause = 2 * self._failed[1] if self._failed and self._failed[0] == last.start else _RETRY_PAUSE
+        self._failed = (last.start, min(pause, self._longest_pause))
+        return self._failed[1]
+
     async def _next_unless(
         self, stopped: Callable[[], Awaitable[object]], last: Run | None, caller: Owner
     ) -> Run | None:
         """The run after `last`; None once `stopped` has returned."""
-        coming = asyncio.create_task(self._next(0 if last is None or last.is_completed else self._retry_pause, caller))
+        coming = asyncio.create_task(self._next(self._pause_after(last), caller))
         stopping, run = asyncio.ensure_future(stopped()), None
         try:
             await asyncio.wait([coming, stopping], return_when=asyncio.FIRST_COMPLETED)
@@ -171,13 +181,13 @@ class Job:
                 coming.result().release_soon()
 
     async def _next(self, pause: float, caller: Owner) -> Run:
-        found: Run | float = pause
-        while not isinstance(found, Run):
+        while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(found, _LONGEST_SLEEP)):
+                async with asyncio.timeout(pause):
                     await self._session.closed.wait()
-            found = await self._poll(caller)
-        return found
+            if isinstance(found := await self._poll(caller), Run):
+                return found
+            pause = min(found, _LONGEST_SLEEP)
 
     async def _poll(self, caller: Owner) -> Run | float:
         """A run, or the seconds until the next one."""

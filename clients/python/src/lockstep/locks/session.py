@@ -15,7 +15,7 @@ from lockstep.connection import backoff, clock
 from lockstep.connection.link import Link, Priority, keep_linked
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import LOCKS, SESSIONS, Method, lock, sessions
-from lockstep.errors import RefusedError, SessionLostError, UnreachableError, in_doubt, refusal
+from lockstep.errors import RefusedError, SessionLostError, UnreachableError, cluster_full, in_doubt, refusal
 from lockstep.locks.keeper import Keeper
 from lockstep.locks.lease import Lease
 from lockstep.locks.operations import Operation, Operations
@@ -44,6 +44,8 @@ class SessionCore:
         self.nodes = nodes
         self._lease = Lease(ttl, opened)
         self._operations = Operations()
+        self._full: UnreachableError | None = None
+        """Set while the cluster refuses operations for lack of room."""
         self._room = asyncio.Semaphore(_MAX_IN_FLIGHT)
         self._nested_room, self._release_room = asyncio.Semaphore(_RESERVED), asyncio.Semaphore(_RESERVED)
         self._link: Link | None = None
@@ -88,7 +90,7 @@ class SessionCore:
         except TimeoutError as error:
             if isinstance(error, RefusedError):
                 raise
-            gave_up = UnreachableError(f"no answer within {patience:g} s: gave up")
+            gave_up = self._full or UnreachableError(f"no answer within {patience:g} s: gave up")
             raise in_doubt(gave_up, "the request may have been granted, and is withdrawn in the background") from None
 
     async def call(self, method: Method, **fields: Any) -> Any:
@@ -294,6 +296,8 @@ class SessionCore:
                     operation.answer.set_exception(in_doubt(error) if is_in_doubt else error)
             return
         self._finish(operation)
+        if operation.kind == "acquire":
+            self._full = None
         if not operation.answer.done():
             operation.answer.set_result(getattr(result, result.WhichOneof("result")))
         elif operation.kind == "acquire" and not operation.is_abandoned:
@@ -302,6 +306,7 @@ class SessionCore:
 
     def _retry(self, link: Link, operation: Operation, error: RefusedError) -> None:
         operation.failures += 1
+        self._full = cluster_full(error)
         is_lost = error.reason in ("NO_LEADER", "UNKNOWN_OUTCOME") and operation.failures % _FAILURES_BEFORE_DETOUR == 0
         if is_lost or error.reason == "SHUTTING_DOWN":
             # It may be cut off from the others, or is about to stop.
