@@ -1,5 +1,6 @@
 //! The protocols that a node serves, one folder each.
 
+mod buffered;
 pub mod grpc;
 pub mod http;
 pub mod peer;

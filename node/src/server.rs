@@ -113,7 +113,7 @@ async fn serve(
     let dialer = Dialer::new(config.dial.clone(), security.tls.clone());
     let lobby = Lobby::open(config.clone(), dialer.clone(), Arc::clone(&storage))?;
     let lobby = Arc::new(lobby.recovered_from(mark.map(|mark| mark.old)));
-    let entry = EntryPoint::new(Arc::clone(&lobby));
+    let entry = EntryPoint::new(Arc::clone(&lobby), Arc::new(Memory::new(config.memory)));
     let peer_server = PeerServer::new(
         Arc::clone(&lobby),
         entry.clone(),
@@ -320,7 +320,7 @@ async fn start(
     let directory = Arc::new(Directory::new(identity.node, identity.plan.clone()));
     let pace = Pace::new(config.snapshot_bytes_per_second);
     let peers = Peers::new(Arc::clone(&directory), dialer, pace, stop.clone());
-    let memory = Arc::new(Memory::new(config.memory));
+    let memory = Arc::clone(entry.memory());
     memory::fit_pages_to(directory.data_shards().count(), &memory);
     let cache = Arc::new(Cache::new(
         identity.node,
@@ -328,7 +328,7 @@ async fn start(
         config.timing.leader_lease(),
         config.cache_bytes,
     ));
-    let broker = Arc::new(Broker::new(&directory));
+    let broker = Arc::new(Broker::new(&directory, memory.buffers()));
     // Also without `redis_listen`: this node may lead a shard that clients of others write to.
     let interpreter = RedisInterpreter::new(Arc::clone(&broker));
     cache.programs.register(Arc::new(interpreter));

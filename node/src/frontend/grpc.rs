@@ -38,6 +38,7 @@ pub async fn serve(
     let for_anyone = Routes::new(health.max_decoding_message_size(MAX_OPEN_MESSAGE_BYTES))
         .add_service(v1.max_decoding_message_size(MAX_OPEN_MESSAGE_BYTES))
         .add_service(v1alpha.max_decoding_message_size(MAX_OPEN_MESSAGE_BYTES));
+    let listener = listener.within(services.entry.memory().buffers());
     let dispatcher = Dispatcher::new(Methods::of(&services)?, for_anyone.prepare(), services);
     let (incoming, stopped) = (transport::incoming(listener), stop.cancelled_owned());
     let serving = transport::server().serve_with_incoming_shutdown(dispatcher, incoming, stopped);

@@ -18,6 +18,7 @@ mod number;
 mod program;
 mod publish;
 mod reply;
+mod reply_room;
 mod request;
 mod script;
 mod session;
@@ -25,7 +26,7 @@ mod store;
 
 use std::sync::Arc;
 
-use tokio::{sync::Semaphore, task::JoinSet};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub use self::program::RedisInterpreter;
@@ -37,12 +38,12 @@ use crate::{net::transport::Acceptor, service::Services};
 /// # Errors
 /// Never: a connection that fails is closed.
 pub async fn serve(
-    mut acceptor: Acceptor,
+    acceptor: Acceptor,
     services: Services,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let (mut connections, services) = (JoinSet::new(), Arc::new(services));
-    let buffers = Arc::new(Semaphore::new(connection::MAX_NODE_BUFFER_BYTES));
+    let mut acceptor = acceptor.within(services.entry.memory().buffers());
     let (clients, drain) = (clients::Clients::new(), services.entry.drain());
     // Shared by the connections that have not been sent away.
     let mut dismissal = None::<CancellationToken>;
@@ -65,7 +66,7 @@ pub async fn serve(
         let client = clients.register(remote.address);
         let session = session::Session::new(Arc::clone(&services), remote, client);
         let dismissed = dismissal.get_or_insert_default().child_token();
-        let serving = connection::serve(stream, session, Arc::clone(&buffers), dismissed, running);
+        let serving = connection::serve(stream, session, dismissed, running);
         connections.spawn(Box::pin(serving));
     }
     drop(acceptor);

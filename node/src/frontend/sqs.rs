@@ -35,7 +35,6 @@ use axum::{
 };
 use lockstep_model::{ClusterId, ClusterVersion};
 use serde::Serialize;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -44,11 +43,15 @@ use self::{
     polls::Polls,
     request::{Action, Request},
 };
-use super::http::{gateway::host_check::HostCheck, unread};
+use super::{
+    buffered,
+    http::{gateway::host_check::HostCheck, unread},
+};
 use crate::{
     auth::{Caller, LARGE_ANSWER_BYTES, answer_dropped, charged},
     error::{fault::Fault, route_error::RouteError},
     net::transport::{Acceptor, origin::Remote},
+    process::memory::Buffers,
     service::{
         Services,
         queues::{entry::Queues, sqs::is_fifo},
@@ -56,11 +59,9 @@ use crate::{
     telemetry::metrics,
 };
 
-/// Bytes of all requests and large responses at once.
-const ROOM_BYTES: usize = 128 << 20;
-/// One caller gets so much of it.
-const SHARE_BYTES: usize = ROOM_BYTES / 4;
-/// What a request counts at least, so that there are at most 32,768.
+/// Bytes of one caller's requests and large responses at once.
+const SHARE_BYTES: usize = 32 << 20;
+/// What a request counts at least, which bounds their number.
 const MIN_REQUEST_BYTES: usize = 4 << 10;
 /// The one account that URLs and ARNs name.
 const ACCOUNT: &str = "000000000000";
@@ -68,7 +69,7 @@ const ACCOUNT: &str = "000000000000";
 struct Server {
     services: Services,
     host_check: HostCheck,
-    room: Arc<Semaphore>,
+    buffers: Buffers,
     polls: Polls,
     stop: CancellationToken,
 }
@@ -105,10 +106,12 @@ pub async fn serve(
     services: Services,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
+    let buffers = services.entry.memory().buffers();
+    let listener = listener.within(buffers.clone());
     let server = Server {
         host_check: HostCheck::new(services.entry.clone(), services.authorizer.clone()),
         services,
-        room: Arc::new(Semaphore::new(ROOM_BYTES)),
+        buffers,
         polls: Polls::default(),
         stop: stop.clone(),
     };
@@ -175,8 +178,14 @@ impl Server {
             .identify(remote, token.as_deref(), method)
             .await?;
         self.services.entry.admit_client(remote)?;
-        let _room = self.reserve(&caller, body::needed_bytes(&body))?;
-        let body = body::read(body).await?;
+        let length = body::needed_bytes(&body);
+        let _share = caller.hold_in_gateway(length.max(MIN_REQUEST_BYTES), SHARE_BYTES)?;
+        let mut room = buffered::admit(&self.buffers, length, MIN_REQUEST_BYTES).await?;
+        let body = buffered::arrive(&mut room, body::read(body)).await??;
+        room.set(
+            room.bytes()
+                .min(buffered::REQUEST_COPIES * body.len() + MIN_REQUEST_BYTES),
+        );
         let request = match exchange.action {
             Some(action) => Request::decode(action, &body)?,
             None => query::decode(&head.uri, &body)?,
@@ -201,8 +210,9 @@ impl Server {
             return Ok(reply.into());
         }
         // It takes room until its connection has taken it.
-        let room = self.reserve(&caller, reply.len());
-        Ok(charged(reply.into(), room.map_err(|_| answer_dropped())?).into())
+        let share = caller.hold_in_gateway(reply.len().min(SHARE_BYTES), SHARE_BYTES);
+        let reply = charged(reply.into(), share.map_err(|_| answer_dropped())?);
+        Ok(buffered::answer(&self.buffers, remote, reply)?.into())
     }
 
     /// Refuses at an older version even what would work there: a message could be received, and never deleted.
@@ -213,19 +223,6 @@ impl Server {
             return Err(RouteError::VersionTooLow { needed, present }.into());
         }
         Ok(router.directory().cluster)
-    }
-
-    /// Takes room for a request or a response, until the result is dropped.
-    fn reserve(&self, caller: &Caller, bytes: usize) -> Result<impl Send + use<>, Error> {
-        let bytes = bytes.clamp(MIN_REQUEST_BYTES, SHARE_BYTES);
-        let share = caller.hold_in_gateway(bytes, SHARE_BYTES)?;
-        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let room = Arc::clone(&self.room).try_acquire_many_owned(permits);
-        let words = "This node has too many requests under way: try again.";
-        Ok((
-            share,
-            room.map_err(|_| Kind::RequestThrottled.because(words))?,
-        ))
     }
 }
 

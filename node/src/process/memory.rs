@@ -11,6 +11,7 @@
 //! Invariant: a mark is left only when clearly less is used, or less for seconds, so that the node does not take on and
 //! refuse by quick turns.
 
+mod buffers;
 mod share;
 
 use std::{
@@ -27,6 +28,7 @@ use std::{
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+pub use self::buffers::{BufferCharge, Buffers, BuffersFull, ConsumerSlot};
 pub use self::share::Share;
 
 /// How often it is looked at: little is taken on in that time beside what is left above the mark.
@@ -84,6 +86,7 @@ pub struct Memory {
     low: AtomicBool,
     short: AtomicBool,
     tight: AtomicBool,
+    buffers: buffers::Pool,
 }
 
 impl Memory {
@@ -99,9 +102,16 @@ impl Memory {
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
             tight: AtomicBool::new(false),
+            buffers: buffers::Pool::default(),
         };
         memory.look();
         memory
+    }
+
+    /// The pool for clients' buffers.
+    #[must_use]
+    pub fn buffers(self: &Arc<Self>) -> Buffers {
+        Buffers(Arc::clone(self))
     }
 
     /// True while nothing is taken on that needs more.
@@ -351,6 +361,7 @@ mod tests {
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
             tight: AtomicBool::new(false),
+            buffers: buffers::Pool::default(),
         };
         let at = |used| {
             memory.learn(used);

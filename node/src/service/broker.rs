@@ -10,6 +10,7 @@ mod backlog;
 pub mod glob;
 pub mod link;
 mod mailbox;
+mod patterns;
 mod scope;
 mod scripts;
 mod state;
@@ -26,22 +27,26 @@ use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, Semaphore},
+    task::{spawn_blocking, yield_now},
     time::timeout,
 };
 
-use self::state::State;
 pub use self::{
-    mailbox::{Closed, Delivery, Mailbox},
+    mailbox::{Closed, Content, Delivery, Mailbox},
+    patterns::{Candidates, MAX_WORKER_STEPS},
     scope::{Databases, Scope, TenantId},
     scripts::{MAX_SOURCE_BYTES, Sha},
     subscriptions::{Kind, MAX_SUBSCRIPTION_BYTES, Topic},
 };
-use crate::net::directory::Directory;
+use self::{state::State, subscriptions::Matches};
+use crate::{net::directory::Directory, process::memory::Buffers};
 
 /// How long a client waits for a peer. Nobody waits for that peer again until it has caught up.
 const PEER_WAIT: Duration = Duration::from_secs(1);
 /// Events whose clients wait for the peers. Less than the backlog holds, so that load alone drops nothing.
 const MAX_AWAITED_BYTES: usize = backlog::MAX_BYTES / 2;
+/// Messages whose patterns are matched on threads of their own at once. More would starve the runtime's workers.
+const MAX_HEAVY_MATCHES: usize = 2;
 
 /// A message to publish.
 #[derive(Clone, Debug)]
@@ -60,19 +65,28 @@ pub struct Broker {
     /// Wakes the clients that wait for peers.
     progress: Notify,
     room: Semaphore,
+    heavy_matches: Semaphore,
+    buffers: Buffers,
 }
 
 impl Broker {
     /// One without subscribers and scripts.
     #[must_use]
-    pub fn new(directory: &Directory) -> Self {
+    pub fn new(directory: &Directory, buffers: Buffers) -> Self {
         let nodes = directory.nodes().into_iter().map(|record| record.node);
         Self {
-            state: Mutex::new(State::new(directory.me, nodes)),
+            state: Mutex::new(State::new(directory.me, nodes, buffers.clone())),
             work: Notify::new(),
             progress: Notify::new(),
             room: Semaphore::new(MAX_AWAITED_BYTES),
+            heavy_matches: Semaphore::new(MAX_HEAVY_MATCHES),
+            buffers,
         }
+    }
+
+    /// The pool that its mailboxes are charged to.
+    pub const fn buffers(&self) -> &Buffers {
+        &self.buffers
     }
 
     /// Returns once the messages are in their subscribers' mailboxes, on every node that answers.
@@ -112,13 +126,50 @@ impl Broker {
         self.work.notify_waiters();
     }
 
-    /// How many subscriptions in the cluster a message would reach.
-    pub fn receivers(&self, from: Scope, channel: &Topic) -> u64 {
-        let state = self.state.lock();
-        state
-            .counts()
-            .map(|counts| counts.receivers(from, channel))
-            .sum()
+    /// How many subscriptions in the cluster a message would reach: those to its channel, and those to each pattern
+    /// that may match.
+    pub fn receivers(&self, from: Scope, channel: &Topic) -> (u64, Candidates<u64>) {
+        let (state, mut patterns) = (self.state.lock(), Candidates::new(channel));
+        let counts = state.counts();
+        let exact = counts
+            .map(|counts| counts.receivers(from, channel, &mut patterns))
+            .sum();
+        (exact, patterns)
+    }
+
+    /// Finds this node's patterns that match the messages among the events. It holds neither the lock nor a worker for long.
+    async fn matches(&self, events: Vec<&Event>) -> Matches {
+        let (mut matches, mut steps) = (Matches::new(), 0);
+        for event in events {
+            let Event::Message(pb::BrokerMessage {
+                topic: Some(topic), ..
+            }) = event
+            else {
+                continue;
+            };
+            if topic.is_sharded || matches.contains_key(&topic.name) {
+                continue;
+            }
+            let candidates = self.state.lock().subscriptions.candidates(&topic.name);
+            let cost = candidates.steps();
+            let find = move || candidates.matching().map(|(name, ())| name).collect();
+            let found: Vec<Bytes> = if cost == 0 {
+                continue;
+            } else if cost > MAX_WORKER_STEPS {
+                let _turn = self.heavy_matches.acquire().await;
+                // It fails only when the runtime stops.
+                spawn_blocking(find).await.unwrap_or_default()
+            } else {
+                steps += cost;
+                find()
+            };
+            matches.insert(topic.name.clone(), found);
+            if steps > MAX_WORKER_STEPS {
+                steps = 0;
+                yield_now().await;
+            }
+        }
+        matches
     }
 
     /// How many connections that the viewer sees have subscribed to exactly this, in the cluster.
@@ -187,10 +238,11 @@ impl Broker {
             .room
             .acquire_many(u32::try_from(bytes).unwrap_or_default())
             .await;
+        let matches = self.matches(events.iter().collect()).await;
         for event in events {
             let mut state = self.state.lock();
             let me = state.me;
-            state.apply(me, &event, Instant::now());
+            state.apply(me, &event, Instant::now(), &matches);
             state.append(event);
         }
         self.work.notify_waiters();

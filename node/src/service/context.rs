@@ -62,6 +62,7 @@ impl Deref for NodeContext {
 #[derive(Clone)]
 pub struct EntryPoint {
     lobby: Arc<Lobby>,
+    memory: Arc<Memory>,
     context: Arc<OnceLock<Arc<NodeContext>>>,
     connected: Arc<Connected>,
     drain: Drain,
@@ -70,9 +71,10 @@ pub struct EntryPoint {
 impl EntryPoint {
     /// Closed until [`EntryPoint::open`].
     #[must_use]
-    pub fn new(lobby: Arc<Lobby>) -> Self {
+    pub fn new(lobby: Arc<Lobby>, memory: Arc<Memory>) -> Self {
         Self {
             lobby,
+            memory,
             context: Arc::default(),
             connected: Arc::default(),
             drain: Drain::default(),
@@ -172,6 +174,12 @@ impl EntryPoint {
     pub fn resources(&self) -> Option<NodeResources> {
         let context = self.context.get()?;
         Some(status::resources(&context.memory, &context.storage.space()))
+    }
+
+    /// The node's memory, which clients use before there is a cluster.
+    #[must_use]
+    pub const fn memory(&self) -> &Arc<Memory> {
+        &self.memory
     }
 
     /// The clients that consume queues through this node.

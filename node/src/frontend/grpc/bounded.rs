@@ -18,6 +18,8 @@ use tonic::{Status, body::Body};
 use crate::{
     auth::{Caller, Charge, Declaration},
     error::fault::Fault,
+    frontend::buffered::REQUEST_COPIES,
+    process::memory::BufferCharge,
 };
 
 /// Before each message: whether it is compressed, and its length.
@@ -26,6 +28,9 @@ const HEAD_BYTES: usize = 5;
 const MAX_ITEMS: usize = 131_072;
 /// An item takes two bytes at least, so a message of this length cannot have too many.
 const HARMLESS_BYTES: usize = 2 * MAX_ITEMS;
+
+/// Shorter messages are not charged to the node's pool, so those of sessions and locks are never refused for it.
+const UNCHARGED_BYTES: usize = 32 << 10;
 
 /// A call's body.
 pub(super) struct Bounded {
@@ -36,6 +41,8 @@ pub(super) struct Bounded {
     payer: Option<Caller>,
     /// Of the message that is arriving.
     charge: Option<Charge>,
+    /// The same in the node's pool. A message cannot wait for room, because it would hold up its whole connection.
+    room: BufferCharge,
     has_begun: bool,
     state: State,
 }
@@ -69,6 +76,7 @@ impl Bounded {
         kind: MessageDescriptor,
         declaration: &'static Declaration,
         payer: Option<Caller>,
+        room: BufferCharge,
     ) -> Self {
         Self {
             inner,
@@ -76,6 +84,7 @@ impl Bounded {
             declaration,
             payer,
             charge: None,
+            room,
             has_begun: false,
             state: State::START,
         }
@@ -100,7 +109,7 @@ impl Bounded {
                     data.advance(passed);
                     *left -= passed;
                     if *left == 0 {
-                        (self.state, self.charge) = (State::START, None);
+                        self.end();
                     }
                 }
                 State::Copying { message, length } => {
@@ -109,12 +118,17 @@ impl Bounded {
                     data = rest;
                     if message.len() == *length {
                         check(&self.kind, message)?;
-                        (self.state, self.charge) = (State::START, None);
+                        self.end();
                     }
                 }
             }
         }
         Ok(())
+    }
+
+    fn end(&mut self) {
+        (self.state, self.charge) = (State::START, None);
+        self.room.set(0);
     }
 
     fn begin(&mut self, flag: u8, length: usize) -> Result<State, Fault> {
@@ -136,6 +150,9 @@ impl Bounded {
             }
             Some(payer) if length > HARMLESS_BYTES => self.charge = payer.hold_arriving(length)?,
             Some(_) | None => {}
+        }
+        if length > UNCHARGED_BYTES && self.declaration.is_paced {
+            self.room.grow_now(REQUEST_COPIES * length)?;
         }
         if length <= HARMLESS_BYTES {
             return Ok(State::Passing { left: length });
@@ -200,11 +217,13 @@ impl http_body::Body for Bounded {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use lockstep_proto::queue::v1::{Message, PublishRequest};
     use prost::Message as _;
 
     use super::*;
-    use crate::service::queues::entry::Queues;
+    use crate::{process::memory::Memory, service::queues::entry::Queues};
 
     /// Sends an empty message, a small one and this one, in parts of that size.
     fn passes(request: &PublishRequest, part: usize) -> bool {
@@ -223,7 +242,8 @@ mod tests {
             ..Queues::Publish.declaration
         };
         let kind = PUBLISH.descriptor().unwrap().input();
-        let mut body = Bounded::new(Body::empty(), kind, &PUBLISH, None);
+        let room = Arc::new(Memory::new(None)).buffers().passive_charge();
+        let mut body = Bounded::new(Body::empty(), kind, &PUBLISH, None, room);
         wire.chunks(part).all(|part| body.take(part).is_ok())
     }
 

@@ -27,6 +27,7 @@ use super::{
 use crate::{
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
+    process::memory::Buffers,
     service::{Services, context::is_administrative},
     telemetry::{metrics, traces::Span},
 };
@@ -39,6 +40,9 @@ const MAX_DISCARDED_BYTES: usize = 1 << 20;
 /// How long its refusal waits for that: clients send head and message together.
 const DISCARD_LIMIT: Duration = Duration::from_secs(1);
 
+/// The one stream that takes much more memory than its call.
+const CONSUME: &str = "Consume";
+
 /// The service of the client port. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Dispatcher(Arc<Shared>);
@@ -48,6 +52,7 @@ struct Shared {
     /// Health and reflection. It also refuses what does not exist.
     for_anyone: Routes,
     services: Services,
+    buffers: Buffers,
     running: AtomicUsize,
 }
 
@@ -56,6 +61,7 @@ impl Dispatcher {
         Self(Arc::new(Shared {
             methods,
             for_anyone,
+            buffers: services.entry.memory().buffers(),
             services,
             running: AtomicUsize::new(0),
         }))
@@ -134,8 +140,11 @@ impl Shared {
                 return Err(fault);
             }
         };
+        let consumer = (declaration.method == CONSUME).then(|| self.buffers.admit_consumer());
+        let consumer = consumer.transpose()?;
         let payer = authorizer.authenticates().then(|| caller.clone());
-        let body = Bounded::new(body, method.request.clone(), declaration, payer.clone());
+        let (kind, room) = (method.request.clone(), self.buffers.passive_charge());
+        let body = Bounded::new(body, kind, declaration, payer.clone(), room);
         let (began, span) = (
             Instant::now(),
             Span::of_call(declaration.path, &head.headers),
@@ -147,14 +156,18 @@ impl Shared {
             span.fail(code.description());
             tracing::debug!(method = declaration.path, ?code, "call refused");
         }
-        if payer.is_none() {
+        if payer.is_none() && !declaration.is_paced {
             return Ok(response);
         }
         Ok(response.map(|inner| {
             Body::new(Unsent {
                 inner,
                 payer: payer.filter(|_| declaration.is_paced),
+                pool: declaration
+                    .is_paced
+                    .then(|| (self.buffers.clone(), remote.clone())),
                 _call: open,
+                _consumer: consumer,
             })
         }))
     }

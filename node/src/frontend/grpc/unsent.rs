@@ -1,4 +1,4 @@
-//! Large answers, charged to their caller until the connection has taken them.
+//! Large answers, charged to their caller and to the node until the connection has taken them.
 //!
 //! Invariant: a caller that asks for much and reads nothing pins its limit of bytes in flight at most, and a small answer
 //! for each call that it may have open.
@@ -13,15 +13,37 @@ use http::HeaderMap;
 use http_body::Frame;
 use tonic::{Status, body::Body};
 
-use crate::auth::{Caller, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged};
+use crate::{
+    auth::{Caller, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
+    error::fault::Fault,
+    frontend::buffered,
+    net::transport::origin::Remote,
+    process::memory::{Buffers, ConsumerSlot},
+};
 
 /// The answers of a call.
 pub(super) struct Unsent {
     pub(super) inner: Body,
     /// None if no answer may be dropped: a caller at its limit still hears of its sessions.
     pub(super) payer: Option<Caller>,
+    /// None in the same case.
+    pub(super) pool: Option<(Buffers, Remote)>,
     /// A call or a stream counts until its answer has gone.
     pub(super) _call: Option<Charge>,
+    pub(super) _consumer: Option<ConsumerSlot>,
+}
+
+impl Unsent {
+    fn charge(&self, mut answer: Bytes) -> Result<Bytes, Fault> {
+        if let Some(payer) = &self.payer {
+            let charge = payer.hold_unsent(answer.len())?;
+            answer = charged(answer, charge);
+        }
+        match &self.pool {
+            Some((buffers, remote)) => buffered::answer(buffers, remote, answer),
+            None => Ok(answer),
+        }
+    }
 }
 
 impl http_body::Body for Unsent {
@@ -36,13 +58,11 @@ impl http_body::Body for Unsent {
             Some(Ok(frame)) => frame,
             other => return Poll::Ready(other),
         };
-        let length = frame.data_ref().map_or(0, Bytes::len);
-        let payer = self.payer.as_ref();
-        let Some(payer) = payer.filter(|_| length >= LARGE_ANSWER_BYTES) else {
+        let Some(answer) = frame.data_ref().filter(|it| it.len() >= LARGE_ANSWER_BYTES) else {
             return Poll::Ready(Some(Ok(frame)));
         };
-        Poll::Ready(Some(match payer.hold_unsent(length) {
-            Ok(charge) => Ok(frame.map_data(|answer| charged(answer, charge))),
+        Poll::Ready(Some(match self.charge(answer.clone()) {
+            Ok(answer) => Ok(Frame::data(answer)),
             Err(_) => {
                 self.inner = Body::empty();
                 let mut trailers = HeaderMap::new();
@@ -72,7 +92,9 @@ mod tests {
                 .into_http::<Body>()
                 .into_body(),
             payer: None,
+            pool: None,
             _call: None,
+            _consumer: None,
         };
         assert!(http_body::Body::is_end_stream(&refusal));
     }
@@ -89,7 +111,9 @@ mod tests {
             let mut body = Unsent {
                 inner: Body::new(Full::new(Bytes::from(vec![0; bytes]))),
                 payer: Some(greedy.clone()),
+                pool: None,
                 _call: None,
+                _consumer: None,
             };
             body.frame().await.unwrap().unwrap()
         };

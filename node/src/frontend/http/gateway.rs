@@ -21,10 +21,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{any, get, post},
 };
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
-};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -33,19 +30,19 @@ use self::{encoding::Encoding, host_check::HostCheck, refusal::Refusal};
 use crate::{
     auth::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
     error::{fault::Fault, reason::Reason},
+    frontend::buffered::{self, REQUEST_COPIES},
     net::transport::origin::Remote,
+    process::memory::Buffers,
     service::context::{EntryPoint, is_administrative},
 };
 
 /// Largest request: two of the largest messages, in base64. Larger values need gRPC.
 const MAX_REQUEST_BYTES: usize = 3 << 20;
-/// Bytes of all requests and large answers at once.
-const ROOM_BYTES: usize = 128 << 20;
-/// One caller gets so much of it.
-const SHARE_BYTES: usize = ROOM_BYTES / 4;
+/// Bytes of one caller's requests and large answers at once.
+const SHARE_BYTES: usize = 32 << 20;
 /// How long a body may take to arrive.
 const BODY_LIMIT: Duration = Duration::from_secs(10);
-/// What a request counts at least, so there are at most 8,192.
+/// What a request counts at least, which bounds their number.
 const MIN_REQUEST_BYTES: usize = 16 << 10;
 /// Longest call, waits included: proxies give up after a minute.
 const MAX_WAIT: Duration = Duration::from_secs(55);
@@ -54,17 +51,13 @@ struct Gateway {
     entry: EntryPoint,
     calls: Arc<Calls>,
     authorizer: Authorizer,
-    room: Arc<Semaphore>,
+    buffers: Buffers,
     stop: CancellationToken,
 }
 
 impl Gateway {
-    /// Takes room for a request or an answer, until the result is dropped.
-    async fn reserve(
-        &self,
-        head: &Parts,
-        bytes: usize,
-    ) -> Result<(Option<Charge>, OwnedSemaphorePermit), Fault> {
+    /// Takes a part of the caller's share for a request or an answer, until the result is dropped.
+    async fn reserve(&self, head: &Parts, bytes: usize) -> Result<Option<Charge>, Fault> {
         let (bytes, remote) = (
             bytes.clamp(MIN_REQUEST_BYTES, SHARE_BYTES),
             Remote::of(&head.extensions),
@@ -72,16 +65,7 @@ impl Gateway {
         let identifying = self
             .authorizer
             .identify_bearer(&remote, &head.headers, "Gateway");
-        let share = identifying.await?.hold_in_gateway(bytes, SHARE_BYTES)?;
-        let room =
-            Arc::clone(&self.room).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
-        let full = |_| {
-            Fault::unavailable(
-                Reason::Overloaded,
-                "the gateway has too many calls under way: try again",
-            )
-        };
-        Ok((share, room.map_err(full)?))
+        identifying.await?.hold_in_gateway(bytes, SHARE_BYTES)
     }
 
     /// A large answer takes room until its connection has taken it.
@@ -89,9 +73,10 @@ impl Gateway {
         if answer.len() < LARGE_ANSWER_BYTES {
             return Ok(json(answer));
         }
-        let room = self.reserve(head, answer.len()).await;
-        let room = room.map_err(|_| answer_dropped())?;
-        Ok(json(charged(answer.into(), room)))
+        let share = self.reserve(head, answer.len()).await;
+        let answer = charged(answer.into(), share.map_err(|_| answer_dropped())?);
+        let remote = Remote::of(&head.extensions);
+        Ok(json(buffered::answer(&self.buffers, &remote, answer)?))
     }
 }
 
@@ -105,7 +90,7 @@ pub fn routes(
     let host_check = HostCheck::new(entry.clone(), authorizer.clone());
     let methods = calls.methods();
     let described = bytes::Bytes::from(openapi::describe(&methods).to_string());
-    let room = Arc::new(Semaphore::new(ROOM_BYTES));
+    let buffers = entry.memory().buffers();
     Routes::new()
         .route("/openapi.json", get(move || async { json(described) }))
         .route(
@@ -117,7 +102,7 @@ pub fn routes(
             entry,
             calls,
             authorizer,
-            room,
+            buffers,
             stop,
         }))
         .route_layer(from_fn_with_state(host_check, host_check::guard))
@@ -137,15 +122,16 @@ async fn call(
         .exact()
         .filter(|_| encoding == Encoding::Identity)
         .and_then(|length| usize::try_from(length).ok());
-    let room = gateway
-        .reserve(&head, length.unwrap_or(usize::MAX).min(MAX_REQUEST_BYTES))
-        .await?;
+    let most = length.unwrap_or(usize::MAX).min(MAX_REQUEST_BYTES);
+    let share = gateway.reserve(&head, most).await?;
     let service = format!("lockstep.{service}");
     if !is_administrative(&service) {
         gateway.entry.admit_client(&Remote::of(&head.extensions))?;
     }
     let answering = async {
-        let message = timeout(BODY_LIMIT, to_bytes(body, MAX_REQUEST_BYTES)).await;
+        let mut room = buffered::admit(&gateway.buffers, most, MIN_REQUEST_BYTES).await?;
+        let reading = timeout(BODY_LIMIT, to_bytes(body, MAX_REQUEST_BYTES));
+        let message = buffered::arrive(&mut room, reading).await?;
         let message = message.ok().and_then(Result::ok).ok_or_else(|| {
             Fault::invalid(
                 "body",
@@ -155,10 +141,11 @@ async fn call(
             )
         })?;
         let message = encoding.decode(message)?;
-        let _room = if length.is_some() {
-            room
+        let _share = if length.is_some() {
+            share
         } else {
-            drop(room);
+            drop(share);
+            room.set(MIN_REQUEST_BYTES.max(REQUEST_COPIES * message.len()));
             gateway.reserve(&head, message.len()).await?
         };
         gateway.calls.call(&service, &method, &message, &head).await

@@ -2,11 +2,18 @@
 //!
 //! Invariants: every step gets exactly one reply, in order. Steps run again only if they surely had no effect.
 
-use std::time::Instant;
+use std::{
+    ops::RangeInclusive,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use lockstep_model::cache::id::MAX_KEY_BYTES;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::{
+    sync::Semaphore,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 
 use super::{
     fault::may_be_of_a_neighbor,
@@ -14,11 +21,12 @@ use super::{
     program::{self, Call, Finished, Step},
     publish::Publisher,
     reply::{Error, Protocol, Reply},
+    reply_room::{NO_ROOM, ReplyRoom},
 };
 use crate::{
     auth::Charge,
     error::{fault::Fault, reason::Reason},
-    process::clock,
+    process::{clock, memory::BufferCharge},
     service::cache::program::{Database, Entry, Program, Thread, View},
     telemetry::metrics,
 };
@@ -35,8 +43,19 @@ const MAX_BYTES: usize = 1 << 20;
 const MAX_DISCOVERIES: usize = 16;
 /// Heavy reads that run at once on a node, each on a thread of its own. More would starve the runtime's workers.
 const MAX_HEAVY_READS: usize = 2;
+/// How long a command waits for room in the node's buffers.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);
+/// For how long a read is repeated while the cache is overloaded.
+const MAX_BUSY: Duration = Duration::from_secs(10);
+/// The pauses before that, and before a program is sent again to a leader that had no room for its reply.
+const PAUSES: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_secs(1);
+/// Larger programs take turns. Ordinary pipelines are smaller.
+const MAX_LIGHT_BYTES: usize = 64 << 10;
+/// Their bytes that are under way at once: half of what may wait for the homes, where more would be refused.
+const MAX_UNDER_WAY_BYTES: usize = 32 << 20;
 
 static HEAVY_READS: Semaphore = Semaphore::const_new(MAX_HEAVY_READS);
+static UNDER_WAY: Semaphore = Semaphore::const_new(MAX_UNDER_WAY_BYTES);
 
 /// How much of a batch some commands take.
 #[derive(Clone, Copy, Debug, Default)]
@@ -103,7 +122,7 @@ impl Batch {
         self.parts.is_empty() && self.bytes() < MAX_BYTES
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.size.bytes + self.tails.last().map_or(0, Vec::len)
     }
 
@@ -207,38 +226,89 @@ fn calls(steps: &[Step]) -> impl Iterator<Item = &Call> {
     steps.iter().flat_map(Step::calls)
 }
 
+/// The connection's charge, of which the first `base` bytes are not for replies.
+struct Payer<'a> {
+    charge: &'a mut BufferCharge,
+    base: usize,
+}
+
 /// Runs steps that write nothing on this node: at once, or on another thread if they turn out to be heavy.
 async fn read(
     steps: &[Step],
     mut view: View,
     protocol: Protocol,
     publisher: Option<&Publisher>,
+    payer: &mut Payer<'_>,
 ) -> Result<Finished, Failure> {
-    if let Some(finished) = program::run(
-        steps,
-        &mut view,
-        protocol,
-        None,
-        publisher.cloned(),
-        Thread::Worker,
-    ) {
+    let (base, publisher) = (payer.base, publisher.cloned());
+    let run = move |steps: &[Step], view: &mut View, charge: &mut BufferCharge, thread| {
+        let room = ReplyRoom::of_connection(charge, base);
+        program::run(steps, view, protocol, None, publisher.clone(), room, thread)
+    };
+    if let Some(finished) = run(steps, &mut view, payer.charge, Thread::Worker) {
         return Ok(finished);
     }
     let permit = HEAVY_READS.acquire().await;
-    let (steps, publisher) = (steps.to_vec(), publisher.cloned());
+    let (steps, mut charge) = (steps.to_vec(), payer.charge.take());
     let finished = spawn_blocking(move || {
         let _permit = permit;
-        program::run(
-            &steps,
-            &mut view,
-            protocol,
-            None,
-            publisher,
-            Thread::Blocking,
+        (
+            run(&steps, &mut view, &mut charge, Thread::Blocking),
+            charge,
         )
     });
     let failed = || Failure::Other(Error::new("the read was interrupted: try again"));
-    finished.await.ok().flatten().ok_or_else(failed)
+    let (finished, charge) = finished.await.map_err(|_| failed())?;
+    *payer.charge = charge;
+    finished.ok_or_else(failed)
+}
+
+/// Runs steps on the node that leads their shard.
+async fn send(
+    steps: &[Step],
+    database: &Database,
+    keys: Vec<Bytes>,
+    protocol: Protocol,
+    publisher: Option<&Publisher>,
+) -> Result<Finished, Failure> {
+    let bytes: usize = calls(steps).map(|call| bytes_of(&call.request)).sum();
+    let mut _turn = None;
+    if bytes > MAX_LIGHT_BYTES {
+        let permits = u32::try_from(bytes.min(MAX_UNDER_WAY_BYTES)).unwrap_or_default();
+        let turn = timeout(MAX_WAIT, UNDER_WAY.acquire_many(permits)).await;
+        _turn = turn.map_err(|_| Failure::Other(NO_ROOM))?.ok();
+    }
+    let program = Program {
+        keys,
+        code: program::encode(steps, protocol, publisher.map(|it| it.scope)),
+        may_block: calls(steps).any(|call| call.command.uses_lua()),
+        only_reads: !calls(steps).any(|call| call.command.writes()),
+    };
+    Finished::decode(database.run(program).await?).ok_or_else(|| {
+        Failure::TooMuch(Error::new(
+            "the shard's leader runs a release that lacks this command: finish the upgrade",
+        ))
+    })
+}
+
+/// Reads keys, and tries again while the values that other clients are reading fill the node's lines.
+async fn load(database: &Database, keys: &[Bytes]) -> Result<View, Fault> {
+    let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+    let (began, mut pause) = (Instant::now(), *PAUSES.start());
+    loop {
+        match database.read(&keys).await {
+            Err(busy) if busy.reason == Reason::Overloaded && began.elapsed() < MAX_BUSY => {
+                back_off(&mut pause).await;
+            }
+            view => return view,
+        }
+    }
+}
+
+async fn back_off(pause: &mut Duration) {
+    // At random, or all that were refused together would come back together.
+    sleep(pause.mul_f64(rand::random_range(0.5..1.0))).await;
+    *pause = (2 * *pause).min(*PAUSES.end());
 }
 
 /// Adds the keys that a leader asks for to sorted `keys`.
@@ -268,38 +338,27 @@ pub(super) async fn run(
     database: Option<&Database>,
     protocol: Protocol,
     publisher: Option<&Publisher>,
+    charge: &mut BufferCharge,
 ) -> Result<Vec<u8>, Failure> {
-    let began = Instant::now();
-    let may_block = calls(steps).any(|call| call.command.uses_lua());
+    let (began, base) = (Instant::now(), charge.bytes());
+    let mut payer = Payer { charge, base };
     let mut keys: Vec<Bytes> = steps.iter().flat_map(Step::keys).cloned().collect();
     // A line may show an absent key with a higher version than the home showed to `WATCH`.
     let has_watches = steps.iter().any(|step| !step.watched().is_empty());
     let is_read = keys.len() <= MAX_KEYS
         && !has_watches
         && !calls(steps).any(|call| call.command.needs_leader());
-    for _ in 0..=MAX_DISCOVERIES {
+    let (mut discoveries, mut pause) = (0, *PAUSES.start());
+    while discoveries <= MAX_DISCOVERIES {
         keys.sort_unstable();
         keys.dedup();
         let finished = match database {
-            None => read(steps, empty_view(&keys), protocol, publisher).await?,
+            None => read(steps, empty_view(&keys), protocol, publisher, &mut payer).await?,
             Some(database) if is_read => {
-                let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-                read(steps, database.read(&keys).await?, protocol, publisher).await?
+                let view = load(database, &keys).await?;
+                read(steps, view, protocol, publisher, &mut payer).await?
             }
-            Some(database) => {
-                let program = Program {
-                    keys: keys.clone(),
-                    code: program::encode(steps, protocol, publisher.map(|it| it.scope)),
-                    may_block,
-                    only_reads: !calls(steps).any(|call| call.command.writes()),
-                };
-                let unknown = || {
-                    Failure::TooMuch(Error::new(
-                        "the shard's leader runs a release that lacks this command: finish the upgrade",
-                    ))
-                };
-                Finished::decode(database.run(program).await?).ok_or_else(unknown)?
-            }
+            Some(database) => send(steps, database, keys.clone(), protocol, publisher).await?,
         };
         match finished {
             Finished::Replies(replies, messages) => {
@@ -313,8 +372,25 @@ pub(super) async fn run(
                     .ran(is_read || database.is_none(), began.elapsed());
                 return Ok(replies);
             }
-            Finished::TooLarge(error) => return Err(Failure::TooMuch(error)),
-            Finished::Needs(more) => declare(&mut keys, more)?,
+            Finished::TooLarge(error) if error != NO_ROOM || steps.len() > 1 => {
+                payer.charge.set(base);
+                return Err(Failure::TooMuch(error));
+            }
+            Finished::TooLarge(error) => {
+                let patience = MAX_WAIT.checked_sub(began.elapsed());
+                let patience = patience.ok_or(Failure::Other(error))?;
+                if is_read || database.is_none() {
+                    let wanted = payer.charge.next_attempt();
+                    let waited = Box::pin(payer.charge.wait(base, wanted, patience)).await;
+                    waited.map_err(Fault::from)?;
+                } else {
+                    back_off(&mut pause).await;
+                }
+            }
+            Finished::Needs(more) => {
+                discoveries += 1;
+                declare(&mut keys, more)?;
+            }
         }
     }
     Err(Failure::TooMuch(Error::new(

@@ -2,38 +2,45 @@
 //!
 //! Invariants: no command runs while earlier replies wait for the client, so replies cannot pile up. Input is still
 //! read meanwhile, because many clients send a whole pipeline before they read. What a connection buffers counts
-//! against its caller's limit and the node's. A connection that the node ends first gets the replies of all commands that
+//! against its caller's limit and the node's pool. A connection that the node ends first gets the replies of all commands that
 //! have begun, and begins no others.
 
 mod blocked;
+mod input;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, time::Duration};
 
 use bytes::BytesMut;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split},
-    sync::{OwnedSemaphorePermit, Semaphore},
+    io::{AsyncWriteExt as _, ReadHalf, WriteHalf, split},
     time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
+use self::input::receive;
 use super::{
+    batch::MAX_WAIT,
     reply::Error,
     request::{Limits, Parser},
     session::Session,
 };
-use crate::{auth::Charge, net::transport::Connection};
+use crate::{
+    auth::Charge, error::fault::Fault, frontend::buffered::REQUEST_COPIES,
+    net::transport::Connection,
+};
 
-/// What all connections may buffer beyond their [`FREE_BYTES`].
-pub(super) const MAX_NODE_BUFFER_BYTES: usize = 512 << 20;
-/// What a connection may buffer without being counted.
-const FREE_BYTES: usize = 128 << 10;
+/// What a connection may buffer without a charge to the node's pool.
+const FREE_BYTES: usize = 16 << 10;
+/// Its charge grows in such steps.
+const STEP_BYTES: usize = 16 << 10;
+/// What it may buffer without a charge to its caller. A larger argument gets a buffer of its own.
+const LARGE_BYTES: usize = 128 << 10;
+/// Room for replies that an idle connection keeps.
+const KEPT_BYTES: usize = 512;
 /// Commands that a client may send ahead while it reads no replies.
 const MAX_AHEAD_BYTES: usize = 64 << 20;
 /// Replies that are written before more commands run.
 const WRITE_BYTES: usize = 64 << 10;
-/// Room for one read.
-const READ_BYTES: usize = 16 << 10;
 /// How long a client may neither read its replies nor send.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same once no more may be read from it: it probably waits for us, as we do for it.
@@ -57,8 +64,10 @@ struct Link {
     input: BytesMut,
     parser: Parser,
     session: Session,
-    node_buffers: Arc<Semaphore>,
-    held: Option<(OwnedSemaphorePermit, Option<Charge>)>,
+    /// Against the caller's limit.
+    held: Option<Charge>,
+    /// The input may be the rest of a large buffer.
+    was_large: bool,
     stop: CancellationToken,
 }
 
@@ -66,7 +75,6 @@ struct Link {
 pub(super) async fn serve(
     mut stream: Connection,
     session: Session,
-    node_buffers: Arc<Semaphore>,
     stop: CancellationToken,
     running: TaskTrackerToken,
 ) {
@@ -78,8 +86,8 @@ pub(super) async fn serve(
         input: BytesMut::new(),
         parser: Parser::default(),
         session,
-        node_buffers,
         held: None,
+        was_large: false,
         stop: stop.clone(),
     };
     let overdue = async {
@@ -99,23 +107,20 @@ pub(super) async fn serve(
     }
 }
 
-/// Reads more input. False at its end. Cancel safe.
-async fn receive(reader: &mut ReadHalf<Connection>, input: &mut BytesMut) -> io::Result<bool> {
-    if input.capacity() - input.len() < READ_BYTES / 4 {
-        input.reserve(READ_BYTES);
-    }
-    Ok(reader.read_buf(input).await? > 0)
+/// Why a slow client is disconnected.
+fn too_slow() -> io::Error {
+    io::Error::other("the client is slow, and others lack the room that its buffers take")
 }
 
 impl Link {
     async fn converse(&mut self) -> io::Result<()> {
-        self.session.begin().await;
+        Box::pin(self.session.begin()).await;
         loop {
             let needs_input = self.execute().await;
             if self.session.is_refusing() {
                 Box::pin(self.refuse_pipeline()).await?;
             }
-            self.session.take_pushes();
+            self.session.take_pushes().await;
             let has_read = self.send().await?;
             if self.session.is_closing || self.stop.is_cancelled() {
                 return Ok(());
@@ -124,17 +129,38 @@ impl Link {
                 self.session.close_with(error);
             } else if let Some(blocked) = self.session.blocked.take() {
                 Box::pin(self.block(*blocked)).await?;
-            } else if needs_input && !has_read {
-                tokio::select! {
-                    biased;
-                    () = self.stop.cancelled() => return Ok(()),
-                    read = receive(&mut self.reader, &mut self.input) => if !read? {
-                        return Ok(());
-                    },
-                    () = self.session.subscriptions.ready() => {}
-                }
+            } else if needs_input && !has_read && !self.wait_for_work().await? {
+                return Ok(());
             }
         }
+    }
+
+    /// Waits for room for the command that is arriving, then for input or a message. False if the connection is over.
+    async fn wait_for_work(&mut self) -> io::Result<bool> {
+        let needed = self.bytes_with(self.parser.awaited());
+        tokio::select! {
+            biased;
+            () = self.stop.cancelled() => return Ok(false),
+            resized = self.session.charge.resize(needed, MAX_WAIT) => if let Err(full) = resized {
+                self.session.close_with(Fault::from(full).into());
+                return Ok(true);
+            },
+        }
+        let awaited = self.parser.awaited();
+        if awaited > LARGE_BYTES.max(self.input.capacity()) {
+            let mut whole = BytesMut::with_capacity(awaited);
+            whole.extend_from_slice(&self.input);
+            self.input = whole;
+        }
+        let read = tokio::select! {
+            biased;
+            () = self.stop.cancelled() => return Ok(false),
+            read = receive(&mut self.reader, &mut self.input) => read?,
+            () = self.session.subscriptions.ready() => return Ok(true),
+            () = self.session.charge.overstay() => return Err(too_slow()),
+        };
+        self.session.charge.progress(read);
+        Ok(read > 0)
     }
 
     /// Takes in commands until there is work, and does one piece of it. True if nothing is left but to read.
@@ -150,6 +176,10 @@ impl Link {
         while has_input && self.session.takes_commands() && self.session.replies.len() < WRITE_BYTES
         {
             has_input = self.take_command().await;
+        }
+        if self.session.has_work() {
+            // Commands that have arrived run without a turn: only that frees their memory.
+            self.session.charge.set(self.needed());
         }
         self.session.advance().await;
         !has_input && self.session.takes_commands()
@@ -182,11 +212,11 @@ impl Link {
             if self.take_command().await {
                 continue;
             }
-            if began.elapsed() > MAX_REFUSAL_TIME || self.account().is_err() {
+            if began.elapsed() > MAX_REFUSAL_TIME || !self.may_keep_buffers() {
                 break;
             }
             let reading = receive(&mut self.reader, &mut self.input);
-            if !timeout(PIPELINE_GAP, reading).await.unwrap_or(Ok(false))? {
+            if timeout(PIPELINE_GAP, reading).await.unwrap_or(Ok(0))? == 0 {
                 break;
             }
         }
@@ -197,12 +227,13 @@ impl Link {
 
     async fn close(mut self) -> io::Result<()> {
         drop(self.session);
+        self.input.clear();
         let silence = match self.stop.is_cancelled() {
             true => PARTING_SILENCE,
             false => LINGER,
         };
         self.writer.shutdown().await?;
-        while timeout(silence, receive(&mut self.reader, &mut self.input)).await?? {
+        while timeout(silence, receive(&mut self.reader, &mut self.input)).await?? > 0 {
             self.input.clear();
         }
         Ok(())
@@ -216,6 +247,8 @@ impl Link {
                 self.account().map_err(|error| io::Error::other(error.0))?;
             }
             let has_room = self.input.len() < MAX_AHEAD_BYTES;
+            let needed = self.needed();
+            let charge = &mut self.session.charge;
             let rest = self.session.replies.get(sent..).unwrap_or_default();
             let (writer, reader, input) = (&mut self.writer, &mut self.reader, &mut self.input);
             let writing = async {
@@ -232,11 +265,20 @@ impl Link {
                 })
                 .await;
             };
+            // Replies that the socket takes at once are never charged, and so never dropped.
+            let evicted = async {
+                if charge.cover(needed).is_ok() {
+                    charge.overstay().await;
+                }
+            };
             let written = tokio::select! {
                 biased;
                 written = writing => written?,
+                () = evicted => return Err(too_slow()),
                 read = receive(reader, input), if is_open && has_room => {
-                    is_open = read?;
+                    let read = read?;
+                    self.session.charge.progress(read);
+                    is_open = read > 0;
                     has_read |= is_open;
                     continue;
                 }
@@ -244,39 +286,58 @@ impl Link {
             };
             match written {
                 Some(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Some(count) => sent += count,
+                Some(count) => {
+                    sent += count;
+                    self.session.charge.progress(count);
+                }
                 None => self.session.replies.clear(),
             }
         }
-        self.session.replies.shrink_to(FREE_BYTES);
+        self.session.replies.shrink_to(KEPT_BYTES);
+        let kept = self.needed().min(self.session.charge.bytes());
+        self.session.charge.set(kept);
         Ok(has_read)
     }
 
-    /// Counts what the connection buffers.
-    fn account(&mut self) -> Result<(), Error> {
-        let bytes = self.input.len() + self.parser.held() + self.session.held();
-        let was_large = self.held.take().is_some();
-        if bytes <= FREE_BYTES {
-            if was_large {
-                // A large command must not leave a large buffer behind.
-                self.input = BytesMut::from(&self.input[..]);
-            }
-            return Ok(());
+    /// The charge for what the connection buffers now. It keeps the room that it was given for the next argument.
+    fn needed(&self) -> usize {
+        let whole = self.bytes_with(self.parser.awaited());
+        let arrived = self.bytes_with(0);
+        arrived.max(whole.min(self.session.charge.bytes()))
+    }
+
+    /// The charge once so many bytes of the next argument are there.
+    fn bytes_with(&self, argument: usize) -> usize {
+        let commands = self.commands() + argument;
+        let ahead = self.input.len().saturating_sub(argument);
+        let bytes = REQUEST_COPIES * commands + ahead + self.session.replies.len();
+        match bytes > FREE_BYTES {
+            true => bytes.next_multiple_of(STEP_BYTES),
+            false => 0,
         }
-        let charge = self
-            .session
-            .caller()
-            .map(|caller| caller.hold_arriving(bytes))
-            .transpose()?;
-        let beyond = u32::try_from(bytes - FREE_BYTES).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&self.node_buffers)
-            .try_acquire_many_owned(beyond)
-            .map_err(|_| {
-                Error::new(format_args!(
-                    "this node buffers {MAX_NODE_BUFFER_BYTES} bytes for Redis clients: try again"
-                ))
-            })?;
-        self.held = Some((permit, charge.flatten()));
+    }
+
+    /// The bytes of commands that have left the input.
+    fn commands(&self) -> usize {
+        self.parser.held() + self.session.held()
+    }
+
+    /// Charges input that was read ahead. False if the caller or the node has no room for it.
+    fn may_keep_buffers(&mut self) -> bool {
+        self.account().is_ok() && self.session.charge.cover(self.needed()).is_ok()
+    }
+
+    /// Counts what the connection buffers against its caller's limit.
+    fn account(&mut self) -> Result<(), Error> {
+        let bytes = self.input.len() + self.commands() + self.session.replies.len();
+        self.held = None;
+        if bytes > LARGE_BYTES {
+            self.was_large = true;
+            let caller = self.session.caller();
+            self.held = caller.map_or(Ok(None), |it| it.hold_arriving(bytes))?;
+        } else if std::mem::take(&mut self.was_large) {
+            self.input = BytesMut::from(&self.input[..]);
+        }
         Ok(())
     }
 }

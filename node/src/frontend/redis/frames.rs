@@ -28,6 +28,14 @@ pub(super) fn next<'a>(replies: &mut &'a [u8]) -> &'a [u8] {
     all.split_at(all.len() - replies.len()).0
 }
 
+/// The contents of encoded bulk strings.
+pub(super) fn bulks(mut encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (_, length, rest) = header(next(&mut encoded));
+        rest.get(..length?)
+    })
+}
+
 pub(super) fn is_nil(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }

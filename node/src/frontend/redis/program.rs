@@ -25,6 +25,7 @@ use super::{
     },
     publish::{self, Publisher},
     reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
+    reply_room::ReplyRoom,
     request::{self, Args},
     script::{self, Scripts, Stopped},
     store::Store,
@@ -317,12 +318,14 @@ impl RedisInterpreter {
         } else {
             Protocol::Resp2
         };
+        let mut charge = self.broker.as_ref().map(|it| it.buffers().charge());
         let finished = run(
             &decode(requests)?,
             view,
             protocol,
             Some(self),
             self.publisher(rest),
+            ReplyRoom::of_leader(charge.as_mut()),
             thread,
         );
         Some(finished.map(Finished::encode))
@@ -336,6 +339,7 @@ pub(super) fn run(
     protocol: Protocol,
     leader: Option<&RedisInterpreter>,
     publisher: Option<Publisher>,
+    room: ReplyRoom<'_>,
     thread: Thread,
 ) -> Option<Finished> {
     let mut runner = Runner {
@@ -345,7 +349,7 @@ pub(super) fn run(
         position: 0,
         deadline: (thread == Thread::Worker).then(|| Instant::now() + MAX_WORKER_TIME),
     };
-    let (mut store, mut replies) = (Store::of_view(view), Vec::new());
+    let (mut store, mut replies) = (Store::of_view(view, room), Vec::new());
     store.cursors = leader.map(|it| &it.cursors);
     store.outbox.publisher = publisher;
     store.is_on_worker = thread == Thread::Worker;
@@ -432,11 +436,13 @@ impl Runner<'_> {
             if store.needs_thread() {
                 return Err(Interrupted::Deadline);
             }
+            let size = to.len() + reply.as_ref().map_or(0, Reply::size);
+            store.room.encode(size).map_err(Interrupted::TooLarge)?;
             if let Some(error) = store.overflow.take() {
                 return Err(Interrupted::TooLarge(error));
             }
             let reply = reply?;
-            if to.len() + reply.size() + store.outbox.bytes > MAX_REPLY_BYTES {
+            if size + store.outbox.bytes > MAX_REPLY_BYTES {
                 return Err(Interrupted::TooLarge(Error::reply_too_large()));
             }
             reply.encode(self.protocol, to);

@@ -14,9 +14,9 @@ use super::{
     request,
     store::Store,
 };
-use crate::service::broker::{Broker, Kind, Message, Scope, Topic};
+use crate::service::broker::{Broker, Kind, MAX_WORKER_STEPS, Message, Scope, Topic};
 
-/// Longest channel or pattern. Every message's channel is matched against all patterns.
+/// Longest channel or pattern. Matching may take the product of their lengths in steps.
 const MAX_NAME_BYTES: usize = 4_096;
 /// The messages of one program: as much as the largest command.
 const MAX_OUTBOX_BYTES: usize = 17 << 20;
@@ -85,7 +85,11 @@ fn collect(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
         ))));
     }
     let message = message(kind, channel, payload);
-    let receivers = broker.receivers(scope, &message.topic);
+    let (subscribers, patterns) = broker.receivers(scope, &message.topic);
+    if patterns.steps() > MAX_WORKER_STEPS {
+        store.leave_worker()?;
+    }
+    let receivers = subscribers + patterns.matching().map(|(_, count)| count).sum::<u64>();
     store.outbox.messages.push(message);
     Ok(Reply::count(receivers))
 }

@@ -95,6 +95,8 @@ pub(super) enum Reply {
     /// What an aborted transaction answers.
     NilArray,
     Array(Vec<Self>),
+    /// An array of so many bulk strings, encoded already: a variant for each would take 40 bytes more.
+    Bulks(usize, Vec<u8>),
     Set(Vec<Self>),
     Map(Vec<(Self, Self)>),
     /// A flat array in RESP2, and an array of arrays in RESP3.
@@ -139,6 +141,7 @@ impl Reply {
                 Self::Status(text) | Self::Error(Error(text)) => text.len(),
                 Self::Bulk(bytes) => bytes.len(),
                 Self::Value(value) => value.as_bytes().len(),
+                Self::Bulks(_, encoded) => encoded.len(),
                 Self::Text(text) => text.len(),
                 Self::Integer(number) => {
                     number.unsigned_abs().checked_ilog10().unwrap_or(0) as usize
@@ -173,6 +176,10 @@ impl Reply {
             Self::Nil | Self::NilArray if is_resp3 => to.extend_from_slice(b"_\r\n"),
             Self::Nil => to.extend_from_slice(b"$-1\r\n"),
             Self::NilArray => to.extend_from_slice(b"*-1\r\n"),
+            Self::Bulks(count, encoded) => {
+                header(b'*', *count, to);
+                to.extend_from_slice(encoded);
+            }
             Self::Array(items) | Self::Set(items) => {
                 let is_set = is_resp3 && matches!(self, Self::Set(_));
                 header(if is_set { b'~' } else { b'*' }, items.len(), to);
@@ -241,6 +248,8 @@ pub(super) fn header(mark: u8, length: usize, to: &mut Vec<u8>) {
 /// Appends a bulk string.
 pub(super) fn bulk(bytes: &[u8], to: &mut Vec<u8>) {
     header(b'$', bytes.len(), to);
+    // Or the line end would double the buffer of a large value.
+    to.reserve(bytes.len() + 2);
     to.extend_from_slice(bytes);
     to.extend_from_slice(b"\r\n");
 }

@@ -1,6 +1,6 @@
 //! Parses commands: RESP arrays of bulk strings, and inline commands.
 //!
-//! Invariants: memory is only allocated for bytes that have arrived, and the result does not depend on how the input is
+//! Invariants: the parser only allocates for bytes that have arrived, and the result does not depend on how the input is
 //! cut into reads. Commands are flat, so nothing nests.
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -64,6 +64,11 @@ impl Parser {
     /// The memory that the partial command holds.
     pub(super) fn held(&self) -> usize {
         self.bytes - self.length.unwrap_or(0) + self.args.len() * size_of::<Bytes>()
+    }
+
+    /// The input that this argument takes, with its line end; 0 if its length is not known.
+    pub(super) fn awaited(&self) -> usize {
+        self.length.map_or(0, |length| length + 2)
     }
 
     pub(super) const fn is_inside_command(&self) -> bool {

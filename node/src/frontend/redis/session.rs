@@ -31,12 +31,14 @@ use super::{
     commands::{self, Action, Keys, SessionCommand, arguments},
     program::{Call, Step},
     reply::{Error, MAX_REPLY_BYTES, Outcome, Protocol, Reply},
+    reply_room::ReplyRoom,
     request::Args,
     store::Store,
 };
 use crate::{
     auth::{Caller, Charge},
     net::transport::origin::Remote,
+    process::memory::BufferCharge,
     service::{
         Services,
         cache::{
@@ -65,6 +67,8 @@ pub(super) struct Session {
     refusal: Option<Refusal>,
     /// Encoded, and not yet sent.
     pub(super) replies: Vec<u8>,
+    /// For all that the connection buffers.
+    pub(super) charge: BufferCharge,
     /// The connection ends after these replies.
     pub(super) is_closing: bool,
 }
@@ -72,6 +76,7 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn new(services: Arc<Services>, remote: Remote, client: Registration) -> Self {
         Self {
+            charge: services.entry.memory().buffers().charge(),
             services,
             remote,
             client,
@@ -95,9 +100,10 @@ impl Session {
         self.caller.as_ref().map(|(caller, _)| caller)
     }
 
-    /// The bytes that it buffers between batches.
-    pub(super) const fn held(&self) -> usize {
-        self.replies.len() + self.transaction.bytes()
+    /// The bytes of commands that are parsed, and have not run.
+    pub(super) fn held(&self) -> usize {
+        let deferred = self.deferred.as_ref().map_or(0, |(it, _)| it.bytes());
+        self.batch.bytes() + deferred + self.transaction.bytes()
     }
 
     /// Answers a command, adds it to the batch, or defers it. Only while [`Self::takes_commands`].
@@ -220,8 +226,9 @@ impl Session {
         }
     }
 
-    /// The fast path: a command that needs no key, or reads one that this node has cached.
-    fn run_at_once(&self, call: &Call) -> Option<Reply> {
+    /// The fast path: a command that needs no key, or reads one that this node has cached. None also if the reply
+    /// has to wait for room.
+    fn run_at_once(&mut self, call: &Call) -> Option<Reply> {
         let args = arguments(&call.request);
         let (function, entry) = match (call.command.action, call.command.keys, args) {
             _ if !self.batch.is_empty() || call.command.needs_leader() => return None,
@@ -232,7 +239,13 @@ impl Session {
             }
             _ => return None,
         };
-        let reply = Reply::from(function(&mut Store::of_hit(entry), args));
+        let base = self.charge.bytes();
+        let mut store = Store::of_hit(entry, ReplyRoom::of_connection(&mut self.charge, base));
+        let reply = Reply::from(function(&mut store, args));
+        if store.room.encode(reply.size()).is_err() {
+            self.charge.set(base);
+            return None;
+        }
         Some(bounded(reply))
     }
 

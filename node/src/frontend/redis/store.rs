@@ -17,7 +17,7 @@ use lockstep_model::{
 };
 use rustix::time::{ClockId, clock_gettime};
 
-use super::{commands::scan::Cursors, publish::Outbox, reply::Error};
+use super::{commands::scan::Cursors, publish::Outbox, reply::Error, reply_room::ReplyRoom};
 use crate::process::clock;
 
 /// Most CPU time of a program, for which its database waits.
@@ -47,6 +47,7 @@ pub(super) struct Store<'a> {
     /// The first limit that the program has hit. Such a run must be discarded.
     pub(super) overflow: Option<Error>,
     pub(super) outbox: Outbox,
+    pub(super) room: ReplyRoom<'a>,
     /// Makes long commands stop early: see [`Self::needs_thread`].
     pub(super) is_on_worker: bool,
     /// Only the node that leads the shard has them.
@@ -64,7 +65,7 @@ pub(super) fn is_key(name: &[u8]) -> bool {
 }
 
 impl<'a> Store<'a> {
-    const fn new(source: Source<'a>) -> Self {
+    const fn new(source: Source<'a>, room: ReplyRoom<'a>) -> Self {
         Self {
             source,
             visits: 0,
@@ -72,17 +73,18 @@ impl<'a> Store<'a> {
             lacks_keys: false,
             overflow: None,
             outbox: Outbox::EMPTY,
+            room,
             is_on_worker: false,
             cursors: None,
         }
     }
 
-    pub(super) const fn of_hit(entry: Entry) -> Self {
-        Self::new(Source::Hit(entry))
+    pub(super) const fn of_hit(entry: Entry, room: ReplyRoom<'a>) -> Self {
+        Self::new(Source::Hit(entry), room)
     }
 
-    pub(super) const fn of_view(view: &'a mut View) -> Self {
-        Self::new(Source::View(view))
+    pub(super) const fn of_view(view: &'a mut View, room: ReplyRoom<'a>) -> Self {
+        Self::new(Source::View(view), room)
     }
 
     pub(super) fn view(&mut self) -> Option<&mut View> {
@@ -139,6 +141,14 @@ impl<'a> Store<'a> {
     /// As [`Self::visit`], for one element of this length.
     pub(super) fn visit_bytes(&mut self, bytes: usize) -> Result<(), Error> {
         self.visit(1 + bytes / BYTES_PER_VISIT)
+    }
+
+    /// Stops a program on a worker of the runtime, so that it runs again on a thread of its own.
+    pub(super) fn leave_worker(&mut self) -> Result<(), Error> {
+        match self.is_on_worker {
+            true => self.visit(MAX_WORKER_VISITS + 1),
+            false => Ok(()),
+        }
     }
 
     /// True if the program was stopped only because it must run on a thread of its own.

@@ -6,7 +6,12 @@
 //! accept causes a pause and a log line, never a busy loop. A handshake of TLS holds up no other connection: there is no
 //! bound on those that are under way but the listener's share, because whoever was slow on purpose could use it up.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures::{Stream, StreamExt as _, stream};
 use parking_lot::Mutex;
@@ -24,7 +29,10 @@ use super::{
     origin::Origin,
     tls::{Port, Tls},
 };
-use crate::telemetry::{metrics, throttle::Throttle};
+use crate::{
+    process::memory::Buffers,
+    telemetry::{metrics, throttle::Throttle},
+};
 
 /// Connections that were told to close and have not yet: their task has to run once more.
 const LEAVING: usize = 32;
@@ -63,6 +71,8 @@ pub struct Acceptor {
 pub(super) struct Room {
     pub(super) policy: ListenerPolicy,
     most: usize,
+    /// Of a listener that takes fewer connections when memory is nearly used up.
+    buffers: OnceLock<Buffers>,
     present: Mutex<Present>,
     full: Throttle,
     pub(super) failed: Throttle,
@@ -96,6 +106,7 @@ impl Room {
         Arc::new(Self {
             policy,
             most,
+            buffers: OnceLock::new(),
             present: Mutex::default(),
             full: Throttle::new(),
             failed: Throttle::new(),
@@ -105,7 +116,9 @@ impl Room {
     /// A place for a connection, if necessary that of a silent one; `None` if there is none.
     pub(super) fn enter(&self, order: &Arc<Order>) -> Option<Place> {
         let mut present = self.present.lock();
-        let is_full = present.count >= self.most;
+        let buffers = self.buffers.get();
+        let is_full = present.count >= self.most
+            || buffers.is_some_and(|it| !it.admits_connection(present.count));
         if is_full {
             self.say_full();
             if present.count >= self.most + LEAVING {
@@ -129,7 +142,7 @@ impl Room {
                 listener = self.policy.name,
                 most = self.most,
                 times,
-                "as many connections are open as this listener may have: one that is silent makes room for each new one, or else the new one is turned away; raise the limit of open files for more"
+                "as many connections are open as this listener may have: one that is silent makes room for each new one, or else the new one is turned away; raise the limit of open files for more, or add memory if that is low"
             );
         }
     }
@@ -180,6 +193,13 @@ impl Acceptor {
             tls,
             greeted: JoinSet::new(),
         }
+    }
+
+    /// Also counts as full while the node has no memory for more connections.
+    #[must_use]
+    pub fn within(self, buffers: Buffers) -> Self {
+        self.room.buffers.get_or_init(|| buffers);
+        self
     }
 
     /// The next connection.

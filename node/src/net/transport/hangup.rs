@@ -52,6 +52,11 @@ impl Hangup {
         });
     }
 
+    /// Closes the connection now.
+    pub fn close(&self) {
+        self.order.go();
+    }
+
     /// Fails once the connection is to be closed, and has the task woken then.
     pub(super) fn check(&self, cx: &Context<'_>) -> io::Result<()> {
         self.order.obey(cx, "closed: this node cannot serve")

@@ -194,7 +194,13 @@ pub async fn serve(
             "the sender is no peer of this node",
         ));
     }
-    let response = broker.state.lock().receive(request);
+    let events = request
+        .events
+        .iter()
+        .filter_map(|it| it.event.as_ref())
+        .collect();
+    let matches = broker.matches(events).await;
+    let response = broker.state.lock().receive(request, &matches);
     broker.wake();
     response.ok_or_else(|| Status::aborted("a later request has overtaken this one"))
 }

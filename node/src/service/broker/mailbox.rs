@@ -31,48 +31,71 @@ pub enum Closed {
     Revoked,
 }
 
+/// Bytes that count among those of the node's mailboxes until it is dropped.
+struct Counted {
+    bytes: usize,
+    node_bytes: Arc<AtomicUsize>,
+}
+
+impl Counted {
+    fn new(bytes: usize, node_bytes: &Arc<AtomicUsize>) -> Self {
+        node_bytes.fetch_add(bytes, Relaxed);
+        Self {
+            bytes,
+            node_bytes: Arc::clone(node_bytes),
+        }
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.node_bytes.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+/// A message, which all its deliveries share.
+pub struct Content {
+    /// Where it was published.
+    pub channel: Bytes,
+    /// What was published.
+    pub payload: Bytes,
+    counted: Counted,
+}
+
+impl Content {
+    /// It counts in `node_bytes` until the last subscriber has taken it.
+    pub(super) fn new(channel: &Bytes, payload: &[u8], node_bytes: &Arc<AtomicUsize>) -> Arc<Self> {
+        let bytes = size_of::<Self>() + channel.len() + payload.len();
+        Arc::new(Self {
+            counted: Counted::new(bytes, node_bytes),
+            channel: channel.clone(),
+            // A copy, or a small message would keep a peer's whole request in memory.
+            payload: Bytes::copy_from_slice(payload),
+        })
+    }
+}
+
 /// A message for the subscribers of one topic, who share it.
 pub struct Delivery {
     /// What they have subscribed to.
     pub topic: Topic,
-    /// Where it was published.
-    pub channel: Bytes,
-    /// Its content.
-    pub payload: Bytes,
-    charged: usize,
-    node_bytes: Arc<AtomicUsize>,
+    /// What they get.
+    pub content: Arc<Content>,
+    _counted: Counted,
 }
 
 impl Delivery {
-    /// It counts in `node_bytes` until the last subscriber has taken it.
-    pub(super) fn new(
-        topic: &Topic,
-        channel: &[u8],
-        payload: &[u8],
-        subscribers: usize,
-        node_bytes: &Arc<AtomicUsize>,
-    ) -> Self {
-        // Copies, or a small message would keep a peer's whole request in memory.
-        let mut delivery = Self {
+    pub(super) fn new(topic: &Topic, content: &Arc<Content>, subscribers: usize) -> Self {
+        let bytes = size_of::<Self>() + subscribers * size_of::<Arc<Self>>();
+        Self {
             topic: topic.clone(),
-            channel: Bytes::copy_from_slice(channel),
-            payload: Bytes::copy_from_slice(payload),
-            charged: 0,
-            node_bytes: Arc::clone(node_bytes),
-        };
-        delivery.charged = delivery.bytes() + subscribers * size_of::<Arc<Self>>();
-        node_bytes.fetch_add(delivery.charged, Relaxed);
-        delivery
+            content: Arc::clone(content),
+            _counted: Counted::new(bytes, &content.counted.node_bytes),
+        }
     }
 
     fn bytes(&self) -> usize {
-        size_of::<Self>() + self.topic.name.len() + self.channel.len() + self.payload.len()
-    }
-}
-
-impl Drop for Delivery {
-    fn drop(&mut self) {
-        self.node_bytes.fetch_sub(self.charged, Relaxed);
+        self.topic.name.len() + self.content.counted.bytes
     }
 }
 
@@ -112,9 +135,19 @@ impl Mailbox {
         }
     }
 
-    /// Takes the oldest message.
-    pub fn pop(&self) -> Option<Arc<Delivery>> {
+    /// The size of the oldest message; 0 without one.
+    pub fn next_bytes(&self) -> usize {
+        let queue = self.queue.lock();
+        queue.deliveries.front().map_or(0, |it| it.bytes())
+    }
+
+    /// Takes the oldest message, unless it has more than `largest` bytes.
+    pub fn pop(&self, largest: usize) -> Option<Arc<Delivery>> {
         let mut queue = self.queue.lock();
+        queue
+            .deliveries
+            .front()
+            .filter(|it| it.bytes() <= largest)?;
         let delivery = queue.deliveries.pop_front()?;
         if queue.deliveries.is_empty() {
             queue.deliveries.shrink_to(16);

@@ -10,9 +10,9 @@ use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
 use super::{
     backlog::{Backlog, age_ms, moment},
     scripts::Scripts,
-    subscriptions::{Counts, Subscriptions},
+    subscriptions::{Counts, Matches, Subscriptions},
 };
-use crate::telemetry::metrics;
+use crate::{process::memory::Buffers, telemetry::metrics};
 
 /// What has come from one run of a peer's process.
 #[derive(Default)]
@@ -64,7 +64,11 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(me: NodeId, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+    pub(super) fn new(
+        me: NodeId,
+        nodes: impl IntoIterator<Item = NodeId>,
+        buffers: Buffers,
+    ) -> Self {
         let others = nodes.into_iter().filter(|node| *node != me);
         Self {
             me,
@@ -72,7 +76,7 @@ impl State {
             serial: 0,
             peers: others.map(|node| (node, Peer::default())).collect(),
             backlog: Backlog::default(),
-            subscriptions: Subscriptions::default(),
+            subscriptions: Subscriptions::new(buffers),
             scripts: Scripts::default(),
         }
     }
@@ -92,9 +96,9 @@ impl State {
         })
     }
 
-    pub(super) fn apply(&mut self, origin: NodeId, event: &Event, at: Instant) {
+    pub(super) fn apply(&mut self, origin: NodeId, event: &Event, at: Instant, matches: &Matches) {
         match event {
-            Event::Message(message) => self.subscriptions.deliver(message, at),
+            Event::Message(message) => self.subscriptions.deliver(message, at, matches),
             Event::Subscribers(count) => self.peer(origin).received.counts.set(count),
             Event::Script(script) => self.scripts.load(script, at),
             Event::FlushScripts(flush) => self.scripts.flush(flush, at),
@@ -218,6 +222,7 @@ impl State {
     pub(super) fn receive(
         &mut self,
         request: pb::SendBrokerEventsRequest,
+        matches: &Matches,
     ) -> Option<pb::SendBrokerEventsResponse> {
         let header = request.sender?;
         let node = NodeId(header.node_id);
@@ -244,7 +249,7 @@ impl State {
         let has_snapshot = received.has_snapshot;
         for (sent, number) in request.events.into_iter().zip(request.first..) {
             if let Some(event) = sent.event.filter(|_| number >= next) {
-                self.apply(node, &event, moment(sent.age_ms));
+                self.apply(node, &event, moment(sent.age_ms), matches);
             }
         }
         Some(pb::SendBrokerEventsResponse {
@@ -313,7 +318,10 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::service::broker::{Databases, Kind, Mailbox, Scope, TenantId, Topic};
+    use crate::{
+        process::memory::Memory,
+        service::broker::{Databases, Kind, Mailbox, Scope, TenantId, Topic},
+    };
 
     const SCOPE: Scope = Scope {
         tenant: TenantId::SHARED,
@@ -324,14 +332,15 @@ mod tests {
     fn exchange(from: &mut State, to: &mut State) {
         let request = from.request(to.me);
         let sent = Sent::of(&request, &from.backlog);
-        let response = to.receive(request).unwrap();
+        let response = to.receive(request, &Matches::new()).unwrap();
         from.answered(to.me, sent, response);
     }
 
     /// Three nodes. The first has a message in its backlog, for a subscriber on the second.
     fn cluster() -> ([State; 3], Arc<Mailbox>) {
         let ids = [1, 2, 3].map(NodeId);
-        let [mut first, mut second, third] = ids.map(|me| State::new(me, ids));
+        let buffers = Arc::new(Memory::new(None)).buffers();
+        let [mut first, mut second, third] = ids.map(|me| State::new(me, ids, buffers.clone()));
         let (topic, mailbox) = (
             Topic::new(Kind::Channel, b"c"),
             Arc::new(Mailbox::new(SCOPE)),
@@ -350,9 +359,9 @@ mod tests {
         let ([mut publisher, mut receiver, _], mailbox) = cluster();
         let overtaken = publisher.request(receiver.me);
         let unanswered = publisher.request(receiver.me);
-        receiver.receive(unanswered).unwrap();
+        receiver.receive(unanswered, &Matches::new()).unwrap();
         exchange(&mut publisher, &mut receiver);
-        assert_eq!(receiver.receive(overtaken), None);
+        assert_eq!(receiver.receive(overtaken, &Matches::new()), None);
         assert_eq!((mailbox.waiting(), mailbox.is_closed()), (1, false));
     }
 

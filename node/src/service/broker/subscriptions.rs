@@ -5,23 +5,18 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Instant,
 };
 
 use bytes::Bytes;
 use lockstep_proto::raft::v1 as pb;
 
-use super::{Closed, Databases, Delivery, Mailbox, Scope, TenantId, glob};
-use crate::telemetry::metrics;
+use super::{Candidates, Closed, Content, Databases, Delivery, Mailbox, Scope, TenantId};
+use crate::{process::memory::Buffers, telemetry::metrics};
 
 /// All subscriptions of a node, by [`Topic::weight`]. They fit into one request beside the scripts.
 pub const MAX_SUBSCRIPTION_BYTES: usize = 32 << 20;
-/// What waits in all mailboxes of a node.
-const MAX_WAITING_BYTES: usize = 256 << 20;
 /// What a subscription weighs beside its name.
 const FIXED_BYTES: usize = 64;
 /// What each byte after a pattern's first star weighs. It may be compared with every byte of every published channel.
@@ -93,18 +88,8 @@ impl Topic {
     }
 }
 
-/// The entry of a channel, then those of the patterns that match it.
-fn matching<'a, V>(
-    topics: &'a BTreeMap<Topic, V>,
-    channel: &'a Topic,
-) -> impl Iterator<Item = (&'a Topic, &'a V)> {
-    let patterns = topics
-        .range(Topic::new(Kind::Pattern, b"")..)
-        .filter(|(pattern, _)| {
-            channel.kind == Kind::Channel && glob::matches(&pattern.name, &channel.name)
-        });
-    topics.get_key_value(channel).into_iter().chain(patterns)
-}
+/// For each channel, this node's patterns that match it.
+pub(super) type Matches = BTreeMap<Bytes, Vec<Bytes>>;
 
 /// The numbers of one node's subscribers.
 #[derive(Default)]
@@ -154,12 +139,19 @@ impl Counts {
         all.collect()
     }
 
-    pub(super) fn receivers(&self, from: Scope, channel: &Topic) -> u64 {
-        let scopes = matching(&self.0, channel).flat_map(|(_, scopes)| scopes);
-        scopes
-            .filter(|(scope, _)| from.reaches(*scope))
-            .map(|(_, count)| count)
-            .sum()
+    /// Counts those of the channel itself, and adds those of patterns to the candidates.
+    pub(super) fn receivers(
+        &self,
+        from: Scope,
+        channel: &Topic,
+        patterns: &mut Candidates<u64>,
+    ) -> u64 {
+        let reached = |scopes: &Vec<(Scope, u64)>| {
+            let reached = scopes.iter().filter(|(scope, _)| from.reaches(*scope));
+            Some(reached.map(|(_, count)| count).sum::<u64>()).filter(|count| *count > 0)
+        };
+        patterns.add(&self.0, reached);
+        self.0.get(channel).and_then(reached).unwrap_or(0)
     }
 
     pub(super) fn subscribers(&self, viewer: Scope, topic: &Topic) -> u64 {
@@ -184,16 +176,33 @@ struct Subscription {
     since: Instant,
 }
 
-#[derive(Default)]
 pub(super) struct Subscriptions {
     /// Each topic's are in the order of their mailboxes' ids.
     topics: BTreeMap<Topic, Vec<Subscription>>,
     pub(super) counts: Counts,
     weight: usize,
-    waiting_bytes: Arc<AtomicUsize>,
+    buffers: Buffers,
 }
 
 impl Subscriptions {
+    pub(super) fn new(buffers: Buffers) -> Self {
+        Self {
+            topics: BTreeMap::new(),
+            counts: Counts::default(),
+            weight: 0,
+            buffers,
+        }
+    }
+
+    pub(super) fn candidates(&self, channel: &Bytes) -> Candidates<()> {
+        let mut candidates = Candidates::new(&Topic {
+            kind: Kind::Channel,
+            name: channel.clone(),
+        });
+        candidates.add(&self.topics, |_| Some(()));
+        candidates
+    }
+
     pub(super) fn has_room_for(&self, topics: &BTreeSet<Topic>) -> bool {
         self.weight + topics.iter().map(Topic::weight).sum::<usize>() <= MAX_SUBSCRIPTION_BYTES
     }
@@ -238,39 +247,63 @@ impl Subscriptions {
     }
 
     /// Hands a message to those who had subscribed when it was published.
-    pub(super) fn deliver(&self, message: &pb::BrokerMessage, published: Instant) {
+    pub(super) fn deliver(
+        &self,
+        message: &pb::BrokerMessage,
+        published: Instant,
+        matches: &Matches,
+    ) {
         let Some((channel, from)) = message.topic.as_ref().map(Topic::decode) else {
             return;
         };
-        for (topic, all) in matching(&self.topics, &channel) {
-            let share = || {
+        // Before the message counts, so that one of any size reaches those who keep up.
+        self.close_slowest();
+        let patterns = matches
+            .get(&channel.name)
+            .filter(|_| channel.kind == Kind::Channel);
+        let patterns = patterns.into_iter().flatten().filter_map(|name| {
+            self.topics.get_key_value(&Topic {
+                kind: Kind::Pattern,
+                name: name.clone(),
+            })
+        });
+        let (waiting, mut content) = (self.buffers.mailboxes(), None);
+        for (topic, all) in self
+            .topics
+            .get_key_value(&channel)
+            .into_iter()
+            .chain(patterns)
+        {
+            let mut share = || {
+                let copy = || Content::new(&channel.name, &message.payload, waiting);
                 Arc::new(Delivery::new(
                     topic,
-                    &channel.name,
-                    &message.payload,
+                    content.get_or_insert_with(copy),
                     all.len(),
-                    &self.waiting_bytes,
                 ))
             };
             let mut delivery = None;
             for Subscription { mailbox, since } in all {
                 if *since <= published && from.reaches(mailbox.scope) && !mailbox.is_closed() {
-                    mailbox.push(delivery.get_or_insert_with(share));
+                    mailbox.push(delivery.get_or_insert_with(&mut share));
                     metrics::get().redis.deliveries.inc();
                 }
-            }
-            if self.waiting_bytes.load(Relaxed) > MAX_WAITING_BYTES {
-                self.close_slowest();
             }
         }
     }
 
-    /// Frees a quarter of the room, because finding the slowest takes a pass over all.
+    /// Keeps the mailboxes within half of the pool. It frees a quarter of that, because finding the slowest takes a pass
+    /// over all.
     fn close_slowest(&self) {
+        let (waiting, most) = (self.buffers.mailboxes(), self.buffers.capacity() / 2);
+        if waiting.load(Relaxed) <= most {
+            return;
+        }
         let mut all: Vec<&Subscription> = self.topics.values().flatten().collect();
         all.sort_by_cached_key(|it| Reverse(it.mailbox.bytes()));
         all.into_iter()
-            .take_while(|_| self.waiting_bytes.load(Relaxed) > MAX_WAITING_BYTES / 4 * 3)
+            .take_while(|_| waiting.load(Relaxed) > most / 4 * 3)
+            .filter(|it| it.mailbox.bytes() > 0)
             .for_each(|it| it.mailbox.close(Closed::Slow));
     }
 

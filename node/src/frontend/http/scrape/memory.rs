@@ -16,6 +16,9 @@ use crate::service::context::NodeContext;
 pub(super) struct Memory {
     used: Gauge<u64, AtomicU64>,
     limit: Gauge<u64, AtomicU64>,
+    buffers_used: Gauge<u64, AtomicU64>,
+    buffers_capacity: Gauge<u64, AtomicU64>,
+    buffers_waiting: Gauge<u64, AtomicU64>,
 }
 
 impl Memory {
@@ -32,12 +35,33 @@ impl Memory {
             Unit::Bytes,
             self.limit.clone(),
         );
+        registry.register_with_unit(
+            "buffers_used",
+            "Memory that is charged for clients' requests, replies and waiting messages",
+            Unit::Bytes,
+            self.buffers_used.clone(),
+        );
+        registry.register_with_unit(
+            "buffers_capacity",
+            "Size of the pool for clients' buffers",
+            Unit::Bytes,
+            self.buffers_capacity.clone(),
+        );
+        registry.register(
+            "buffers_waiting",
+            "Requests that wait for room in that pool",
+            self.buffers_waiting.clone(),
+        );
     }
 
     pub(super) fn look_up(&self, node: Option<&NodeContext>) {
         if let Some(node) = node {
             self.used.set(node.memory.used());
             self.limit.set(node.memory.limit());
+            let buffers = node.memory.buffers();
+            self.buffers_used.set(buffers.used() as u64);
+            self.buffers_capacity.set(buffers.capacity() as u64);
+            self.buffers_waiting.set(buffers.waiting() as u64);
         }
     }
 }

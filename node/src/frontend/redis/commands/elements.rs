@@ -1,6 +1,7 @@
 //! What the commands of all collections share: ranks, replies, and random elements.
 //!
-//! Invariant: a reply is refused while it is built, before it takes much more memory than a reply may have.
+//! Invariant: a reply is refused while it is built, before it takes more memory than a reply may have, or the node
+//! has for it.
 
 use std::{collections::HashMap, ops::Range};
 
@@ -13,7 +14,7 @@ use lockstep_model::cache::{
 use super::{split, word};
 use crate::frontend::redis::{
     number,
-    reply::{Error, FRAME_BYTES, MAX_REPLY_BYTES, Outcome, Reply},
+    reply::{self, Error, FRAME_BYTES, MAX_REPLY_BYTES, Outcome, Reply},
     store::Store,
 };
 
@@ -60,14 +61,37 @@ pub(super) struct ReplyBuilder {
 
 impl ReplyBuilder {
     pub(super) fn push(&mut self, store: &mut Store<'_>, item: Reply) -> Result<(), Error> {
-        let size = item.size();
+        // Growing and pairing copy the vector.
+        let slots = 2 * (self.items.len() + 1) * size_of::<Reply>();
+        self.admit(store, item.size(), slots)?;
+        self.items.push(item);
+        Ok(())
+    }
+
+    /// Accounts for an item of this size. `overhead` is what all items take beside their encoding.
+    fn admit(&mut self, store: &mut Store<'_>, size: usize, overhead: usize) -> Result<(), Error> {
         self.bytes += size;
         if self.bytes > MAX_REPLY_BYTES {
             return Err(store.abort(Error::reply_too_large()));
         }
-        self.items.push(item);
+        let built = store.room.build(self.bytes + overhead);
+        built.map_err(|error| store.abort(error))?;
         store.visit_bytes(size)
     }
+}
+
+/// An array of the names of the elements that `next` returns.
+fn names<'a>(
+    store: &mut Store<'_>,
+    mut next: impl FnMut(&mut Store<'_>) -> Option<Element<'a>>,
+) -> Outcome {
+    let (mut builder, mut count, mut encoded) = (ReplyBuilder::default(), 0, Vec::new());
+    while let Some(element) = next(store) {
+        builder.admit(store, FRAME_BYTES + element.name.len(), 0)?;
+        reply::bulk(element.name, &mut encoded);
+        count += 1;
+    }
+    Ok(Reply::Bulks(count, encoded))
 }
 
 pub(super) fn collect(
@@ -110,14 +134,14 @@ pub(super) fn paired(flat: Vec<Reply>) -> impl Iterator<Item = (Reply, Reply)> {
 /// An array of names, or of [`pairs`].
 pub(super) fn reply<'a>(
     store: &mut Store<'_>,
-    elements: impl Iterator<Item = Element<'a>>,
+    mut elements: impl Iterator<Item = Element<'a>>,
     kind: Kind,
     with_values: bool,
 ) -> Outcome {
     if with_values {
         return pairs(store, elements, kind).map(Reply::Pairs);
     }
-    collect(store, elements.map(name)).map(Reply::Array)
+    names(store, |_| elements.next())
 }
 
 /// `HLEN`, `SCARD`, `ZCARD` and `LLEN`.
@@ -219,9 +243,16 @@ pub(super) fn random(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outco
         sample(store, len, wanted)?
     } else if wanted > MAX_REPLY_BYTES / FRAME_BYTES {
         return Err(store.abort(Error::reply_too_large()));
-    } else {
+    } else if with_values {
         store.visit(wanted)?;
         (0..wanted).map(|_| store.random_below(len)).collect()
+    } else {
+        let mut draws = 0..wanted;
+        return names(store, |store| {
+            draws
+                .next()
+                .and_then(|_| collection.at(store.random_below(len)))
+        });
     };
     let chosen = ranks.into_iter().filter_map(|rank| collection.at(rank));
     reply(store, chosen, kind, with_values)

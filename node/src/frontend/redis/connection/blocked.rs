@@ -7,7 +7,7 @@ use std::{future::pending, io, time::Duration};
 
 use tokio::time::{sleep, sleep_until};
 
-use super::{FREE_BYTES, Link, MAX_AHEAD_BYTES, receive};
+use super::{LARGE_BYTES, Link, MAX_AHEAD_BYTES, receive, too_slow};
 use crate::frontend::redis::{reply::Reply, session::Blocked};
 
 /// How long the first attempt goes on after the input has ended: `echo BLPOP ... | nc` still reads its reply.
@@ -25,8 +25,8 @@ impl Link {
     async fn attempt(&mut self, blocked: &mut Blocked, grace: Option<Duration>) -> bool {
         let (reader, input) = (&mut self.reader, &mut self.input);
         let disconnected = async {
-            while receive(reader, input).await.unwrap_or(false) {
-                if input.len() > FREE_BYTES {
+            while receive(reader, input).await.is_ok_and(|read| read > 0) {
+                if input.len() > LARGE_BYTES {
                     pending::<()>().await;
                 }
             }
@@ -61,14 +61,15 @@ impl Link {
                     break;
                 }
                 read = receive(&mut self.reader, &mut self.input) => {
-                    let is_flooded = self.input.len() > MAX_AHEAD_BYTES || self.account().is_err();
-                    self.session.is_closing = !read? || is_flooded;
+                    let is_flooded = self.input.len() > MAX_AHEAD_BYTES || !self.may_keep_buffers();
+                    self.session.is_closing = read? == 0 || is_flooded;
                 }
                 () = blocked.woken() => return Ok(true),
                 () = self.session.subscriptions.ready() => {
-                    self.session.take_pushes();
+                    self.session.take_pushes().await;
                     self.send().await?;
                 }
+                () = self.session.charge.overstay() => return Err(too_slow()),
             }
         }
         Ok(false)

@@ -7,7 +7,7 @@ use mlua::{IntoLua, Lua, Table, Value};
 
 use super::deadline::Deadline;
 use crate::frontend::redis::{
-    number,
+    frames, number,
     reply::{Error, MAX_REPLY_BYTES, Protocol, Reply},
     request::{Args, Limits},
 };
@@ -118,6 +118,13 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Resul
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             let flat = pairs.into_iter().flat_map(|(key, value)| [key, value]);
             to_lua(lua, Reply::Array(flat.collect()), protocol)
+        }
+        Reply::Bulks(_, encoded) => {
+            let array = lua.create_table()?;
+            for (index, item) in (1..).zip(frames::bulks(&encoded)) {
+                array.raw_seti(index, string(item)?)?;
+            }
+            array.into_lua(lua)
         }
         Reply::Array(items) | Reply::Set(items) => {
             let array = lua.create_table()?;

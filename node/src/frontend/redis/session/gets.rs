@@ -14,6 +14,7 @@ use crate::{
         commands::{self, Command},
         number,
         reply::{Error, Reply},
+        reply_room::ReplyRoom,
     },
     service::cache::{entry::Caches, program::Entry},
     telemetry::metrics,
@@ -53,6 +54,12 @@ impl Session {
         }
         let (mut used, mut left) = (0, keys.len());
         for (key, entry) in keys.into_iter().zip(entries) {
+            let bytes = entry.value.as_ref().map_or(0, |it| it.as_bytes().len());
+            let base = self.charge.bytes();
+            let mut room = ReplyRoom::of_connection(&mut self.charge, base);
+            if room.encode(bytes).is_err() {
+                break;
+            }
             used += encoded_len(key);
             if let Err(error) = self.answer_get(key, entry) {
                 self.refuse(error);

@@ -16,7 +16,7 @@ use crate::{
     auth::Caller,
     error::{fault::Fault, reason::Reason},
     frontend::redis::{
-        batch::MAX_KEYS,
+        batch::{MAX_KEYS, MAX_WAIT},
         commands::{arguments, is_flush_mode, scan, split},
         frames,
         glob::Glob,
@@ -195,6 +195,7 @@ impl Session {
             return Ok(Reply::Array(Vec::new()));
         };
         let (mut found, mut bytes, mut next) = (Vec::new(), 0, Some(Vec::new()));
+        let base = self.charge.bytes();
         while let Some(after) = next {
             let page = page(&database, pattern, &after, *PAGE_KEYS.end()).await?;
             for (key, _) in page
@@ -210,6 +211,9 @@ impl Session {
                     "a reply may have {MAX_REPLY_BYTES} bytes: use SCAN"
                 )));
             }
+            // The keys, and then their encoding.
+            let resized = self.charge.resize(base + 2 * bytes, MAX_WAIT).await;
+            resized.map_err(Fault::from)?;
             next = page.next;
         }
         Ok(Reply::Array(found))

@@ -30,6 +30,19 @@ pub(super) enum Deferred {
     Close(Error),
 }
 
+impl Deferred {
+    /// The memory that its commands take.
+    pub(super) fn bytes(&self) -> usize {
+        let calls = match self {
+            Self::Step(step) => step.calls(),
+            Self::Control(_, call) | Self::Pieces(call) => std::slice::from_ref(call),
+            Self::Transaction(queued) => &queued.calls,
+            Self::Blocking(_) | Self::Fail(_) | Self::Close(_) => &[],
+        };
+        calls.iter().map(|it| batch::bytes_of(&it.request)).sum()
+    }
+}
+
 /// The error that the rest of a pipeline gets.
 pub(super) struct Refusal {
     error: Error,
@@ -43,6 +56,11 @@ impl Session {
             && self.blocked.is_none()
             && self.batch.is_open()
             && !self.is_closing
+    }
+
+    /// True if [`Self::advance`] has something to run.
+    pub(in crate::frontend::redis) const fn has_work(&self) -> bool {
+        !self.batch.is_empty() || self.deferred.is_some()
     }
 
     /// Runs a part of the batch, or else what waits behind it. Replies are written between two calls.
@@ -174,16 +192,30 @@ impl Session {
     ) -> Result<Vec<u8>, Failure> {
         let protocol = self.protocol;
         if !steps.iter().any(Step::needs_keys) {
-            return batch::run(steps, None, protocol, publisher).await;
+            return batch::run(steps, None, protocol, publisher, &mut self.charge).await;
         }
         let database = self.database_for(steps).await?;
-        let ran = batch::run(steps, database.as_ref(), protocol, publisher).await;
+        let ran = batch::run(
+            steps,
+            database.as_ref(),
+            protocol,
+            publisher,
+            &mut self.charge,
+        )
+        .await;
         let Err(Failure::Gone(_)) = ran else {
             return ran;
         };
         self.selected.forget();
         let database = self.database_for(steps).await?;
-        batch::run(steps, database.as_ref(), protocol, publisher).await
+        batch::run(
+            steps,
+            database.as_ref(),
+            protocol,
+            publisher,
+            &mut self.charge,
+        )
+        .await
     }
 
     /// The selected database. Only steps that may write create it, and scripts, which run at its leader.

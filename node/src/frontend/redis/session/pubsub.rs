@@ -12,10 +12,12 @@ use super::Session;
 use crate::{
     auth::Verb,
     frontend::redis::{
+        batch::MAX_WAIT,
         commands::arguments,
         program::Call,
         publish::{NEEDS_UPGRADE, Publisher, check_name},
         reply::{self, Error, Protocol, Reply},
+        reply_room::UNCHARGED_BYTES,
     },
     service::broker::{
         Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Scope, Topic,
@@ -162,7 +164,7 @@ impl Session {
         if let Some((broker, mailbox)) = &self.subscriptions.inbox {
             broker.unsubscribe(mailbox, &topics);
         }
-        self.push_messages(usize::MAX);
+        self.push_messages(usize::MAX, usize::MAX);
         if topics.is_empty() {
             self.confirm(command, kind, None);
         }
@@ -196,11 +198,23 @@ impl Session {
 
     /// Adds waiting messages to the replies, or ends a connection that has missed one. That gets no error: clients
     /// subscribe again after a broken connection, but not after an error.
-    pub(in crate::frontend::redis) fn take_pushes(&mut self) {
-        self.push_messages(self.replies.len() + PUSH_BYTES);
+    pub(in crate::frontend::redis) async fn take_pushes(&mut self) {
+        let Some((_, mailbox)) = &self.subscriptions.inbox else {
+            return;
+        };
+        // Each subscriber gets its own copy, so they take turns with a large message.
+        let next = mailbox.next_bytes();
+        if next > UNCHARGED_BYTES && !self.is_closing {
+            let wanted = self.charge.bytes() + next;
+            if self.charge.resize(wanted, MAX_WAIT).await.is_err() {
+                mailbox.close(Closed::Slow);
+            }
+        }
+        self.push_messages(self.replies.len() + PUSH_BYTES, next.max(UNCHARGED_BYTES));
     }
 
-    fn push_messages(&mut self, max_bytes: usize) {
+    /// Stops once the replies have `max_bytes`, and before a message of more than `largest` bytes.
+    fn push_messages(&mut self, max_bytes: usize, largest: usize) {
         let Some((_, mailbox)) = self
             .subscriptions
             .inbox
@@ -220,7 +234,7 @@ impl Session {
             mailbox.close(Closed::Revoked);
         }
         let to = &mut self.replies;
-        for delivery in std::iter::from_fn(|| mailbox.pop()).take(waiting) {
+        for delivery in std::iter::from_fn(|| mailbox.pop(largest)).take(waiting) {
             match delivery.topic.kind {
                 Kind::Channel => push_header(self.protocol, 3, "message", to),
                 Kind::ShardChannel => push_header(self.protocol, 3, "smessage", to),
@@ -229,8 +243,8 @@ impl Session {
                     reply::bulk(&delivery.topic.name, to);
                 }
             }
-            reply::bulk(&delivery.channel, to);
-            reply::bulk(&delivery.payload, to);
+            reply::bulk(&delivery.content.channel, to);
+            reply::bulk(&delivery.content.payload, to);
             if to.len() >= max_bytes {
                 break;
             }

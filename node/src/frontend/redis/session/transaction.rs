@@ -47,7 +47,7 @@ pub(super) struct Transaction {
 pub(super) struct Queued {
     database: u8,
     watched: Vec<Watched>,
-    calls: Vec<Call>,
+    pub(super) calls: Vec<Call>,
 }
 
 /// The command, if it needs no key but the connection. It runs here, once the rest of its transaction is committed.

@@ -1,0 +1,202 @@
+//! One pool for the buffers of all clients: requests, replies, transactions and messages that wait for subscribers.
+//!
+//! The pool only counts. Its size follows the node's limit. See `docs/internals/buffers.md`.
+//!
+//! Invariants: large charges never use up the room of small ones. If all holders of large charges wait for more, the
+//! first in line may overdraw the pool, so they cannot deadlock.
+
+mod charge;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{sync::Notify, time::Instant};
+
+pub use self::charge::BufferCharge;
+use super::Memory;
+
+/// The size of the pool, in percent of the limit. State may take 75 %.
+const POOL: usize = 12;
+/// The size where the node knows no limit.
+const POOL_WITHOUT_LIMIT: usize = 512 << 20;
+/// Charges of up to this size never queue behind larger ones, and have a quarter of the pool to themselves.
+const SMALL_BYTES: usize = 256 << 10;
+/// Below this share of the limit, memory beyond the pool can be lent without causing a refused write, in percent.
+const SPARE: usize = 60;
+/// Below this share it is still lent if the alternative is to drop an answer, in percent.
+const LAST_RESORT: usize = 85;
+/// Above this share a listener takes only the connections that [`CONNECTIONS`] guarantees, in percent.
+const CROWDED: usize = 80;
+/// The share that each listener's connections may always take, in percent.
+const CONNECTIONS: usize = 2;
+/// What an idle connection takes, about.
+const CONNECTION_BYTES: usize = 32 << 10;
+/// The share that consumers may always take, in percent: a full node needs them to drain its queues.
+const CONSUMERS: usize = 10;
+/// What an idle consumer takes, about.
+const CONSUMER_BYTES: usize = 100 << 10;
+/// For how long a refusal makes slow clients give way: longer than the pause before a retry.
+const SHORTAGE: Duration = Duration::from_secs(2);
+
+/// The pool had no room in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this node's buffers for clients are full: try again, or ask for less at a time")]
+pub struct BuffersFull;
+
+/// The state of the pool.
+#[derive(Debug, Default)]
+pub(super) struct Pool {
+    ledger: Mutex<Ledger>,
+    /// Outside the ledger, because they change with every published message.
+    mailboxes: Arc<AtomicUsize>,
+    consumers: AtomicUsize,
+}
+
+/// Charges that wait, by when they are due. The number breaks ties.
+type Line = BTreeMap<(Instant, u64), Arc<Notify>>;
+
+#[derive(Debug, Default)]
+struct Ledger {
+    /// Of all charges.
+    bytes: usize,
+    /// Of the small ones that are not passive.
+    small_bytes: usize,
+    /// Large charges that neither wait nor are passive. They end soon, or their connections are closed.
+    running: usize,
+    /// Large charges that are passive.
+    passive: usize,
+    small_line: Line,
+    large_line: Line,
+    arrivals: u64,
+    small_refused: Option<Instant>,
+    refused: Option<Instant>,
+}
+
+impl Ledger {
+    const fn line(&mut self, bytes: usize) -> &mut Line {
+        match bytes <= SMALL_BYTES {
+            true => &mut self.small_line,
+            false => &mut self.large_line,
+        }
+    }
+
+    fn wake(&self) {
+        for line in [&self.small_line, &self.large_line] {
+            if let Some(first) = line.values().next() {
+                first.notify_one();
+            }
+        }
+    }
+}
+
+/// A node's pool. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Buffers(pub(super) Arc<Memory>);
+
+/// Counts a consumer until it is dropped.
+#[derive(Debug)]
+pub struct ConsumerSlot(Buffers);
+
+impl Drop for ConsumerSlot {
+    fn drop(&mut self) {
+        self.0.pool().consumers.fetch_sub(1, Relaxed);
+    }
+}
+
+impl Buffers {
+    /// An empty charge. Its holder must give way when [`BufferCharge::overstay`] returns.
+    #[must_use]
+    pub fn charge(&self) -> BufferCharge {
+        BufferCharge::new(self.clone(), false)
+    }
+
+    /// An empty charge for a buffer that HTTP's flow control may hold for long. Nobody waits for it to end.
+    #[must_use]
+    pub fn passive_charge(&self) -> BufferCharge {
+        BufferCharge::new(self.clone(), true)
+    }
+
+    /// The size of the pool, in bytes.
+    #[must_use]
+    pub fn capacity(&self) -> usize {
+        self.share(POOL).unwrap_or(POOL_WITHOUT_LIMIT)
+    }
+
+    /// Bytes that are charged. They may exceed [`Self::capacity`].
+    #[must_use]
+    pub fn used(&self) -> usize {
+        self.ledger().bytes + self.pool().mailboxes.load(Relaxed)
+    }
+
+    /// How many charges wait for room.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        let ledger = self.ledger();
+        ledger.small_line.len() + ledger.large_line.len()
+    }
+
+    /// The bytes in subscribers' mailboxes, which the broker keeps up to date.
+    #[must_use]
+    pub fn mailboxes(&self) -> &Arc<AtomicUsize> {
+        &self.pool().mailboxes
+    }
+
+    /// False if a listener that has so many connections must not get more.
+    #[must_use]
+    pub fn admits_connection(&self, open: usize) -> bool {
+        self.fits_below(CROWDED, 0) || self.share(CONNECTIONS) > Some(open * CONNECTION_BYTES)
+    }
+
+    /// Counts one more consumer.
+    ///
+    /// # Errors
+    /// If consumers have their share, and more would take memory from others' writes.
+    pub fn admit_consumer(&self) -> Result<ConsumerSlot, BuffersFull> {
+        let open = self.pool().consumers.fetch_add(1, Relaxed);
+        let slot = ConsumerSlot(self.clone());
+        let fits = self.fits_below(SPARE, 0) || self.share(CONSUMERS) > Some(open * CONSUMER_BYTES);
+        fits.then_some(slot).ok_or(BuffersFull)
+    }
+
+    fn pool(&self) -> &Pool {
+        &self.0.buffers
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.pool().ledger.lock()
+    }
+
+    /// None without a limit.
+    fn share(&self, percent: usize) -> Option<usize> {
+        let limit = usize::try_from(self.0.limit()).unwrap_or(usize::MAX);
+        (limit > 0).then_some(limit / 100 * percent)
+    }
+
+    /// True if the process stays below this share of its limit with so many more bytes.
+    fn fits_below(&self, percent: usize, bytes: usize) -> bool {
+        let used = usize::try_from(self.0.used()).unwrap_or(usize::MAX);
+        self.share(percent)
+            .is_none_or(|mark| used.saturating_add(bytes) <= mark)
+    }
+
+    /// True if the pool can hold `total` bytes, with a loan of memory below this share of the limit.
+    fn holds(&self, total: usize, percent: usize) -> bool {
+        // The part of the loan that is resident already counts twice. That covers what the last look has missed.
+        let loan = total.saturating_sub(self.capacity());
+        loan == 0 || (self.0.limit() > 0 && self.fits_below(percent, loan))
+    }
+
+    /// True if a charge may pass the pool by so many more bytes.
+    fn can_overdraw(&self, bytes: usize) -> bool {
+        !self.0.is_exhausted() && self.fits_below(100, bytes)
+    }
+}

@@ -1,0 +1,84 @@
+//! The pool's rules, on a paused clock.
+
+use futures::{FutureExt as _, future::join_all};
+use tokio::time::{sleep, timeout};
+
+use super::*;
+
+const MIB: usize = 1 << 20;
+const LONG: Duration = Duration::from_secs(3_600);
+
+/// A pool of 12 % of `limit`, in a process that uses `used`.
+fn pool(limit: usize, used: usize) -> Buffers {
+    let memory = Arc::new(Memory::new(Some(limit as u64)));
+    memory.learn(used as u64);
+    memory.buffers()
+}
+
+fn holding(buffers: &Buffers, bytes: usize) -> BufferCharge {
+    let mut charge = buffers.charge();
+    charge.try_grow(bytes).unwrap();
+    charge
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_grow_in_steps_all_finish() {
+    let buffers = pool(100 * MIB, 70 * MIB);
+    let request = async || {
+        let (mut charge, mut peak) = (buffers.charge(), 0);
+        for step in 1..=5 {
+            charge.resize(step * MIB, LONG).await.unwrap();
+            peak = peak.max(buffers.used());
+            sleep(Duration::from_millis(10)).await;
+        }
+        peak
+    };
+    let peaks = join_all((0..100).map(|_| request())).await;
+    assert!(peaks.iter().all(|peak| *peak <= 14 * MIB), "{peaks:?}");
+    assert_eq!((buffers.used(), buffers.waiting()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_charge_overdraws_the_pool_and_small_ones_go_on() {
+    let buffers = pool(100 * MIB, 70 * MIB);
+    assert_eq!(buffers.charge().try_grow(31 * MIB), Err(BuffersFull));
+    let _large = holding(&buffers, 20 * MIB);
+    let mut second = buffers.charge();
+    assert_eq!(second.resize(MIB, LONG).await, Err(BuffersFull));
+    let small = std::iter::from_fn(|| {
+        let mut charge = buffers.charge();
+        charge.try_grow(SMALL_BYTES).ok().map(|()| charge)
+    });
+    let small: Vec<_> = small.collect();
+    assert_eq!(small.len(), buffers.capacity() / 4 / SMALL_BYTES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_client_gives_way_only_to_one_that_waits() {
+    let buffers = pool(100 * MIB, 70 * MIB);
+    let mut slow = holding(&buffers, 8 * MIB);
+    assert!(timeout(LONG, slow.overstay()).await.is_err());
+    let mut next = buffers.charge();
+    let mut waiting = Box::pin(next.resize(8 * MIB, LONG));
+    assert_eq!((&mut waiting).now_or_never(), None);
+    for _ in 0..10 {
+        slow.progress(2 * MIB);
+        let second = Duration::from_secs(1);
+        assert!(timeout(second, slow.overstay()).await.is_err());
+    }
+    assert!(timeout(LONG, slow.overstay()).await.is_ok());
+    drop(slow);
+    assert_eq!(waiting.await, Ok(()));
+}
+
+#[test]
+fn only_a_full_node_bounds_connections_and_consumers() {
+    let admitted = |used| {
+        let buffers = pool(100 * MIB, used);
+        let consumers: Vec<_> = (0..1_000).map(|_| buffers.admit_consumer()).collect();
+        let connections = (0..1_000).filter(|open| buffers.admits_connection(*open));
+        (connections.count(), consumers.iter().flatten().count())
+    };
+    let counts = [50 * MIB, 70 * MIB, 81 * MIB].map(admitted);
+    assert_eq!(counts, [(1_000, 1_000), (1_000, 103), (64, 103)]);
+}
