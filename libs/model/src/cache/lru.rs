@@ -26,6 +26,22 @@ const MAX_LEAVING: usize = 1_024;
 /// takes about 4 MiB.
 const MIN_CAP_BYTES: u64 = 256 << 10;
 
+/// A namespace shrinks by at most one part in so many at a time: within the credit that its writers get above its limit.
+const SHRINK_PARTS: u64 = 32;
+/// While memory is short, a namespace may take one part in so many more than when that began: evictions lag behind writes.
+const SLACK_PARTS: u64 = 8;
+
+/// How little memory a shard's nodes have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pressure {
+    /// There is enough.
+    None,
+    /// The namespace grows no further.
+    Scarce,
+    /// Its writes would be refused, so it evicts more than it stores.
+    Short,
+}
+
 /// See the module.
 #[derive(Debug)]
 pub struct Lru {
@@ -42,8 +58,12 @@ pub struct Lru {
     is_complete: bool,
     /// The last key that was checked for having lost its value unnoticed.
     pruned: Cursor,
-    /// While memory is scarce: the size that the namespace had when that began.
+    /// While memory is scarce: the size that the namespace had when that began, less what it has given up since.
     cap: Option<u64>,
+    /// While memory is short: the memory that the namespace took when that began.
+    first_memory: Option<u64>,
+    /// Bytes that were written since it last shrank.
+    written: u64,
 }
 
 /// None: at the beginning.
@@ -64,19 +84,45 @@ impl Lru {
             is_complete: false,
             pruned: None,
             cap: None,
+            first_memory: None,
+            written: 0,
         }
     }
 
-    /// While the node's memory `is_scarce`, the namespace grows no further.
-    pub fn set_pressure(&mut self, memory: &Memory, is_scarce: bool) {
+    /// Caps the namespace, or lifts its cap.
+    pub fn set_pressure(&mut self, memory: &Memory, pressure: Pressure) {
         let size = || Some(memory.limit(self.namespace)?.bytes.max(MIN_CAP_BYTES));
-        self.cap = self.cap.or_else(size).filter(|_| is_scarce);
+        self.cap = self
+            .cap
+            .or_else(size)
+            .filter(|_| pressure != Pressure::None);
+        let first = self.first_memory.or(Some(memory.memory_of(self.namespace)));
+        self.first_memory = first.filter(|_| pressure == Pressure::Short);
     }
 
-    /// True while the namespace grows no further.
+    /// While memory is short, lowers the cap by what was written since the last call. A namespace that nobody writes
+    /// keeps its keys.
+    pub fn shrink(&mut self, memory: &Memory) {
+        let written = std::mem::take(&mut self.written);
+        if let Some(first) = self.first_memory.filter(|_| written > 0)
+            && let (Some(cap), Some(limit)) = (self.cap, memory.limit(self.namespace))
+        {
+            let most = limit.bytes / SHRINK_PARTS;
+            // Small keys have replaced large values, which counted for more than their memory.
+            let has_grown = memory.memory_of(self.namespace) > first;
+            let step = if has_grown { most } else { most.min(written) };
+            let lowered = cap.saturating_sub(step).max(limit.bytes - most);
+            self.cap = Some(cap.min(lowered).max(MIN_CAP_BYTES));
+        }
+    }
+
+    /// True while memory is short, and eviction makes up for what the namespace stores. It may always take `least` bytes
+    /// of memory.
     #[must_use]
-    pub const fn is_capped(&self) -> bool {
-        self.cap.is_some()
+    pub fn makes_room(&self, memory: &Memory, least: u64) -> bool {
+        let most = |first: u64| least.max(first + first / SLACK_PARTS);
+        self.first_memory
+            .is_some_and(|first| memory.memory_of(self.namespace) <= most(first))
     }
 
     /// The limit that the namespace is held to; none if it is gone.
@@ -99,7 +145,8 @@ impl Lru {
 
     /// A write or a deletion of a key was applied. True if it is a victim that is gone now.
     pub fn applied(&mut self, memory: &Memory, key: &CacheKey) -> bool {
-        let stored = memory.stored(key).map(|(version, _)| version);
+        let (stored, bytes) = memory.stored(key).unzip();
+        self.written += bytes.unwrap_or(0);
         // A scan may have found the value, and chosen it, before this is told of its write.
         let victim = self.leaving.get(key).copied();
         let victim = victim.filter(|(version, _)| Some(*version) != stored);

@@ -7,7 +7,7 @@ use lockstep_model::{
         Memory,
         content::Answers,
         id::{AgentId, BootTime, CacheKey, NamespaceId, Version},
-        lru::Lru,
+        lru::{Lru, Pressure},
         memory::{
             Definition, Eviction, Place,
             command::{RowWrite, ValueWrite},
@@ -138,4 +138,30 @@ fn keys_that_came_behind_the_back_of_the_home_are_evicted_too() {
     // The news of a victim's write comes late, and costs no other key.
     assert!(!lru.applied(&memory, &key(0)));
     assert_eq!(victims(lru, &memory, 0), []);
+}
+
+#[test]
+fn a_namespace_that_is_short_of_memory_shrinks_by_what_is_written_to_it() {
+    let mut memory = memory(1_000_000);
+    for nth in 0..40_000 {
+        write(&mut memory, 1, nth);
+    }
+    let lru = &mut Lru::new(NAMESPACE);
+    let cap_after_a_write = |lru: &mut Lru, memory: &Memory, pressure| {
+        lru.set_pressure(memory, pressure);
+        lru.applied(memory, &key(0));
+        // The second call follows no write.
+        (0..2).for_each(|_| lru.shrink(memory));
+        let cap = lru.limit(memory).unwrap().max_bytes;
+        (cap, lru.makes_room(memory, 0))
+    };
+    let caps = [Pressure::Scarce, Pressure::Short, Pressure::Short]
+        .map(|pressure| cap_after_a_write(lru, &memory, pressure));
+    assert_eq!(caps, [(400_000, false), (399_990, true), (399_980, true)]);
+    // Evictions do not keep up.
+    for nth in 40_000..46_000 {
+        write(&mut memory, 2, nth);
+    }
+    let caps = [Pressure::Short, Pressure::None].map(|it| cap_after_a_write(lru, &memory, it));
+    assert_eq!(caps, [(399_980, false), (10_000_000, false)]);
 }

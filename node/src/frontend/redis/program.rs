@@ -417,9 +417,10 @@ impl Runner<'_> {
     ) -> Result<(), Interrupted> {
         if let Step::Transaction { watched, calls } = step {
             let is_unchanged = |it: &Watched| {
-                store
-                    .entry(&it.key)
-                    .is_unchanged_since(it.version, it.had_value)
+                let entry = store.entry(&it.key);
+                let is_unsure = |view: &mut View| view.may_hide_deletion(&entry, it.version);
+                entry.is_unchanged_since(it.version, it.had_value)
+                    && !store.view().is_some_and(is_unsure)
             };
             if !watched.iter().all(is_unchanged) {
                 Reply::NilArray.encode(self.protocol, to);

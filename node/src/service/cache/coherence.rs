@@ -22,6 +22,7 @@ pub mod programs;
 pub mod read_streams;
 pub mod redis;
 pub mod reports;
+pub mod reserve;
 pub mod waiters;
 
 use std::{sync::Arc, time::Duration};

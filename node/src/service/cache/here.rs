@@ -8,9 +8,12 @@ use futures::{
     FutureExt as _,
     future::{Shared, join_all, try_join_all},
 };
-use lockstep_model::cache::{
-    id::{BootTime, CacheKey},
-    operation::{CallReply, Operation},
+use lockstep_model::{
+    ClusterVersion, ShardId,
+    cache::{
+        id::{BootTime, CacheKey},
+        operation::{CallReply, Operation},
+    },
 };
 use lockstep_proto::cache::v1::operation_result::Result as Outcome;
 use tokio::task::yield_now;
@@ -24,9 +27,10 @@ use crate::{
     service::{
         cache::coherence::{
             agent::{self, CallError, Pending},
+            lease::NoRoom,
             lines::Policy,
             namespaces::Namespace,
-            now,
+            now, reserve,
         },
         context::NodeContext,
     },
@@ -191,6 +195,9 @@ fn place(
         note_use();
         return Ok(Placed::Hit(CallReply::Value { value, version }));
     }
+    if let Some(no_room) = no_room(context, namespace, shard, &operation) {
+        return Err(CallError::NoRoom(shard, no_room));
+    }
     let pending = agent.enqueue(agent::Asked {
         shard,
         key,
@@ -202,4 +209,30 @@ fn place(
     });
     note_use();
     pending.map(Placed::Enqueued)
+}
+
+/// Why an operation is refused, by what its shard's home has last said.
+fn no_room(
+    context: &NodeContext,
+    namespace: &Namespace,
+    shard: ShardId,
+    operation: &Operation,
+) -> Option<NoRoom> {
+    let stores = match operation {
+        Operation::Get | Operation::Delete { .. } => return None,
+        Operation::Touch { .. } => false,
+        Operation::Put { .. } | Operation::Add { .. } | Operation::MarkLoading { .. } => true,
+    };
+    let lease = context.cache.agent.lease(shard)?;
+    let no_room = lease.refuses_growth()?;
+    // Homes of earlier releases evict only at the namespace's limit.
+    let makes_room = namespace.evicts()
+        && context.directory().version() >= ClusterVersion::V5
+        && !lease.is_full(namespace.record.namespace);
+    let is_refused = match no_room {
+        NoRoom::Disk => stores,
+        // A touch leaves an answer, and may add a TTL.
+        NoRoom::Memory => !makes_room && (stores || reserve::is_used_up(&context.memory)),
+    };
+    is_refused.then_some(no_room)
 }

@@ -186,7 +186,7 @@ impl Session {
         let is_new = |key: &&Bytes| !self.transaction.watched.contains_key(*key);
         let keys: Vec<&[u8]> = keys.iter().filter(is_new).map(|key| &key[..]).collect();
         let mut view = match self.existing_database().await? {
-            Some(database) => database.read(&keys).await?,
+            Some(database) => database.watch(&keys).await?,
             None => batch::empty_view(&keys),
         };
         self.transaction.database = Some(number);

@@ -85,8 +85,10 @@ pub struct ShardHome {
     earlier: Mutex<EarlierLeases>,
     /// Notified when a home begins, or admits an agent.
     changed: Notify,
-    /// True while a command to forget is proposed.
+    /// True while commands to forget are proposed.
     forgets: AtomicBool,
+    /// True while expired values are swept.
+    sweeps: AtomicBool,
     /// What serves namespaces that have a Redis behind them.
     savers: Savers,
     /// What holds namespaces to their limits.
@@ -157,6 +159,7 @@ pub async fn run(
         earlier: Mutex::default(),
         changed: Notify::new(),
         forgets: AtomicBool::new(false),
+        sweeps: AtomicBool::new(false),
         savers: Savers::default(),
         directory,
         limits: Limits::default(),

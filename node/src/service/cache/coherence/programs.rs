@@ -65,7 +65,7 @@ pub enum Language {
     FrontEndRead,
     /// The code is a `TransactRequest`.
     Transact,
-    /// There is no code: it reads its keys.
+    /// There is no code: it reads its keys. Those without a value have the program's own version.
     Read,
     /// There is no code: it deletes its keys.
     Delete,

@@ -186,6 +186,19 @@ impl Database {
     /// # Errors
     /// If they are outside their bounds or in several shards, or their home does not answer.
     pub async fn read(&self, keys: &[&[u8]]) -> Result<View, Fault> {
+        self.read_view(keys, false).await
+    }
+
+    /// As [`Self::read`], for a transaction that is to notice later writes. A key without a value gets a version from its
+    /// home that is above those of all earlier deletions: the home may not remember which keys these were of.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn watch(&self, keys: &[&[u8]]) -> Result<View, Fault> {
+        self.read_view(keys, true).await
+    }
+
+    async fn read_view(&self, keys: &[&[u8]], is_watch: bool) -> Result<View, Fault> {
         self.require(Verb::Read)?;
         let (version, namespace) = (self.version(), self.namespace.record.namespace);
         // Keys that are too long for the cluster's version cannot exist, and older nodes could not decode them.
@@ -193,10 +206,13 @@ impl Database {
             .iter()
             .partition(|key| key.len() <= max_key_bytes(version));
         let keys = checked(version, &self.namespace, self.keys(&keys)?)?;
-        let entries = match self.hits(&keys) {
+        let mut entries = match self.hits(&keys) {
             Some(entries) => entries,
             None => Box::pin(self.fetch(&keys)).await?,
         };
+        if is_watch && entries.iter().any(|it| it.value.is_none()) {
+            entries = Box::pin(self.read_by_program(&keys)).await?;
+        }
         let absent = too_long
             .iter()
             .flat_map(|key| CacheKey::long(namespace, key));
@@ -233,6 +249,10 @@ impl Database {
             return Ok(entries);
         }
         // Writers take the lines away as fast as they come.
+        self.read_by_program(keys).await
+    }
+
+    async fn read_by_program(&self, keys: &[CacheKey]) -> Result<Vec<Entry>, Fault> {
         let code = (Language::Read, Bytes::new(), false);
         let reply = submit(&self.context, &self.namespace, code, keys.to_vec()).await?;
         decode_versioned(&reply).map_err(|bad| {

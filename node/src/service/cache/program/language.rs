@@ -41,7 +41,10 @@ pub(super) fn interpret(
         Language::Flush => flush(context, &task.code, view).ok_or(Failure::NotDone),
         Language::Read => {
             let keys = task.keys.iter();
-            let entries: Vec<Entry> = keys.flat_map(|key| view.get(key.name())).collect();
+            let mut entries: Vec<Entry> = keys.flat_map(|key| view.get(key.name())).collect();
+            for absent in entries.iter_mut().filter(|it| it.value.is_none()) {
+                absent.version = view.present_version();
+            }
             Ok(encode_versioned(&entries))
         }
         Language::Delete => {

@@ -20,7 +20,7 @@ use lockstep_model::{
             definition::MAX_BYTES,
             receipt::{ProgramStatus, Receipt, SlotId},
         },
-        view::{Finished, View},
+        view::{Finished, Need, View},
     },
 };
 use parking_lot::Mutex;
@@ -140,7 +140,12 @@ impl Runner {
             }
         }
         turn.leave_out(jobs.len());
-        self.commit(batch, view.finish(crc32fast::hash), turn).await;
+        let finished = view.finish(crc32fast::hash);
+        let written = finished.written.iter();
+        let to_sweep = written.filter(|(_, it)| it.expires.is_some() || it.value.is_none());
+        let to_sweep = to_sweep.count();
+        self.commit(batch, finished, turn).await;
+        home.wait_for_sweeps(to_sweep).await;
         jobs
     }
 
@@ -165,9 +170,7 @@ impl Runner {
         }
         let batch = Batch {
             budget: (definition.max_bytes < MAX_BYTES).then(|| self.account.open(home)),
-            no_room: reservation
-                .no_room()
-                .filter(|_| !home.evicts_for_memory(namespace)),
+            no_room: home.no_room_for(namespace),
             bytes: 0,
             ran: Vec::new(),
             receipts: BTreeMap::new(),
@@ -212,6 +215,16 @@ impl Runner {
             // All of it lives until here: the budget and the reservations.
             drop(batch);
         });
+    }
+}
+
+/// True if the present program is admitted although its shard has no room.
+fn fits(home: &ShardHome, no_room: NoRoom, view: &View) -> bool {
+    match (no_room, view.memory_need()) {
+        (NoRoom::Disk, _) => !view.needs_room(),
+        (NoRoom::Memory, Need::Nothing) => true,
+        (NoRoom::Memory, Need::Reserve(bytes)) => home.has_reserve(bytes),
+        (NoRoom::Memory, Need::Room) => false,
     }
 }
 
@@ -269,7 +282,7 @@ impl Batch {
             return Err(Failure::NotDone);
         }
         let home = &self.execution.source.home;
-        if let Some(no_room) = self.no_room.filter(|_| view.needs_room()) {
+        if let Some(no_room) = self.no_room.filter(|it| !fits(home, *it, view)) {
             return Err(refusal(CallError::NoRoom(home.shard(), no_room)));
         }
         if !home.admit_copies(view.copied_bytes()) {

@@ -111,6 +111,12 @@ impl Keyspace for SharedSource {
         (run.bytes <= MAX_READ_BYTES).then(|| self.0.home.value_blocking(body))?
     }
 
+    fn forgotten_deletion(&self) -> Version {
+        let (home, namespace) = (&self.0.home, self.0.namespace);
+        let version = home.memory(|memory| memory.forgotten_deletion(namespace));
+        version.unwrap_or_default()
+    }
+
     fn is_complete(&self) -> bool {
         self.0.one_shard
     }

@@ -24,7 +24,7 @@ use tokio::{sync::oneshot, time::timeout};
 use super::{
     Agent, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity, PATIENCE,
 };
-use crate::service::cache::coherence::{counts::Counts, lease::Lease, lines::Segment, now};
+use crate::service::cache::coherence::{counts::Counts, lines::Segment, now};
 
 /// A call that has its place among those of its key.
 pub struct Pending {
@@ -86,23 +86,16 @@ impl Pending {
 
 impl Agent {
     /// Counts what a call takes, if there is room for it.
-    fn admit(
-        &self,
-        lease: &Lease,
-        key: &CacheKey,
-        operation: &Operation,
-    ) -> Result<Held, CallError> {
+    fn admit(&self, key: &CacheKey, operation: &Operation) -> Result<Held, CallError> {
         let value = match operation {
-            Operation::Put { value, .. } => Some(value.as_bytes().len()),
-            Operation::Add { .. } | Operation::MarkLoading { .. } => Some(0),
-            Operation::Get | Operation::Delete { .. } | Operation::Touch { .. } => None,
+            Operation::Put { value, .. } => value.as_bytes().len(),
+            Operation::Add { .. }
+            | Operation::MarkLoading { .. }
+            | Operation::Get
+            | Operation::Delete { .. }
+            | Operation::Touch { .. } => 0,
         };
-        if value.is_some()
-            && let Some(no_room) = lease.refuses_growth()
-        {
-            return Err(CallError::NoRoom(lease.shard, no_room));
-        }
-        let bytes = CALL_BYTES + key.name().len() + value.unwrap_or_default();
+        let bytes = CALL_BYTES + key.name().len() + value;
         let waiting = self.waiting.fetch_add(bytes, Ordering::Relaxed);
         let held = Held {
             waiting: Arc::clone(&self.waiting),
@@ -179,7 +172,7 @@ impl Agent {
             operation,
         } = asked;
         let lease = self.leases.get(&shard).ok_or(CallError::NoHome(shard))?;
-        let held = self.admit(lease, &key, &operation)?;
+        let held = self.admit(&key, &operation)?;
         let identity = identity.unwrap_or_else(|| Identity {
             client: self.client,
             serial: Serial(self.serials.fetch_add(1, Ordering::Relaxed)),

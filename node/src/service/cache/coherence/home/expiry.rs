@@ -2,50 +2,132 @@
 //!
 //! Invariant: a request for an expired value waits for the deletion of that value alone, not for the sweep of others.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use lockstep_model::{
-    CacheCommand, Machine, Millis,
+    CacheCommand, ClusterVersion, Millis, Reply,
     cache::{
+        Memory,
         home::HomeEvent,
         id::{CacheKey, Term, Version},
+        memory::{CacheReply, tombstones::MAX_DELETION_BYTES},
         message::LineToAgent,
     },
 };
+use tokio::time::{Instant, sleep, timeout};
 
 use super::ShardHome;
 
-/// Most values that end because of their age at one look: each takes a log entry's room.
-const MAX_AGED: usize = 1_000;
+/// Most values that one step of a sweep deletes: a quarter of the commands that a shard queues.
+const MAX_AGED: usize = 2_048;
+/// How long a step waits for its last value, whose holder may not answer.
+const STEP_PATIENCE: Duration = Duration::from_secs(1);
+/// A sweep is behind when a value has expired so long ago.
+const MAX_LAG: Millis = Millis(500);
+/// Or when so many bytes of tombstones are yet to be dropped.
+const MAX_EXCESS_BYTES: u64 = 2 * MAX_DELETION_BYTES;
+/// While a sweep is behind, a batch waits so long for each key that it has left to it: several times what that takes.
+const PACE: Duration = Duration::from_micros(50);
+/// Batches with fewer such keys cannot outrun a sweep.
+const MIN_PACED_KEYS: usize = 256;
+/// The longest that a batch waits: others wait behind it.
+const MAX_PACE: Duration = Duration::from_secs(1);
+/// How often it looks whether the sweep has caught up.
+const PACE_LOOK: Duration = Duration::from_millis(5);
 
 impl ShardHome {
     /// Does what is due by the clocks.
     pub(super) fn tick(self: &Arc<Self>, term: Term) {
         self.step(term, HomeEvent::Tick);
-        let time = self.replica.time.now();
-        let (aged, forgets) = match &*self.replica.machine.read() {
-            Machine::Data(shard) => {
-                let memory = shard.cache();
-                let aged = memory.aged(time).take(MAX_AGED);
-                let aged: Vec<_> = aged.map(|(key, version)| (key.clone(), version)).collect();
-                (aged, memory.next_due().is_some_and(|due| due <= time))
-            }
-            Machine::Meta(_) => return,
-        };
-        for (key, version) in aged {
-            self.step(term, HomeEvent::Expire(key, version));
+        if self.has_expired_for(Millis(0)) && !self.sweeps.swap(true, Ordering::AcqRel) {
+            let home = Arc::clone(self);
+            tokio::spawn(async move {
+                while home.leads(term) && home.sweep(term).await {}
+                home.sweeps.store(false, Ordering::Release);
+            });
         }
+        let forgets = self.is_due_to_forget() || self.excess_deletion_bytes() > 0;
         if forgets && !self.forgets.swap(true, Ordering::AcqRel) {
             let home = Arc::clone(self);
             tokio::spawn(async move {
                 // If it is not done, it is due still.
-                let _ = home
-                    .replica
-                    .proposer
-                    .propose(CacheCommand::Forget.into())
-                    .await;
+                while home.is_due_to_forget() && home.forget(CacheCommand::Forget).await {}
+                while home.excess_deletion_bytes() > 0
+                    && home.forget(CacheCommand::ForgetDeletions).await
+                {}
                 home.forgets.store(false, Ordering::Release);
             });
+        }
+    }
+
+    fn has_expired_for(&self, span: Millis) -> bool {
+        let oldest = self.memory(Memory::next_age).flatten();
+        oldest.is_some_and(|at| at.plus(span) <= self.replica.time.now())
+    }
+
+    /// Deletes the oldest expired values. True if the next step is to follow at once.
+    async fn sweep(self: &Arc<Self>, term: Term) -> bool {
+        let time = self.replica.time.now();
+        let aged = self.memory(|memory| {
+            let aged = memory.aged(time).take(MAX_AGED);
+            let aged = aged.map(|(key, version)| (key.clone(), version));
+            aged.collect::<Vec<_>>()
+        });
+        let aged = aged.unwrap_or_default();
+        let last = aged.get(MAX_AGED - 1).cloned();
+        for (key, version) in aged {
+            self.step(term, HomeEvent::Expire(key, version));
+        }
+        let Some((key, version)) = last else {
+            return false;
+        };
+        let is_gone = async {
+            loop {
+                let changed = self.changed.notified();
+                if self.time_left(&key).is_none_or(|(_, it)| it != version) {
+                    return;
+                }
+                changed.await;
+            }
+        };
+        timeout(STEP_PATIENCE, is_gone).await.is_ok()
+    }
+
+    /// Bytes of the tombstones that are to go early.
+    fn excess_deletion_bytes(&self) -> u64 {
+        let bytes = self.memory(Memory::excess_deletion_bytes);
+        let bytes = bytes.filter(|it| *it > 0 && self.directory.version() >= ClusterVersion::V5);
+        bytes.unwrap_or(0)
+    }
+
+    fn is_due_to_forget(&self) -> bool {
+        let due = self.memory(Memory::next_due).flatten();
+        due.is_some_and(|due| due <= self.replica.time.now())
+    }
+
+    /// True if the command has done all that one may, so that the next is to follow at once.
+    async fn forget(&self, command: CacheCommand) -> bool {
+        let reply = self.replica.proposer.propose(command.into()).await;
+        matches!(
+            reply,
+            Ok(Reply::Cache(CacheReply::Forgotten { more: true, .. }))
+        )
+    }
+
+    /// Slows a writer down that has left so many TTLs and tombstones, while the sweeps are behind.
+    pub async fn wait_for_sweeps(&self, keys: usize) {
+        if keys < MIN_PACED_KEYS {
+            return;
+        }
+        let pause = PACE.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
+        let end = Instant::now() + pause.min(MAX_PACE);
+        while Instant::now() < end
+            && (self.has_expired_for(MAX_LAG) || self.excess_deletion_bytes() > MAX_EXCESS_BYTES)
+        {
+            sleep(PACE_LOOK).await;
         }
     }
 

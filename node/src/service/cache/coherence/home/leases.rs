@@ -46,7 +46,7 @@ pub struct Renewed {
     pub time: Option<ShardTime>,
     /// Why nothing is to be written that needs more room.
     pub no_room: Option<NoRoom>,
-    /// Namespaces that have all the bytes here that they may have.
+    /// Namespaces that have all the bytes here that they may have. One that evicts is full only while it cannot make room.
     pub full: HashSet<NamespaceId>,
     /// Namespaces that have a limit.
     pub limited: HashSet<NamespaceId>,
@@ -111,12 +111,12 @@ impl ShardHome {
             is_renewed,
             time: self.replica.time.replicated(),
             no_room: self.no_room(),
+            full: self.full(known),
             cut_off: self.savers.cut_off(known),
             ..Renewed::default()
         };
         if let Machine::Data(shard) = &*self.replica.machine.read() {
             let (memory, known) = (shard.cache(), known.iter().copied());
-            renewed.full = known.clone().filter(|one| memory.is_full(*one)).collect();
             let is_limited = |one| memory.limit(one).is_some_and(|it| it.max_bytes < MAX_BYTES);
             renewed.limited = known.clone().filter(|one| is_limited(*one)).collect();
             renewed.gone = known.filter(|one| memory.is_gone(*one)).collect();

@@ -4,7 +4,7 @@
 //! older state than the one before; and the home takes its steps outside of it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -15,16 +15,22 @@ use lockstep_model::cache::{
     Memory,
     home::HomeEvent,
     id::{AgentId, CacheKey, NamespaceId, Term, Version},
-    lru::Lru,
+    lru::{Lru, Pressure},
     quota::{Credit, Ledger, Report},
 };
 use parking_lot::Mutex;
 
 use super::ShardHome;
-use crate::{replica::room::Room, service::cache::coherence::now};
+use crate::{
+    replica::room::Room,
+    service::cache::coherence::{lease::NoRoom, now, reserve},
+};
 
 /// Keys that the homes on this node have evicted, since the start.
 pub static EVICTED_KEYS: AtomicU64 = AtomicU64::new(0);
+
+/// Memory that an evicting namespace may take in a shard although memory is short, so that an empty one still works.
+const MIN_EVICTING_BYTES: u64 = 8 << 20;
 
 /// Of one home.
 #[derive(Default)]
@@ -94,7 +100,8 @@ impl ShardHome {
             let mut victims = Vec::new();
             for namespace in memory.evicting() {
                 if let Some(lru) = state.lru(memory, namespace) {
-                    lru.set_pressure(memory, self.replica.node_memory().demands_eviction());
+                    lru.set_pressure(memory, self.pressure());
+                    lru.shrink(memory);
                 }
                 victims.extend(state.victims(memory, namespace));
             }
@@ -130,12 +137,54 @@ impl ShardHome {
         self.replica.node_memory().is_tight()
     }
 
-    /// True if a namespace makes up for what it stores by evicting, so that it may be written while memory is short.
+    fn pressure(&self) -> Pressure {
+        match self.no_room() {
+            Some(NoRoom::Memory) => Pressure::Short,
+            _ if self.replica.node_memory().demands_eviction() => Pressure::Scarce,
+            Some(NoRoom::Disk) | None => Pressure::None,
+        }
+    }
+
+    /// Why a namespace must not store more. One that makes up for its writes by evicting needs no memory.
     #[must_use]
-    pub fn evicts_for_memory(&self, namespace: NamespaceId) -> bool {
-        let is_capped = |state: &State| state.lrus.get(&namespace).is_some_and(Lru::is_capped);
+    pub fn no_room_for(&self, namespace: NamespaceId) -> Option<NoRoom> {
+        let no_room = self.no_room();
+        no_room.filter(|why| *why != NoRoom::Memory || !self.evicts_for_memory(namespace))
+    }
+
+    fn evicts_for_memory(&self, namespace: NamespaceId) -> bool {
+        let least = match self.replica.room() {
+            Room::MemoryShort => MIN_EVICTING_BYTES,
+            Room::Ample | Room::Tight | Room::MemoryLow | Room::DiskLow => 0,
+        };
+        let mut state = self.limits.0.lock();
+        let makes_room = |memory: &Memory| {
+            let lru = state.as_mut()?.lru(memory, namespace)?;
+            // Memory may have become short since the last tick.
+            lru.set_pressure(memory, Pressure::Short);
+            Some(lru.makes_room(memory, least))
+        };
+        self.memory(makes_room) == Some(Some(true)) && !self.replica.node_memory().is_exhausted()
+    }
+
+    /// Those of these namespaces whose agents are to store nothing: they are at their limit, or they evict and are
+    /// refused nevertheless.
+    pub(super) fn full(&self, namespaces: &[NamespaceId]) -> HashSet<NamespaceId> {
+        let is_full = |namespace: &NamespaceId| {
+            let read = |memory: &Memory| (memory.evicts(*namespace), memory.is_full(*namespace));
+            match self.memory(read).unwrap_or_default() {
+                (true, _) => self.no_room_for(*namespace).is_some(),
+                (false, is_full) => is_full,
+            }
+        };
+        namespaces.iter().copied().filter(is_full).collect()
+    }
+
+    /// True if a write that is no plain addition may take so many more bytes, although memory is short.
+    #[must_use]
+    pub fn has_reserve(&self, bytes: u64) -> bool {
         self.replica.room() == Room::MemoryShort
-            && self.limits.0.lock().as_ref().is_some_and(is_capped)
+            && reserve::covers(self.replica.node_memory(), bytes)
     }
 
     /// An agent has used keys, in this order.

@@ -29,9 +29,7 @@ use tokio::{
 
 use super::{PAUSE, ShardHome, TICK};
 use crate::{
-    net::request::RequestError,
-    replica::proposer::Enqueued,
-    service::cache::coherence::{lease::NoRoom, now},
+    net::request::RequestError, replica::proposer::Enqueued, service::cache::coherence::now,
 };
 
 /// How long a reservation waits: longer than a new home does for agents that are gone.
@@ -134,12 +132,6 @@ impl Reservation {
     #[must_use]
     pub fn time(&self) -> ShardTime {
         self.home.replica.time.now()
-    }
-
-    /// Why nothing is to be written that needs more room.
-    #[must_use]
-    pub fn no_room(&self) -> Option<NoRoom> {
-        self.home.no_room()
     }
 
     /// True if no other home has begun: what was read under the reservation before was the latest.
