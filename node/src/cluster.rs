@@ -3,6 +3,7 @@
 mod backoff;
 pub mod clock_sync;
 pub mod comparison;
+pub mod election_round;
 pub mod fan_out;
 pub mod follow;
 pub mod formation;

@@ -19,7 +19,10 @@ use lockstep_model::{
     Answer, Command, Machine, Millis, NodeId, Query, QueueAnswer, Refusal, Reply, SessionCommand,
     SessionId, SessionRefusal, ShardId, body::BodyRef,
 };
-use openraft::{Raft, ReadPolicy, ServerState, async_runtime::WatchReceiver as _, errors::Fatal};
+use openraft::{
+    LinearizerOption, Raft, ReadPolicy, ServerState, async_runtime::WatchReceiver as _,
+    errors::Fatal,
+};
 use parking_lot::RwLock;
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -102,6 +105,8 @@ pub struct Replica {
     pub leader_progress: LeaderProgress,
     /// When it last heard from a leader.
     pub contact: leader_contact::LeaderContact,
+    /// When a leader last began to hand over.
+    pub handover: handover::LastHandover,
     /// Whether it may take part in elections.
     pub eligibility: Eligibility,
     /// Keeps its log within its bytes.
@@ -156,6 +161,7 @@ impl Replica {
             history: Arc::clone(&leading.history),
             leader_progress: LeaderProgress::default(),
             contact: leader_contact::LeaderContact::new(BootTime::now()),
+            handover: handover::LastHandover::default(),
             eligibility,
             lease,
             confirmations: Arc::clone(&leading.confirmations),
@@ -170,6 +176,20 @@ impl Replica {
     pub fn leads(&self) -> bool {
         let until = self.leads_until();
         until.is_some_and(|until| BootTime::now() < until)
+    }
+
+    /// As [`Self::leads`], but also while a quorum's answers keep arriving too late for a lease. Raft admits writes for
+    /// as long. This is enough for whatever goes through the log, or waits for [`Self::confirm_leadership`].
+    #[must_use]
+    pub fn is_followed(&self) -> bool {
+        let Some(until) = self.leads_until() else {
+            return false;
+        };
+        let now = BootTime::now();
+        now < until || {
+            let answered = self.raft.metrics().borrow_watched().last_quorum_acked;
+            answered.is_some_and(|at| now < at.into_inner() + self.lease)
+        }
     }
 
     /// As [`Self::leads`], but a quorum may be late: followers answer only after their syncs, so on slow disks the lease
@@ -223,6 +243,12 @@ impl Replica {
             self.confirmations.give_up_lease(vote.leader_id.term);
         }
         self.raft.trigger().transfer_leader(to.0).await
+    }
+
+    /// This replica has voted for another one, and is about to tell it. A late answer may have renewed its lease
+    /// without Raft's knowledge, so that lease ends here.
+    pub fn voted_in(&self, term: u64) {
+        self.confirmations.give_up_lease(term);
     }
 
     /// Wakes when its state, vote, leader or members change.
@@ -317,7 +343,7 @@ impl Replica {
     ) -> impl Future<Output = Result<Response, RequestError>> + Send {
         async move {
             if !self.leads() {
-                return Err(self.not_leader());
+                Box::pin(self.admit_without_lease(&request)).await?;
             }
             let grows = match &request {
                 Request::Command(command) => command.grows(),
@@ -352,6 +378,20 @@ impl Replica {
                 Request::AwaitEnd(session) => {
                     Box::pin(self.await_end(session)).await.map(Response::Reply)
                 }
+            }
+        }
+    }
+
+    /// What is answered from memory under a lease waits for a quorum round without one.
+    async fn admit_without_lease(&self, request: &Request) -> Result<(), RequestError> {
+        if !self.is_followed() {
+            return Err(self.not_leader());
+        }
+        match request {
+            // These reach a quorum anyway.
+            Request::Command(_) | Request::Store { .. } | Request::Query(_) => Ok(()),
+            Request::Body(_) | Request::KeepAlive(_) | Request::AwaitEnd(_) => {
+                self.confirm_leadership().await
             }
         }
     }
@@ -397,7 +437,10 @@ impl Replica {
             let began = BootTime::now();
             let leader = self.raft.metrics().borrow_watched().vote.leader_id;
             let confirmed = async {
-                let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+                // Raft sees a late answer up to two heartbeat intervals after it has come.
+                let policy = LinearizerOption::from(ReadPolicy::ReadIndex);
+                let policy = policy.with_wait_timeout(2 * self.lease);
+                let read = self.raft.ensure_linearizable(policy).await;
                 read.ok()?;
                 // openraft only infers which message an answer is for: see `raft::confirmations`.
                 let voters = {

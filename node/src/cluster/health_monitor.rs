@@ -25,7 +25,7 @@ use crate::{
             judge::{Judge, Sample, TICK},
             verdict::Verdict,
         },
-        leadership::Evacuation,
+        leadership::{Evacuation, is_leader},
         router::Router,
     },
     process::{config::Timing, crash, memory::Memory},
@@ -67,7 +67,7 @@ impl Monitor {
     ) -> Self {
         let peer_timeout = PEER_TIMEOUT.max(timing.election_timeout);
         let cut_timeout = crash::cut_timeout().unwrap_or(peer_timeout);
-        // A leader waits one heartbeat interval for an answer.
+        // With slower answers, a leader's lease begins to lapse between two heartbeats.
         let slow_answer = MIN_SLOW_ANSWER.max(timing.heartbeat * 4 / 5);
         Self {
             judge: Judge::new(router.directory().me, cut_timeout, slow_answer),
@@ -157,9 +157,17 @@ impl Monitor {
             has_damaged_file: corruptions.iter().any(|it| it.shard().is_none()),
             leaders: leaders.filter_map(|it| directory.leader(it)).collect(),
             voters: voters.map(|shard| directory.replicas(shard)).collect(),
+            meta_voters: directory.replicas(ShardId::META),
+            lacks_lease: self.lacks_lease(),
             fellow_voters: self.fellow_voters(),
             peers: self.router.health.peers(),
         }
+    }
+
+    fn lacks_lease(&self) -> bool {
+        let replicas = self.router.replicas();
+        let mut led = replicas.iter().filter(|it| is_leader(&self.router, it));
+        led.any(|replica| !replica.leads())
     }
 
     fn fellow_voters(&self) -> BTreeSet<Vec<NodeId>> {
@@ -208,8 +216,9 @@ async fn probe_peer(router: Arc<Router>, record: NodeRecord, limit: Duration) {
     let report = match timeout(limit, client.get_health(pb::GetHealthRequest { to })).await {
         Ok(Ok(answer)) => Some(answer.into_inner().into()),
         Ok(Err(status)) if status.code() == Code::Unimplemented => None,
-        Ok(Err(_)) | Err(_) => return,
+        Ok(Err(_)) | Err(_) => return peer.liveness.set_round_trip(Duration::ZERO),
     };
+    peer.liveness.set_round_trip(asked.elapsed());
     router.health.answered(record.node, report, asked.elapsed());
 }
 

@@ -106,7 +106,7 @@ impl<'a> Successors<'a> {
 }
 
 /// True even without a lease, which a leader behind slow links never gets.
-fn is_leader(router: &Router, replica: &Replica) -> bool {
+pub(super) fn is_leader(router: &Router, replica: &Replica) -> bool {
     let state = replica.raft.metrics().borrow_watched().state;
     let directory = router.directory();
     state == ServerState::Leader && !directory.is_superseded(replica.shard, replica.term())

@@ -62,7 +62,7 @@ pub async fn drive(
             _ = rounds.tick() => {}
         }
         let leads = match router.replica(ShardId::META) {
-            Some(replica) => replica.leads() && replica.confirm_leadership().await.is_ok(),
+            Some(replica) => replica.is_followed() && replica.confirm_leadership().await.is_ok(),
             None => false,
         };
         if !leads {

@@ -84,7 +84,7 @@ async fn attempt(router: &Router, shard: ShardId) -> Result<Parts, Missed> {
         words,
     };
     if let Some(replica) = router.replica(shard)
-        && replica.leads()
+        && replica.is_followed()
     {
         let parts = of_replica(&replica, &router.states).await;
         return parts.map_err(|error| {

@@ -6,13 +6,35 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use lockstep_model::{NodeId, ShardId};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::Replica;
-use crate::net::directory::Directory;
+use crate::{net::directory::Directory, process::boot_time::BootTime};
 
 /// How long one hand-over may take.
 const HAND_OVER: Duration = Duration::from_secs(3);
+
+/// The term of the last leader that a replica has seen hand over, and when that began.
+#[derive(Debug, Default)]
+pub struct LastHandover(Mutex<Option<(u64, BootTime)>>);
+
+impl LastHandover {
+    /// The leader of a term hands over. Only its first attempt counts, so repeating it cannot put off an election.
+    pub fn begins(&self, term: u64, now: BootTime) {
+        let mut last = self.0.lock();
+        if last.is_none_or(|(earlier, _)| earlier < term) {
+            *last = Some((term, now));
+        }
+    }
+
+    /// When the leader of a term began to hand over, if it has.
+    #[must_use]
+    pub fn began_in(&self, term: u64) -> Option<BootTime> {
+        let (last, began) = (*self.0.lock())?;
+        (last == term).then_some(began)
+    }
+}
 
 /// The result of a hand-over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

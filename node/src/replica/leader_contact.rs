@@ -19,9 +19,9 @@ use tokio::time::timeout;
 use super::Replica;
 use crate::process::boot_time::BootTime;
 
-/// How long a confirmation may take: about a leader's lease at the default election timeout, and less than the second
-/// for which an agent waits for its answer.
-const CONFIRM_TIMEOUT: Duration = Duration::from_millis(750);
+/// How long a confirmation may take: the wait for the next heartbeat, and a round trip as long as a leader's lease at the
+/// default election timeout. An agent waits for longer.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// Pause between the extra heartbeats of a confirmation.
 const HEARTBEAT_RETRY: Duration = Duration::from_millis(250);
 
@@ -144,7 +144,7 @@ impl Replica {
         };
         let confirming = async {
             let mut confirmed = pin!(self.confirmations.quorum_since(since, leader, &configs));
-            while leader.node_id == *self.raft.node_id() && self.leads() {
+            while leader.node_id == *self.raft.node_id() && self.is_followed() {
                 if timeout(delay, &mut confirmed).await.is_ok() {
                     // The leader is one of the majority.
                     return self.contact.note(leader.term, since);

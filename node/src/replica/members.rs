@@ -51,7 +51,7 @@ pub async fn change(
     members_index: u64,
     change: Option<Change>,
 ) -> Result<(), ChangeError> {
-    if !replica.leads() {
+    if !replica.is_followed() {
         return Err(ChangeError::NotLeader);
     }
     let (decided_by, voters) = {

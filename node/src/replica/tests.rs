@@ -101,6 +101,17 @@ async fn the_session_clock_of_an_earlier_term_answers_nothing() {
 }
 
 #[tokio::test]
+async fn a_leader_that_has_voted_for_another_serves_nothing() {
+    let alone = Alone::start().await;
+    let (replica, session) = (&alone.replica, SessionId(1));
+    alone.open_session(session).await;
+    replica.voted_in(replica.term() + 1);
+    assert!(!replica.leads() && !replica.is_followed());
+    let refusal = replica.execute(Request::KeepAlive(session)).await.err();
+    assert_eq!(refusal, Some(RequestError::NotLeader { leader: None }));
+}
+
+#[tokio::test]
 async fn a_handover_ends_the_lease_of_the_term_in_which_it_is_sent() {
     let alone = Alone::start().await;
     let replica = &alone.replica;

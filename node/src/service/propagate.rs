@@ -57,7 +57,10 @@ pub async fn keep_telling<T: Told>(router: Arc<Router>, stop: CancellationToken)
 
 /// Changes that some shard has not heard of, if this node leads the meta shard.
 fn untold<T: Told>(router: &Router) -> Vec<T> {
-    let Some(replica) = router.replica(ShardId::META).filter(|meta| meta.leads()) else {
+    let Some(replica) = router
+        .replica(ShardId::META)
+        .filter(|meta| meta.is_followed())
+    else {
         return Vec::new();
     };
     let answer = match &*replica.machine.read() {

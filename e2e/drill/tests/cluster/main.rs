@@ -39,6 +39,7 @@ mod security;
 mod sessions;
 mod settings;
 mod shapes;
+mod slow_nodes;
 mod snapshots;
 mod topics;
 mod traces;

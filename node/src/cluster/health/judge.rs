@@ -49,6 +49,8 @@ const LASTING_DAMAGE: (u64, u64) = (5_000, 0);
 /// Longer than peers differ in noticing that a node has died or come back.
 const CUT: (u64, u64) = (1_500, 1_000);
 const SLOW_LINKS: (u64, u64) = (3_000, 2_000);
+/// Longer than an election, and than the other problems of the network take to be raised.
+const NO_LEASE: (u64, u64) = (5_000, 2_000);
 /// Longer than peers take to reconnect to a node that has come back.
 const NO_INBOUND: (u64, u64) = (3_500, 1_000);
 const ISOLATION: (u64, u64) = (1_500, 500);
@@ -90,6 +92,10 @@ pub struct Sample {
     pub leaders: BTreeSet<NodeId>,
     /// The voters of each data shard.
     pub voters: Vec<Vec<NodeId>>,
+    /// Those of the meta shard.
+    pub meta_voters: Vec<NodeId>,
+    /// True if it leads a shard without a lease.
+    pub lacks_lease: bool,
     /// The voters of each shard with a replica here, by Raft; during a change, both sets.
     pub fellow_voters: BTreeSet<Vec<NodeId>>,
     /// All other nodes.
@@ -113,6 +119,7 @@ pub struct Judge {
     slow_links: Debounce,
     /// The peers that were slow when that last held.
     slow_peers: BTreeSet<NodeId>,
+    unconfirmed: Debounce,
     no_inbound: Debounce,
     isolated: Debounce,
     misses_leader: Debounce,
@@ -137,6 +144,7 @@ impl Judge {
             long_damaged: Debounce::new(LASTING_DAMAGE),
             slow_links: Debounce::new(SLOW_LINKS),
             slow_peers: BTreeSet::new(),
+            unconfirmed: Debounce::new(NO_LEASE),
             no_inbound: Debounce::new(NO_INBOUND),
             isolated: Debounce::new(ISOLATION),
             misses_leader: Debounce::new(MISSED_LEADER),
@@ -162,6 +170,7 @@ impl Judge {
         self.judge_damage(sample, elapsed, &mut verdict);
         self.judge_network(sample, elapsed, &mut verdict);
         self.judge_latency(sample, elapsed, &mut verdict);
+        self.judge_leases(sample, elapsed, &mut verdict);
         if verdict.report.penalty > Penalty::NONE {
             self.probation = PROBATION;
         } else if !self.probation.is_zero() {
@@ -188,8 +197,12 @@ impl Judge {
         let is_stalled = self.stalled.update(is_stalled, elapsed);
         let latency = latency.saturating_sub(starved);
         let is_slow = !is_stalled && latency >= SLOW_WRITE;
+        // While every commit waits for this disk anyway, a handover would only cost an election.
+        let is_spare = sample.fellow_voters.is_empty()
+            || (sample.fellow_voters.iter())
+                .any(|voters| has_majority(voters, |node| verdict.reachable.contains(node)));
         self.slower_than_peers
-            .update(is_slow && latency >= unusual, elapsed);
+            .update(is_slow && latency >= unusual && is_spare, elapsed);
         let is_slow = self.slow.update(is_slow, elapsed);
         if is_stalled {
             verdict.problems.push(Problem::DiskStalled);
@@ -230,6 +243,16 @@ impl Judge {
         }
         self.long_damaged.update(is_damaged, elapsed);
         penalize(verdict, &self.long_damaged, DAMAGED_PENALTY);
+    }
+
+    /// It earns no penalty: if another voter could do better, the node has slow links.
+    fn judge_leases(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
+        let is_of_network = |problem: &Problem| problem.kind() == Problem::Unconfirmed.kind();
+        let is_explained = verdict.refusal.is_some() || verdict.problems.iter().any(is_of_network);
+        let holds = sample.lacks_lease && !is_explained;
+        if self.unconfirmed.update(holds, elapsed) && !is_explained {
+            verdict.problems.push(Problem::Unconfirmed);
+        }
     }
 
     /// Followers that hear a leader elect no other, even if their answers come too late to give it a lease.
@@ -276,7 +299,7 @@ impl Judge {
         let silent: BTreeSet<_> = silent
             .filter(|node| !verdict.reachable.contains(node))
             .collect();
-        let is_isolated = lacks_majority(&sample.voters, &silent);
+        let is_isolated = is_isolated(sample, &silent);
         verdict.report.isolated = is_isolated;
 
         self.cuts.retain(|node, _| sample.peers.contains_key(node));
@@ -339,13 +362,17 @@ fn reports(sample: &Sample, within: Duration) -> impl Iterator<Item = (NodeId, &
         .filter_map(|(node, peer)| Some((*node, peer.report.as_deref()?)))
 }
 
-/// True if most shards have no majority without the silent nodes. At most one side of a split cluster finds that.
-fn lacks_majority(shards: &[Vec<NodeId>], silent: &BTreeSet<NodeId>) -> bool {
-    let lost = shards.iter().filter(|voters| {
-        let answering = voters.iter().filter(|node| !silent.contains(node));
-        answering.count() <= voters.len() / 2
-    });
-    2 * lost.count() > shards.len()
+fn has_majority(voters: &[NodeId], answers: impl Fn(&NodeId) -> bool) -> bool {
+    voters.iter().filter(|node| answers(node)).count() > voters.len() / 2
+}
+
+/// True if most data shards have no majority without the silent nodes. But half of the nodes with the meta shard's
+/// majority keep serving what they can, because clients may have no better node to go to.
+fn is_isolated(sample: &Sample, silent: &BTreeSet<NodeId>) -> bool {
+    let is_served = |voters: &[NodeId]| has_majority(voters, |node| !silent.contains(node));
+    let lost = sample.voters.iter().filter(|voters| !is_served(voters));
+    let is_half = 2 * silent.len() <= sample.peers.len() + 1;
+    2 * lost.count() > sample.voters.len() && !(is_half && is_served(&sample.meta_voters))
 }
 
 fn penalize(verdict: &mut Verdict, fault: &Debounce, penalty: u32) {

@@ -45,6 +45,8 @@ pub enum Problem {
     Cut(BTreeSet<NodeId>),
     /// These peers answer too late to confirm it as a leader.
     SlowLinks(BTreeSet<NodeId>),
+    /// It leads a shard without a lease most of the time, and no other problem says why.
+    Unconfirmed,
     /// It reaches no majority; these peers do not answer.
     Isolated(BTreeSet<NodeId>),
 }
@@ -59,7 +61,9 @@ impl Problem {
             Self::DiskLow => Kind::DiskLow,
             Self::MemoryLow => Kind::MemoryLow,
             Self::Damage(_) => Kind::Damage,
-            Self::Cut(_) | Self::SlowLinks(_) | Self::Isolated(_) => Kind::PeerUnreachable,
+            Self::Cut(_) | Self::SlowLinks(_) | Self::Unconfirmed | Self::Isolated(_) => {
+                Kind::PeerUnreachable
+            }
         }
     }
 
@@ -100,6 +104,9 @@ impl Problem {
                 problem.peers = peers.iter().map(|node| node.0).collect();
                 let peers = &problem.peers;
                 format!("nodes {peers:?} answer it too slowly for its heartbeats: check the network, or raise heartbeat_ms")
+            }
+            Self::Unconfirmed => {
+                "no majority confirms it in time as the leader of a shard, so requests are slow or fail: check that the other nodes run, the network, and the nodes' CPU, or raise election_timeout_ms".to_owned()
             }
             Self::Isolated(peers) => {
                 problem.peers = peers.iter().map(|node| node.0).collect();

@@ -171,7 +171,8 @@ async fn ask(router: &Router, record: &NodeRecord) -> Option<Vec<pb::Replica>> {
     let peer = router.peers().get(record.node, &record.peer_address).ok()?;
     let mut client = peer.client();
     let asked = client.replica_status(pb::ReplicaStatusRequest {});
-    let answer = timeout(ANSWER, asked).await.ok()?.ok()?.into_inner();
+    let answer = timeout(peer.liveness.allow(ANSWER), asked).await;
+    let answer = answer.ok()?.ok()?.into_inner();
     // Another node may have taken over the address.
     (answer.node_id == record.node.0).then_some(answer.replicas)
 }

@@ -95,7 +95,7 @@ async fn live_bodies(replica: &Replica, up_to: u64) -> Result<(Bytes, u64), Stat
     let applied = replica.raft.metrics().borrow_watched().last_applied;
     let up_to = up_to.min(applied.map_or(0, |applied| applied.index));
     let point = replica.machine.write().point();
-    if !replica.leads() {
+    if !replica.is_followed() {
         // A follower's machine is empty while it installs a snapshot.
         return Err(Status::unavailable("the leader has changed"));
     }

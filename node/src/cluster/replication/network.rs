@@ -1,13 +1,14 @@
 //! Raft's outgoing messages: pipelined AppendEntries, coalesced heartbeats, votes, hand-overs.
 //!
-//! Invariant: nothing here blocks Raft for longer than it asked for: every exchange has a timeout,
-//! and a stream without progress is given up.
+//! Invariant: every exchange has a timeout, and a stream without progress is given up. No request is cancelled because
+//! the next one is due.
 
 pub mod append_stream;
+mod late_answers;
 
 use std::{future::Future, sync::Arc};
 
-use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use lockstep_model::{NodeId, ShardId};
 use lockstep_proto::raft::v1 as pb;
 use openraft::{
@@ -20,11 +21,12 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use self::late_answers::LateAnswers;
 use super::snapshot_send;
 use crate::{
-    cluster::router::Router,
+    cluster::{election_round, router::Router},
     net::peer::Peer,
     process::boot_time::BootTime,
     raft::{
@@ -74,13 +76,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             address: node.0.clone(),
             floor: self.floor.watch(),
             confirmations: Arc::clone(&self.confirmations),
-            sends_heartbeats: false,
+            heartbeats: None,
         }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &PeerAddress) -> Link {
         Link {
-            sends_heartbeats: true,
+            heartbeats: Some(LateAnswers::default()),
             ..self.new_client(target, node).await
         }
     }
@@ -95,7 +97,8 @@ pub struct Link {
     address: String,
     floor: Watched,
     confirmations: Arc<Confirmations>,
-    sends_heartbeats: bool,
+    /// None unless it carries the heartbeats.
+    heartbeats: Option<LateAnswers>,
 }
 
 impl Link {
@@ -110,7 +113,6 @@ impl Link {
         &self,
         request: &VoteRequest<TypeConfig>,
         pre_vote: bool,
-        option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.peer()?.client();
         let asked = async {
@@ -122,7 +124,7 @@ impl Link {
                 .vote(wire::vote_request(self.to.clone(), request, pre_vote))
                 .await
         };
-        let response = timeout(option.soft_ttl(), asked)
+        let response = timeout(election_round::LONGEST, asked)
             .await
             .map_err(|_| unreachable("no answer to a vote request in time"))?
             .map_err(|status| unreachable(status.message()))?;
@@ -156,7 +158,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
 
     fn stream_append<'s, S>(
         &'s mut self,
-        input: S,
+        mut input: S,
         option: RPCOption,
     ) -> BoxFuture<
         's,
@@ -173,32 +175,40 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let floor = self.floor.clone();
             let confirmations = Arc::clone(&self.confirmations);
             let peer = self.peer()?;
-            let answers = append_stream::open(peer, to, input, floor, confirmations)
-                .map_ok(|result| result.map_err(Into::into));
-            Ok(if self.sends_heartbeats {
-                // Raft sends the next heartbeat only when this one has ended, and a follower of release 0.2.0 answers
-                // only after its sync. Without a timeout, one slow sync would let its election timer run out.
-                answers.take_until(sleep(option.hard_ttl())).boxed()
+            let answers = if let Some(late) = &self.heartbeats
+                && let Some(request) = input.next().await
+            {
+                let expected = request.prev_log_id;
+                let beat =
+                    async move { append_stream::beat(&peer, &to, request, &confirmations).await };
+                stream::iter(late.answer(expected, option.hard_ttl(), beat).await).boxed()
             } else {
-                answers.boxed()
-            })
+                append_stream::open(peer, to, input, floor, confirmations)
+            };
+            Ok(answers.map_ok(|result| result.map_err(Into::into)).boxed())
         })
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_vote(&request, false, &option).await
+        self.ask_vote(&request, false).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_vote(&request, true, &option).await
+        if let Some(replica) = self.router.replica(ShardId(self.to.shard))
+            && election_round::is_under_way(&self.router, &replica).await
+        {
+            // A refusal with the lowest vote and no log changes nothing in Raft.
+            return Ok(VoteResponse::new(Vote::new(0, 0), None, false));
+        }
+        self.ask_vote(&request, true).await
     }
 
     async fn full_snapshot(
@@ -221,14 +231,17 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         // Raft may be in a later term than whoever asked for the handover.
         let term = request.from_leader().leader_id.term;
         self.confirmations.give_up_lease(term);
+        if let Some(replica) = self.router.replica(ShardId(self.to.shard)) {
+            replica.handover.begins(term, BootTime::now());
+        }
         let mut client = self.peer()?.client();
         let asked = client.transfer_leader(wire::transfer(self.to.clone(), &request));
-        let response = timeout(option.soft_ttl(), asked)
+        let response = timeout(election_round::LONGEST, asked)
             .await
             .map_err(|_| unreachable("no answer to a hand-over in time"))?
             .map_err(|status| unreachable(status.message()))?;

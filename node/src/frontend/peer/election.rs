@@ -3,12 +3,12 @@
 //! Invariant: Raft sees neither unless the replica is [eligible](crate::replica::eligibility).
 
 use lockstep_proto::raft::v1 as pb;
-use openraft::async_runtime::WatchReceiver as _;
+use openraft::{async_runtime::WatchReceiver as _, raft::TransferLeaderError};
 use tonic::{Request, Response, Status};
 
 use super::{PeerServer, malformed};
 use crate::{
-    net::peer::sender::Sender, process::boot_time::BootTime, raft::wire,
+    cluster::election_round, net::peer::sender::Sender, process::boot_time::BootTime, raft::wire,
     replica::eligibility::Withheld,
 };
 
@@ -45,6 +45,7 @@ pub(super) async fn vote(
     let response = response.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut response = wire::vote_response(&response);
     if response.granted && !pre_vote {
+        replica.voted_in(term);
         response.leader_silence_ms = Some(replica.contact.report(term, BootTime::now()));
     }
     Ok(Response::new(response))
@@ -59,16 +60,23 @@ pub(super) async fn take_over(
     let replica = server.replica(request.to.take())?;
     server.admit(&sender, request.from.as_ref())?;
     let request = wire::to_transfer(request).map_err(malformed)?;
+    let term = request.from_leader().leader_id.term;
+    replica.handover.begins(term, BootTime::now());
     if !replica.eligibility.may_take_over() {
         return Ok(Response::new(pb::TransferLeaderResponse {
             accepted: false,
         }));
     }
-    let result = replica
-        .raft
-        .handle_transfer_leader(request)
-        .await
-        .map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+    let router = server.router()?;
+    let result = loop {
+        let result = replica.raft.handle_transfer_leader(request.clone()).await;
+        let result = result.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        // Raft waits only a fifth of the election timeout for the leader's last entries to be synced.
+        let is_early = matches!(result, Err(TransferLeaderError::LogNotFlushed { .. }));
+        if !is_early || !election_round::is_under_way(&router, &replica).await {
+            break result;
+        }
+    };
     Ok(Response::new(pb::TransferLeaderResponse {
         accepted: result.is_ok(),
     }))

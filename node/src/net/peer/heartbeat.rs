@@ -1,6 +1,6 @@
 //! Heartbeats of many shards to one peer, sent together.
 //!
-//! Invariant: a heartbeat is answered, or fails, within its caller's timeout. None is delayed by
+//! Invariant: a heartbeat is answered, or fails, within [`TIMEOUT`]. None is delayed by
 //! more than [`GAP`], and no answer by another shard's. A silent peer gets an empty message
 //! instead: its answer is noticed all the same, and followers that merely cannot be heard are free
 //! to elect.
@@ -22,8 +22,8 @@ use crate::net::peer::liveness::Liveness;
 /// The least time between two messages, in which heartbeats gather. A single one, such as a
 /// ReadIndex confirmation, goes at once.
 const GAP: Duration = Duration::from_millis(1);
-/// How long one exchange may take before its heartbeats count as failed.
-const TIMEOUT: Duration = Duration::from_millis(1_000);
+/// How long one exchange may take before its heartbeats count as failed: as long as a broken connection goes unnoticed.
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Most heartbeats queued, and most in a message: one per shard, of which there are at most 1,024.
 const MAX_WAITING: usize = 1_024;
 

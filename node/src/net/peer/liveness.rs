@@ -14,8 +14,8 @@ use std::{
 
 use tokio::{sync::Notify, time::timeout};
 
-/// A peer that has owed an answer for longer is silent: just below a leader's lease at the default
-/// election timeout, after which it may not serve anyway, and far above a round trip.
+/// A peer whose answer is overdue for longer is silent: just below a leader's lease at the default
+/// election timeout, after which it may not serve anyway.
 const SILENT: Duration = Duration::from_millis(700);
 /// How long entries wait for a silent peer before Raft gets them back and retries. This bounds how
 /// long an ended replication stays around.
@@ -28,6 +28,8 @@ pub struct Liveness {
     began: Instant,
     /// Milliseconds from `began` to the first message after the last answer; 0 if there is none.
     asked: AtomicU64,
+    /// Milliseconds that the last probe took; 0 if it failed.
+    round_trip: AtomicU64,
     again: Notify,
     /// The last entries were not answered.
     entries_fail: AtomicBool,
@@ -39,6 +41,7 @@ impl Default for Liveness {
         Self {
             began: Instant::now(),
             asked: AtomicU64::new(0),
+            round_trip: AtomicU64::new(0),
             again: Notify::new(),
             entries_fail: AtomicBool::new(false),
         }
@@ -61,6 +64,17 @@ impl Liveness {
         self.again.notify_waiters();
     }
 
+    /// Notes how long a probe took; zero if it failed.
+    pub fn set_round_trip(&self, time: Duration) {
+        let millis = u64::try_from(time.as_millis()).unwrap_or_default();
+        self.round_trip.store(millis, Ordering::Relaxed);
+    }
+
+    /// A time limit that is meant for a quick link, plus what a round trip to this peer takes.
+    pub fn allow(&self, limit: Duration) -> Duration {
+        limit + Duration::from_millis(self.round_trip.load(Ordering::Relaxed))
+    }
+
     /// Notes whether the last entries went unanswered.
     pub fn set_entries_fail(&self, fail: bool) {
         self.entries_fail.store(fail, Ordering::Relaxed);
@@ -80,7 +94,9 @@ impl Liveness {
     pub fn is_silent(&self) -> bool {
         match self.asked.load(Ordering::Relaxed) {
             0 => false,
-            asked => Duration::from_millis(self.elapsed().saturating_sub(asked)) > SILENT,
+            asked => {
+                Duration::from_millis(self.elapsed().saturating_sub(asked)) > self.allow(SILENT)
+            }
         }
     }
 
@@ -89,7 +105,7 @@ impl Liveness {
         if self.is_silent() {
             return limit.min(ROUND_TRIP);
         }
-        limit
+        self.allow(limit)
     }
 
     /// Waits until the peer answers; false if it stays silent.
@@ -124,6 +140,16 @@ mod tests {
         assert!(!liveness.answers_within(Duration::ZERO).await);
         let (answers, ()) = tokio::join!(liveness.answers(), async { liveness.answered() });
         assert!(answers);
+    }
+
+    #[test]
+    fn a_slow_peer_gets_its_round_trip_on_top_of_every_limit() {
+        let liveness = Liveness::silent();
+        liveness.set_round_trip(SILENT * 1_000);
+        assert!(!liveness.is_silent());
+        assert_eq!(liveness.timeout(SILENT), SILENT * 1_001);
+        liveness.set_round_trip(Duration::ZERO);
+        assert_eq!(liveness.timeout(SILENT), ROUND_TRIP);
     }
 
     #[test]

@@ -106,7 +106,7 @@ async fn exchange(
 ) -> Result<(), Status> {
     let sending = Arc::clone(outbox);
     let opening = client.replicate(poll_fn(move |cx| sending.poll_message(cx)));
-    let opened = timeout(OPEN_TIMEOUT, opening).await;
+    let opened = timeout(liveness.allow(OPEN_TIMEOUT), opening).await;
     let opened = opened.unwrap_or_else(|_| Err(Status::unavailable("no stream opened in time")));
     let mut answers = opened
         .inspect_err(crate::storage::migration::old_peers::report_if_unimplemented)

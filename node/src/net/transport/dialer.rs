@@ -13,7 +13,8 @@ use tonic::{
 use tower::ServiceExt as _;
 
 use super::{
-    CONNECT_TIMEOUT, CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW,
+    CONNECT_TIMEOUT, CONNECTION_WINDOW, HANDSHAKE_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT,
+    STREAM_WINDOW,
     gathered::Gathered,
     tls::{Expected, Tls, connector},
 };
@@ -63,7 +64,7 @@ impl Dialer {
                 source,
             })?;
         let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(CONNECT_TIMEOUT + HANDSHAKE_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)

@@ -31,7 +31,9 @@ use crate::{
 
 /// How long a home may wait until it can give a lease: less than the lease would last.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
-/// How long an answer may take beyond that: later it is worth nothing.
+/// How long a renewal may take beyond that: a whole lease, after which it is worth nothing.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long other answers may take, for which the home asks nobody else.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How leases are renewed.
@@ -81,7 +83,7 @@ impl Leases {
                 }
             }
         };
-        timeout(patience + ANSWER_TIMEOUT, asked).await.ok()?
+        timeout(patience + RENEWAL_TIMEOUT, asked).await.ok()?
     }
 
     /// Hands the homes the agent's reports. Their answers; none if they do not answer.

@@ -54,6 +54,8 @@ use crate::service::{
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a connection may take to open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// From this round trip on, a renewal takes a large part of a lease: one round trip to the home, and one to its followers.
+const FAR: Duration = Duration::from_millis(250);
 /// Most bytes of claims in one request: about 100,000 short keys, which the home takes in within a fraction of a second.
 const MAX_CLAIM_BYTES: usize = 4 << 20;
 
@@ -104,8 +106,8 @@ struct Connection {
     leases: Leases,
 }
 
-/// What was asked for, and the answers, if there are any.
-type Answered = (Vec<LeaseRequest>, Option<Vec<Renewed>>);
+/// What was asked for and with what patience, and the answers, if there are any.
+type Answered = (Vec<LeaseRequest>, Duration, Option<Vec<Renewed>>);
 
 impl Uplink {
     const fn new(context: Arc<NodeContext>, node: NodeId) -> Self {
@@ -249,7 +251,8 @@ impl Uplink {
     async fn renew(&self, connection: u64, out: &Outbox<LineToHome>, leases: &Leases) {
         let agent = &self.context.cache.agent;
         let mut changes = self.context.directory().watch_changes();
-        let mut ticks = interval(Duration::from_millis(RENEWAL.0));
+        let mut ticks = interval(Duration::from_millis(RENEWAL.0) / 2);
+        let mut is_due = false;
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut asked: FuturesUnordered<BoxFuture<'_, Answered>> = FuturesUnordered::new();
         // Those that are being begun, each by itself, so that none waits for another's home.
@@ -275,7 +278,12 @@ impl Uplink {
                 () = wanted => {}
                 _ = changes.changed() => {}
                 _ = ticks.tick() => {
-                    let open = self.leases().filter(|lease| !begun.contains(&lease.shard));
+                    // A distant home is asked twice as often, and before its first answer, or each lease would end
+                    // before its renewal arrives.
+                    let is_far = self.is_far();
+                    is_due = !is_due;
+                    let open = self.leases();
+                    let open = open.filter(|lease| is_far || (is_due && !begun.contains(&lease.shard)));
                     let open = open.map(|lease| {
                         (lease, lease.renew(now(), agent.timing, connection, out))
                     });
@@ -284,12 +292,19 @@ impl Uplink {
                         asked.push(Box::pin(self.ask(leases, renewals, Duration::ZERO)));
                     }
                 }
-                Some((requests, answers)) = asked.next() => {
+                Some((requests, patience, answers)) = asked.next() => {
                     self.answered(&requests, answers);
-                    requests.iter().for_each(|request| { begun.remove(&request.shard); });
+                    if !patience.is_zero() {
+                        requests.iter().for_each(|request| { begun.remove(&request.shard); });
+                    }
                 }
             }
         }
+    }
+
+    fn is_far(&self) -> bool {
+        let peer = self.context.router.health.peer(self.node);
+        peer.is_some_and(|peer| peer.round_trip > FAR)
     }
 
     /// Takes answers in.
@@ -356,6 +371,6 @@ impl Uplink {
             // Whoever leads is not found, or not ready yet.
             sleep(PAUSE).await;
         }
-        (requests, answers)
+        (requests, patience, answers)
     }
 }

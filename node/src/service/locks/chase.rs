@@ -82,7 +82,7 @@ impl Chaser {
             let Machine::Data(shard) = &*machine else {
                 continue;
             };
-            if !shard.has_waits() || !replica.leads() {
+            if !shard.has_waits() || !replica.is_followed() {
                 continue;
             }
             let until = replica.shard_time.now().minus(LONG_WAIT);

@@ -45,7 +45,7 @@ async fn expire_holds(router: &Router) {
                 Machine::Meta(_) => continue,
             };
             timers.insert(replica.shard, deadlines);
-            if !due.is_empty() && replica.leads() {
+            if !due.is_empty() && replica.is_followed() {
                 let commands = due
                     .into_iter()
                     .map(|limit| LockCommand::ExpireHold { limit });

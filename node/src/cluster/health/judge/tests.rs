@@ -344,3 +344,56 @@ fn only_a_distant_minority_hands_over_until_its_links_are_clearly_quicker() {
     }
     assert_eq!(cluster.blamed(), [3, 4]);
 }
+
+#[test]
+fn a_slow_disk_keeps_its_shards_while_the_majority_needs_it() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes[0].sample.sync_latency = Duration::from_millis(400);
+    cluster.run(6);
+    assert_eq!(cluster.handing_over(), [0]);
+    cluster.cut(2, &[0, 1]);
+    cluster.run(3);
+    assert_eq!(cluster.handing_over(), NOBODY);
+    cluster.run(20);
+    assert_eq!(cluster.nodes[0].verdict.problems, [Problem::DiskSlow]);
+    assert_eq!(cluster.nodes[0].verdict.report.penalty, Penalty::NONE);
+}
+
+#[test]
+fn a_leader_without_a_lease_says_so_without_a_penalty_unless_the_cause_is_known() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes[0].sample.lacks_lease = true;
+    cluster.run(4);
+    assert_eq!(cluster.blamed(), NOBODY);
+    cluster.run(2);
+    let verdict = &cluster.nodes[0].verdict;
+    assert_eq!(verdict.problems, [Problem::Unconfirmed]);
+    assert_eq!(verdict.report.penalty, Penalty::NONE);
+    assert_eq!(cluster.refusing(), NOBODY);
+    cluster.cut(0, &[1, 2]);
+    cluster.run(4);
+    let isolated = Problem::Isolated(ids(&[1, 2]));
+    assert_eq!(cluster.nodes[0].verdict.problems, [isolated]);
+}
+
+#[test]
+fn half_of_the_nodes_keep_their_clients_if_they_have_the_meta_shard() {
+    let voters = |nodes: &[usize]| Vec::from_iter(ids(nodes));
+    let refusing = |size, meta: &[usize]| {
+        let mut cluster = Cluster::new(size);
+        for node in &mut cluster.nodes {
+            node.sample.voters = [[0, 2, 3], [1, 2, 3], [0, 1, 2]]
+                .map(|it| voters(&it))
+                .into();
+            node.sample.meta_voters = voters(meta);
+        }
+        for other in 2..cluster.nodes.len() {
+            cluster.cut(other, &[0, 1]);
+        }
+        cluster.run(10);
+        cluster.refusing()
+    };
+    assert_eq!(refusing(4, &[0, 1, 2]), NOBODY);
+    assert_eq!(refusing(4, &[0, 2, 3]), [0, 1]);
+    assert_eq!(refusing(5, &[0, 1, 2]), [0, 1], "most nodes may do better");
+}

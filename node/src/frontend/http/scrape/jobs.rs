@@ -96,7 +96,7 @@ impl Jobs {
         }
         self.running.clear();
         for replica in router.replicas() {
-            if !replica.leads() {
+            if !replica.is_followed() {
                 continue;
             }
             for (name, standing) in jobs_of(&replica) {

@@ -156,7 +156,7 @@ impl Queues {
         let names = self.names.lock().clone();
         let name = |queue: QueueId| names.get(&queue).cloned().unwrap_or_default();
         for replica in router.replicas() {
-            if replica.leads() {
+            if replica.is_followed() {
                 each_queue(&replica, |view| {
                     for partition in &view.partitions {
                         let number = partition.partition.number.0;

@@ -84,7 +84,9 @@ fn active_tasks(router: &Router, source: Option<QueueId>) -> Vec<MoveTask> {
         source,
         active_only: true,
     });
-    let meta = router.replica(ShardId::META).filter(|meta| meta.leads());
+    let meta = router
+        .replica(ShardId::META)
+        .filter(|meta| meta.is_followed());
     meta.map_or_else(Vec::new, |meta| tasks_in(meta.machine.read().query(&query)))
 }
 

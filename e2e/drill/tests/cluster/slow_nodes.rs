@@ -1,0 +1,144 @@
+//! A cluster whose nodes are all slow keeps serving and electing, with the default timing.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use lockstep_client::{
+    Client, NamespaceSettings, QueueSettings, Session, SessionOptions, SessionState,
+};
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions, Syncs, with_cluster},
+    link::LinkMode,
+    poll::until,
+};
+
+use crate::clients::connect_to;
+
+/// For a whole scenario, on a busy machine.
+const LIMIT: Duration = Duration::from_secs(180);
+const STEP: Duration = Duration::from_secs(60);
+/// The only data shard.
+const SHARD: u32 = 1;
+
+struct Application {
+    client: Client,
+    session: Session,
+}
+
+impl Application {
+    async fn start(cluster: &Cluster) -> anyhow::Result<Self> {
+        let client = connect_to(cluster.endpoints()).await?;
+        let (namespace, queue) = (NamespaceSettings::default(), QueueSettings::default());
+        client.namespaces().create("n", &namespace).await?;
+        client.queues().create("q", &queue).await?;
+        let options = SessionOptions {
+            ttl: Duration::from_secs(30),
+            ..SessionOptions::default()
+        };
+        let session = client.open_session(options).await?;
+        Ok(Self { client, session })
+    }
+
+    /// Uses every service, and checks that the session lives.
+    async fn is_served(&self, value: &'static str) -> anyhow::Result<()> {
+        let lock = async {
+            self.session.lock("l").acquire().await?.release().await?;
+            anyhow::Ok(())
+        };
+        let cache = async {
+            let cache = self.client.cache("n");
+            cache.put("k", value).await?;
+            let found = cache.get("k").await?.context("the key is gone")?;
+            ensure!(found.value == value);
+            anyhow::Ok(())
+        };
+        let queue = async {
+            let producer = self.client.queues().producer("q");
+            producer.send(value).await?.await?;
+            anyhow::Ok(())
+        };
+        tokio::try_join!(Box::pin(lock), Box::pin(cache), Box::pin(queue))?;
+        let state = self.session.state();
+        ensure!(matches!(state, SessionState::Alive { .. }), "{state:?}");
+        Ok(())
+    }
+}
+
+fn set_round_trips(cluster: &Cluster, time: Duration) -> anyhow::Result<()> {
+    for from in 0..cluster.size() {
+        for to in (0..cluster.size()).filter(|to| *to != from) {
+            cluster.links()?.set(from, to, LinkMode::Delay(time / 2));
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_links_stop_neither_a_service_nor_a_failover() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("slow-links").with_shards(1);
+    with_cluster(options.with_links(), LIMIT, async |cluster| {
+        let application = Application::start(cluster).await?;
+        let leader = cluster.leader_of(SHARD).await.context("no leader")?;
+        set_round_trips(cluster, Duration::from_millis(500))?;
+        application.is_served("slow").await?;
+        cluster.kill(leader).await?;
+        application.is_served("failed over").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_disks_elect_a_leader_after_a_stop() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("slow-disks").with_shards(1);
+    with_cluster(options.with_shim(), LIMIT, async |cluster| {
+        let application = Application::start(cluster).await?;
+        let leader = cluster.leader_of(SHARD).await.context("no leader")?;
+        for at in 0..cluster.size() {
+            cluster.set_syncs(at, Syncs::Slow(Duration::from_millis(500)))?;
+        }
+        application.is_served("slow").await?;
+        cluster.terminate(leader).await?;
+        application.is_served("handed over").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_answers_come_too_late_for_a_lease_says_so() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("no-lease").with_shards(1);
+    with_cluster(options.with_links(), LIMIT, async |cluster| {
+        let cluster = &*cluster;
+        set_round_trips(cluster, Duration::from_millis(800))?;
+        until("a node reports the problem", STEP, || async {
+            for at in 0..cluster.size() {
+                let said = cluster.said(at, "no majority confirms it in time");
+                let samples = cluster.metrics(at).await.unwrap_or_default();
+                if said.is_ok_and(|times| times > 0)
+                    && samples.sum("lockstep_node_health_problem") > 0.5
+                {
+                    return Ok(());
+                }
+            }
+            Err("none does".to_owned())
+        })
+        .await?;
+        for at in 0..cluster.size() {
+            ensure!(cluster.http(at, "/readyz").await?.status == 200);
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_serves_at_both_ends_of_the_heartbeat_interval() -> anyhow::Result<()> {
+    for interval in [10, 300] {
+        let options = ClusterOptions::new("heartbeats").with_shards(1);
+        let options = options.with_env("LOCKSTEP_HEARTBEAT_MS", interval);
+        with_cluster(options, LIMIT, async |cluster| {
+            Application::start(cluster).await?.is_served("v").await
+        })
+        .await?;
+    }
+    Ok(())
+}
