@@ -4,6 +4,7 @@
 //! state name openraft.
 
 pub mod batch_bytes;
+pub mod committed_conflict;
 pub mod config;
 pub mod confirmations;
 pub mod log_floor;

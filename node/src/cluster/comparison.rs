@@ -3,6 +3,7 @@
 //!
 //! Invariant: a shard that has not changed since its last comparison is neither written to nor hashed again.
 
+pub mod copied;
 mod verdict;
 
 use std::{
@@ -50,7 +51,9 @@ pub async fn run(router: Arc<Router>, storage: Arc<Storage>, stop: CancellationT
             sleep(crash::comparison_pause().unwrap_or(pause)).await;
             let began = Instant::now();
             for shard in router.directory().shards() {
-                if let Some(replica) = router.replica(shard).filter(|replica| replica.leads())
+                if let Some(replica) = router
+                    .replica(shard)
+                    .filter(|replica| replica.is_followed())
                     && let Err(status) = when_due(&router, &storage, &replica).await
                 {
                     tracing::debug!(%shard, "the replicas were not compared: {}", status.message());
@@ -157,10 +160,19 @@ async fn compare_at(
             true => digest(storage, replica, index).await,
             false => ask_digest(router, node, shard, index).await,
         };
-        outcome(node, answer)
+        (node, answer)
     });
-    let mut replicas = join_all(asked).await;
-    let is_proof = verdict::decide(&mut replicas, &voters);
+    let (mut replicas, mut copies) = (Vec::new(), BTreeSet::new());
+    for (node, answer) in join_all(asked).await {
+        copies.extend(
+            answer
+                .as_ref()
+                .is_ok_and(|it| it.is_copied)
+                .then_some(node.0),
+        );
+        replicas.push(outcome(node, answer.map(|it| it.digest)));
+    }
+    let is_proof = verdict::decide(&mut replicas, &voters, &copies);
     let comparison = ShardComparison {
         shard: shard.0,
         index,
@@ -175,7 +187,7 @@ async fn compare_at(
         let others = others.into_iter().filter(|node| *node != me);
         // One that misses its verdict gets the next.
         join_all(others.map(|node| report(router, node, &comparison))).await;
-        accept(router, storage, replica, &comparison);
+        accept(router, storage, replica, &comparison).await;
     }
     comparison
 }
@@ -218,14 +230,13 @@ async fn ask_digest(
     node: NodeId,
     shard: ShardId,
     index: u64,
-) -> Result<String, Status> {
+) -> Result<pb::GetDigestResponse, Status> {
     let (peer, to) = (peer(router, node)?, router.peers().addressee(node, shard));
     let request = pb::GetDigestRequest {
         to: Some(to),
         index,
     };
-    let answer = within(&peer, DIGEST_TIMEOUT, peer.client().get_digest(request)).await?;
-    Ok(answer.digest)
+    within(&peer, DIGEST_TIMEOUT, peer.client().get_digest(request)).await
 }
 
 async fn report(router: &Router, node: NodeId, comparison: &ShardComparison) -> Result<(), Status> {
@@ -242,7 +253,11 @@ async fn report(router: &Router, node: NodeId, comparison: &ShardComparison) -> 
 ///
 /// # Errors
 /// If it lags, or no longer has its state of that index.
-pub async fn digest(storage: &Storage, replica: &Replica, index: u64) -> Result<String, Status> {
+pub async fn digest(
+    storage: &Storage,
+    replica: &Replica,
+    index: u64,
+) -> Result<pb::GetDigestResponse, Status> {
     let wait = replica.raft.wait(Some(STEP_TIMEOUT));
     let applied = wait.applied_index_at_least(Some(index), "a digest");
     let applied = applied.await.is_ok();
@@ -252,11 +267,19 @@ pub async fn digest(storage: &Storage, replica: &Replica, index: u64) -> Result<
     let digest = machine(storage, replica.shard)?.digest(index).await;
     let digest = digest.map_err(|error| Status::unavailable(error.to_string()))?;
     let digest = digest.ok_or_else(|| Status::aborted("it has applied later entries already"))?;
-    Ok(format!("{digest:032x}"))
+    Ok(pb::GetDigestResponse {
+        digest: format!("{digest:032x}"),
+        is_copied: copied::is_marked(storage, replica.shard),
+    })
 }
 
 /// Acts on the verdict on a replica of this node. Every replica logs a difference, so it is not lost with one node.
-pub fn accept(router: &Router, storage: &Storage, replica: &Replica, comparison: &ShardComparison) {
+pub async fn accept(
+    router: &Router,
+    storage: &Storage,
+    replica: &Replica,
+    comparison: &ShardComparison,
+) {
     let (shard, index, directory) = (replica.shard, comparison.index, router.directory());
     let named = |verdict| {
         let found = comparison
@@ -276,14 +299,22 @@ pub fn accept(router: &Router, storage: &Storage, replica: &Replica, comparison:
     if !minority.is_empty() {
         tracing::error!(%shard, index, "replicas have diverged: the state on {minority} is not that of the majority");
     } else if !undecided.is_empty() {
-        tracing::error!(%shard, index, "replicas have diverged: the states on {undecided} differ, and none has a majority");
+        tracing::error!(%shard, index, "replicas have diverged: the states on {undecided} differ, and none has a majority of independent replicas");
     }
     let mut replicas = comparison.replicas.iter();
     let Some(own) = replicas.find(|it| it.node_id == directory.me.0) else {
         return;
     };
     match own.verdict() {
-        ReplicaVerdict::Agrees => metrics::get().digests.checked(shard, false),
+        ReplicaVerdict::Agrees => {
+            metrics::get().digests.checked(shard, false);
+            // A late verdict says nothing of a snapshot that was installed since: that forgets the hash.
+            let is_current =
+                machine(storage, shard).is_ok_and(|it| it.hashed_index() == Some(index));
+            if is_current && let Err(status) = copied::mark(storage, shard, false).await {
+                tracing::debug!(%shard, "the agreement is not recorded: {}", status.message());
+            }
+        }
         ReplicaVerdict::Undecided => metrics::get().digests.checked(shard, true),
         ReplicaVerdict::Diverged => {
             metrics::get().digests.checked(shard, true);

@@ -244,7 +244,7 @@ impl PeerService for PeerServer {
         let pb::GetDigestRequest { to, index } = request.into_inner();
         let (replica, node) = (self.replica(to)?, self.context()?);
         let digest = comparison::digest(&node.storage, &replica, index).await?;
-        Ok(Response::new(pb::GetDigestResponse { digest }))
+        Ok(Response::new(digest))
     }
 
     async fn report_verdict(
@@ -253,12 +253,8 @@ impl PeerService for PeerServer {
     ) -> Result<Response<pb::ReportVerdictResponse>, Status> {
         let pb::ReportVerdictRequest { to, comparison } = request.into_inner();
         let (replica, node) = (self.replica(to)?, self.context()?);
-        comparison::accept(
-            &node,
-            &node.storage,
-            &replica,
-            &comparison.unwrap_or_default(),
-        );
+        let comparison = comparison.unwrap_or_default();
+        comparison::accept(&node, &node.storage, &replica, &comparison).await;
         Ok(Response::new(pb::ReportVerdictResponse {}))
     }
 

@@ -122,3 +122,49 @@ async fn a_planted_divergence_is_reported_and_repaired_by_the_cluster_itself() -
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_diverged_leader_does_not_outvote_the_good_replica() -> anyhow::Result<()> {
+    const DIVERGES: usize = 0;
+    const COPIES: usize = 1;
+    let options = ClusterOptions::new("test-copied")
+        .with_shards(1)
+        .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", 20)
+        .with_env("LOCKSTEP_COMPARE_EVERY_MS", 3_600_000);
+    with_cluster(options, LIMIT, async |cluster| {
+        cluster.terminate(DIVERGES).await?;
+        cluster.spawn_with(DIVERGES, &[("LOCKSTEP_DIVERGE", "1")])?;
+        cluster.wait_ready(DIVERGES).await?;
+        cluster.terminate(COPIES).await?;
+        // The good replica avoids leading from now on, even if this attempt fails.
+        let _ = cluster.lockstepctl(&["leader", "transfer", "node-3"]).await;
+        cluster
+            .wait_leaders("node-1 leads", |at| at == DIVERGES)
+            .await?;
+        let client = connect(cluster).await?;
+        let session = client.open_session(SessionOptions::default()).await?;
+        until("the log is purged", STEP, || async {
+            let purged = async {
+                session.lock("l").acquire().await?.release().await?;
+                let samples = cluster.metrics(DIVERGES).await?;
+                let purged = samples.of_shard("lockstep_raft_purged_index", SHARD);
+                ensure!(purged > Some(40.0), "only to {purged:?}");
+                anyhow::Ok(())
+            };
+            purged.await.map_err(|error| format!("{error:#}"))
+        })
+        .await?;
+        cluster.restart(COPIES).await?;
+        cluster.wait_converged().await?;
+        ensure!(cluster.said(COPIES, "snapshot received")? > 0);
+        // The mark outlasts the process.
+        cluster.terminate(COPIES).await?;
+        cluster.restart(COPIES).await?;
+        let said = cluster.script("lockstepctl shard compare 2>&1 || true", cluster.dir());
+        let said = said.await?;
+        ensure!(said.matches("undecided").count() >= 3, "{said}");
+        ensure!(cluster.said(2, "is not that of the majority")? == 0);
+        Ok(())
+    })
+    .await
+}

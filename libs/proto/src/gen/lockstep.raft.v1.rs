@@ -378,6 +378,9 @@ pub struct GetDigestResponse {
     /// 32 hexadecimal digits.
     #[prost(string, tag = "1")]
     pub digest: ::prost::alloc::string::String,
+    /// The replica has installed a snapshot since it last agreed with the others.
+    #[prost(bool, tag = "2")]
+    pub is_copied: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportVerdictRequest {

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use crate::{
+    cluster::comparison::copied,
     raft::{
         snapshot_content::{MAX_SNAPSHOT_BYTES, SnapshotContent},
         types::{Snapshot, SnapshotMeta, StoredMembership, Vote},
@@ -153,6 +154,7 @@ pub async fn install(
         let incoming = received.map_err(|error| not_stored(error.into()))??;
         let (bytes, from) = (head.total_bytes, head.offset);
         tracing::info!(shard = %replica.shard, bytes, from, "snapshot received");
+        copied::mark(storage, replica.shard, true).await?;
         SnapshotContent::Received(Box::new(incoming))
     };
     let installed = replica

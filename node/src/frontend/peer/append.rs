@@ -3,10 +3,18 @@
 //! Invariant: it is answered, in words if no replica could take it.
 
 use lockstep_proto::raft::v1 as pb;
+use openraft::async_runtime::WatchReceiver as _;
 use tonic::Status;
 
 use super::PeerServer;
-use crate::{process::boot_time::BootTime, raft::wire};
+use crate::{
+    process::boot_time::BootTime,
+    raft::{committed_conflict::CommittedConflict, wire},
+    telemetry::throttle::Throttle,
+};
+
+/// The leader repeats its request several times a second.
+static CONFLICTS: Throttle = Throttle::new();
 
 /// Hands a request to its replica, when the result is first polled.
 pub(super) fn append(
@@ -32,6 +40,13 @@ pub(super) fn append(
             Ok(request) => request,
             Err(missing) => return wire::unavailable(&missing.to_string()),
         };
+        let committed = replica.raft.metrics().borrow_watched().local_committed;
+        if let Some(conflict) = CommittedConflict::find(committed, &request) {
+            if CONFLICTS.happened().is_some() {
+                tracing::error!(shard = %replica.shard, "{conflict}");
+            }
+            return wire::unavailable(&conflict.to_string());
+        }
         // Before Raft takes it, so that a vote that Raft grants afterwards reports it.
         let term = request.vote.leader_id.term;
         replica.contact.note(term, BootTime::now());

@@ -3,7 +3,7 @@
 //! Invariant: votes, appends, truncations and purges of a shard reach the disk in the order in
 //! which Raft issued them (see "IO Ordering in Raft", openraft `docs/protocol/io_ordering.md`),
 //! because one queue carries them all. Entries can be read as soon as [`LogStore::append`] returns,
-//! and Raft learns that they are durable only when they are.
+//! and Raft learns that they are durable only when they are. Committed entries are never truncated.
 
 use std::{io, sync::Arc};
 
@@ -17,7 +17,10 @@ use super::{
 };
 use crate::{
     process::crash::{self, Point},
-    raft::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote},
+    raft::{
+        committed_conflict::CommittedConflict,
+        types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote},
+    },
     storage::{
         Shared,
         bodies::{body_store::BodyStore, kept_entries::KeptEntries},
@@ -166,6 +169,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(last) = before.last_log_id.filter(|last| last.index >= keep) else {
             return Ok(());
         };
+        if let Some(committed) = self.committed.filter(|it| it.index >= keep) {
+            let conflict = CommittedConflict(committed);
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, conflict));
+        }
         self.log.tail.lock().truncate_after(last_log_id);
         self.log.sizes.lock().truncate(keep);
         let removed = Op::DeleteRange(

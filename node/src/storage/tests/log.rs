@@ -271,6 +271,20 @@ async fn what_must_be_durable_is_synced_before_it_is_acknowledged() {
 }
 
 #[tokio::test]
+async fn committed_entries_are_not_truncated() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let mut log = storage.log_store(SHARD).await.unwrap();
+    append(&mut log, vec![blank(1, 0), blank(1, 1), blank(1, 2)]).await;
+    log.save_committed(Some(id(1, 1))).await.unwrap();
+    let refusal = log.truncate_after(Some(id(1, 0))).await.unwrap_err();
+    assert!(refusal.to_string().contains("recover"), "{refusal}");
+    let state = log.get_log_state().await.unwrap();
+    assert_eq!(state.last_log_id, Some(id(1, 2)));
+    log.truncate_after(Some(id(1, 1))).await.unwrap();
+}
+
+#[tokio::test]
 async fn limited_reads_and_streams_cover_everything_in_pieces() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
