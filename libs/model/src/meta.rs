@@ -42,12 +42,14 @@ use namespaces::NamespaceTable;
 use queues::QueueTable;
 
 use crate::{
+    cache::id::NamespaceId,
     codec::{DecodeError, check_bounds},
     meta::{
         accounts::{AccountChange, Accounts},
         backup::{BackupId, Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },
+    queue::id::QueueId,
     topic::{TopicChange, Topics},
     types::{
         cluster_version::ClusterVersion,
@@ -192,6 +194,20 @@ impl Meta {
     #[must_use]
     pub fn layout(&self) -> Option<&Layout> {
         self.founded.as_ref().map(|founded| &founded.layout)
+    }
+
+    /// The name of a queue that exists.
+    #[must_use]
+    pub fn queue_name(&self, queue: QueueId) -> Option<&str> {
+        let record = self.founded.as_ref()?.queues.by_id(queue)?;
+        Some(record.name.as_str())
+    }
+
+    /// The name of a namespace that exists.
+    #[must_use]
+    pub fn namespace_name(&self, namespace: NamespaceId) -> Option<&str> {
+        let record = self.founded.as_ref()?.namespaces.by_id(namespace)?;
+        Some(record.name.as_str())
     }
 
     /// Applies a command, unless a restore is in its way.

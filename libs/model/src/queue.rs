@@ -51,12 +51,15 @@ pub mod reply;
 mod retention;
 pub mod route;
 mod row;
+mod rows;
 mod settle;
 mod snapshot;
 mod sqs;
 mod succeed;
 mod suspect;
+mod timer;
 mod transfer;
+mod usage;
 mod view;
 mod window;
 
@@ -75,6 +78,7 @@ pub use partition::{Counts, Totals};
 pub use query::{QueueAnswer, QueueQuery};
 pub use reply::{Offered, Published, QueueRefusal, QueueReply};
 pub use suspect::{FIRST_ISOLATION, Oldest};
+pub use usage::{MAX_LIMITED_QUEUES, RowLimits};
 pub use window::{MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, PRODUCER_LIFE, PRODUCER_SILENCE};
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -89,11 +93,12 @@ use index::Index;
 use lease::{Consumer, Lease};
 use order::Order;
 use partition::Partition;
-use row::{MessageAt, Row};
+use row::MessageAt;
+use rows::Rows;
 use window::{Numberer, RememberedId, Window};
 
-/// Most messages of a shard that are more than a place in the order: up to 500 bytes each, until they
-/// can be paged out. Few in tests of this crate, which reach them.
+/// Most messages of a shard that are more than a place in the order, until its leader logs
+/// [`RowLimits`]. Few in tests of this crate, which reach them.
 pub const MAX_ROWS: usize = if cfg!(test) { 8 } else { 1_000_000 };
 
 /// The log entry in hand. Its bodies are counted from 0: those of each [`QueueCommand::Publish`] and
@@ -113,7 +118,9 @@ pub struct Queues {
     /// Ids of queues that were removed.
     gone: SequenceSet,
     partitions: CowMap<PartitionId, Partition>,
-    rows: CowMap<MessageAt, Row>,
+    rows: Rows,
+    /// None until the leader first logs them.
+    row_limits: Option<RowLimits>,
     leases: CowMap<MessageAt, Lease>,
     consumers: CowMap<(PartitionId, ConsumerEpoch), Consumer>,
     windows: CowMap<(PartitionId, Numberer), Window>,
@@ -194,6 +201,7 @@ impl Queues {
             QueueCommand::MoveEach { partition, sequences, to } => self.move_each(partition, &sequences, to),
             QueueCommand::DropEach { partition, sequences } => self.drop_each(partition, &sequences),
             QueueCommand::Settle { partition, consumer, verdicts } => self.settle(partition, consumer, &verdicts),
+            QueueCommand::LimitRows(limits) => Ok(self.limit_rows(limits)),
             QueueCommand::ExpireDue => Ok(self.expire_due()),
             QueueCommand::ReceiveMoved { partition, source, confirmed_below, messages } => {
                 self.receive_moved(partition, source, confirmed_below, messages)
@@ -235,7 +243,7 @@ impl Queues {
     /// When [`QueueCommand::ExpireDue`] is to be proposed; none if nothing will be due.
     #[must_use]
     pub fn next_due(&self) -> Option<ShardTime> {
-        self.index.first_due().map(|(at, _)| *at)
+        self.index.first_due().map(|(at, _)| at)
     }
 
     /// The definition of a queue that takes messages, and of which a partition lives here.

@@ -294,6 +294,7 @@ impl Shard {
         cache.encode_receipts(out);
         cache.encode_forgotten_deletions(out);
         sections::encode(FENCE_SECTION, fence, out);
+        queues.encode_row_limits(out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -318,6 +319,8 @@ impl Shard {
         locks.decode_records(input)?;
         cache.decode_receipts(input)?;
         cache.decode_forgotten_deletions(input)?;
+        let fence = sections::decode(FENCE_SECTION, input)?;
+        queues.decode_row_limits(input)?;
         Ok(Self {
             kernel,
             locks,
@@ -325,7 +328,7 @@ impl Shard {
             cache,
             clock,
             restore,
-            fence: sections::decode(FENCE_SECTION, input)?,
+            fence,
         })
     }
 }

@@ -53,6 +53,7 @@ impl Queues {
         settlement: Settlement,
     ) -> bool {
         let row = self.rows.get(&at);
+        let row = row.as_deref();
         let waits =
             row.is_none_or(|row| matches!(row.standing, Standing::Ready | Standing::Retrying(_)));
         let was_delivered =

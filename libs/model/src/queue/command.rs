@@ -8,6 +8,7 @@ mod codec;
 use std::collections::BTreeMap;
 
 use super::{
+    RowLimits,
     definition::Definition,
     failure::ErrorText,
     id::{
@@ -252,6 +253,8 @@ pub enum QueueCommand {
         /// Only those of messages with a lower sequence.
         below: Sequence,
     },
+    /// Replaces the shard's limits. The first one also ends the bounds that its queues have shared.
+    LimitRows(RowLimits),
 }
 
 /// The weight of a message, an offer or a verdict, without its texts.
@@ -291,6 +294,7 @@ properties!(QueueCommand, {
     SettleBySequence { verdicts, .. } => V3,   false, true,      None, verdicts.len() * EACH;
     OfferWithSqs { offers, .. }       => V4,   false, true,      None, offers.len() * 2 * EACH;
     ForgetIds { .. }                  => V4,   false, true,      None, 0;
+    LimitRows(limits)                 => V5,   false, true,      None, limits.queues.len() * 8;
 });
 
 impl QueueCommand {
@@ -330,6 +334,7 @@ impl QueueCommand {
             | Self::OfferFor { .. }
             | Self::OfferWithSqs { .. }
             | Self::ForgetIds { .. }
+            | Self::LimitRows(_)
             | Self::MarkOldest { .. }
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }

@@ -104,8 +104,8 @@ impl Queues {
     /// False if there is nothing left but the core.
     fn sweep_one(&mut self, id: PartitionId) -> bool {
         let first = (id, Sequence(0));
-        let row = self.rows.range_from(Bound::Included(&first)).next();
-        let row = row.map(|(at, _)| *at).filter(|at| at.0 == id);
+        let row = self.rows.first_from(Bound::Included(&first));
+        let row = row.filter(|at| at.0 == id);
         let lease = self.leases.range_from(Bound::Included(&first)).next();
         let lease = lease.map(|(at, _)| *at).filter(|at| at.0 == id);
         let plain = self.partitions.get(&id).and_then(|core| core.ready.first());

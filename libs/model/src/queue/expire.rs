@@ -19,9 +19,8 @@ impl Queues {
         let mut count = 0;
         while count < MAX_EXPIRED
             && let Some((at, due)) = self.index.first_due()
-            && *at <= now
+            && at <= now
         {
-            let due = due.clone();
             count += self.expire(due, MAX_EXPIRED - count).max(1);
         }
         let more = self.next_due().is_some_and(|due| due <= now);
@@ -37,7 +36,7 @@ impl Queues {
         self.is_advanced = true;
         for _ in 0..MAX_EXPIRED {
             let over = self.index.timers.first().filter(|(at, _)| *at <= now);
-            let Some((_, due)) = over.cloned() else {
+            let Some((_, due)) = over else {
                 return;
             };
             self.expire(due, 1);
@@ -47,7 +46,7 @@ impl Queues {
     /// When the next TTL or delay is over.
     #[must_use]
     pub fn next_timer(&self) -> Option<ShardTime> {
-        self.index.timers.first().map(|(at, _)| *at)
+        self.index.timers.first().map(|(at, _)| at)
     }
 
     /// Drops a ready message whose TTL is over, and says whether it did. [`Self::advance`] may have had too many to

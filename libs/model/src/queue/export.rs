@@ -308,10 +308,10 @@ impl Queues {
         let messages = messages.take_while(move |(_, sequence)| *sequence <= last);
         messages.filter_map(move |at| {
             let (_, sequence) = at;
-            let saved = match self.rows.get(&at).cloned() {
+            let saved = match self.rows.get(&at) {
                 Some(row) => Saved::Row {
                     sequence,
-                    row,
+                    row: row.into_owned(),
                     error: self.last_error(at).cloned(),
                 },
                 None => {

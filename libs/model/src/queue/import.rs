@@ -130,13 +130,13 @@ impl Queues {
 
     fn check_room(&self, items: &[Item]) -> Result<(), QueueRefusal> {
         let count = |is: fn(&Saved) -> bool| items.iter().filter(|item| is(&item.saved)).count();
-        if self.rows.len() + count(|saved| matches!(saved, Saved::Row { .. })) > MAX_ROWS {
+        let rows = count(|saved| matches!(saved, Saved::Row { .. }));
+        if self.exceeds_shared(self.rows.len() + rows, MAX_ROWS) {
             let limit = MAX_ROWS as u64;
             return Err(QueueRefusal::TooManyRows { limit });
         }
-        if self.ids.len() + count(|saved| matches!(saved, Saved::Id { .. } | Saved::IdOf { .. }))
-            > MAX_IDS
-        {
+        let ids = count(|saved| matches!(saved, Saved::Id { .. } | Saved::IdOf { .. }));
+        if self.exceeds_shared(self.ids.len() + ids, MAX_IDS) {
             let limit = MAX_IDS as u64;
             return Err(QueueRefusal::TooManyIds { limit });
         }

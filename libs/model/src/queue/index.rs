@@ -16,9 +16,11 @@ use super::{
         ProducerEpoch, ProducerId, QueueId, Rank, Sequence,
     },
     row::{MessageAt, Row, Standing, State},
+    timer::Timers,
+    usage::{ID_BYTES, row_bytes},
     window::Numberer,
 };
-use crate::types::id::ShardTime;
+use crate::{collections::sequence_set::SequenceSet, types::id::ShardTime};
 
 /// Something that is done when its time has come.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,14 +52,16 @@ pub(crate) struct Index {
     /// What is due, except for `timers`.
     due: BTreeSet<(ShardTime, Due)>,
     /// The TTLs and delays of messages.
-    pub(crate) timers: BTreeSet<(ShardTime, Due)>,
+    pub(crate) timers: Timers,
     /// When each [`Due::Retention`] among them is due.
     pub(crate) retention: BTreeMap<PartitionId, ShardTime>,
     pub(crate) deliveries: BTreeMap<DeliveryAt, Sequence>,
     pub(crate) consumers: BTreeMap<(PartitionId, ConsumerId), ConsumerEpoch>,
     pub(crate) producers: BTreeMap<(PartitionId, ProducerId), ProducerEpoch>,
-    /// Rows that are ready or delayed.
-    pub(crate) waiting: BTreeSet<MessageAt>,
+    /// Rows that are ready or delayed. No set is empty.
+    waiting: BTreeMap<PartitionId, SequenceSet>,
+    /// About how much memory each queue's rows and remembered ids take. Never 0.
+    pub(crate) bytes: BTreeMap<QueueId, u64>,
     /// Rows that are dead, and ready ones that were given up elsewhere.
     pub(crate) redrivable: BTreeSet<MessageAt>,
     /// Rows that are dead or moving, and those that were given up elsewhere and are not leased.
@@ -96,35 +100,69 @@ fn change_map<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V, is_in: bool
     }
 }
 
+/// Adds to a sum or subtracts from it, and keeps none that is 0.
+fn count<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, key: K, amount: u64, is_in: bool) {
+    let sum = sums.entry(key).or_default();
+    *sum = if is_in {
+        sum.saturating_add(amount)
+    } else {
+        sum.saturating_sub(amount)
+    };
+    if *sum == 0 {
+        sums.remove(&key);
+    }
+}
+
 impl Index {
     /// Something is to be done at a time, or is not any more.
     pub(crate) fn set_due(&mut self, at: ShardTime, due: Due, is_in: bool) {
-        let is_timer = matches!(due, Due::Delay(_) | Due::Ttl(_) | Due::Retention(_));
-        let set = if is_timer {
-            &mut self.timers
+        if self.timers.set(at, &due, is_in) {
+            return;
+        }
+        let id = if let Due::Id(partition, id) = &due {
+            Some((partition.queue, ID_BYTES + id.as_str().len() as u64))
         } else {
-            &mut self.due
+            None
         };
-        change(set, (at, due), is_in);
+        if change(&mut self.due, (at, due), is_in)
+            && let Some((queue, bytes)) = id
+        {
+            count(&mut self.bytes, queue, bytes, is_in);
+        }
     }
 
     /// What is due first, of any kind.
-    pub(crate) fn first_due(&self) -> Option<&(ShardTime, Due)> {
-        self.due
-            .first()
-            .into_iter()
-            .chain(self.timers.first())
-            .min()
+    pub(crate) fn first_due(&self) -> Option<(ShardTime, Due)> {
+        let due = self.due.first().cloned();
+        due.into_iter().chain(self.timers.first()).min()
+    }
+
+    /// The oldest row of a partition that is ready or delayed.
+    pub(crate) fn first_waiting(&self, id: PartitionId) -> Option<Sequence> {
+        self.waiting.get(&id)?.first().map(Sequence)
+    }
+
+    fn note_waiting(&mut self, (id, sequence): MessageAt, is_in: bool) -> bool {
+        let waiting = self.waiting.entry(id).or_default();
+        if is_in {
+            return waiting.insert(sequence.0);
+        }
+        let was_in = waiting.remove(sequence.0);
+        if waiting.len() == 0 {
+            self.waiting.remove(&id);
+        }
+        was_in
     }
 
     /// A row is there, or is not any more. False if that contradicts what is known.
     pub(crate) fn note(&mut self, at: MessageAt, row: &Row, state: State, is_in: bool) -> bool {
         let (id, sequence) = at;
         let mut is_sound = true;
+        count(&mut self.bytes, id.queue, row_bytes(row), is_in);
         if matches!(state, State::Ready | State::Delayed) {
-            is_sound &= change(&mut self.waiting, at, is_in);
+            is_sound &= self.note_waiting(at, is_in);
             if let Some(origin) = row.origin {
-                self.count_received((id, origin.source.queue), is_in);
+                count(&mut self.received, (id, origin.source.queue), 1, is_in);
             }
             if let Some(expires) = row.expires {
                 self.set_due(expires, Due::Ttl(at), is_in);
@@ -160,14 +198,6 @@ impl Index {
             }
         }
         is_sound
-    }
-
-    fn count_received(&mut self, key: (PartitionId, QueueId), is_in: bool) {
-        let count = self.received.entry(key).or_default();
-        *count = count.saturating_add_signed(if is_in { 1 } else { -1 });
-        if *count == 0 {
-            self.received.remove(&key);
-        }
     }
 
     fn note_key(
@@ -228,13 +258,11 @@ impl Index {
 
     /// True if a lease or a delay in a partition is over, and among the next to be ended.
     pub(crate) fn has_overdue(&self, id: PartitionId, now: ShardTime) -> bool {
-        [&self.due, &self.timers].into_iter().any(|all| {
-            let mut over = all
-                .iter()
-                .take_while(|(at, _)| *at <= now)
-                .take(MAX_EXPIRED);
-            over.any(|(_, due)| matches!(due, Due::Lease(at) | Due::Delay(at) if at.0 == id))
-        })
+        let due = self.due.iter().take_while(|(at, _)| *at <= now);
+        let timers = self.timers.iter().take_while(|(at, _)| *at <= now);
+        let is_its = |due: &Due| matches!(due, Due::Lease(at) | Due::Delay(at) if at.0 == id);
+        due.take(MAX_EXPIRED).any(|(_, due)| is_its(due))
+            || timers.take(MAX_EXPIRED).any(|(_, due)| is_its(&due))
     }
 
     /// The first of the rows without a key that are ready, by priority.

@@ -118,8 +118,8 @@ impl Queues {
             deadline,
         };
         if let Some(row) = self.rows.get(&at) {
-            self.index.note(at, row, State::Ready, false);
-            self.index.note(at, row, State::Leased, true);
+            self.index.note(at, &row, State::Ready, false);
+            self.index.note(at, &row, State::Leased, true);
         }
         let partition = self.partitions.get_or_default(&id);
         partition.ready.remove(sequence.0);
@@ -138,7 +138,7 @@ impl Queues {
     /// What a consumer is sent of a message that it has leased.
     pub(super) fn delivery(&self, at: MessageAt, lease: Lease) -> Option<Delivery> {
         let row = match self.rows.get(&at) {
-            Some(row) => row.clone(),
+            Some(row) => row.into_owned(),
             None => Row::of_plain(self.partitions.get(&at.0)?.bodies.get(at.1)?),
         };
         let first_received = self.first_received(at);

@@ -120,7 +120,7 @@ impl Queues {
         if length > limit {
             return Err(QueueRefusal::TooLarge { length, limit });
         }
-        if message.id.is_some() && self.ids.len() >= MAX_IDS {
+        if message.id.is_some() && self.exceeds_shared(self.ids.len() + 1, MAX_IDS) {
             let limit = MAX_IDS as u64;
             return Err(QueueRefusal::TooManyIds { limit });
         }
@@ -201,7 +201,7 @@ impl Queues {
         needs_row: bool,
     ) -> Result<(), QueueRefusal> {
         self.order.admit(length, storing.definition.max_bytes)?;
-        if needs_row && self.rows.len() >= MAX_ROWS {
+        if needs_row && self.exceeds_shared(self.rows.len() + 1, MAX_ROWS) {
             let limit = MAX_ROWS as u64;
             return Err(QueueRefusal::TooManyRows { limit });
         }
@@ -237,9 +237,7 @@ impl Queues {
 
     /// The oldest message that is ready or delayed.
     pub(super) fn oldest_waiting(&self, id: PartitionId) -> Option<Sequence> {
-        let first = (id, Sequence(0));
-        let row = self.index.waiting.range(first..).next();
-        let row = row.filter(|at| at.0 == id).map(|at| at.1);
+        let row = self.index.first_waiting(id);
         let plain = self.partitions.get(&id)?.ready.first().map(Sequence);
         [row, plain].into_iter().flatten().min()
     }

@@ -77,6 +77,11 @@ impl Row {
         }
     }
 
+    /// True if it has no key, TTL or origin.
+    pub(crate) const fn is_small(&self) -> bool {
+        self.key.is_none() && self.expires.is_none() && self.origin.is_none()
+    }
+
     pub(crate) const fn state(&self, is_leased: bool) -> State {
         match self.standing {
             Standing::Ready if is_leased => State::Leased,

@@ -5,7 +5,7 @@
 //! again at once, whatever its consumer said: it is neither lost, nor in the way of others.
 
 use super::{
-    Definition, MAX_ROWS, QueueRefusal, QueueReply, Queues,
+    Definition, QueueRefusal, QueueReply, Queues,
     command::{DeathReason, Settlement, Verdict},
     id::{ConsumerEpoch, PartitionId},
     message::{End, Lifted},
@@ -101,7 +101,7 @@ impl Queues {
     fn lift_failed(&mut self, at: MessageAt, tries: u32) -> Option<Lifted> {
         self.partition(at.0).totals.failed += 1;
         self.failures.suspects.remove(&at);
-        if self.rows.len() >= MAX_ROWS && !self.rows.contains_key(&at) {
+        if !self.admits_failure(at.0.queue, self.rows.len()) && !self.rows.contains_key(&at) {
             self.give_back(at);
             return None;
         }

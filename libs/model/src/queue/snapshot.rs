@@ -82,6 +82,7 @@ impl Queues {
             gone: self.gone.clone(),
             partitions: self.partitions.freeze(),
             rows: self.rows.freeze(),
+            row_limits: self.row_limits.clone(),
             leases: self.leases.freeze(),
             consumers: self.consumers.freeze(),
             windows: self.windows.freeze(),
@@ -206,7 +207,7 @@ impl Queues {
     }
 
     fn restore_rows(&mut self) -> Result<(), DecodeError> {
-        for (at, row) in &self.rows {
+        for (at, row) in self.rows.iter() {
             let is_leased = self.leases.contains_key(at);
             let Some(partition) = self.partitions.get_mut(&at.0) else {
                 return wrong("a message of no partition");
@@ -225,7 +226,7 @@ impl Queues {
             let state = row.state(is_leased);
             partition.counts.add(state);
             partition.counts.bytes += u64::from(row.body.length);
-            if !self.index.note(*at, row, state, true) {
+            if !self.index.note(*at, &row, state, true) {
                 return wrong("two messages in one place");
             }
             if let (Some(lease), Some(key)) = (self.leases.get(at), &row.key)

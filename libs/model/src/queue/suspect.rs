@@ -6,7 +6,7 @@
 //! Invariant: a message is charged for a lease that ran out, and so given up, only if it was alone with its consumer.
 
 use super::{
-    Definition, MAX_ROWS, QueueRefusal, QueueReply, Queues,
+    Definition, QueueRefusal, QueueReply, Queues,
     id::{ConsumerEpoch, DeliveryNumber, PartitionId},
     row::{MessageAt, Standing},
 };
@@ -75,7 +75,8 @@ impl Queues {
         }
         let row = self.rows.get(&at);
         let comes_again = row.is_none_or(|row| row.standing == Standing::Ready);
-        if comes_again && (before.is_some() || self.failures.suspects.len() < MAX_ROWS) {
+        let has_room = self.admits_failure(at.0.queue, self.failures.suspects.len());
+        if comes_again && (before.is_some() || has_room) {
             let until = before
                 .is_none()
                 .then(|| self.entry.at.plus(FIRST_ISOLATION));

@@ -28,7 +28,7 @@ impl Queues {
                         .is_none_or(|key| self.index.previous_of_key(at, key).is_none())
             };
             if !self.leases.contains_key(&at)
-                && self.rows.get(&at).is_none_or(is_next)
+                && self.rows.get(&at).as_deref().is_none_or(is_next)
                 && let Some(lifted) = self.lift(at)
             {
                 self.forget_failures(at);

@@ -127,8 +127,8 @@ impl Queues {
         std::iter::from_fn(move || {
             let from = (id, after);
             let ready = core.and_then(|core| core.ready.at_or_after(after.0.checked_add(1)?));
-            let row = self.rows.range_from(Bound::Excluded(&from)).next();
-            let row = row.filter(|(at, _)| at.0 == id).map(|(at, _)| at.1);
+            let row = self.rows.first_from(Bound::Excluded(&from));
+            let row = row.filter(|at| at.0 == id).map(|at| at.1);
             let leased = self.leases.range_from(Bound::Excluded(&from)).next();
             let leased = leased.filter(|(at, _)| at.0 == id).map(|(at, _)| at.1);
             let all = [ready.map(Sequence), row, leased];
@@ -150,7 +150,7 @@ impl Queues {
     fn view_message(&self, at: MessageAt) -> Option<MessageView> {
         let lease = self.leases.get(&at);
         let row = match self.rows.get(&at) {
-            Some(row) => row.clone(),
+            Some(row) => row.into_owned(),
             None => Row::of_plain(self.partitions.get(&at.0)?.bodies.get(at.1)?),
         };
         let state = match row.standing {

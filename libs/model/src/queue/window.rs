@@ -24,7 +24,7 @@ pub const PRODUCER_LIFE: Millis = Millis(3_600_000);
 pub const PRODUCER_SILENCE: Millis = Millis(120_000);
 /// Most producers and sources that a partition remembers.
 pub const MAX_PRODUCERS: u64 = 4_096;
-/// Most message ids that a shard remembers: up to 300 bytes each.
+/// Most message ids that a shard remembers, until its leader logs [`RowLimits`](super::RowLimits).
 pub const MAX_IDS: usize = 1 << 20;
 
 /// Whose numbers.

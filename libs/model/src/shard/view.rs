@@ -7,7 +7,7 @@ use crate::{
     cache::Memory,
     locks::{change::Change, hold_limit::HoldLimits},
     queue::{
-        ErrorText, Head, MoveOrder,
+        ErrorText, Head, MoveOrder, Queues,
         id::{ConsumerEpoch, DeliveryNumber, MoveNumber, PartitionId, Sequence},
     },
     session::kernel::{EndingSession, HomeSession},
@@ -219,6 +219,20 @@ impl Shard {
     pub fn oldest_body(&self) -> Option<LogIndex> {
         let oldest = [self.queues.oldest_body(), self.cache.oldest_body()];
         oldest.into_iter().flatten().min()
+    }
+
+    /// Its queues, for the leader that shares memory out.
+    #[must_use]
+    pub const fn queues(&self) -> &Queues {
+        &self.queues
+    }
+
+    /// About how many bytes of memory its sessions and locks take.
+    #[must_use]
+    pub fn lock_memory(&self) -> u64 {
+        /// A session or a held lock, with its entries in the indexes.
+        const ROW_BYTES: u64 = 800;
+        (self.kernel.rows() + self.locks.rows()) as u64 * ROW_BYTES
     }
 
     /// What the cache's keys hold: for the home, which its leader is.

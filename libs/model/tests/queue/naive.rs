@@ -328,6 +328,7 @@ impl Naive {
             | QueueCommand::PurgeAll { .. }
             | QueueCommand::OfferWithSqs { .. }
             | QueueCommand::ForgetIds { .. }
+            | QueueCommand::LimitRows(_)
             | QueueCommand::SettleBySequence { .. }
             | QueueCommand::DropEach { .. } => panic!("histories are of cluster version 2"),
             QueueCommand::ExpireDue => Ok(self.expire()),

@@ -53,6 +53,7 @@ tagged!(QueueCommand, "queue command", {
     83 => ForgetIds { partition, below },
     90 => MoveEach { partition, sequences: count_within("number of messages", 1..=MAX_MESSAGES), to },
     100 => WithFormerIds(command: decode_without_ids, ids: count_within("number of ids", 1..=MAX_MESSAGES)),
+    101 => LimitRows(limits),
 });
 
 fields!(SqsConsumers {

@@ -1,14 +1,17 @@
 use super::{
     super::{
-        Entry, QueueCommand, QueueEffect,
+        Entry, MAX_ROWS, QueueCommand, QueueEffect, RowLimits,
         command::{NewMessage, Offer},
         id::{ConsumerId, DeliveryNumber, MessagePriority, OfferNumber, PartitionNumber, QueueId},
     },
     *,
 };
-use crate::types::{
-    body::Body,
-    id::{LogIndex, ShardTime},
+use crate::{
+    codec::Reader,
+    types::{
+        body::Body,
+        id::{LogIndex, ShardTime},
+    },
 };
 
 const HERE: PartitionId = PartitionId {
@@ -66,10 +69,8 @@ impl World {
     }
 }
 
-/// Plain messages are bounded by their queue alone, and may be far more than rows: a consumer that fails with all of them
-/// would have them take the node's memory.
-#[test]
-fn failed_tries_make_no_more_rows_than_there_may_be() {
+/// A consumer has leased so many plain messages.
+fn with_leases(all: usize) -> World {
     let mut world = World {
         queues: Queues::new(),
         index: 0,
@@ -96,7 +97,6 @@ fn failed_tries_make_no_more_rows_than_there_may_be() {
         id: None,
         number: None,
     };
-    let all = MAX_ROWS + 3;
     world.apply(QueueCommand::Publish {
         partition: HERE,
         producer: None,
@@ -108,6 +108,15 @@ fn failed_tries_make_no_more_rows_than_there_may_be() {
         received: None,
     });
     assert_eq!(world.offer(100), all);
+    world
+}
+
+/// Plain messages are bounded by their queue alone, and may be far more than rows: a consumer that fails with all of them
+/// would have them take the node's memory.
+#[test]
+fn failed_tries_make_no_more_rows_than_there_may_be() {
+    let all = MAX_ROWS + 3;
+    let mut world = with_leases(all);
     let (rows, all) = (MAX_ROWS as u64, all as u64);
     let delay = Millis(1_000);
     world.settle(1, all - 1, Settlement::Nack { delay });
@@ -117,4 +126,48 @@ fn failed_tries_make_no_more_rows_than_there_may_be() {
     assert_eq!((counts.delayed, counts.ready), (rows, 3));
     assert_eq!((counts.leased, counts.bytes), (0, all));
     assert_eq!(world.offer(100), 3, "those are tried again at once");
+}
+
+#[test]
+fn logged_limits_replace_the_shared_bound_and_stop_only_the_queues_that_they_name() {
+    let all = MAX_ROWS as u64 + 3;
+    let limits = |all, queue| RowLimits {
+        all,
+        queues: [QueueId(queue)].into(),
+    };
+    for (limits, delayed) in [
+        (limits(false, 2), all),
+        (limits(false, 1), 0),
+        (limits(true, 2), 0),
+    ] {
+        let mut world = with_leases(MAX_ROWS + 3);
+        assert!(!world.queues.needs_row_limits(&RowLimits::default()));
+        assert!(world.queues.needs_row_limits(&limits));
+        world.apply(QueueCommand::LimitRows(limits.clone()));
+        let delay = Millis(1_000);
+        world.settle(1, all, Settlement::Nack { delay });
+        let counts = world.queues.partition(HERE).counts;
+        assert_eq!((counts.delayed, counts.ready), (delayed, all - delayed));
+
+        let (mut bytes, mut restored) = (Vec::new(), Queues::new());
+        world.queues.point().encode_row_limits(&mut bytes);
+        restored
+            .decode_row_limits(&mut Reader::new(&bytes))
+            .unwrap();
+        assert!(!restored.needs_row_limits(&limits));
+    }
+}
+
+#[test]
+fn a_queue_counts_as_much_memory_as_it_still_holds() {
+    let memory = |world: &World| world.queues.memory_by_queue().map(|it| it.1).sum::<u64>();
+    let mut world = with_leases(4);
+    world.settle(1, 4, Settlement::GiveBack);
+    let plain = memory(&world);
+    assert_eq!(world.offer(100), 4);
+    world.settle(5, 8, Settlement::Nack { delay: Millis(0) });
+    assert!(plain > 0 && memory(&world) > 10 * plain);
+    assert_eq!(world.offer(100), 4);
+    world.settle(9, 12, Settlement::Ack);
+    assert_eq!(memory(&world), 0);
 }

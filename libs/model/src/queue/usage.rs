@@ -1,0 +1,111 @@
+//! How much memory each queue takes in a shard, and which queues may take no more.
+//!
+//! The leader refuses messages for a queue that has taken its share. But a plain message also gets a row when a delivery
+//! fails, and that cannot be refused. So the leader logs which queues get no new rows. Until it first does,
+//! all queues of the shard share [`MAX_ROWS`] and [`MAX_IDS`].
+//!
+//! Invariant: the sizes are estimates for the leader, and decide nothing here.
+
+use std::collections::BTreeSet;
+
+use super::{MAX_IDS, MAX_ROWS, QueueReply, Queues, id::QueueId, row::Row};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, sections};
+
+/// The tag of the [`RowLimits`] in a snapshot.
+const ROW_LIMITS_SECTION: u8 = 120;
+/// Most queues that [`RowLimits`] names. Where more have taken their share, it stops them all.
+pub const MAX_LIMITED_QUEUES: usize = 1_024;
+
+/// Memory of a row with its entries in the indexes, in bytes.
+const ROW_BYTES: u64 = 190;
+/// What a key, a TTL or an origin adds.
+const LARGE_ROW_BYTES: u64 = 210;
+/// What a key adds beyond that and its text.
+const KEY_BYTES: u64 = 200;
+/// Memory of a remembered id, without its text.
+pub(super) const ID_BYTES: u64 = 220;
+/// Memory of a lease.
+const LEASE_BYTES: u64 = 250;
+/// Memory of a message's place in the order.
+const MESSAGE_BYTES: u64 = 6;
+
+/// Which queues get no new rows when deliveries of their plain messages fail. Such a message is delivered again at once.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RowLimits {
+    /// True if none gets any.
+    pub all: bool,
+    /// At most [`MAX_LIMITED_QUEUES`].
+    pub queues: BTreeSet<QueueId>,
+}
+
+fields!(RowLimits { all, queues } check check_count);
+
+fn check_count(limits: &RowLimits) -> Result<(), DecodeError> {
+    let (count, most) = (limits.queues.len() as u64, MAX_LIMITED_QUEUES as u64);
+    check_bounds("number of limited queues", count, 0, most)
+}
+
+pub(super) fn row_bytes(row: &Row) -> u64 {
+    let key = row.key.as_ref();
+    let key = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
+    ROW_BYTES + key + if row.is_small() { 0 } else { LARGE_ROW_BYTES }
+}
+
+impl Queues {
+    /// About how many bytes of memory the queues take. A queue may come more than once: add its sizes up.
+    pub fn memory_by_queue(&self) -> impl Iterator<Item = (QueueId, u64)> + '_ {
+        let places = self.partitions.iter().map(|(id, partition)| {
+            let counts = partition.counts;
+            let bytes = counts.length() * MESSAGE_BYTES + counts.leased * LEASE_BYTES;
+            (id.queue, bytes)
+        });
+        let rows = self.index.bytes.iter();
+        places.chain(rows.map(|(queue, bytes)| (*queue, *bytes)))
+    }
+
+    /// True if the leader is to log these limits: they differ from the present ones, or the shared bounds come near.
+    #[must_use]
+    pub fn needs_row_limits(&self, wanted: &RowLimits) -> bool {
+        match &self.row_limits {
+            Some(present) => present != wanted,
+            None => {
+                let most = self.rows.len().max(self.failures.suspects.len());
+                *wanted != RowLimits::default()
+                    || most > MAX_ROWS / 2
+                    || self.ids.len() > MAX_IDS / 2
+            }
+        }
+    }
+
+    pub(super) fn limit_rows(&mut self, limits: RowLimits) -> QueueReply {
+        self.row_limits = Some(limits);
+        QueueReply::Done
+    }
+
+    /// True if so many rows or ids would pass a bound that all queues of the shard still share.
+    pub(super) const fn exceeds_shared(&self, count: usize, bound: usize) -> bool {
+        self.row_limits.is_none() && count > bound
+    }
+
+    /// True if a failed delivery may add one to the shard's `present` rows or suspects.
+    pub(super) fn admits_failure(&self, queue: QueueId, present: usize) -> bool {
+        match &self.row_limits {
+            Some(limits) => !limits.all && !limits.queues.contains(&queue),
+            None => present < MAX_ROWS,
+        }
+    }
+
+    /// Appends the optional section of a shard's snapshot that holds the [`RowLimits`].
+    pub fn encode_row_limits(&self, out: &mut dyn Sink) {
+        sections::encode(ROW_LIMITS_SECTION, &self.row_limits, out);
+    }
+
+    /// Reads what [`Self::encode_row_limits`] wrote.
+    ///
+    /// # Errors
+    /// If it is malformed.
+    pub fn decode_row_limits(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
+        self.row_limits = sections::decode(ROW_LIMITS_SECTION, input)?;
+        Ok(())
+    }
+}
