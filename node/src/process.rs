@@ -7,6 +7,7 @@ pub mod clock;
 pub mod config;
 pub mod crash;
 pub mod keygen;
+pub mod long_lock;
 pub mod memory;
 pub mod reload;
 pub mod repoll;

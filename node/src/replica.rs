@@ -23,14 +23,13 @@ use openraft::{
     LinearizerOption, Raft, ReadPolicy, ServerState, async_runtime::WatchReceiver as _,
     errors::Fatal,
 };
-use parking_lot::RwLock;
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::{history::History, staleness::LeaderProgress};
 use crate::{
     net::request::{Request, RequestError, Response},
-    process::{boot_time::BootTime, memory::Memory},
+    process::{boot_time::BootTime, long_lock::LongRwLock, memory::Memory},
     raft::{confirmations::Confirmations, types::TypeConfig},
     storage::{Beat, BodyStore, DecodedBatches, MachineStore, Space},
 };
@@ -49,6 +48,7 @@ pub mod history;
 pub mod leader_contact;
 pub mod log_keeper;
 pub mod members;
+pub mod memory_users;
 pub mod proposer;
 pub mod role;
 pub mod room;
@@ -84,7 +84,7 @@ pub struct Replica {
     /// The group member.
     pub raft: Group,
     /// The state that was applied so far.
-    pub machine: Arc<RwLock<Machine>>,
+    pub machine: Arc<LongRwLock<Machine>>,
     /// The shard's time, for locks.
     pub shard_time: Arc<ShardClock>,
     /// The time of its queues and its cache.
@@ -345,15 +345,15 @@ impl Replica {
             if !self.leads() {
                 Box::pin(self.admit_without_lease(&request)).await?;
             }
-            let grows = match &request {
-                Request::Command(command) => command.grows(),
-                Request::Store { .. } => true,
+            let growing = match &request {
+                Request::Command(command) => command.grows().then_some(command),
+                Request::Store { command, .. } => Some(command),
                 Request::Body(_)
                 | Request::Query(_)
                 | Request::KeepAlive(_)
-                | Request::AwaitEnd(_) => false,
+                | Request::AwaitEnd(_) => None,
             };
-            if grows && let Some(refusal) = self.refuses_growth() {
+            if let Some(refusal) = growing.and_then(|command| self.refuses(command)) {
                 return Err(refusal);
             }
             match request {
@@ -531,7 +531,7 @@ impl Drop for Revival<'_> {
 /// What a replica has on disk and in memory.
 pub struct Storing {
     /// The state that was applied so far.
-    pub machine: Arc<RwLock<Machine>>,
+    pub machine: Arc<LongRwLock<Machine>>,
     /// Keeps its log within its bytes.
     pub keeper: LogKeeper,
     /// The room on its node's volume.

@@ -38,7 +38,7 @@ use crate::{
         memory::{self, Memory, Share},
     },
     raft::snapshot_pace::Pace,
-    replica::cache_values,
+    replica::{cache_values, memory_users::UserMeter},
     server::replica_host::ReplicaHost,
     service::{
         Services,
@@ -406,5 +406,7 @@ async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
             replica.bodies.forget_old();
         }
     };
-    memory::watch(Arc::clone(&node.memory), fit, forget_old, stop).await;
+    let mut meter = UserMeter::default();
+    let measure = || meter.measure(&node.replicas());
+    memory::watch(Arc::clone(&node.memory), fit, forget_old, measure, stop).await;
 }

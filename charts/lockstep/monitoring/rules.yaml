@@ -126,6 +126,14 @@ groups:
           summary: "Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepmemoryhigh
 
+      - alert: LockstepMemoryUserLarge
+        expr: lockstep_memory_largest_user_bytes / ignoring (kind, name) group_left (lockstep_memory_limit_bytes > 0) > 0.35
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} takes {{ $value | humanizePercentage }} of the memory of {{ $labels.instance }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepmemoryuserlarge
+
       - alert: LockstepSnapshotsFailing
         expr: rate(lockstep_snapshot_builds_failed_total[5m]) > 0
         for: 10m

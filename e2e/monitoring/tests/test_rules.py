@@ -64,6 +64,13 @@ CASES = [
         "MemoryHigh",
         {"lockstep_memory_used_bytes": ("66x60", "66x60"), "lockstep_memory_limit_bytes": ("100x60", "0x60")},
     ),
+    (
+        "MemoryUserLarge",
+        {
+            'lockstep_memory_largest_user_bytes kind="queue",name="mails"': ("36x60", "34x60"),
+            "lockstep_memory_limit_bytes": ("100x60", "100x60"),
+        },
+    ),
     ("SnapshotsFailing", {"lockstep_snapshot_builds_failed_total": ("0+1x60", "0x57 1x2")}),
     (
         "Overloaded",

@@ -38,8 +38,9 @@ const EMPTY_NAMES: [&str; 8] = [
     "common", "helper", "helpers", "manager", "managers", "misc", "util", "utils",
 ];
 /// Members whose manifests need not take over the workspace's lints.
-const WITHOUT_LINTS: [(&str, &str); 3] = [
+const WITHOUT_LINTS: [(&str, &str); 4] = [
     ("e2e/sim", "it replaces libc's functions, which is unsafe"),
+    ("libs/allocator", "an allocator is unsafe"),
     ("libs/proto", "it holds generated code only"),
     ("libs/proto/generate", "it is one test"),
 ];

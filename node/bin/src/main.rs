@@ -4,10 +4,13 @@
 
 use std::process::ExitCode;
 
+use lockstep_allocator::Counting;
+use mimalloc::MiMalloc;
+
 /// Requests cause many small allocations that another thread frees, which is the worst case for the
 /// system's allocator.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
 fn main() -> ExitCode {
     lockstep_node::program::main(env!("LOCKSTEP_COMMIT"))

@@ -140,9 +140,24 @@ pub fn resources(memory: &Memory, space: &Space) -> pb::NodeResources {
         memory_bytes: memory.used(),
         memory_limit_bytes: memory.limit(),
         memory_watermark_bytes: memory.watermark(),
-        memory_low: memory.problem().unwrap_or_default().to_owned(),
+        memory_low: memory.problem().unwrap_or_default(),
         disk_min_free_bytes: space.budget().low,
     }
+}
+
+/// Puts what a node says of its memory, with the largest users, in place of the general words of that health problem.
+fn name_memory_users(
+    mut health: Option<pb::NodeHealth>,
+    resources: Option<&pb::NodeResources>,
+) -> Option<pb::NodeHealth> {
+    let words = resources.map(|it| &it.memory_low);
+    if let Some(words) = words.filter(|words| !words.is_empty()) {
+        let problems = health.iter_mut().flat_map(|it| &mut it.problems);
+        for problem in problems.filter(|it| it.kind() == pb::HealthProblemKind::MemoryLow) {
+            problem.message.clone_from(words);
+        }
+    }
+    health
 }
 
 fn lifecycle(lifecycle: Lifecycle) -> pb::NodeLifecycle {
@@ -240,9 +255,9 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
             disk_low: node.disk_low,
             disk_free_bytes: node.disk_free_bytes,
             disk_total_bytes: node.disk_total_bytes,
+            health: name_memory_users(node.health, node.resources.as_ref()),
             resources: node.resources,
             security: node.security,
-            health: node.health,
             avoids_leadership: node.avoids_leadership,
             cluster_versions: node.supported.map(version::to_wire),
             shards_led: led.get(&node.record.node.0).copied().unwrap_or(0),

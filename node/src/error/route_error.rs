@@ -37,7 +37,7 @@ pub enum RouteError {
     },
     /// The memory of the shard's leader, or of most of its voters, is nearly used up, and the request needs more. Nothing was done.
     #[error(
-        "the memory of the nodes that hold shard {shard} is nearly used up, and they refuse requests that need more. Locks, sessions, queued messages and cached keys all count: release, consume or delete what there is most of, or give the nodes more memory, then try again"
+        "the memory of the nodes that hold shard {shard} is nearly used up, and whatever takes the most is refused first. `lockstepctl status` names the largest queues and namespaces: consume or delete from them, or give the nodes more memory, then try again"
     )]
     MemoryLow {
         /// The shard.

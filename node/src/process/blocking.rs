@@ -2,7 +2,10 @@
 
 use std::future::pending;
 
-use tokio::task::JoinError;
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    task::JoinError,
+};
 
 /// Like tokio's, but it fails only if the work panics. A runtime that shuts down cancels blocking work a moment before it
 /// drops the tasks that wait for it, and those would report a disk that cannot be read or written.
@@ -15,6 +18,16 @@ pub fn spawn_blocking<T: Send + 'static>(
             Err(error) if error.is_cancelled() => pending().await,
             ended => ended,
         }
+    }
+}
+
+/// Like tokio's, but it only runs the work where there are no other workers to take over.
+pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    let has_workers = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+    if Handle::try_current().is_ok_and(has_workers) {
+        tokio::task::block_in_place(work)
+    } else {
+        work()
     }
 }
 

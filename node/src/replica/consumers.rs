@@ -22,10 +22,9 @@ use lockstep_model::{
         id::{ConsumerEpoch, DeliveryNumber, OfferNumber, PartitionId, QueueId},
     },
 };
-use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-use crate::process::clock;
+use crate::process::{clock, long_lock::LongMutex};
 use heads::Reservation;
 
 /// Most partitions that one batch has offers for. Each takes a command, for which batches leave room; the others
@@ -62,7 +61,7 @@ pub type Key = (PartitionId, ConsumerEpoch);
 /// See the module. One for each replica; empty while it does not lead.
 #[derive(Default)]
 pub struct Consumers {
-    state: Mutex<State>,
+    state: LongMutex<State>,
     /// Notified when offers wait that are worth a batch.
     pub wanted: Notify,
     /// Notified when the leader has something to do by itself: see [`crate::service::queues::chores`].

@@ -22,10 +22,11 @@ use std::{
 
 use lockstep_model::Machine;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 
 use super::Group;
 use crate::{
+    process::long_lock::LongRwLock,
     raft::log_floor::LogFloor,
     storage::{Level, LogUse, SnapshotUse, Space, migration::first_entries},
 };
@@ -183,7 +184,13 @@ impl LogKeeper {
     }
 
     /// Looks at the log, and asks Raft for what is to be done. `replicas` share what the node's logs may have.
-    pub fn look(&self, raft: &Group, machine: &RwLock<Machine>, space: &Space, replicas: usize) {
+    pub fn look(
+        &self,
+        raft: &Group,
+        machine: &LongRwLock<Machine>,
+        space: &Space,
+        replicas: usize,
+    ) {
         let limits = Limits {
             share: self.share(space, replicas),
             entries: self.snapshot_entries,
@@ -223,7 +230,7 @@ impl LogKeeper {
     }
 
     /// What is beyond the slack; none between turns.
-    fn excess(&self, raft: &Group, machine: &RwLock<Machine>, seen: &Seen) -> Option<Excess> {
+    fn excess(&self, raft: &Group, machine: &LongRwLock<Machine>, seen: &Seen) -> Option<Excess> {
         let old = {
             let mut turn = self.turn.lock();
             if turn.0.elapsed() < TURN {

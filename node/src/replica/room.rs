@@ -7,7 +7,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use lockstep_model::ShardId;
+use lockstep_model::{Command, ShardId};
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::Replica;
@@ -33,7 +33,7 @@ pub enum Room {
     /// Enough, as far as is known. The disk may be nearly full before the next report says so.
     #[default]
     Tight,
-    /// The cache must not grow.
+    /// Only small users of memory may grow.
     MemoryShort,
     /// Nothing must grow, for lack of memory.
     MemoryLow,
@@ -132,12 +132,12 @@ impl Replica {
         &self.memory
     }
 
-    /// Why nothing is taken on here that needs more room; none if it is.
-    #[must_use]
-    pub fn refuses_growth(&self) -> Option<RequestError> {
+    /// Why a command that needs more room is not taken on; none if it is.
+    pub(super) fn refuses(&self, command: &Command) -> Option<RequestError> {
         match self.room() {
-            Room::Ample | Room::Tight | Room::MemoryShort => None,
-            Room::MemoryLow => Some(RequestError::MemoryLow),
+            Room::Ample | Room::Tight => None,
+            Room::MemoryShort if self.admits(command) => None,
+            Room::MemoryShort | Room::MemoryLow => Some(RequestError::MemoryLow),
             Room::DiskLow => Some(RequestError::DiskLow),
         }
     }

@@ -28,7 +28,7 @@ use lockstep_model::{
     ShardTime, locks::change::Change,
 };
 use openraft::{OptionalSend, storage::RaftStateMachine};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::{
@@ -48,7 +48,11 @@ use super::{
     snapshots::snapshot_store::{SnapshotStore, SnapshotUse},
 };
 use crate::{
-    process::{blocking::spawn_blocking, crash},
+    process::{
+        blocking::{block_in_place, spawn_blocking},
+        crash,
+        long_lock::LongRwLock,
+    },
     raft::{
         snapshot_content::SnapshotContent,
         types::{
@@ -59,6 +63,10 @@ use crate::{
     storage::migration::first_entries,
     telemetry::metrics,
 };
+
+/// A larger entry may take a tenth of a second to apply, so it must not hold up a runtime worker. Full batches of ordinary
+/// commands stay below this.
+const HEAVY_BYTES: usize = 5 << 18;
 
 /// A machine's [`Machine::now`] and [`Machine::reported_time`].
 type Times = (ShardTime, Option<ShardTime>);
@@ -153,7 +161,7 @@ impl Applied {
 /// What the machine, its readers and its snapshot builders share.
 struct Core {
     shard: ShardId,
-    machine: Arc<RwLock<Machine>>,
+    machine: Arc<LongRwLock<Machine>>,
     /// Locked only for a moment, and only after the machine where both are.
     applied: Mutex<Applied>,
     /// Bytes of the entries applied since the machine's state was last set aside for a snapshot, or replaced by one.
@@ -336,7 +344,7 @@ impl MachineStore {
         kept.restored(covers, alive, received.map_err(io::Error::other)??);
         let core = Arc::new(Core {
             shard,
-            machine: Arc::new(RwLock::new(machine)),
+            machine: Arc::new(LongRwLock::new(machine)),
             applied: Mutex::new(applied),
             grown: AtomicU64::new(0),
             written: Mutex::default(),
@@ -378,7 +386,7 @@ impl MachineStore {
     /// The machine, for readers. It is written only by applying entries and installing snapshots;
     /// whoever sets its state aside locks it for writing too, and changes nothing.
     #[must_use]
-    pub fn machine(&self) -> Arc<RwLock<Machine>> {
+    pub fn machine(&self) -> Arc<LongRwLock<Machine>> {
         Arc::clone(&self.core.machine)
     }
 }
@@ -414,7 +422,14 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let is_migrated = first_entries::is_one(&entry.log_id);
-            let (applied, now) = self.core.apply(entry, &mut self.recent_acks)?;
+            let is_heavy =
+                matches!(&entry.payload, Payload::Normal(content) if content.0.len() > HEAVY_BYTES);
+            let apply = || self.core.apply(entry, &mut self.recent_acks);
+            let (applied, now) = if is_heavy {
+                block_in_place(apply)
+            } else {
+                apply()
+            }?;
             if is_migrated {
                 self.sink.restored(revision(&self.core.machine.read()));
             }

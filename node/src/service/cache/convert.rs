@@ -521,7 +521,7 @@ impl From<CallError> for Fault {
             CallError::NoRoom(shard, NoRoom::Disk) => RouteError::DiskLow { shard }.into(),
             CallError::NoRoom(shard, NoRoom::Memory) => Self {
                 message: format!(
-                    "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on: delete keys or namespaces, write fewer new keys a minute, or give the nodes more memory, then try again"
+                    "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on. `lockstepctl status` names the largest namespaces: delete keys from them, or give the nodes more memory, then try again"
                 ),
                 ..RouteError::MemoryLow { shard }.into()
             },

@@ -24,6 +24,8 @@ use super::{
 };
 use crate::{
     error::fault::Fault,
+    process::memory::MemoryUser,
+    replica::room::Room,
     service::{
         cache::coherence::{
             agent::{self, CallError, Pending},
@@ -229,8 +231,15 @@ fn no_room(
     let makes_room = namespace.evicts()
         && context.directory().version() >= ClusterVersion::V5
         && !lease.is_full(namespace.record.namespace);
+    // Only a node that holds the shard knows how large the namespace is there.
+    let is_small = || {
+        let user = MemoryUser::Namespace(namespace.record.namespace);
+        let replica = context.replica(shard);
+        replica.is_some_and(|it| it.room() <= Room::MemoryShort) && context.memory.admits(user)
+    };
     let is_refused = match no_room {
         NoRoom::Disk => stores,
+        NoRoom::Memory if is_small() => false,
         // A touch leaves an answer, and may add a TTL.
         NoRoom::Memory => !makes_room && (stores || reserve::is_used_up(&context.memory)),
     };

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lockstep_model::{Machine, QueueCommand, ShardTime};
+use lockstep_model::{ClusterVersion, Machine, QueueCommand, ShardTime};
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -27,11 +27,16 @@ const GRACE: Duration = Duration::from_secs(3);
 /// Does the chores of a replica while it leads, until cancelled.
 pub async fn run(replica: Arc<Replica>, router: Arc<Router>, stop: CancellationToken) {
     // Moving waits for other shards, which may not answer: what is due here does not wait for them.
-    let chores = async { tokio::join!(look_after(&replica), move_messages(&replica, &router)) };
+    let chores = async {
+        tokio::join!(
+            look_after(&replica, &router),
+            move_messages(&replica, &router)
+        )
+    };
     let _ = stop.run_until_cancelled(chores).await;
 }
 
-async fn look_after(replica: &Replica) {
+async fn look_after(replica: &Replica, router: &Router) {
     let mut ticks = ticks();
     let mut leads_since: Option<(u64, Instant)> = None;
     let mut retried = Instant::now();
@@ -56,6 +61,9 @@ async fn look_after(replica: &Replica) {
         if retried.elapsed() >= RETRY {
             retried = Instant::now();
             replica.consumers.retry();
+        }
+        if router.directory().version() >= ClusterVersion::V5 {
+            replica.limit_rows().await;
         }
         // If it fails, they are still over at the next look.
         let _ = replica.end_timers().await;

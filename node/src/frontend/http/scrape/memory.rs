@@ -5,7 +5,7 @@
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::{
-    metrics::gauge::Gauge,
+    metrics::{family::Family, gauge::Gauge},
     registry::{Registry, Unit},
 };
 
@@ -15,7 +15,9 @@ use crate::service::context::NodeContext;
 #[derive(Default)]
 pub(super) struct Memory {
     used: Gauge<u64, AtomicU64>,
+    live: Gauge<u64, AtomicU64>,
     limit: Gauge<u64, AtomicU64>,
+    users: Family<[(&'static str, String); 2], Gauge<u64, AtomicU64>>,
     buffers_used: Gauge<u64, AtomicU64>,
     buffers_capacity: Gauge<u64, AtomicU64>,
     buffers_waiting: Gauge<u64, AtomicU64>,
@@ -34,6 +36,18 @@ impl Memory {
             "Memory that the process may use; 0: unknown",
             Unit::Bytes,
             self.limit.clone(),
+        );
+        registry.register_with_unit(
+            "memory_live",
+            "Memory that counts against the thresholds: what is used, less what new data can reuse",
+            Unit::Bytes,
+            self.live.clone(),
+        );
+        registry.register_with_unit(
+            "memory_largest_user",
+            "Estimated memory of the largest queues and namespaces, and of locks",
+            Unit::Bytes,
+            self.users.clone(),
         );
         registry.register_with_unit(
             "buffers_used",
@@ -58,6 +72,12 @@ impl Memory {
         if let Some(node) = node {
             self.used.set(node.memory.used());
             self.limit.set(node.memory.limit());
+            self.live.set(node.memory.live());
+            self.users.clear();
+            for user in node.memory.largest_users() {
+                let labels = [("kind", user.user.kind().to_owned()), ("name", user.name)];
+                self.users.get_or_create(&labels).set(user.bytes);
+            }
             let buffers = node.memory.buffers();
             self.buffers_used.set(buffers.used() as u64);
             self.buffers_capacity.set(buffers.capacity() as u64);

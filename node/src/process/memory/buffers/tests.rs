@@ -11,7 +11,7 @@ const LONG: Duration = Duration::from_secs(3_600);
 /// A pool of 12 % of `limit`, in a process that uses `used`.
 fn pool(limit: usize, used: usize) -> Buffers {
     let memory = Arc::new(Memory::new(Some(limit as u64)));
-    memory.learn(used as u64);
+    memory.learn(used as u64, 0);
     memory.buffers()
 }
 

@@ -20,11 +20,11 @@ pub fn covers(memory: &Memory, bytes: u64) -> bool {
     let near = memory
         .watermark()
         .saturating_sub(memory.limit() / 100 * NEAR_PERCENT);
-    memory.used() >= near && memory.used().saturating_add(bytes) <= end(memory)
+    memory.used() >= near && memory.live().saturating_add(bytes) <= end(memory)
 }
 
 /// True if this node has none left.
 #[must_use]
 pub fn is_used_up(memory: &Memory) -> bool {
-    memory.limit() > 0 && memory.used() > end(memory)
+    memory.limit() > 0 && memory.live() > end(memory)
 }

@@ -18,10 +18,10 @@ use lockstep_model::cache::{
     lru::{Lru, Pressure},
     quota::{Credit, Ledger, Report},
 };
-use parking_lot::Mutex;
 
 use super::ShardHome;
 use crate::{
+    process::{long_lock::LongMutex, memory::MemoryUser},
     replica::room::Room,
     service::cache::coherence::{lease::NoRoom, now, reserve},
 };
@@ -34,7 +34,7 @@ const MIN_EVICTING_BYTES: u64 = 8 << 20;
 
 /// Of one home.
 #[derive(Default)]
-pub(super) struct Limits(Mutex<Option<State>>);
+pub(super) struct Limits(LongMutex<Option<State>>);
 
 struct State {
     term: Term,
@@ -100,7 +100,7 @@ impl ShardHome {
             let mut victims = Vec::new();
             for namespace in memory.evicting() {
                 if let Some(lru) = state.lru(memory, namespace) {
-                    lru.set_pressure(memory, self.pressure());
+                    lru.set_pressure(memory, self.pressure(namespace));
                     lru.shrink(memory);
                 }
                 victims.extend(state.victims(memory, namespace));
@@ -137,8 +137,15 @@ impl ShardHome {
         self.replica.node_memory().is_tight()
     }
 
-    fn pressure(&self) -> Pressure {
+    /// True if a namespace takes so little memory that it may grow while others may not.
+    fn is_small(&self, namespace: NamespaceId) -> bool {
+        let user = MemoryUser::Namespace(namespace);
+        self.replica.room() <= Room::MemoryShort && self.replica.node_memory().admits(user)
+    }
+
+    fn pressure(&self, namespace: NamespaceId) -> Pressure {
         match self.no_room() {
+            _ if self.is_small(namespace) => Pressure::None,
             Some(NoRoom::Memory) => Pressure::Short,
             _ if self.replica.node_memory().demands_eviction() => Pressure::Scarce,
             Some(NoRoom::Disk) | None => Pressure::None,
@@ -148,8 +155,9 @@ impl ShardHome {
     /// Why a namespace must not store more. One that makes up for its writes by evicting needs no memory.
     #[must_use]
     pub fn no_room_for(&self, namespace: NamespaceId) -> Option<NoRoom> {
-        let no_room = self.no_room();
-        no_room.filter(|why| *why != NoRoom::Memory || !self.evicts_for_memory(namespace))
+        let has_memory = || self.is_small(namespace) || self.evicts_for_memory(namespace);
+        self.no_room()
+            .filter(|why| *why != NoRoom::Memory || !has_memory())
     }
 
     fn evicts_for_memory(&self, namespace: NamespaceId) -> bool {

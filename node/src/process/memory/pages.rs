@@ -1,0 +1,43 @@
+//! Makes the allocator's pages follow what the node needs, so that resident memory shrinks when data does.
+//!
+//! Invariant: huge pages, once stopped, stay off.
+
+use std::hint::black_box;
+
+use super::Memory;
+
+/// Allocations at each look, and their size: see [`return_unused_pages`].
+const NUDGES: usize = 1_000;
+const NUDGE_BYTES: usize = 2 << 10;
+/// With so many shards, huge pages waste 64 MiB.
+const MAX_SHARDS_ON_HUGE_PAGES: usize = 32;
+/// With less memory, huge pages waste over a twentieth of it.
+const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
+/// A node that has grown beyond this gets no more huge pages. The kernel would keep filling the holes that the allocator
+/// makes in them, so memory would never come back after a peak.
+pub(super) const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
+
+/// Turns huge pages off for this process if it may hold many shards, or has little memory. The allocator uses them,
+/// which makes locks a tenth faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
+pub fn fit_pages_to(shards: usize, memory: &Memory) {
+    let is_small = (1..MIN_BYTES_ON_HUGE_PAGES).contains(&memory.limit());
+    if shards > MAX_SHARDS_ON_HUGE_PAGES || is_small {
+        stop_huge_pages();
+    }
+}
+
+/// Those that the process has stay, until the allocator returns a part of them.
+pub(super) fn stop_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
+        tracing::warn!(%error, "huge pages stay on: the node uses more memory");
+    }
+}
+
+/// Lets the allocator return unused pages to the system. mimalloc collects a thread's pages once in 10,000 allocations
+/// of over 1 KiB, which an idle node takes long to make; `mi_collect` would need `unsafe`.
+pub(super) fn return_unused_pages() {
+    for _ in 0..NUDGES {
+        drop(black_box(Vec::<u8>::with_capacity(NUDGE_BYTES)));
+    }
+}

@@ -1,0 +1,72 @@
+use lockstep_model::{cache::id::NamespaceId, queue::id::QueueId};
+
+use super::*;
+
+fn of_a_thousand_bytes() -> Memory {
+    let memory = Memory::default();
+    memory.limit.store(1_000, Ordering::Relaxed);
+    memory
+}
+
+#[test]
+fn the_mark_is_left_when_clearly_less_is_used() {
+    let memory = of_a_thousand_bytes();
+    let at = |used| {
+        memory.learn(used, 0);
+        memory.is_low()
+    };
+    assert_eq!([at(900), at(860)], [false, false]);
+    assert_eq!((1..100).find(|_| at(861)), Some(LOW_LOOKS));
+    assert_eq!([at(831), at(830), at(860)], [true, false, false]);
+    assert_eq!([at(901), at(830)], [true, false]);
+    assert!(at(930));
+    assert_eq!((1..100).find(|_| !at(850)), Some(CALM_LOOKS));
+    let short_at = |used| {
+        memory.learn(used, 0);
+        memory.is_short()
+    };
+    let short = [581, 580, 620, 621].map(short_at);
+    assert_eq!(short, [true, false, false, true]);
+}
+
+#[test]
+fn gaps_make_room_until_resident_memory_nears_the_limit() {
+    let memory = of_a_thousand_bytes();
+    let at = |used, gaps| {
+        memory.learn(used, gaps);
+        (memory.live(), memory.is_short())
+    };
+    assert_eq!(at(630, 0), (630, true));
+    assert_eq!(at(630, 100), (530, false));
+    assert_eq!(at(750, 400), (640, true));
+    assert_eq!(at(880, 400), (880, true));
+}
+
+#[test]
+fn the_largest_users_are_refused_first_and_locks_last() {
+    let (large, small) = (MemoryUser::Queue(QueueId(1)), MemoryUser::Queue(QueueId(2)));
+    let [database, sessions] = [1, 2].map(|id| MemoryUser::Namespace(NamespaceId(id)));
+    let memory = of_a_thousand_bytes();
+    memory.users.write().bytes = [
+        (MemoryUser::Locks, 10),
+        (large, 300),
+        (small, 10),
+        (database, 250),
+        (sessions, 30),
+    ]
+    .into();
+    let refused_at = |used| {
+        memory.learn(used, 0);
+        memory.refused()
+    };
+    assert_eq!(refused_at(630), [database]);
+    assert_eq!(refused_at(760), [large, database]);
+    assert_eq!(refused_at(800), [large, database, sessions]);
+    assert_eq!(refused_at(840), [large, small, database, sessions]);
+    assert!(memory.admits(MemoryUser::Locks));
+    assert_eq!(
+        refused_at(100),
+        [database, sessions],
+        "only others are short"
+    );
+}
