@@ -7,6 +7,8 @@ kind: SyncCluster
 metadata:
   name: demo
 spec:
+  resources:
+    limits: {memory: 1Gi}
   protocols: {sqs: true, redis: true}
 ---
 apiVersion: lockstep.dev/v1alpha1

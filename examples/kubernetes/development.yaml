@@ -14,5 +14,7 @@ spec:
     requests:
       cpu: 50m
       memory: 128Mi
+    limits:
+      memory: 512Mi
   log:
     format: text

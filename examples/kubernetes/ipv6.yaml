@@ -4,6 +4,8 @@ kind: SyncCluster
 metadata:
   name: six
 spec:
+  resources:
+    limits: {memory: 1Gi}
   tls:
     hosts: ["2001:db8::7400"]
   networkPolicy:

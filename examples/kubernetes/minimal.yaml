@@ -3,4 +3,6 @@ apiVersion: lockstep.dev/v1alpha1
 kind: SyncCluster
 metadata:
   name: demo
-spec: {}
+spec:
+  resources:
+    limits: {memory: 1Gi}

@@ -4,6 +4,8 @@ kind: SyncCluster
 metadata:
   name: restored
 spec:
+  resources:
+    limits: {memory: 1Gi}
   bootstrap:
     recovery:
       backupRef: {name: first}

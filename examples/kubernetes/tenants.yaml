@@ -10,6 +10,8 @@ metadata:
   name: shared
   namespace: platform
 spec:
+  resources:
+    limits: {memory: 1Gi}
   allowedNamespaces:
     matchExpressions:
       - {key: kubernetes.io/metadata.name, operator: In, values: [shop, search]}

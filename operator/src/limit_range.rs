@@ -178,6 +178,12 @@ impl LimitRanges {
         given
     }
 
+    /// Whether Kubernetes gives a memory limit to a container that has none.
+    pub(crate) fn limit_memory(&self) -> bool {
+        let bounds = self.bounds(Resource::Memory, CONTAINER);
+        bounds.default_limit.is_some()
+    }
+
     /// Whether a pod may have so many containers with exactly these amounts.
     pub(crate) fn admit(&self, containers: u64, amounts: &[DefaultAmount]) -> bool {
         amounts.iter().all(|amount| {

@@ -140,7 +140,9 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
         };
         phase.clone_into(&mut status.phase);
     }
-    verdicts.push(ready::ready(&verdicts));
+    let has_limit = cluster.spec.resources.limits.contains_key("memory")
+        || matches!(outcome, Outcome::Valid { valid, .. } if valid.limit_ranges.limit_memory());
+    verdicts.push(ready::ready(&verdicts, has_limit));
     status.observed_generation = generation;
     let before = std::mem::take(&mut status.conditions);
     status.conditions = verdicts
