@@ -73,8 +73,12 @@ PARTS =
 NAME =
 # How long `make fuzz` goes on.
 SECONDS = 600
-# Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT.
-E2E_DRILLS := model:3 queue:5 queue:3:power-loss sqs:3 topic:3 cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5 gray:1:stalled-disk,cut bit-rot:5 backup-cut:3
+# Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT. `make ci` runs the first two groups side by side. Those of the
+# third judge how soon nodes answer, so they get the machine to themselves.
+DRILLS_services := model:3 queue:5 queue:3:power-loss sqs:3 topic:3 cache:3 cache-redis:3 deadlock:2 restore:1 backup-cut:3 recover:1
+DRILLS_faults := kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 rotate:2 bit-rot:5
+DRILLS_timing := overload:5 gray:1:stalled-disk,cut
+E2E_DRILLS := $(DRILLS_services) $(DRILLS_faults) $(DRILLS_timing)
 
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers
@@ -153,8 +157,8 @@ test-model: setup ## Test the model with all of its random cases
 coverage: rocksdb nextest ## Run Rust's tests, and say which share of each crate's lines ran
 	$(WITH_REDIS) .ci/coverage $(ARGS)
 
-e2e: build fault-tools ## Run short drills on real processes under load, about ten minutes
-	@.ci/drills '$(BIN)/lockstep-drill' $(E2E_DRILLS)
+e2e: build fault-tools ## Run short drills on real processes under load, 10 to 20 minutes (ARGS=services, faults or timing: that group)
+	@.ci/drills '$(BIN)/lockstep-drill' $(if $(ARGS),$(or $(DRILLS_$(ARGS)),$(error there is no group of drills $(ARGS))),$(E2E_DRILLS))
 
 # Its script exits with 77, for "skipped", where there is no Docker engine.
 e2e-compose: build ## Break a cluster of containers under load (ARGS="up kill": these scenarios)
@@ -190,6 +194,10 @@ test-go: build go-tools python-environment ## Test the Go client (ARGS="-run Con
 
 e2e-jobs: build go-tools python-client ## Run 200 periods of a job while nodes and replicas are killed, about 4 minutes (ARGS="--periods 50")
 	@LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(PYTHON)/bin/python' e2e/jobs/drill.py $(ARGS)
+
+.PHONY: e2e-full
+e2e-full: build python-client ## Fill nodes to their memory limit beside another user (ARGS="--mib 256 --kinds jobs")
+	@LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(PYTHON)/bin/python' e2e/full/drill.py $(ARGS)
 
 # The Python client's tests run it.
 typescript-example:

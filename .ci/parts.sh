@@ -38,13 +38,19 @@ part_lints() {
 
 part_ports() {
     need python node tcl
-    step sqs make test-sqs ARGS='moto kombu'
+    # Each has one client at a time, and mostly waits.
+    begin sqs make test-sqs ARGS='moto kombu'
     step redis make test-redis ARGS='tcl redis-py django'
+    finish sqs
 }
 
 part_drills() {
-    need faults
-    step drills make e2e
+    need faults python
+    begin drills-services make e2e ARGS=services
+    step drills-faults make e2e ARGS=faults
+    finish drills-services
+    step drills-timing make e2e ARGS=timing
+    step full make e2e-full ARGS='--mib 256 --kinds hashes'
     step upgrade make drill NAME=upgrade
 }
 
@@ -68,6 +74,7 @@ part_new_seeds() { step new-seeds make simulate ARGS='--count 100 --seconds 1800
 part_long_drills() {
     need faults go python
     step jobs make e2e-jobs
+    step full-nodes make e2e-full
     step model-based make drill NAME=model ARGS='--cycles 30'
     step flood make drill NAME=flood ARGS='--cycles 20'
     local name

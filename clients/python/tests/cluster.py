@@ -105,6 +105,10 @@ class Cluster:
     def log(self, at: int) -> Path:
         return self.directory / f"node-{at + 1}.log"
 
+    def command(self, _at: int) -> list[str | Path]:
+        """What starts a node. A subclass may wrap it in a program that ends with `exec`."""
+        return [program("lockstep-node"), "serve"]
+
     def start(self, at: int) -> None:
         client, peer, http, sqs, redis = (f"127.0.0.1:{port}" for port in self._ports[at :: self._size])
         peers = [f"127.0.0.1:{port}" for port in self._ports[self._size : 2 * self._size]]
@@ -124,7 +128,7 @@ class Cluster:
         environment = {f"LOCKSTEP_{key}": value for key, value in (settings | self._settings_of(at)).items()}
         with self.log(at).open("ab") as log:
             self._processes[at] = subprocess.Popen(
-                [program("lockstep-node"), "serve"],
+                self.command(at),
                 env=os.environ | environment,
                 stdin=subprocess.DEVNULL,
                 stdout=log,

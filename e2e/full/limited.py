@@ -1,0 +1,73 @@
+"""A deployment whose nodes each run in a memory control group, where the kernel kills a node that exceeds its limit.
+
+Invariant: the groups are children of this process's own, and are removed at the end.
+"""
+
+import os
+from pathlib import Path
+
+from cluster import NODES
+from deployment import Deployment
+
+
+def create_groups(mib: int) -> list[Path]:
+    """A control group for each node; none without root, or where this process's group cannot have limited children."""
+    paths = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
+    controller, file = ("memory", "memory.limit_in_bytes") if "memory" in paths else ("", "memory.max")
+    parent = Path("/sys/fs/cgroup", controller, paths.get(controller, "/").lstrip("/"))
+    groups = []
+    try:
+        for at in range(NODES):
+            group = parent / f"lockstep-{os.getpid()}-{at}"
+            group.mkdir()
+            groups.append(group)
+            (group / file).write_text(str(mib << 20))
+    except OSError:
+        for group in groups:
+            group.rmdir()
+        return []
+    return groups
+
+
+class LimitedDeployment(Deployment):
+    """Without control groups the nodes get the setting `memory_mib`, and only `resident_bytes` shows an excess."""
+
+    def __init__(self, directory: Path, mib: int) -> None:
+        """Start the nodes."""
+        self.groups = create_groups(mib)
+        try:
+            super().__init__(directory, {} if self.groups else {"MEMORY_MIB": str(mib)})
+        except BaseException:
+            self._remove_groups()
+            raise
+
+    def command(self, at: int) -> list[str | Path]:
+        """The node joins its group before it starts, as in a container."""
+        joining = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', self.groups[at] / "cgroup.procs"] if self.groups else []
+        return [*joining, *super().command(at)]
+
+    def resident_bytes(self) -> int:
+        """The memory of the largest node."""
+        sizes = [0]
+        for pid in self.pids:
+            try:
+                lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+            except OSError:
+                continue
+            sizes += [int(line.split()[1]) << 10 for line in lines if line.startswith("RssAnon:")]
+        return max(sizes)
+
+    def dead_nodes(self) -> list[int]:
+        """The nodes that do not run."""
+        return [at for at, process in self._processes.items() if process.poll() is not None]
+
+    def stop(self) -> None:
+        """End the nodes, and remove their groups."""
+        try:
+            super().stop()
+        finally:
+            self._remove_groups()
+
+    def _remove_groups(self) -> None:
+        while self.groups:
+            self.groups.pop().rmdir()
