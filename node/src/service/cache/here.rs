@@ -32,7 +32,8 @@ use crate::{
             lease::NoRoom,
             lines::Policy,
             namespaces::Namespace,
-            now, reserve,
+            now,
+            reserve::Reserve,
         },
         context::NodeContext,
     },
@@ -241,7 +242,7 @@ fn no_room(
         NoRoom::Disk => stores,
         NoRoom::Memory if is_small() => false,
         // A touch leaves an answer, and may add a TTL.
-        NoRoom::Memory => !makes_room && (stores || reserve::is_used_up(&context.memory)),
+        NoRoom::Memory => !makes_room && (stores || Reserve::Ttls.is_used_up(&context.memory)),
     };
     is_refused.then_some(no_room)
 }

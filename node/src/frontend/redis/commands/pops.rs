@@ -255,9 +255,15 @@ fn move_item(
     let Some(item) = list.at(from.ranks(1, list.len()).start) else {
         return Ok(Reply::Nil);
     };
-    // Pushing first checks the target's type, and keeps the TTL of a list that rotates its only item.
-    store.edit(target, List, to.push(item.name))?;
-    let len = list.len() + usize::from(source == target);
-    elements::remove_ranks(store, source, List, from.ranks(1, len))?;
+    if source == target {
+        // Pushing first keeps the TTL of a list that rotates its only item.
+        store.edit(target, List, to.push(item.name))?;
+        elements::remove_ranks(store, source, List, from.ranks(1, list.len() + 1))?;
+    } else {
+        // A full node admits only what removes first. Any error of the push but a wrong type discards the whole run.
+        store.collection(target, List)?;
+        elements::remove_ranks(store, source, List, from.ranks(1, list.len()))?;
+        store.edit(target, List, to.push(item.name))?;
+    }
     Ok(elements::name(item))
 }

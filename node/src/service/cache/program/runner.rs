@@ -43,6 +43,7 @@ use crate::{
                 home::{Reservation, ShardHome},
                 lease::NoRoom,
                 programs::{Failure, Job, Outcome, Task},
+                reserve::Reserve,
             },
             convert,
         },
@@ -223,7 +224,10 @@ fn fits(home: &ShardHome, no_room: NoRoom, view: &View) -> bool {
     match (no_room, view.memory_need()) {
         (NoRoom::Disk, _) => !view.needs_room(),
         (NoRoom::Memory, Need::Nothing) => true,
-        (NoRoom::Memory, Need::Reserve(bytes)) => home.has_reserve(bytes),
+        (NoRoom::Memory, Need::Reserve(bytes)) if view.needs_room() => {
+            home.has_reserve(Reserve::Workers, bytes)
+        }
+        (NoRoom::Memory, Need::Reserve(bytes)) => home.has_reserve(Reserve::Ttls, bytes),
         (NoRoom::Memory, Need::Room) => false,
     }
 }

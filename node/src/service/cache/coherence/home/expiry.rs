@@ -123,7 +123,14 @@ impl ShardHome {
             return;
         }
         let pause = PACE.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
-        let end = Instant::now() + pause.min(MAX_PACE);
+        // A node that is short of CPU sweeps far more slowly, and with little memory it cannot afford to fall behind.
+        let is_urgent = self.replica.node_memory().is_tight();
+        let end = Instant::now()
+            + if is_urgent {
+                MAX_PACE
+            } else {
+                pause.min(MAX_PACE)
+            };
         while Instant::now() < end
             && (self.has_expired_for(MAX_LAG) || self.excess_deletion_bytes() > MAX_EXCESS_BYTES)
         {

@@ -23,7 +23,7 @@ use super::ShardHome;
 use crate::{
     process::{long_lock::LongMutex, memory::MemoryUser},
     replica::room::Room,
-    service::cache::coherence::{lease::NoRoom, now, reserve},
+    service::cache::coherence::{lease::NoRoom, now, reserve::Reserve},
 };
 
 /// Keys that the homes on this node have evicted, since the start.
@@ -190,9 +190,9 @@ impl ShardHome {
 
     /// True if a write that is no plain addition may take so many more bytes, although memory is short.
     #[must_use]
-    pub fn has_reserve(&self, bytes: u64) -> bool {
+    pub fn has_reserve(&self, reserve: Reserve, bytes: u64) -> bool {
         self.replica.room() == Room::MemoryShort
-            && reserve::covers(self.replica.node_memory(), bytes)
+            && reserve.covers(self.replica.node_memory(), bytes)
     }
 
     /// An agent has used keys, in this order.
