@@ -127,7 +127,7 @@ groups:
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepmemoryhigh
 
       - alert: LockstepMemoryUserLarge
-        expr: lockstep_memory_largest_user_bytes / ignoring (kind, name) group_left (lockstep_memory_limit_bytes > 0) > 0.35
+        expr: lockstep_memory_largest_user_bytes / ignoring (kind, name) group_left () (lockstep_memory_limit_bytes > 0) > 0.35
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -50,6 +50,8 @@ def use(cluster: Cluster) -> None:
             producer.publish("hello")
         client.cache("flags").create()
         client.cache("flags").put("a", "b")
+        # Over 1 MiB of memory, from which a namespace is named as a large user.
+        client.cache("flags").put_many({f"{nth:0500}": "b" for nth in range(2_000)})
 
 
 @pytest.fixture(scope="module")
@@ -70,7 +72,7 @@ def ask(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
     def has_scraped() -> bool:
         with contextlib.suppress(OSError):
-            return bool(ask("sum(up) == 3"))
+            return bool(ask("sum(up) == 3") and ask('lockstep_memory_largest_user_bytes{name="flags"}'))
         return False
 
     options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
