@@ -50,7 +50,7 @@ part_drills() {
     step drills-faults make e2e ARGS=faults
     finish drills-services
     step drills-timing make e2e ARGS=timing
-    step full make e2e-full ARGS='--mib 256 --kinds hashes'
+    step full make e2e-full ARGS='--mib 256 --kinds lists'
     step upgrade make drill NAME=upgrade
 }
 

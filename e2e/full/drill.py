@@ -8,6 +8,7 @@ writes did not resume.
 import argparse
 import contextlib
 import shutil
+import signal
 import sys
 import tempfile
 import threading
@@ -98,6 +99,7 @@ def main() -> None:
     parser.add_argument("--mib", type=int, default=512, help="the memory limit of each node")
     parser.add_argument("--kinds", nargs="+", choices=KINDS, default=list(KINDS))
     asked = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     directory = Path(tempfile.mkdtemp(prefix="lockstep-full-"))
     with contextlib.ExitStack() as stack:
         cluster = LimitedDeployment(directory, asked.mib)

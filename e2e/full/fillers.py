@@ -73,25 +73,27 @@ class Keys:
         return accepted
 
 
-class Hashes(Keys):
-    """Hashes of 1 kB. Three of every four are deleted, which leaves gaps in all of the allocator's pages."""
+class Lists(Keys):
+    """Lists of 4 kB. Three of every four are deleted, which leaves gaps in all of the allocator's pages."""
 
     def write(self, nth: int) -> Command:
-        """Store a hash."""
-        return ("HSET", f"hash:{nth}", *itertools.chain(*((field, "x" * 250) for field in "abcd")))
+        """Store a list."""
+        return ("RPUSH", f"list:{nth}", *["x" * 1_000] * 4)
 
     def empty(self) -> None:
         """Keep every fourth."""
-        doomed = [("DEL", f"hash:{nth}") for nth in range(self.count) if nth % 4]
+        doomed = [("DEL", f"list:{nth}") for nth in range(self.count) if nth % 4]
         assert self.send(doomed) == len(doomed)
 
 
 class Jobs(Keys):
     """One list of jobs, which workers take with a script that also stores something."""
 
+    BATCH = 8
+
     def write(self, nth: int) -> Command:
-        """Add a job of 500 bytes."""
-        return ("LPUSH", "jobs", f"{nth:0500}")
+        """Add jobs of 500 bytes."""
+        return ("LPUSH", "jobs", *[f"{nth:0500}"] * self.BATCH)
 
     def work(self) -> None:
         """Take some jobs."""
@@ -99,7 +101,7 @@ class Jobs(Keys):
 
     def empty(self) -> None:
         """Drop the older half."""
-        assert self.send([("LTRIM", "jobs", 0, self.count // 2)]) == 1
+        assert self.send([("LTRIM", "jobs", 0, self.count * self.BATCH // 2)]) == 1
 
 
 class Messages:
@@ -143,4 +145,4 @@ class Messages:
         return ended.returncode == 0
 
 
-KINDS: dict[str, type[Keys | Messages]] = {"keys": Keys, "hashes": Hashes, "jobs": Jobs, "messages": Messages}
+KINDS: dict[str, type[Keys | Messages]] = {"keys": Keys, "lists": Lists, "jobs": Jobs, "messages": Messages}

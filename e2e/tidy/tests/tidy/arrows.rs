@@ -84,6 +84,7 @@ const NODE: Crate = Crate {
         // Who leads what: the router, then what asks shards through it.
         &["cluster/health", "cluster/placement_progress"],
         &["cluster/router"],
+        &["cluster/comparison/copied", "cluster/election_round"],
         &["cluster/replication"],
         &["cluster"],
         &["cluster/formation", "cluster/placement"],
@@ -104,6 +105,7 @@ const NODE: Crate = Crate {
         &["service/admin"],
         &["service"],
         // The protocols.
+        &["frontend/buffered"],
         &[
             "frontend/grpc",
             "frontend/http/gateway",
