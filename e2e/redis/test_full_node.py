@@ -26,8 +26,9 @@ return job
 
 
 @pytest.fixture
-def node(tmp_path: Path) -> Iterator[Cluster]:
-    small = Cluster(tmp_path, 1, {"SHARDS": "1", "MEMORY_MIB": str(MEMORY >> 20)}, front_ends=True)
+def node(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    mib = getattr(request, "param", MEMORY >> 20)
+    small = Cluster(tmp_path, 1, {"SHARDS": "1", "MEMORY_MIB": str(mib)}, front_ends=True)
     yield small
     small.stop()
 
@@ -77,7 +78,7 @@ def test_a_ttl_for_every_key_of_a_full_node_leaves_memory_to_locks(node: Cluster
     for page in range(pages):
         if is_refused(wire.pipeline([("EXPIRE", name, 3_600) for name in names(page)])[-1]):
             break
-    assert used(node) < 0.75
+    until("snapshots and trimming have ended", lambda: used(node) < 0.75, 30)
     assert wire("DEL", *names(0)) == PAGE
 
 
@@ -108,6 +109,8 @@ def test_workers_drain_a_full_database_with_scripts_and_transactions(node: Clust
     assert is_refused(wire("LPUSH", "jobs", "more"))
 
 
+# So many writes make the node trim its log, for which the smallest node lacks the memory.
+@pytest.mark.parametrize("node", [192], indirect=True)
 def test_short_lived_keys_do_not_fill_a_node(node: Cluster) -> None:
     def write(first: int) -> None:
         wire = Wire(node.redis_addresses[0])
@@ -138,4 +141,4 @@ def test_an_evicting_database_takes_writes_after_another_has_filled_the_node(nod
     write(range(21, 120))
     assert [wire("EXISTS", names(page, 100)[-1]) for page in (0, 119)] == [0, 1]
     # It may take half of what the other has left below 82 %.
-    assert used(node) < 0.8
+    until("snapshots and trimming have ended", lambda: used(node) < 0.8, 30)
