@@ -239,8 +239,10 @@ impl Link {
                             let missed = leased.last().copied().filter(|last| *last > self.last);
                             LinkEvent::Attached { connection, epoch: self.epoch, leased, missed }
                         }
-                        Some(response) => {
-                            self.note(&response);
+                        Some(mut response) => {
+                            if !keep_new(&mut response, &mut self.last) {
+                                continue;
+                            }
                             LinkEvent::Answer { epoch: self.epoch, response }
                         }
                         None => continue,
@@ -268,12 +270,43 @@ impl Link {
             self.last = DeliveryNumber(0);
         }
     }
+}
 
-    fn note(&mut self, response: &Response) {
-        if let Response::Deliveries(all) = response
-            && let Some(last) = all.deliveries.last()
-        {
-            self.last = self.last.max(DeliveryNumber(last.number));
-        }
+/// Drops the deliveries up to `last`, and moves it on. False if nothing is left to tell.
+///
+/// An attach that was given up can still be applied after a later one. The partition then sends again what the consumer
+/// had not received when it first asked.
+fn keep_new(response: &mut Response, last: &mut DeliveryNumber) -> bool {
+    let Response::Deliveries(all) = response else {
+        return true;
+    };
+    all.deliveries.retain(|delivery| delivery.number > last.0);
+    if let Some(newest) = all.deliveries.last() {
+        *last = DeliveryNumber(newest.number);
+    }
+    !all.deliveries.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn deliveries(numbers: &[u64]) -> Response {
+        let numbered = |number: &u64| wire::PartitionDelivery {
+            number: *number,
+            ..wire::PartitionDelivery::default()
+        };
+        let deliveries = numbers.iter().map(numbered).collect();
+        Response::Deliveries(wire::PartitionDeliveries { deliveries })
+    }
+
+    #[test]
+    fn what_a_late_attach_sends_again_is_dropped() {
+        let (mut response, mut last) = (deliveries(&[1, 2, 3]), DeliveryNumber(2));
+        assert!(keep_new(&mut response, &mut last));
+        assert_eq!((response, last), (deliveries(&[3]), DeliveryNumber(3)));
+        assert!(!keep_new(&mut deliveries(&[1, 3]), &mut last));
+        assert!(keep_new(&mut Response::Lapsed(1), &mut last));
+        assert_eq!(last, DeliveryNumber(3));
     }
 }
