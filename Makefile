@@ -73,12 +73,11 @@ PARTS =
 NAME =
 # How long `make fuzz` goes on.
 SECONDS = 600
-# Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT. `make ci` runs the first two groups side by side. Those of the
-# third judge how soon nodes answer, so they get the machine to themselves.
-DRILLS_services := model:3 queue:5 queue:3:power-loss sqs:3 topic:3 cache:3 cache-redis:3 deadlock:2 restore:1 backup-cut:3 recover:1
-DRILLS_faults := kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 rotate:2 bit-rot:5
-DRILLS_timing := overload:5 gray:1:stalled-disk,cut
-E2E_DRILLS := $(DRILLS_services) $(DRILLS_faults) $(DRILLS_timing)
+# Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT. `make ci` runs the first group, which has each service and the
+# common faults, and `make ci-full` the second.
+DRILLS_core := queue:5 sqs:3 cache:3 kill:5 partition:3 pause:3 disk-full:2 roll:2 scale:1 restore:1 gray:1:stalled-disk,cut
+DRILLS_more := model:3 queue:3:power-loss topic:3 cache-redis:3 clock:2 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 deadlock:2 rotate:2 overload:5 bit-rot:5 backup-cut:3
+E2E_DRILLS := $(DRILLS_core) $(DRILLS_more)
 
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers
@@ -157,7 +156,7 @@ test-model: setup ## Test the model with all of its random cases
 coverage: rocksdb nextest ## Run Rust's tests, and say which share of each crate's lines ran
 	$(WITH_REDIS) .ci/coverage $(ARGS)
 
-e2e: build fault-tools ## Run short drills on real processes under load, 10 to 20 minutes (ARGS=services, faults or timing: that group)
+e2e: build fault-tools ## Run short drills on real processes under load, 10 to 20 minutes (ARGS=core or more: that group)
 	@.ci/drills '$(BIN)/lockstep-drill' $(if $(ARGS),$(or $(DRILLS_$(ARGS)),$(error there is no group of drills $(ARGS))),$(E2E_DRILLS))
 
 # Its script exits with 77, for "skipped", where there is no Docker engine.

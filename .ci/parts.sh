@@ -4,7 +4,7 @@
 # Invariant: no test is in two parts of `make ci`.
 
 readonly CI_PARTS=(tests simulation lints ports drills containers)
-readonly FULL_PARTS=(model new-seeds long-drills redis-programs sqs-programs install oldest-rust compose
+readonly FULL_PARTS=(model new-seeds more-drills long-drills redis-programs sqs-programs install oldest-rust compose
     kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
 
 # In the foreground, where sudo can ask for a password. If this fails, so does the step that needs the package.
@@ -46,10 +46,7 @@ part_ports() {
 
 part_drills() {
     need faults python
-    begin drills-services make e2e ARGS=services
-    step drills-faults make e2e ARGS=faults
-    finish drills-services
-    step drills-timing make e2e ARGS=timing
+    step drills make e2e ARGS=core
     step full make e2e-full ARGS='--mib 256 --kinds lists'
     step upgrade make drill NAME=upgrade
 }
@@ -71,10 +68,15 @@ part_model() {
 
 part_new_seeds() { step new-seeds make simulate ARGS='--count 100 --seconds 1800 --keep-going'; }
 
+part_more_drills() {
+    need faults python
+    step more-drills make e2e ARGS=more
+    step full-nodes make e2e-full
+}
+
 part_long_drills() {
     need faults go python
     step jobs make e2e-jobs
-    step full-nodes make e2e-full
     step model-based make drill NAME=model ARGS='--cycles 30'
     step flood make drill NAME=flood ARGS='--cycles 20'
     local name
