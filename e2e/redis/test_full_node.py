@@ -26,9 +26,8 @@ return job
 
 
 @pytest.fixture
-def node(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    mib = getattr(request, "param", MEMORY >> 20)
-    small = Cluster(tmp_path, 1, {"SHARDS": "1", "MEMORY_MIB": str(mib)}, front_ends=True)
+def node(tmp_path: Path) -> Iterator[Cluster]:
+    small = Cluster(tmp_path, 1, {"SHARDS": "1", "MEMORY_MIB": str(MEMORY >> 20)}, front_ends=True)
     yield small
     small.stop()
 
@@ -109,8 +108,6 @@ def test_workers_drain_a_full_database_with_scripts_and_transactions(node: Clust
     assert is_refused(wire("LPUSH", "jobs", "more"))
 
 
-# So many writes make the node trim its log, for which the smallest node lacks the memory.
-@pytest.mark.parametrize("node", [192], indirect=True)
 def test_short_lived_keys_do_not_fill_a_node(node: Cluster) -> None:
     def write(first: int) -> None:
         wire = Wire(node.redis_addresses[0])

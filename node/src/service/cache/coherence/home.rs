@@ -39,7 +39,7 @@ use tokio::{
     sync::Notify,
     time::{MissedTickBehavior, interval, sleep},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
     departures::Departures,
@@ -89,6 +89,8 @@ pub struct ShardHome {
     forgets: AtomicBool,
     /// True while expired values are swept.
     sweeps: AtomicBool,
+    /// Deletions of expired values that the home has not yet heard the end of.
+    expiring: TaskTracker,
     /// What serves namespaces that have a Redis behind them.
     savers: Savers,
     /// What holds namespaces to their limits.
@@ -160,6 +162,7 @@ pub async fn run(
         changed: Notify::new(),
         forgets: AtomicBool::new(false),
         sweeps: AtomicBool::new(false),
+        expiring: TaskTracker::new(),
         savers: Savers::default(),
         directory,
         limits: Limits::default(),
@@ -324,8 +327,13 @@ impl ShardHome {
                     tokio::spawn(Arc::clone(self).grant(term, key, granted));
                 }
                 HomeEffect::Propose(proposal) => {
-                    self.proposals
-                        .run(Box::pin(Arc::clone(self).propose(term, proposal)));
+                    let is_expiry = matches!(proposal, Proposal::Expire(..));
+                    let counted = is_expiry.then(|| self.expiring.token());
+                    let home = Arc::clone(self);
+                    self.proposals.run(Box::pin(async move {
+                        home.propose(term, proposal).await;
+                        drop(counted);
+                    }));
                 }
                 HomeEffect::Reserved(id, base) => self.reservations.complete(id, base),
             }

@@ -70,6 +70,12 @@ impl ShardHome {
 
     /// Deletes the oldest expired values. True if the next step is to follow at once.
     async fn sweep(self: &Arc<Self>, term: Term) -> bool {
+        // A row goes when its entry is applied, but its key stays busy until the home hears of that. Every tick visits all
+        // busy keys, so a backlog of them would take the time that is needed to work it off.
+        if self.expiring.len() >= MAX_AGED {
+            sleep(PACE_LOOK).await;
+            return true;
+        }
         let time = self.replica.time.now();
         let aged = self.memory(|memory| {
             let aged = memory.aged(time).take(MAX_AGED);
