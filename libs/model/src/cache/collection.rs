@@ -1,11 +1,13 @@
-//! A hash, set, sorted set or list, in trees that its clones share.
+//! A hash, set, sorted set or list: a few packed bytes, or trees. Its clones share either.
 //!
 //! Invariant: elements, order and size follow from the edits alone, so a view and all replicas agree on them.
 
 mod codec;
 mod edit;
+mod form;
 mod leaf;
 pub(super) mod legacy;
+mod packed;
 mod tree;
 
 use std::{
@@ -19,13 +21,13 @@ pub use codec::Edits;
 pub use edit::Edit;
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::{leaf::Record, tree::Tree};
+use self::{form::Form, leaf::Record, packed::Packed, tree::Tree};
 use super::id::Kind;
 
 /// Most elements that are searched linearly. Redis keeps as many fields in order of insertion, and programs rely on it.
 /// Part of the stored format.
 const MAX_SMALL: usize = 512;
-/// Memory that a collection takes without its elements, about.
+/// Memory that a collection's trees take without their elements, about.
 const FIXED_BYTES: usize = 192;
 /// Memory that a record takes beside its bytes: its header, and its share of the nodes.
 const RECORD_BYTES: usize = 24;
@@ -34,7 +36,7 @@ const PAGE_BYTES: usize = 4 << 20;
 
 /// See the module. Cloning takes constant time.
 #[derive(Clone)]
-pub struct Collection(Arc<Trees>);
+pub struct Collection(Form);
 
 #[derive(Clone)]
 struct Trees {
@@ -79,23 +81,19 @@ impl Collection {
     /// An empty one. One of [`Kind::Bytes`] takes no edit.
     #[must_use]
     pub fn new(kind: Kind) -> Self {
-        Self(Arc::new(Trees {
-            kind,
-            elements: Tree::default(),
-            lookup: Lookup::Linear,
-        }))
+        Self(Form::Packed(Packed::empty(kind)))
     }
 
     /// What it is.
     #[must_use]
     pub fn kind(&self) -> Kind {
-        self.0.kind
+        self.0.kind()
     }
 
     /// How many elements it has.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.elements.len()
+        self.0.len()
     }
 
     /// True if it has none. No key holds such a one.
@@ -113,17 +111,17 @@ impl Collection {
         }
     }
 
-    /// About the memory that it takes.
+    /// About the memory that it takes as a tree. A small one takes less, but counts the same.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let trees = if self.kind() == Kind::SortedSet { 2 } else { 1 };
-        (FIXED_BYTES + trees * (self.0.elements.bytes() + self.len() * RECORD_BYTES)) as u64
+        (FIXED_BYTES + trees * (self.0.bytes() + self.len() * RECORD_BYTES)) as u64
     }
 
     /// The element with this name.
     #[must_use]
     pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
-        let Lookup::Index(index) = &self.0.lookup else {
+        let Some(index) = self.0.index() else {
             return self.at(self.rank(name)?);
         };
         let record = index.get(index.search(name_tag(name), name).ok()?)?;
@@ -139,7 +137,7 @@ impl Collection {
     /// The element at a rank.
     #[must_use]
     pub fn at(&self, rank: usize) -> Option<Element<'_>> {
-        self.0.elements.get(rank).map(|it| self.element(it))
+        self.0.get(rank).map(|it| self.element(it))
     }
 
     /// The elements at those ranks that exist.
@@ -147,7 +145,7 @@ impl Collection {
         &self,
         ranks: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = Element<'_>> + ExactSizeIterator {
-        self.0.elements.range(ranks).map(|it| self.element(it))
+        self.0.range(ranks).map(|it| self.element(it))
     }
 
     /// All elements.
@@ -159,7 +157,7 @@ impl Collection {
     #[must_use]
     pub fn ranks_by_score(&self, min: Bound<f64>, max: Bound<f64>) -> Range<usize> {
         self.ranks(min, max, |score, or_equal| {
-            self.0.elements.seek(Some(score_tag(score)), &|_| or_equal)
+            self.0.seek(Some(score_tag(score)), &|_| or_equal)
         })
     }
 
@@ -168,7 +166,7 @@ impl Collection {
     pub fn ranks_by_name(&self, min: Bound<&[u8]>, max: Bound<&[u8]>) -> Range<usize> {
         self.ranks(min, max, |name, or_equal| {
             let is_before = |other: &[u8]| other < name || (or_equal && other == name);
-            self.0.elements.seek(None, &is_before)
+            self.0.seek(None, &is_before)
         })
     }
 
@@ -176,7 +174,10 @@ impl Collection {
     /// element that is there throughout. A small collection comes whole.
     #[must_use]
     pub fn scan(&self, cursor: u64, count: usize) -> (u64, Vec<Element<'_>>) {
-        let (tree, is_index) = match &self.0.lookup {
+        let Form::Trees(trees) = &self.0 else {
+            return (0, self.iter().collect());
+        };
+        let (tree, is_index) = match &trees.lookup {
             Lookup::Linear if self.bytes() <= PAGE_BYTES as u64 => {
                 return (0, self.iter().collect());
             }
@@ -186,7 +187,7 @@ impl Collection {
                 rest.sort_by_key(|(tag, _)| *tag);
                 return page(rest.into_iter(), count);
             }
-            Lookup::Sorted => (&self.0.elements, false),
+            Lookup::Sorted => (&trees.elements, false),
             Lookup::Index(index) => (&**index, true),
         };
         let rest = tree.range(tree.seek(Some(cursor), &|_| false)..tree.len());
@@ -196,20 +197,30 @@ impl Collection {
 
     /// A copy that shares no memory.
     pub(super) fn deep_clone(&self) -> Self {
-        Self(Arc::new(Trees {
-            kind: self.kind(),
-            elements: self.0.elements.deep_clone(),
-            lookup: match &self.0.lookup {
-                Lookup::Index(index) => Lookup::Index(Box::new(index.deep_clone())),
-                plain @ (Lookup::Linear | Lookup::Sorted) => plain.clone(),
-            },
-        }))
+        Self(match &self.0 {
+            Form::Packed(packed) => Form::Packed(packed.deep_clone()),
+            Form::Trees(trees) => Form::Trees(Arc::new(Trees {
+                kind: trees.kind,
+                elements: trees.elements.deep_clone(),
+                lookup: match &trees.lookup {
+                    Lookup::Index(index) => Lookup::Index(Box::new(index.deep_clone())),
+                    plain @ (Lookup::Linear | Lookup::Sorted) => plain.clone(),
+                },
+            })),
+        })
     }
 
     /// The rank of a name, or where a hash or a set puts it.
     fn place(&self, name: &[u8]) -> Result<usize, usize> {
-        let elements = &self.0.elements;
-        let found = match (&self.0.lookup, self.kind()) {
+        let trees = match &self.0 {
+            Form::Packed(packed) => {
+                let sections = packed.sections();
+                return sections.position(name).ok_or(sections.len());
+            }
+            Form::Trees(trees) => trees,
+        };
+        let elements = &trees.elements;
+        let found = match (&trees.lookup, trees.kind) {
             (Lookup::Sorted, _) => return elements.search(name_tag(name), name),
             (Lookup::Index(_), _) => self
                 .get(name)
@@ -299,7 +310,7 @@ fn from_index(record: Record<'_>) -> Record<'_> {
 
 impl PartialEq for Collection {
     fn eq(&self, other: &Self) -> bool {
-        self.kind() == other.kind() && self.0.elements.iter().eq(other.0.elements.iter())
+        self.kind() == other.kind() && self.iter().eq(other.iter())
     }
 }
 
@@ -308,7 +319,9 @@ impl Eq for Collection {}
 impl Hash for Collection {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.kind().hash(state);
-        self.0.elements.iter().for_each(|record| record.hash(state));
+        for Element { name, value, score } in self.iter() {
+            (name, value, score.to_bits()).hash(state);
+        }
     }
 }
 

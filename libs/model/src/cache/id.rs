@@ -234,6 +234,11 @@ impl CacheKey {
         Self { namespace, name }
     }
 
+    /// The key that another's name was taken from.
+    pub(super) const fn from_shared(namespace: NamespaceId, name: Arc<[u8]>) -> Self {
+        Self { namespace, name }
+    }
+
     /// Where it belongs.
     #[must_use]
     pub const fn namespace(&self) -> NamespaceId {

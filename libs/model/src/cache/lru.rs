@@ -5,11 +5,11 @@
 //!
 //! The order is not replicated, so reads cost no log entry. A new home begins with the order of the writes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+pub(super) mod order;
 
+use std::collections::BTreeMap;
+
+use self::order::Order;
 use super::{
     Memory,
     id::{CacheKey, NamespaceId, Version},
@@ -23,7 +23,7 @@ const MAX_SCANNED: usize = 2_048;
 /// Most evictions under way: each takes a recall and room in a log entry.
 const MAX_LEAVING: usize = 1_024;
 /// Least that a namespace may hold while memory is scarce, so that an empty one still works. In the smallest keys, that
-/// takes about 4 MiB.
+/// takes about 2 MiB.
 const MIN_CAP_BYTES: u64 = 256 << 10;
 
 /// A namespace shrinks by at most one part in so many at a time: within the credit that its writers get above its limit.
@@ -46,8 +46,7 @@ pub enum Pressure {
 #[derive(Debug)]
 pub struct Lru {
     namespace: NamespaceId,
-    stamps: BTreeMap<CacheKey, u64>,
-    order: BTreeSet<(u64, CacheKey)>,
+    order: Order,
     last_use: u64,
     /// Victims whose deletion is not applied yet, with their version and bytes.
     leaving: BTreeMap<CacheKey, (Version, u64)>,
@@ -72,11 +71,10 @@ type Cursor = Option<CacheKey>;
 impl Lru {
     /// Knows no key yet.
     #[must_use]
-    pub const fn new(namespace: NamespaceId) -> Self {
+    pub fn new(namespace: NamespaceId) -> Self {
         Self {
             namespace,
-            stamps: BTreeMap::new(),
-            order: BTreeSet::new(),
+            order: Order::new(namespace),
             last_use: FIRST_USE,
             leaving: BTreeMap::new(),
             leaving_bytes: 0,
@@ -135,12 +133,9 @@ impl Lru {
 
     /// Somebody has used a key.
     pub fn used(&mut self, memory: &Memory, key: &CacheKey) {
-        // The key that is here already, so that no second copy of its name is kept.
-        let known = self.remove(key);
-        if !self.leaving.contains_key(key) && memory.stored(key).is_some() {
-            self.last_use += 1;
-            self.insert(known.unwrap_or_else(|| key.clone()), self.last_use);
-        }
+        let stays = !self.leaving.contains_key(key) && memory.stored(key).is_some();
+        self.last_use += u64::from(stays);
+        self.order.set(key, stays.then_some(self.last_use));
     }
 
     /// A write or a deletion of a key was applied. True if it is a victim that is gone now.
@@ -165,7 +160,7 @@ impl Lru {
             return victims;
         };
         let keep = limit.max_bytes.saturating_sub(wanted);
-        let known = (self.stamps.len() + self.leaving.len()) as u64;
+        let known = (self.order.len() + self.leaving.len()) as u64;
         // A restore adds keys behind the home's back, and expiry may remove some.
         if known + known / 16 < limit.keys {
             self.scan.get_or_insert(None);
@@ -181,10 +176,9 @@ impl Lru {
             if is_enough || !self.is_complete || self.leaving.len() >= MAX_LEAVING {
                 break;
             }
-            let Some((_, key)) = self.order.pop_first() else {
+            let Some(key) = self.order.pop_oldest() else {
                 break;
             };
-            self.stamps.remove(&key);
             if let Some((version, bytes)) = memory.stored(&key) {
                 self.leaving.insert(key.clone(), (version, bytes));
                 self.leaving_bytes += bytes;
@@ -199,7 +193,7 @@ impl Lru {
         let rows = memory.written_after(self.namespace, after);
         for (seen, (key, written)) in (1..).zip(rows) {
             if let Some(index) = written
-                && !self.stamps.contains_key(&key)
+                && !self.order.contains(&key)
                 && !self.leaving.contains_key(&key)
             {
                 // What a later scan finds has only just come.
@@ -209,7 +203,7 @@ impl Lru {
                 } else {
                     index.0
                 };
-                self.insert(key.clone(), stamp);
+                self.order.set(&key, Some(stamp));
             }
             if seen == MAX_SCANNED {
                 return Some(key);
@@ -220,24 +214,10 @@ impl Lru {
 
     /// Drops the next keys that have no value any more.
     fn prune(&mut self, memory: &Memory) {
-        let from = self.pruned.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let keys = self.stamps.range((from, Bound::Unbounded));
-        let keys: Vec<_> = keys.take(MAX_SCANNED).map(|(key, _)| key.clone()).collect();
+        let keys = self.order.after(self.pruned.as_ref(), MAX_SCANNED);
         for key in keys.iter().filter(|key| memory.stored(key).is_none()) {
-            self.remove(key);
+            self.order.set(key, None);
         }
         self.pruned = keys.get(MAX_SCANNED - 1).cloned();
-    }
-
-    fn insert(&mut self, key: CacheKey, stamp: u64) {
-        self.order.insert((stamp, key.clone()));
-        self.stamps.insert(key, stamp);
-    }
-
-    fn remove(&mut self, key: &CacheKey) -> Option<CacheKey> {
-        let (key, stamp) = self.stamps.remove_entry(key)?;
-        let place = (stamp, key);
-        self.order.remove(&place);
-        Some(place.1)
     }
 }

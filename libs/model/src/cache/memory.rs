@@ -50,6 +50,7 @@ use crate::{
     },
 };
 use commit::Garbage;
+use footprint::Footprint;
 use history::History;
 use receipt::{Receipts, SlotId};
 use table::RowTable;
@@ -98,13 +99,11 @@ struct Known {
 /// What follows from the rows.
 #[derive(Clone, Debug, Default)]
 struct Index {
-    /// When values are too old.
-    ages: BTreeSet<(ShardTime, CacheKey)>,
     tombstones: Tombstones,
-    /// What is due otherwise.
+    /// What is due beside tombstones and TTLs.
     due: BTreeSet<(ShardTime, Due)>,
     /// See [`footprint`].
-    footprints: BTreeMap<NamespaceId, u64>,
+    footprints: BTreeMap<NamespaceId, Footprint>,
     usage: BTreeMap<NamespaceId, Usage>,
     /// Namespaces that have a Redis behind them.
     backed: BTreeSet<NamespaceId>,

@@ -1,18 +1,21 @@
 //! A copy-on-write B+ tree of items with byte strings as keys.
 //!
 //! A clone takes constant time, and a change then copies only the nodes on its path. Unlike a hash table, the tree needs
-//! no secret seed against chosen keys, never pauses to grow, and serves scans without a second index.
+//! no secret seed against chosen keys, never pauses to grow, and serves scans without a second index. Items can also be
+//! found by their [`priority`].
 //!
 //! Invariants: a child's lower bound is at most its first key, and above all keys of the children before it. Leaves are
-//! at one depth. Every node but the root has [`MIN_ITEMS`] or more, and none is full between two calls.
+//! at one depth. Every node but the root has [`MIN_ITEMS`] or more, and none is full between two calls. Each
+//! child, and the tree, knows the lowest priority of its items.
 
 mod batch;
 mod page;
+mod priority;
 
 use std::{ops::Bound, slice, sync::Arc};
 
-pub(crate) use self::page::Keyed;
 use self::page::{CAPACITY, Page};
+pub(crate) use self::page::{Keyed, NO_PRIORITY};
 
 /// A node with fewer items is merged with a neighbour. Well below half, so that one key cannot split and merge by turns.
 const MIN_ITEMS: usize = CAPACITY / 4;
@@ -21,6 +24,7 @@ const MIN_ITEMS: usize = CAPACITY / 4;
 #[derive(Clone, Debug)]
 pub(crate) struct CowTree<T> {
     root: Arc<Node<T>>,
+    lowest: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -33,28 +37,40 @@ enum Node<T> {
 struct Child<T> {
     lower: Arc<[u8]>,
     node: Arc<Node<T>>,
+    /// The lowest priority of the items below it.
+    lowest: u64,
 }
 
 impl<T> Keyed for Child<T> {
     fn key(&self) -> &[u8] {
         &self.lower
     }
+
+    fn priority(&self) -> u64 {
+        self.lowest
+    }
 }
 
-impl<T: Keyed> Child<T> {
+impl<T: Keyed + Clone> Child<T> {
     fn new(node: Arc<Node<T>>) -> Self {
         let lower = match &*node {
             Node::Leaf(page) => page.first_key().into(),
             Node::Branch(page) => page.first_key().into(),
         };
-        Self { lower, node }
+        let lowest = node.lowest();
+        Self {
+            lower,
+            node,
+            lowest,
+        }
     }
 }
 
 impl<T: Keyed> Default for CowTree<T> {
     fn default() -> Self {
         let root = Arc::new(Node::Leaf(Page::new(Vec::new())));
-        Self { root }
+        let lowest = NO_PRIORITY;
+        Self { root, lowest }
     }
 }
 
@@ -77,7 +93,8 @@ impl<T: Keyed + Clone> CowTree<T> {
     /// returns the new one, which must have this key.
     pub(crate) fn update(&mut self, key: &[u8], change: impl FnOnce(Option<&mut T>) -> Option<T>) {
         let root = Arc::make_mut(&mut self.root);
-        root.update(key, change);
+        let priorities = root.update(key, change);
+        self.lowest = root.lowest_after(self.lowest, priorities);
         if let Some(right) = root.split_if_full() {
             let children = vec![Child::new(Arc::clone(&self.root)), right];
             self.root = Arc::new(Node::Branch(Page::new(children)));
@@ -123,41 +140,70 @@ impl<T: Keyed + Clone> Node<T> {
         }
     }
 
-    /// May leave this node full or too small, for the caller to repair.
-    fn update(&mut self, key: &[u8], change: impl FnOnce(Option<&mut T>) -> Option<T>) {
+    fn lowest(&self) -> u64 {
+        match self {
+            Self::Leaf(page) => page.lowest(),
+            Self::Branch(page) => page.lowest(),
+        }
+    }
+
+    /// As [`Self::lowest`], given what that was before one item's priority changed. It seldom has to scan the page.
+    fn lowest_after(&self, lowest: u64, (old, new): (u64, u64)) -> u64 {
+        if old == lowest && new > lowest {
+            self.lowest()
+        } else {
+            lowest.min(new)
+        }
+    }
+
+    /// May leave this node full or too small, for the caller to repair. Returns the item's old and new priority.
+    fn update(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(Option<&mut T>) -> Option<T>,
+    ) -> (u64, u64) {
         let page = match self {
             Self::Leaf(page) => return page.update(key, change),
             Self::Branch(page) => page,
         };
         let at = page.floor(key).unwrap_or_else(|| {
-            let (lower, node) = (key.into(), page.remove(0).node);
-            page.insert(0, Child { lower, node });
+            let mut first = page.remove(0);
+            first.lower = key.into();
+            page.insert(0, first);
             0
         });
         let Some(child) = page.get_mut(at) else {
-            return;
+            return (NO_PRIORITY, NO_PRIORITY);
         };
-        let child = Arc::make_mut(&mut child.node);
-        child.update(key, change);
-        if let Some(right) = child.split_if_full() {
+        let node = Arc::make_mut(&mut child.node);
+        let priorities = node.update(key, change);
+        if let Some(right) = node.split_if_full() {
+            child.lowest = node.lowest();
             page.insert(at + 1, right);
-        } else if child.len() < MIN_ITEMS {
+        } else if node.len() < MIN_ITEMS {
             Self::merge_children(page, at.saturating_sub(1));
+        } else {
+            child.lowest = node.lowest_after(child.lowest, priorities);
         }
+        priorities
     }
 
     /// Merges the child at `at` with the next, or shares their items evenly if they are too many.
     fn merge_children(page: &mut Page<Child<T>>, at: usize) {
         let right = Arc::unwrap_or_clone(page.remove(at + 1).node);
-        let Some(left) = page.get_mut(at) else { return };
-        let left = Arc::make_mut(&mut left.node);
+        let Some(child) = page.get_mut(at) else {
+            return;
+        };
+        let left = Arc::make_mut(&mut child.node);
         match (&mut *left, right) {
             (Self::Leaf(left), Self::Leaf(right)) => left.append(right),
             (Self::Branch(left), Self::Branch(right)) => left.append(right),
             // Siblings have the same height.
             (Self::Leaf(_), Self::Branch(_)) | (Self::Branch(_), Self::Leaf(_)) => {}
         }
-        if let Some(right) = left.split_if_full() {
+        let right = left.split_if_full();
+        child.lowest = left.lowest();
+        if let Some(right) = right {
             page.insert(at + 1, right);
         }
     }

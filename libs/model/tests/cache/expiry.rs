@@ -1,4 +1,6 @@
-//! Values whose time is over while somebody goes on writing them.
+//! Values whose time is over: in which order they are found, and while somebody goes on writing them.
+
+use std::collections::BTreeMap;
 
 use lockstep_model::{
     LogIndex, Millis, ShardTime,
@@ -12,7 +14,9 @@ use lockstep_model::{
         },
         operation::Ttl,
     },
+    codec::{decode_versioned, encode_versioned},
 };
+use xxhash_rust::xxh3::xxh3_64;
 
 const NAMESPACE: NamespaceId = NamespaceId(1);
 
@@ -75,5 +79,61 @@ fn a_value_that_is_written_all_the_time_expires() {
         };
         execute(&mut memory, 11, expire);
         assert_eq!(memory.get(&key).body.is_none(), is_over, "{ttl:?}");
+    }
+}
+
+#[test]
+fn expired_values_come_by_their_age_and_then_by_key() {
+    let (mut memory, mut ends) = (Memory::new(), BTreeMap::<CacheKey, (u64, Version)>::new());
+    for id in 1..=3 {
+        let set = CacheCommand::Set {
+            namespace: NamespaceId(id),
+            revision: 1,
+            definition: Definition::default(),
+        };
+        execute(&mut memory, 0, set);
+    }
+    for step in 1..=6_000_u64 {
+        let any = xxh3_64(&step.to_le_bytes());
+        let name = (any % 700).to_string();
+        let key = CacheKey::new(NamespaceId(1 + (any >> 16) % 3), name.as_bytes()).unwrap();
+        let (base, then, end) = (memory.get(&key).version, version(step), (any >> 32) % 50);
+        ends.remove(&key);
+        let command = match end {
+            0..5 => write(&key, base, then, Ttl::Never),
+            5..15 => CacheCommand::Expire {
+                key,
+                version: base,
+                then,
+            },
+            _ => {
+                ends.insert(key.clone(), (end, then));
+                write(&key, base, then, Ttl::After(Millis(end)))
+            }
+        };
+        execute(&mut memory, 0, command);
+        if step.is_multiple_of(1_500) {
+            let restored: Memory = decode_versioned(&encode_versioned(&memory)).unwrap();
+            check_ages(&memory, &ends);
+            check_ages(&restored, &ends);
+        }
+    }
+}
+
+fn check_ages(memory: &Memory, ends: &BTreeMap<CacheKey, (u64, Version)>) {
+    let mut all: Vec<_> = ends
+        .iter()
+        .map(|(key, (end, version))| (*end, key, *version))
+        .collect();
+    all.sort_unstable();
+    assert_eq!(memory.next_age(), all.first().map(|it| ShardTime(it.0)));
+    for now in [14, 15, 30, u64::MAX] {
+        let due = all.iter().take_while(|it| it.0 <= now);
+        let due: Vec<_> = due.map(|it| (it.1.clone(), it.2)).collect();
+        assert_eq!(memory.aged(ShardTime(now)).collect::<Vec<_>>(), due);
+        let own = due.iter().filter(|(key, _)| key.namespace() == NAMESPACE);
+        let bytes: u64 = own.map(|(key, _)| key.name().len() as u64 + 1).sum();
+        let expected = (due.len() <= 1_000).then_some(bytes);
+        assert_eq!(memory.expired_bytes(NAMESPACE, ShardTime(now)), expected);
     }
 }

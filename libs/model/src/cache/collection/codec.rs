@@ -5,8 +5,8 @@
 use std::{fmt, iter, sync::Arc};
 
 use super::{
-    Collection, Edit, Lookup, MAX_SMALL, Size, Trees, leaf::Record, name_tag, score_tag, tag_score,
-    tree::Tree,
+    Collection, Edit, Form, Lookup, MAX_SMALL, Size, Trees, leaf::Record, name_tag, score_tag,
+    tag_score, tree::Tree,
 };
 use crate::{
     cache::id::{Kind, MAX_VALUE_BYTES},
@@ -154,12 +154,12 @@ fields!(Size { len, bytes });
 
 impl Encode for Collection {
     fn encode_into(&self, out: &mut dyn Sink) {
-        let is_linear = matches!(self.0.lookup, Lookup::Linear);
-        (self.kind(), is_linear).encode_into(out);
+        let kind = self.kind();
+        (kind, self.0.is_linear()).encode_into(out);
         put_count(out, self.len());
-        for record in self.0.elements.iter() {
+        for record in self.0.iter() {
             Blob(record.name).encode_into(out);
-            match self.kind() {
+            match kind {
                 Kind::Hash => Blob(record.value).encode_into(out),
                 Kind::SortedSet => out.extend_from_slice(&record.tag.to_le_bytes()),
                 Kind::Bytes | Kind::Set | Kind::List => {}
@@ -196,7 +196,7 @@ impl Decode for Collection {
             (_, false) => trees.lookup = Lookup::Sorted,
         }
         require(trees.is_valid(), "elements that repeat or are out of order")?;
-        Ok(Self(Arc::new(trees)))
+        Ok(Self(Form::Trees(Arc::new(trees))))
     }
 }
 

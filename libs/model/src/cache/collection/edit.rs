@@ -2,10 +2,11 @@
 //!
 //! Invariant: any edit applies to any collection, and leaves a valid one. An edit for another kind has no effect.
 
-use std::{ops::Range, sync::Arc};
+use std::ops::Range;
 
 use super::{
-    Collection, Element, Lookup, MAX_SMALL, Trees, leaf::Record, name_tag, score_tag, tree::Tree,
+    Collection, Element, Form, Lookup, MAX_SMALL, Trees, leaf::Record, name_tag, score_tag,
+    tree::Tree,
 };
 use crate::cache::id::Kind;
 
@@ -131,7 +132,12 @@ impl Collection {
     }
 
     fn put(&mut self, place: Result<usize, usize>, record: Record<'_>) {
-        let trees = Arc::make_mut(&mut self.0);
+        if let Form::Packed(packed) = &mut self.0
+            && packed.put(place, record)
+        {
+            return;
+        }
+        let trees = self.0.trees_mut();
         trees.elements.put(place, record);
         if trees.elements.len() > MAX_SMALL && matches!(trees.lookup, Lookup::Linear) {
             trees.build_lookup();
@@ -144,7 +150,15 @@ impl Collection {
         if old == Some(member.tag) {
             return None;
         }
-        let trees = Arc::make_mut(&mut self.0);
+        if let Form::Packed(packed) = &mut self.0 {
+            if let Some(rank) = packed.sections().position(name) {
+                packed.remove(rank..rank + 1);
+            }
+            let rank = self.0.seek(Some(member.tag), &|other| other < name);
+            self.put(Err(rank), member);
+            return Some(());
+        }
+        let trees = self.0.trees_mut();
         if let Some(Ok(rank)) = old.map(|old| trees.elements.search(old, name)) {
             trees.elements.remove(rank..rank + 1);
         }
@@ -158,7 +172,10 @@ impl Collection {
     }
 
     fn remove(&mut self, ranks: Range<usize>) {
-        let trees = Arc::make_mut(&mut self.0);
+        if let Form::Packed(packed) = &mut self.0 {
+            return packed.remove(ranks);
+        }
+        let trees = self.0.trees_mut();
         if let Lookup::Index(index) = &mut trees.lookup {
             if ranks.len() > index.len() / 2 {
                 trees.elements.remove(ranks);
@@ -175,7 +192,7 @@ impl Collection {
 
     fn remove_equal(&mut self, name: &[u8], count: i64) -> Option<()> {
         let most = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-        let items = self.0.elements.iter().enumerate();
+        let items = self.0.iter().enumerate();
         let equal = items.filter_map(|(rank, item)| (item.name == name).then_some(rank));
         let mut ranks: Vec<usize> = match count {
             ..0 => equal.rev().take(most).collect(),

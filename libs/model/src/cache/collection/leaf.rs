@@ -35,6 +35,22 @@ struct Header {
 }
 
 impl Leaf {
+    /// Of records that have so many bytes.
+    pub(super) fn of<'a>(records: impl ExactSizeIterator<Item = Record<'a>>, bytes: usize) -> Self {
+        let (mut headers, mut buffer) =
+            (Vec::with_capacity(records.len()), Vec::with_capacity(bytes));
+        for record in records {
+            headers.push(Header {
+                tag: record.tag,
+                start: buffer.len() as u32,
+                name_len: record.name.len() as u32,
+            });
+            buffer.extend_from_slice(record.name);
+            buffer.extend_from_slice(record.value);
+        }
+        Self { headers, buffer }
+    }
+
     pub(super) const fn len(&self) -> usize {
         self.headers.len()
     }

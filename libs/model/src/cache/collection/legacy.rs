@@ -11,7 +11,7 @@ pub(crate) const MAX_HASH_BYTES: usize = 64 << 10;
 
 /// The length of a hash's value.
 pub(crate) fn length(hash: &Collection) -> usize {
-    hash.0.elements.bytes() + hash.len() * 2 * size_of::<u16>()
+    hash.0.bytes() + hash.len() * 2 * size_of::<u16>()
 }
 
 /// The value of a hash whose [`length`] is within the bound.

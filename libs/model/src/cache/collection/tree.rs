@@ -47,6 +47,11 @@ impl Tree {
         tree
     }
 
+    /// The leaf must be within its bounds.
+    pub(super) fn of_leaf(leaf: Leaf) -> Self {
+        Self::of(Node::Leaf(Arc::new(leaf)))
+    }
+
     pub(super) const fn len(&self) -> usize {
         self.len
     }

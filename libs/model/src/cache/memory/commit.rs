@@ -114,8 +114,8 @@ impl Memory {
                 Origin::Key(step) if step == write.step => {
                     return Some((step, (None, write.edits)));
                 }
-                Origin::Key(step) => held(step).cloned(),
-                Origin::Copy(step) => held(step).map(Collection::deep_clone),
+                Origin::Key(step) => held(step),
+                Origin::Copy(step) => held(step).as_ref().map(Collection::deep_clone),
                 Origin::Empty => None,
             };
             let start = start.unwrap_or_else(|| Collection::new(kind));

@@ -15,21 +15,20 @@ impl Memory {
     /// When the next value is too old: the home is told so then, by [`crate::cache::home::HomeEvent::Expire`].
     #[must_use]
     pub fn next_age(&self) -> Option<ShardTime> {
-        self.index.ages.first().map(|(at, _)| *at)
+        self.rows.next_deadline()
     }
 
     /// Values that are too old at a time, the oldest first.
-    pub fn aged(&self, now: ShardTime) -> impl Iterator<Item = (&CacheKey, Version)> {
-        let aged = self.index.ages.iter().take_while(move |(at, _)| *at <= now);
-        aged.filter_map(|(_, key)| Some((key, self.rows.get(key)?.version)))
+    pub fn aged(&self, now: ShardTime) -> impl Iterator<Item = (CacheKey, Version)> {
+        let rows = self.rows.expired(now);
+        rows.map(|(namespace, row)| (row.key(namespace), row.version))
     }
 
     /// When a key's value is too old, and its version; none if it has no TTL.
     #[must_use]
     pub fn expiry(&self, key: &CacheKey) -> Option<(ShardTime, Version)> {
-        if self.index.ages.is_empty() {
-            return None;
-        }
+        // Spares the lookup in a shard without TTLs.
+        self.rows.next_deadline()?;
         let row = self.rows.get(key)?;
         Some((row.expires?, row.version))
     }

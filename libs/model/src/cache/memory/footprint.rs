@@ -3,20 +3,33 @@
 //! Invariant: an estimate follows from the replicated state alone, but is no part of it, and no command depends on it.
 
 use super::{ALWAYS_INLINE_BYTES, Memory};
-use crate::cache::{collection::Collection, id::NamespaceId};
+use crate::cache::{collection::Collection, id::NamespaceId, lru::order::MAX_SHORT_NAME_BYTES};
 
 /// Bytes of a row beside its name and value: its numbers, and its share of the tree.
 const ROW_BYTES: u64 = 88;
-/// Bytes of an entry in the index of TTLs, beside another copy of the name.
-const TTL_BYTES: u64 = 84;
-/// Bytes that a row needs to refer to a collection.
+/// Bytes of the end of a TTL in its row.
+const TTL_BYTES: u64 = 4;
+/// Bytes that a row needs to refer to a collection's trees.
 const COLLECTION_BYTES: u64 = 64;
 /// Bytes of the answers beside a value, and of their entry in the index.
-pub(super) const ANSWERS_BYTES: u64 = 300;
+const ANSWERS_BYTES: u64 = 300;
+/// The same for an answer that is packed into its row, beside the index's copy of the name.
+const PACKED_ANSWER_BYTES: u64 = 100;
 /// Bytes of a tombstone's entry in its index.
 pub(super) const TOMBSTONE_BYTES: u64 = 40;
-/// Bytes of a key in the leader's order of eviction.
-const LRU_BYTES: u64 = 170;
+/// Bytes of a key with a short name in the leader's order of eviction.
+const LRU_BYTES: u64 = 48;
+/// Bytes that a longer name takes there beside its own.
+const NAME_BYTES: u64 = 24;
+
+/// Bytes of memory that one key takes, or all of a namespace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Footprint {
+    /// On every replica.
+    pub(super) rows: u64,
+    /// In the order of eviction, if the namespace evicts.
+    pub(super) order: u64,
+}
 
 /// Of a value in the log. A longer one stays in memory only while there is room.
 pub(in crate::cache) fn of_bytes(length: u64) -> u64 {
@@ -24,23 +37,37 @@ pub(in crate::cache) fn of_bytes(length: u64) -> u64 {
 }
 
 pub(in crate::cache) fn of_collection(collection: &Collection) -> u64 {
-    COLLECTION_BYTES + collection.bytes()
+    let packed = collection.packed_len();
+    packed.map_or_else(|| COLLECTION_BYTES + collection.bytes(), |len| len as u64)
 }
 
 /// Of a row whose value takes so many bytes.
 pub(in crate::cache) const fn of_row(name: &[u8], value: u64, has_ttl: bool) -> u64 {
-    let name = name.len() as u64;
-    ROW_BYTES + name + value + if has_ttl { TTL_BYTES + name } else { 0 }
+    ROW_BYTES + name.len() as u64 + value + if has_ttl { TTL_BYTES } else { 0 }
+}
+
+pub(super) const fn of_answers(name: &[u8], is_packed: bool) -> u64 {
+    match is_packed {
+        true => PACKED_ANSWER_BYTES + name.len() as u64,
+        false => ANSWERS_BYTES,
+    }
+}
+
+/// Of a key in the order of eviction.
+pub(super) const fn in_order(name: &[u8]) -> u64 {
+    match name.len() > MAX_SHORT_NAME_BYTES {
+        true => LRU_BYTES + NAME_BYTES + name.len() as u64,
+        false => LRU_BYTES,
+    }
 }
 
 impl Memory {
     /// About how many bytes of memory a namespace's keys take. Values that can stay on disk do not count.
     #[must_use]
     pub fn memory_of(&self, namespace: NamespaceId) -> u64 {
-        let rows = self.index.footprints.get(&namespace).copied();
-        let ordered = self.index.usage.get(&namespace);
-        let ordered = ordered.filter(|_| self.evicts(namespace));
-        rows.unwrap_or(0) + ordered.map_or(0, |usage| usage.keys * LRU_BYTES)
+        let total = self.index.footprints.get(&namespace).copied();
+        let Footprint { rows, order } = total.unwrap_or_default();
+        rows + if self.evicts(namespace) { order } else { 0 }
     }
 
     /// [`Self::memory_of`] each namespace that has rows here. A removed one is among them until it is swept.

@@ -64,10 +64,11 @@ impl Memory {
     /// Bytes of a namespace that have expired and are yet to be deleted; none if the shard has too many to count.
     #[must_use]
     pub fn expired_bytes(&self, namespace: NamespaceId, now: ShardTime) -> Option<u64> {
-        let mut aged = self.aged(now).map(|(key, _)| key);
+        let mut aged = self.rows.expired(now);
         let first = aged.by_ref().take(MAX_EXPIRED);
-        let own = first.filter(|key| key.namespace() == namespace);
-        let bytes: u64 = own.filter_map(|key| Some(self.stored(key)?.1)).sum();
+        let own = first.filter(|(id, _)| *id == namespace);
+        let sizes = own.filter_map(|(_, row)| Some(row.name.len() as u64 + row.value_bytes()?));
+        let bytes: u64 = sizes.sum();
         aged.next().is_none().then_some(bytes)
     }
 

@@ -1,7 +1,8 @@
-//! A row as it lies in memory: name, numbers and small value in one allocation.
+//! A row as it lies in memory: name, numbers, and a small value or collection in one allocation.
 //!
 //! ```text
-//! name's length u8 | name | flags u8 | version | [entry] | [ordinal, length] | [expiry] | [inline value]
+//! name's length u8 | name | flags u8 | [answer] | version | [entry] | [ordinal, length] | [expiry] | [value or collection]
+//! answer: its length u8 | due time | client | serial
 //! ```
 //!
 //! Numbers are varints. The layout never leaves the process, so it is no format. Most keys without a value have a
@@ -18,16 +19,17 @@ use super::row::{Remembered, Row, Stored};
 use crate::{
     cache::{
         collection::Collection,
-        id::{CacheKey, GrantNumber, Kind, NamespaceId, Term, Version},
+        content::{Answers, KeptAnswer, Told},
+        id::{CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
     },
-    collections::cow_tree::Keyed,
+    collections::cow_tree::{Keyed, NO_PRIORITY},
     types::{
         body::BodyRef,
-        id::{LogIndex, ShardTime},
+        id::{LogIndex, Serial, ShardTime},
     },
 };
 
-/// A longer name is not copied into its row, but shared with the indexes of deadlines and of eviction.
+/// A longer name is not copied into its row, but shared with the indexes of answers and of eviction.
 const MAX_PACKED_NAME_BYTES: usize = 128;
 
 /// In place of the length of a tombstone's longer name, which follows as a varint.
@@ -39,17 +41,27 @@ const IS_LEGACY_HASH: u8 = 4;
 const EXPIRES: u8 = 8;
 const IS_INLINE: u8 = 16;
 const IS_TOMBSTONE: u8 = 32;
+const HAS_ANSWER: u8 = 64;
 
 #[derive(Clone, Debug)]
 pub(super) struct PackedRow {
-    bytes: Arc<[u8]>,
-    extras: Option<Arc<Extras>>,
+    form: Form,
+    /// Its priority in the tree: a copy of when its value expires, so that the search for expired rows reads no others.
+    deadline: u64,
 }
 
-/// What a plain string has none of.
-#[derive(Clone, Debug, Default)]
-struct Extras {
-    long_key: Option<CacheKey>,
+#[derive(Clone, Debug)]
+enum Form {
+    /// The bytes hold everything.
+    Plain(Arc<[u8]>),
+    Extended(Arc<Extended>),
+}
+
+/// A row with parts that do not fit into its bytes.
+#[derive(Clone, Debug)]
+struct Extended {
+    bytes: Box<[u8]>,
+    long_name: Option<Arc<[u8]>>,
     collection: Option<Collection>,
     remembered: Option<Box<Remembered>>,
 }
@@ -71,9 +83,8 @@ pub struct RowRef<'a> {
     pub kind: Kind,
     /// The entry that last changed the value, if there is one.
     pub(super) written_at: Option<LogIndex>,
-    extras: Option<&'a Extras>,
-    /// The bytes of its row, if that is a [`Tombstone`].
-    tombstone: Option<&'a Arc<[u8]>>,
+    flags: u8,
+    packed: &'a PackedRow,
 }
 
 impl Keyed for PackedRow {
@@ -81,72 +92,83 @@ impl Keyed for PackedRow {
     fn key(&self) -> &[u8] {
         self.split().0
     }
+
+    #[inline]
+    fn priority(&self) -> u64 {
+        self.deadline
+    }
+}
+
+impl Remembered {
+    /// The answer that fits into the bytes of a row with this version: the only one, and that of the write which made it.
+    pub(super) fn packed_answer(&self, version: Version) -> Option<&KeptAnswer> {
+        let [answer] = self.answers.complete()? else {
+            return None;
+        };
+        (answer.told == Told::Written && answer.version == version).then_some(answer)
+    }
 }
 
 impl PackedRow {
     /// `buffer` is scratch space.
     pub(super) fn new(
         key: &CacheKey,
-        row: Row,
+        mut row: Row,
         inline: Option<&[u8]>,
         buffer: &mut Vec<u8>,
     ) -> Self {
+        let deadline = row
+            .expires
+            .map_or(NO_PRIORITY, |at| at.0.min(NO_PRIORITY - 1));
         if let Some(Tombstone(bytes)) = Tombstone::new(key, &row, buffer) {
-            let extras = None;
-            return Self { bytes, extras };
+            let form = Form::Plain(bytes);
+            return Self { form, deadline };
         }
         let is_long = key.name().len() > MAX_PACKED_NAME_BYTES;
         let name = if is_long { &[] } else { key.name() };
-        let value = match row.value {
-            Some(Stored::Bytes(_)) => HAS_VALUE | HAS_BODY,
-            Some(Stored::LegacyHash(_)) => HAS_VALUE | HAS_BODY | IS_LEGACY_HASH,
-            Some(Stored::Collection(..)) => HAS_VALUE,
-            None => 0,
+        put_row(buffer, name, &row, inline);
+        let version = row.version;
+        row.remembered
+            .take_if(|it| it.packed_answer(version).is_some());
+        let collection = row.value.and_then(Stored::into_collection);
+        let collection = collection.map(Collection::compact);
+        // None if the collection is a tree.
+        let tail = collection
+            .as_ref()
+            .map_or(Some(&[][..]), Collection::packed_bytes);
+        let form = if let Some(tail) = tail.filter(|_| !is_long && row.remembered.is_none()) {
+            buffer.extend_from_slice(tail);
+            Form::Plain(buffer.as_slice().into())
+        } else {
+            Form::Extended(Arc::new(Extended {
+                bytes: buffer.as_slice().into(),
+                long_name: is_long.then(|| Arc::clone(&key.name)),
+                collection,
+                remembered: row.remembered,
+            }))
         };
-        buffer.clear();
-        buffer.push(name.len() as u8);
-        buffer.extend_from_slice(name);
-        buffer.push(value | row.expires.map_or(0, |_| EXPIRES) | inline.map_or(0, |_| IS_INLINE));
-        put_version(buffer, row.version);
-        if let Some(value) = &row.value {
-            put_number(buffer, value.written_at().0);
-        }
-        if let Some(body) = row.body() {
-            put_number(buffer, body.ordinal.into());
-            put_number(buffer, body.length.into());
-        }
-        if let Some(expires) = row.expires {
-            put_number(buffer, expires.0);
-        }
-        buffer.extend_from_slice(inline.unwrap_or_default());
-        let extras = Extras {
-            long_key: is_long.then(|| key.clone()),
-            collection: row.value.and_then(Stored::into_collection),
-            remembered: row.remembered,
-        };
-        let has_extras = is_long || extras.collection.is_some() || extras.remembered.is_some();
-        Self {
-            bytes: buffer.as_slice().into(),
-            extras: has_extras.then(|| Arc::new(extras)),
-        }
+        Self { form, deadline }
     }
 
     /// The name, and the bytes after it.
     #[inline]
     fn split(&self) -> (&[u8], &[u8]) {
-        let (name, rest) = split_name(&self.bytes);
-        if name.is_empty()
-            && let Some(key) = self.extras.as_ref().and_then(|it| it.long_key.as_ref())
-        {
-            return (key.name(), rest);
+        match &self.form {
+            Form::Plain(bytes) => split_name(bytes),
+            Form::Extended(row) => {
+                let (name, rest) = split_name(&row.bytes);
+                (row.long_name.as_deref().unwrap_or(name), rest)
+            }
         }
-        (name, rest)
     }
 
     #[inline]
     pub(super) fn tombstone(&self) -> Option<Tombstone> {
-        let (_, rest) = split_name(&self.bytes);
-        (rest.first() == Some(&IS_TOMBSTONE)).then(|| Tombstone(Arc::clone(&self.bytes)))
+        let Form::Plain(bytes) = &self.form else {
+            return None;
+        };
+        let (_, rest) = split_name(bytes);
+        (rest.first() == Some(&IS_TOMBSTONE)).then(|| Tombstone(Arc::clone(bytes)))
     }
 
     #[inline]
@@ -154,6 +176,10 @@ impl PackedRow {
         let (name, mut rest) = self.split();
         let flags = rest.split_off_first().copied().unwrap_or(0);
         let has = |flag: u8| flags & flag != 0;
+        if has(HAS_ANSWER) {
+            let len = rest.split_off_first().copied().unwrap_or(0);
+            rest = rest.get(usize::from(len)..).unwrap_or_default();
+        }
         let version = take_version(&mut rest);
         let written_at = has(HAS_VALUE).then(|| LogIndex(take_number(&mut rest)));
         let body = written_at.filter(|_| has(HAS_BODY)).map(|index| BodyRef {
@@ -162,11 +188,14 @@ impl PackedRow {
             length: take_number(&mut rest) as u32,
         });
         let expires = has(EXPIRES).then(|| ShardTime(take_number(&mut rest)));
-        let extras = self.extras.as_deref();
-        let kind = match body {
-            Some(_) if has(IS_LEGACY_HASH) => Some(Kind::Hash),
-            Some(_) => None,
-            None => extras.and_then(|it| it.collection.as_ref().map(Collection::kind)),
+        let kind = match &self.form {
+            _ if has(IS_LEGACY_HASH) => Kind::Hash,
+            _ if !is_collection(flags) => Kind::Bytes,
+            Form::Plain(bytes) => Collection::packed_kind(bytes),
+            Form::Extended(row) => row
+                .collection
+                .as_ref()
+                .map_or(Kind::Bytes, Collection::kind),
         };
         RowRef {
             name,
@@ -174,37 +203,51 @@ impl PackedRow {
             expires,
             body,
             inline: has(IS_INLINE).then_some(rest),
-            kind: kind.unwrap_or(Kind::Bytes),
+            kind,
             written_at,
-            extras,
-            tombstone: has(IS_TOMBSTONE).then_some(&self.bytes),
+            flags,
+            packed: self,
         }
     }
 
-    /// Moves the row out, so that its collection and answers are changed without a copy. Also gives its inline value, and
-    /// its key if that is shared. Drop `self` afterwards.
-    pub(super) fn take(&mut self) -> (Row, Option<&[u8]>, Option<CacheKey>) {
-        let extras = self.extras.take().map(Arc::unwrap_or_clone);
-        let (extras, packed) = (extras.unwrap_or_default(), self.read());
-        let value = match extras.collection.zip(packed.written_at) {
+    /// Moves the row out, so that its trees and answers are changed without a copy. Also gives its inline value, and its
+    /// name if that is shared. Drop `self` afterwards.
+    pub(super) fn take(&mut self) -> (Row, Option<&[u8]>, Option<Arc<[u8]>>) {
+        let (collection, remembered, name) = match &mut self.form {
+            Form::Plain(_) => (None, None, None),
+            Form::Extended(row) => {
+                let row = Arc::make_mut(row);
+                (
+                    row.collection.take(),
+                    row.remembered.take(),
+                    row.long_name.take(),
+                )
+            }
+        };
+        let rest = self.read();
+        let value = match collection
+            .or_else(|| rest.collection())
+            .zip(rest.written_at)
+        {
             Some((collection, index)) => Some(Stored::Collection(collection, index)),
-            None => packed.body.map(|body| Stored::in_log(body, packed.kind)),
+            None => rest.body.map(|body| Stored::in_log(body, rest.kind)),
         };
         let row = Row {
-            version: packed.version,
+            version: rest.version,
             value,
-            expires: packed.expires,
-            remembered: match packed.tombstone() {
-                Some(tombstone) => Some(Box::new(tombstone.remembered())),
-                None => extras.remembered,
-            },
+            expires: rest.expires,
+            remembered: remembered
+                .or_else(|| rest.remembered().map(|it| Box::new(it.into_owned()))),
         };
-        (row, packed.inline, extras.long_key)
+        (row, rest.inline, name)
     }
 
     /// Loads rows into the CPU's cache all at once. A scan would otherwise wait for each in turn.
     pub(super) fn prefetch(rows: &[Self]) {
-        let bytes = rows.iter().filter_map(|row| row.bytes.first());
+        let bytes = rows.iter().filter_map(|row| match &row.form {
+            Form::Plain(bytes) => bytes.first(),
+            Form::Extended(row) => row.bytes.first(),
+        });
         std::hint::black_box(bytes.fold(0_u8, |all, byte| all ^ byte));
     }
 }
@@ -216,29 +259,89 @@ impl<'a> RowRef<'a> {
         self.written_at.is_some()
     }
 
-    /// Its value, if that is a collection.
+    /// Its value, if that is a collection. It shares the row's memory.
     #[must_use]
-    pub fn collection(&self) -> Option<&'a Collection> {
-        self.extras?.collection.as_ref()
+    pub fn collection(&self) -> Option<Collection> {
+        match &self.packed.form {
+            Form::Plain(bytes) => is_collection(self.flags).then(|| Collection::from_row(bytes)),
+            Form::Extended(row) => row.collection.clone(),
+        }
     }
 
     /// Its key, given the namespace that it was found in.
     #[must_use]
     pub fn key(&self, namespace: NamespaceId) -> CacheKey {
-        let shared = self.extras.and_then(|it| it.long_key.clone());
-        shared.unwrap_or_else(|| CacheKey::from_prefix(namespace, self.name))
+        if let Form::Extended(row) = &self.packed.form
+            && let Some(name) = &row.long_name
+        {
+            return CacheKey::from_shared(namespace, Arc::clone(name));
+        }
+        CacheKey::from_prefix(namespace, self.name)
     }
 
     pub(super) fn tombstone(&self) -> Option<Tombstone> {
-        self.tombstone.map(|bytes| Tombstone(Arc::clone(bytes)))
+        self.packed.tombstone()
     }
 
     pub(super) fn remembered(&self) -> Option<Cow<'a, Remembered>> {
-        match self.tombstone() {
-            Some(tombstone) => Some(Cow::Owned(tombstone.remembered())),
-            None => self.extras?.remembered.as_deref().map(Cow::Borrowed),
+        if self.flags & HAS_ANSWER != 0 {
+            // After the flags and the answer's length.
+            let mut bytes = self.packed.split().1.get(2..)?;
+            let until = ShardTime(take_number(&mut bytes));
+            let answers = Answers::of_one(KeptAnswer {
+                client: ClientId(take_number(&mut bytes)),
+                serial: Serial(take_number(&mut bytes)),
+                version: self.version,
+                told: Told::Written,
+            });
+            return Some(Cow::Owned(Remembered { answers, until }));
+        }
+        match &self.packed.form {
+            Form::Plain(_) => Some(Cow::Owned(self.tombstone()?.remembered())),
+            Form::Extended(row) => row.remembered.as_deref().map(Cow::Borrowed),
         }
     }
+}
+
+const fn is_collection(flags: u8) -> bool {
+    flags & (HAS_VALUE | HAS_BODY) == HAS_VALUE
+}
+
+/// Fills the buffer with the bytes of a row, except for a collection.
+fn put_row(buffer: &mut Vec<u8>, name: &[u8], row: &Row, inline: Option<&[u8]>) {
+    let remembered = row.remembered.as_deref();
+    let answer = remembered.and_then(|it| Some((it.until, it.packed_answer(row.version)?)));
+    let value = match row.value {
+        Some(Stored::Bytes(_)) => HAS_VALUE | HAS_BODY,
+        Some(Stored::LegacyHash(_)) => HAS_VALUE | HAS_BODY | IS_LEGACY_HASH,
+        Some(Stored::Collection(..)) => HAS_VALUE,
+        None => 0,
+    };
+    let flags = value | row.expires.map_or(0, |_| EXPIRES) | inline.map_or(0, |_| IS_INLINE);
+    buffer.clear();
+    buffer.push(name.len() as u8);
+    buffer.extend_from_slice(name);
+    buffer.push(flags | answer.map_or(0, |_| HAS_ANSWER));
+    if let Some((until, answer)) = answer {
+        let start = buffer.len();
+        for number in [until.0, answer.client.0, answer.serial.0] {
+            put_number(buffer, number);
+        }
+        let len = buffer.len() - start;
+        buffer.insert(start, len as u8);
+    }
+    put_version(buffer, row.version);
+    if let Some(value) = &row.value {
+        put_number(buffer, value.written_at().0);
+    }
+    if let Some(body) = row.body() {
+        put_number(buffer, body.ordinal.into());
+        put_number(buffer, body.length.into());
+    }
+    if let Some(expires) = row.expires {
+        put_number(buffer, expires.0);
+    }
+    buffer.extend_from_slice(inline.unwrap_or_default());
 }
 
 /// The name that a row's bytes begin with, and the bytes after it.
@@ -289,3 +392,6 @@ fn take_number(input: &mut &[u8]) -> u64 {
     }
     number
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,10 @@
 //! says of each row what the row says.
 
 use super::{
-    Due, Index, Memory, REPEAT_LIFE, RowRef, Usage, commit::Garbage, define::AT_ONCE, footprint,
+    Due, Index, Memory, REPEAT_LIFE, RowRef, Usage,
+    commit::Garbage,
+    define::AT_ONCE,
+    footprint::{self, Footprint},
     inline::Inline,
 };
 use crate::{
@@ -103,9 +106,14 @@ impl Row {
             }
             Stored::Collection(collection, _) => footprint::of_collection(collection),
         });
-        let until = self.remembered.as_ref().map(|it| it.until);
+        let remembered = self.remembered.as_deref().map(|it| (it, self.version));
         let value_bytes = self.value.as_ref().map(Stored::bytes);
-        Indexed::new(name, self.expires, until, (value_bytes, memory))
+        Indexed::new(
+            name,
+            self.expires.is_some(),
+            remembered,
+            (value_bytes, memory),
+        )
     }
 
     /// Keeps more answers, and all of them longer.
@@ -130,33 +138,37 @@ impl Row {
 /// What the index knows of a row.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Indexed {
-    expires: Option<ShardTime>,
     /// None for a tombstone, which has its own index.
     remembered_until: Option<ShardTime>,
     value_bytes: Option<u64>,
-    footprint: u64,
+    footprint: Footprint,
 }
 
 impl Indexed {
-    /// Of a value, it takes what that counts towards limits, and its memory.
+    /// Answers come with the row's version. Of a value, it takes what that counts towards limits, and its memory.
     fn new(
         name: &[u8],
-        expires: Option<ShardTime>,
-        remembered_until: Option<ShardTime>,
+        has_ttl: bool,
+        remembered: Option<(&Remembered, Version)>,
         (value_bytes, memory): (Option<u64>, u64),
     ) -> Self {
-        let answers = remembered_until.map_or(0, |_| footprint::ANSWERS_BYTES);
+        let answers = remembered.map_or(0, |(it, version)| {
+            footprint::of_answers(name, it.packed_answer(version).is_some())
+        });
         Self {
-            expires,
-            remembered_until,
+            remembered_until: remembered.map(|(it, _)| it.until),
             value_bytes,
-            footprint: footprint::of_row(name, memory, expires.is_some()) + answers,
+            footprint: Footprint {
+                rows: footprint::of_row(name, memory, has_ttl) + answers,
+                order: value_bytes.map_or(0, |_| footprint::in_order(name)),
+            },
         }
     }
 
     fn of_tombstone(name: &[u8]) -> Self {
+        let rows = footprint::of_row(name, 0, false) + footprint::TOMBSTONE_BYTES;
         Self {
-            footprint: footprint::of_row(name, 0, false) + footprint::TOMBSTONE_BYTES,
+            footprint: Footprint { rows, order: 0 },
             ..Self::default()
         }
     }
@@ -202,14 +214,6 @@ impl Memory {
 
 impl Index {
     pub(super) fn update(&mut self, key: &CacheKey, old: Indexed, new: Indexed) {
-        if old.expires != new.expires {
-            if let Some(at) = old.expires {
-                self.ages.remove(&(at, key.clone()));
-            }
-            if let Some(at) = new.expires {
-                self.ages.insert((at, key.clone()));
-            }
-        }
         if old.remembered_until != new.remembered_until {
             for (until, is_in) in [(old.remembered_until, false), (new.remembered_until, true)] {
                 if let Some(until) = until {
@@ -218,9 +222,10 @@ impl Index {
             }
         }
         if old.footprint != new.footprint {
-            let bytes = self.footprints.entry(key.namespace()).or_default();
-            *bytes = *bytes - old.footprint + new.footprint;
-            if *bytes == 0 {
+            let total = self.footprints.entry(key.namespace()).or_default();
+            total.rows = total.rows - old.footprint.rows + new.footprint.rows;
+            total.order = total.order - old.footprint.order + new.footprint.order;
+            if total.rows == 0 {
                 self.footprints.remove(&key.namespace());
             }
         }
@@ -282,7 +287,7 @@ impl RowRef<'_> {
     /// What its value counts towards limits.
     pub(super) fn value_bytes(&self) -> Option<u64> {
         let in_log = self.body.map(|body| body.length.into());
-        in_log.or_else(|| self.collection().map(Collection::counted_bytes))
+        in_log.or_else(|| self.collection().as_ref().map(Collection::counted_bytes))
     }
 
     pub(super) fn indexed(&self) -> Indexed {
@@ -290,17 +295,18 @@ impl RowRef<'_> {
             return Indexed::of_tombstone(self.name);
         }
         let in_log = self.body.map(|it| footprint::of_bytes(it.length.into()));
-        let memory = in_log.or_else(|| self.collection().map(footprint::of_collection));
+        let memory = in_log.or_else(|| self.collection().as_ref().map(footprint::of_collection));
         let value = (self.value_bytes(), memory.unwrap_or(0));
-        let until = self.remembered().map(|it| it.until);
-        Indexed::new(self.name, self.expires, until, value)
+        let remembered = self.remembered();
+        let remembered = remembered.as_deref().map(|it| (it, self.version));
+        Indexed::new(self.name, self.expires.is_some(), remembered, value)
     }
 
     /// Appends what a [`Row`] is decoded from.
     pub(super) fn encode_row(&self, out: &mut dyn Sink) {
         self.version.encode_into(out);
         match self.collection().zip(self.written_at) {
-            Some((collection, index)) => put(out, COLLECTION, &[collection, &index]),
+            Some((collection, index)) => put(out, COLLECTION, &[&collection, &index]),
             None => put_body(out, self.body, self.kind),
         }
         self.expires.encode_into(out);

@@ -1,8 +1,14 @@
 //! The rows of a shard: a tree for each namespace.
 //!
+//! A row's priority in its tree is the end of its TTL, so the trees are the index of TTLs too.
+//!
 //! Invariants: no row and no tree is empty. The encoding is that of a map from keys to rows, without inline values.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+};
 
 use super::{
     inline::{Inline, budgeted_bytes},
@@ -13,12 +19,15 @@ use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
     codec::{Decode, DecodeError, Encode, Reader, Sink, put_count},
     collections::cow_tree::CowTree,
+    types::id::ShardTime,
 };
 
 /// A clone shares all rows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RowTable {
     trees: BTreeMap<NamespaceId, CowTree<PackedRow>>,
+    /// The first end of a TTL in each namespace that has one.
+    deadlines: BTreeSet<(u64, NamespaceId)>,
     len: usize,
     inline_bytes: u64,
     /// Counts the clones.
@@ -105,6 +114,24 @@ impl RowTable {
         self.all_after(None)
     }
 
+    /// When the first TTL ends.
+    pub(super) fn next_deadline(&self) -> Option<ShardTime> {
+        self.deadlines.first().map(|(at, _)| ShardTime(*at))
+    }
+
+    /// The rows whose TTL has ended by a time: by that end, and then by key.
+    pub(super) fn expired(
+        &self,
+        now: ShardTime,
+    ) -> impl Iterator<Item = (NamespaceId, RowRef<'_>)> {
+        let due = self
+            .deadlines
+            .iter()
+            .take_while(move |(at, _)| *at <= now.0);
+        let trees = due.filter_map(move |(_, id)| Some((*id, self.trees.get(id)?)));
+        CowTree::by_priority(trees, now.0).map(|(id, row)| (id, row.read()))
+    }
+
     /// Changes a key's row. A missing row starts empty, and one that ends empty is removed. `change` gets the copy of the
     /// key that indexes should share. Returns the tombstones that the row was, and is.
     pub(super) fn update(
@@ -114,11 +141,14 @@ impl RowTable {
         change: impl FnOnce(&CacheKey, &mut Row),
     ) -> (Option<Tombstone>, Option<Tombstone>) {
         let (mut before, mut after) = (None, None);
-        let tree = self.trees.entry(key.namespace()).or_default();
+        let namespace = key.namespace();
+        let tree = self.trees.entry(namespace).or_default();
+        let old_deadline = tree.lowest_priority();
         tree.update(key.name(), |old| {
             self.len -= usize::from(old.is_some());
             before = old.as_deref().and_then(PackedRow::tombstone);
-            let (mut row, old_bytes, shared_key) = old.map(PackedRow::take).unwrap_or_default();
+            let (mut row, old_bytes, name) = old.map(PackedRow::take).unwrap_or_default();
+            let shared_key = name.map(|name| CacheKey::from_shared(namespace, name));
             self.inline_bytes -= budgeted_bytes(old_bytes);
             let (key, old_body) = (shared_key.as_ref().unwrap_or(key), row.body());
             change(key, &mut row);
@@ -132,8 +162,17 @@ impl RowTable {
             after = packed.tombstone();
             Some(packed)
         });
+        let deadline = tree.lowest_priority();
+        if deadline != old_deadline {
+            if let Some(at) = old_deadline {
+                self.deadlines.remove(&(at, namespace));
+            }
+            if let Some(at) = deadline {
+                self.deadlines.insert((at, namespace));
+            }
+        }
         if tree.is_empty() {
-            self.trees.remove(&key.namespace());
+            self.trees.remove(&namespace);
         }
         (before, after)
     }

@@ -252,7 +252,7 @@ impl RowRef<'_> {
             value: match (self.value(), self.body) {
                 (Some(value), _) => Some(Value::Loaded(value)),
                 (None, Some(body)) => Some(Value::Stored(body, self.kind)),
-                (None, None) => self.collection().cloned().map(Value::Collection),
+                (None, None) => self.collection().map(Value::Collection),
             },
             expires: self.expires,
             is_loading: self.is_loading(),

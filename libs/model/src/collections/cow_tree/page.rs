@@ -11,10 +11,18 @@ use std::{cmp::Ordering, mem};
 pub(super) const CAPACITY: usize = 64;
 /// Room for so many items is added at a time. Doubling would leave a third of it unused.
 const GROWTH: usize = 8;
+/// A page with room for more items than this shrinks. Above [`GROWTH`], so that one key cannot grow and shrink it by turns.
+const MAX_SPARE: usize = 12;
+/// The priority of an item that has none.
+pub(crate) const NO_PRIORITY: u64 = u64::MAX;
 
 /// An item that contains its key.
 pub(crate) trait Keyed {
     fn key(&self) -> &[u8];
+
+    /// Its place in a second order, the lowest first, or [`NO_PRIORITY`]. Pages are scanned for it, so it should lie in
+    /// the item itself.
+    fn priority(&self) -> u64;
 }
 
 #[derive(Clone, Debug)]
@@ -49,6 +57,17 @@ impl<T: Keyed> Page<T> {
 
     pub(super) fn first_key(&self) -> &[u8] {
         self.items.first().map(T::key).unwrap_or_default()
+    }
+
+    /// The lowest priority of its items.
+    pub(super) fn lowest(&self) -> u64 {
+        let priorities = self.items.iter().map(T::priority);
+        priorities.min().unwrap_or(NO_PRIORITY)
+    }
+
+    #[cfg(test)]
+    pub(super) const fn capacity(&self) -> usize {
+        self.items.capacity()
     }
 
     /// The position of a key, or else where it belongs.
@@ -100,23 +119,31 @@ impl<T: Keyed> Page<T> {
         self.search(key).map_or_else(|at| at.checked_sub(1), Some)
     }
 
-    /// As [`super::CowTree::update`].
-    pub(super) fn update(&mut self, key: &[u8], change: impl FnOnce(Option<&mut T>) -> Option<T>) {
+    /// As [`super::CowTree::update`]. Returns the item's old and new priority.
+    pub(super) fn update(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(Option<&mut T>) -> Option<T>,
+    ) -> (u64, u64) {
         let found = self.search(key);
         let (Ok(at) | Err(at)) = found;
         let mut old = self.items.get_mut(at).filter(|_| found.is_ok());
-        match (change(old.as_deref_mut()), old) {
+        let before = old.as_deref().map_or(NO_PRIORITY, T::priority);
+        let new = change(old.as_deref_mut());
+        let after = new.as_ref().map_or(NO_PRIORITY, T::priority);
+        match (new, old) {
             (Some(new), Some(old)) => *old = new,
             (Some(new), None) => self.insert(at, new),
             (None, Some(_)) => drop(self.remove(at)),
             (None, None) => {}
         }
+        (before, after)
     }
 
     pub(super) fn insert(&mut self, at: usize, item: T) {
         let len = self.items.len();
         if len == self.items.capacity() {
-            self.items.reserve_exact(GROWTH);
+            self.items.reserve_exact(GROWTH - len % GROWTH);
         }
         self.heads.copy_within(at..len, at + 1);
         self.set_head(at, head(item.key(), self.prefix));
@@ -129,7 +156,19 @@ impl<T: Keyed> Page<T> {
     pub(super) fn remove(&mut self, at: usize) -> T {
         self.heads.copy_within(at + 1.., at);
         self.set_head(CAPACITY - 1, u32::MAX);
-        self.items.remove(at)
+        let item = self.items.remove(at);
+        let len = self.items.len();
+        if self.items.capacity() - len > MAX_SPARE {
+            self.shrink_to((len + 1).next_multiple_of(GROWTH));
+        }
+        item
+    }
+
+    /// Moves the items to a new vector, because allocators do not shrink a block by half or less.
+    fn shrink_to(&mut self, capacity: usize) {
+        let mut items = Vec::with_capacity(capacity);
+        items.append(&mut self.items);
+        self.items = items;
     }
 
     fn set_head(&mut self, at: usize, head: u32) {
@@ -149,10 +188,8 @@ impl<T: Keyed> Page<T> {
     pub(super) fn split(&mut self) -> Self {
         let half = self.items.len() / 2;
         let upper = self.items.split_off(half);
-        // A new vector, because allocators do not shrink a block to its half.
-        let mut lower = Vec::with_capacity(half);
-        lower.append(&mut self.items);
-        *self = Self::new(lower);
+        self.shrink_to(half);
+        *self = Self::new(mem::take(&mut self.items));
         Self::new(upper)
     }
 }

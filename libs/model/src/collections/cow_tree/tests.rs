@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Bound};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{CAPACITY, CowTree, Keyed, MIN_ITEMS, Node};
+use super::{CAPACITY, Child, CowTree, Keyed, MIN_ITEMS, NO_PRIORITY, Node};
 
 type Item = (Vec<u8>, u64);
 
@@ -13,6 +13,14 @@ const KEYS: u64 = 6_000;
 impl Keyed for Item {
     fn key(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Many items share one, and a fifth have none.
+    fn priority(&self) -> u64 {
+        match self.1 * 7_919 % 601 {
+            priority @ 0..480 => priority,
+            _ => NO_PRIORITY,
+        }
     }
 }
 
@@ -52,8 +60,49 @@ fn height(node: &Node<Item>) -> usize {
     for child in page.items() {
         assert!((MIN_ITEMS..CAPACITY).contains(&child.node.len()));
         assert_eq!(height(&child.node), below);
+        assert_eq!(child.lowest, child.node.lowest());
     }
     below + 1
+}
+
+/// The trees together, each labelled with its position.
+fn compare_priorities(all: &[Both]) {
+    let mut expected = Vec::new();
+    for (label, both) in all.iter().enumerate() {
+        let items = both.0.leaves_from(Bound::Unbounded).flatten();
+        let items = items.filter(|item| item.priority() != NO_PRIORITY);
+        let own: Vec<_> = items.map(|item| (item.priority(), label, item)).collect();
+        let first = own.iter().min();
+        assert_eq!(both.0.lowest_priority(), first.map(|it| it.0));
+        assert_eq!(both.0.first_by_priority(), first.map(|it| it.2));
+        expected.extend(own);
+    }
+    expected.sort_unstable();
+    for most in [0, 50, NO_PRIORITY] {
+        let found = CowTree::by_priority(all.iter().map(|both| &both.0).enumerate(), most);
+        let found = found.map(|(label, item)| (item.priority(), label, item));
+        assert!(found.eq(expected.iter().copied().take_while(|it| it.0 <= most)));
+    }
+}
+
+/// What mimalloc takes for a block: four sizes for each power of two, at least 16 bytes apart.
+fn block(bytes: usize) -> usize {
+    bytes.next_multiple_of((bytes.next_power_of_two() / 8).max(16))
+}
+
+/// The memory of a tree, if its items had so many bytes.
+fn memory(node: &Node<Item>, item_bytes: usize) -> usize {
+    const COUNTS: usize = 2 * size_of::<usize>();
+    let items: usize = match node {
+        Node::Leaf(page) => block(page.capacity() * item_bytes),
+        Node::Branch(page) => {
+            let children = page.items().iter();
+            let below =
+                children.map(|it| block(COUNTS + it.lower.len()) + memory(&it.node, item_bytes));
+            block(page.capacity() * size_of::<Child<Item>>()) + below.sum::<usize>()
+        }
+    };
+    block(COUNTS + size_of::<Node<Item>>()) + items
 }
 
 fn mix(number: u64) -> u64 {
@@ -84,6 +133,10 @@ fn it_and_its_clones_agree_with_a_plain_map() {
             }
             both.probe(&key(any));
             both.probe(&shapes[step as usize % shapes.len()](any));
+            assert_eq!(both.0.lowest, both.0.root.lowest());
+            if step.is_multiple_of(100) {
+                height(&both.0.root);
+            }
             if step.is_multiple_of(1_000) {
                 clones.push(both.clone());
             }
@@ -94,8 +147,34 @@ fn it_and_its_clones_agree_with_a_plain_map() {
         let trees = clones.iter().map(|it| Some(&it.0)).chain([None]).cycle();
         let lookups = trees.zip(keys.iter().map(Vec::as_slice));
         assert!(CowTree::get_all(lookups.clone()).eq(lookups.map(|(tree, key)| tree?.get(key))));
+        for pair in clones.chunks(2) {
+            compare_priorities(pair);
+        }
         for clone in clones {
             clone.compare_from(Bound::Unbounded, usize::MAX);
+        }
+    }
+}
+
+/// A row has 24 bytes in its tree, and a key in the order of eviction 32.
+#[test]
+fn pages_stay_dense_while_keys_come_and_go() {
+    const LIVE: u64 = 8_000;
+    let numbers: [fn(u64) -> u64; 2] = [|nth| nth, mix];
+    for number in numbers {
+        let (mut both, key) = (Both::default(), |nth: u64| format!("{:016x}", number(nth)));
+        for nth in 0..4 * LIVE {
+            both.set(key(nth).as_bytes(), Some(nth));
+            if let Some(oldest) = nth.checked_sub(LIVE) {
+                both.set(key(oldest).as_bytes(), None);
+            }
+            if (nth + 1).is_multiple_of(LIVE) {
+                let [row, order] = [24, 32].map(|bytes| memory(&both.0.root, bytes) / both.1.len());
+                assert!(
+                    row <= 44 && order <= 52,
+                    "{row} and {order} bytes after {nth} keys"
+                );
+            }
         }
     }
 }

@@ -71,6 +71,43 @@ fn random_edits_agree_with_a_vector_and_leave_clones_alone() {
     });
 }
 
+/// A new collection is packed until it has too many elements or bytes, and a decoded one is a tree.
+#[test]
+fn a_packed_collection_agrees_with_a_vector_and_with_a_tree() {
+    seed::check(100, &any::<u64>().no_shrink(), |seed| {
+        let random = &mut Random(seed);
+        for kind in KINDS {
+            let (mut real, mut naive) = (Collection::new(kind), Naive(kind, Vec::new()));
+            let (scale, growth) = (1 + random.below(4), [60, 95][random.below(2)]);
+            let mut tree = real.clone();
+            for _ in 0..60 {
+                let names = [(); 2].map(|()| {
+                    let nth = random.below(60);
+                    format!("{nth},").repeat(scale * (nth % 7)).into_bytes()
+                });
+                let edit = random.edit(&naive, growth, &names);
+                let count = real.apply(edit);
+                assert_eq!(count, tree.apply(edit));
+                assert_eq!(count.unwrap_or(0), naive.apply(edit));
+                compare(&real, &naive, random);
+                let encoded = encode_versioned(&real);
+                assert_eq!(encoded, encode_versioned(&tree));
+                assert_eq!(real, tree);
+                assert_eq!(real.counted_bytes(), tree.counted_bytes());
+                assert_eq!(real.scan(0, 1), tree.scan(0, 1));
+                if kind == Kind::SortedSet {
+                    let (min, max) = (bound(&names[0][..], random), bound(&names[1][..], random));
+                    assert_eq!(real.ranks_by_name(min, max), tree.ranks_by_name(min, max));
+                }
+                if !real.is_empty() {
+                    tree = decode_versioned(&encoded).unwrap();
+                }
+            }
+        }
+        Ok(())
+    });
+}
+
 #[test]
 fn members_with_one_score_are_found_by_name() {
     let names: Vec<_> = (0..3_000).map(|nth| nth.to_string().into_bytes()).collect();

@@ -204,7 +204,7 @@ fn what_a_program_needs_of_a_full_node_follows_from_its_growth_and_its_first_wri
     let overwrite = |view: &mut View| view.put(b"c", Kind::Bytes, b"new", Ttl::Never).unwrap();
     assert_eq!(need(&overwrite), Need::Reserve(0));
     let expire = |view: &mut View| view.set_ttl(b"c", Ttl::After(Millis(9))).unwrap();
-    assert_eq!(need(&expire), Need::Reserve(85));
+    assert_eq!(need(&expire), Need::Reserve(4));
     let rename = |view: &mut View| assert_eq!(view.rename(b"a", b"d"), Ok(true));
     assert_eq!(need(&rename), Need::Reserve(89));
     let delete = |view: &mut View| assert_eq!(view.delete(b"c"), Ok(true));

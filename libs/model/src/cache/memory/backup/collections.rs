@@ -7,7 +7,7 @@ use std::ops::Bound;
 use super::MAX_KEYS;
 use crate::{
     cache::{
-        collection::{Collection, Edit, Edits},
+        collection::{Edit, Edits},
         id::{CacheKey, Kind, NamespaceId, Version},
         memory::{
             Memory, Place,
@@ -109,10 +109,12 @@ impl Memory {
         self.history.reach(place.index);
         for part in parts {
             let held = self.rows.get(&part.key).and_then(|row| row.collection());
+            // Only its length is kept: the edits would have to copy a collection that is still shared.
+            let held = held.map(|collection| collection.len());
             let expires = part.expires.map(&convert);
             let is_over = held.is_none() && expires.is_some_and(|at| at <= place.at);
             // The earlier parts may have expired or been evicted meanwhile.
-            if is_over || held.map_or(0, Collection::len) != part.offset {
+            if is_over || held.unwrap_or(0) != part.offset {
                 continue;
             }
             self.update_row(&part.key, &NoBodies, |row, garbage| {

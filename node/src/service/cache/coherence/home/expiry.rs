@@ -77,11 +77,7 @@ impl ShardHome {
             return true;
         }
         let time = self.replica.time.now();
-        let aged = self.memory(|memory| {
-            let aged = memory.aged(time).take(MAX_AGED);
-            let aged = aged.map(|(key, version)| (key.clone(), version));
-            aged.collect::<Vec<_>>()
-        });
+        let aged = self.memory(|memory| memory.aged(time).take(MAX_AGED).collect::<Vec<_>>());
         let aged = aged.unwrap_or_default();
         let last = aged.get(MAX_AGED - 1).cloned();
         for (key, version) in aged {
