@@ -2,6 +2,7 @@
 //!
 //! Invariant: nothing here blocks Raft for longer than it asked for.
 
+pub mod conflict;
 pub mod kept_entries;
 pub mod network;
 pub mod snapshot_receive;

@@ -181,7 +181,7 @@ impl PeerService for PeerServer {
         request: Request<pb::GetKeptEntryRequest>,
     ) -> Result<Response<pb::GetKeptEntryResponse>, Status> {
         let replica = self.replica(request.into_inner().to)?;
-        let held = kept_entries::held(&self.context()?.storage, replica.shard).await?;
+        let held = kept_entries::held(&self.context()?.storage, &replica).await?;
         Ok(Response::new(held))
     }
 

@@ -3,9 +3,7 @@
 //!
 //! Invariant: the replica keeps its committed entries, which may be the only copy.
 
-use openraft::raft::AppendEntriesRequest;
-
-use super::types::{LogId, TypeConfig};
+use super::types::LogId;
 
 /// The last entry that the replica knows to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,24 +13,26 @@ use super::types::{LogId, TypeConfig};
 pub struct CommittedConflict(pub LogId);
 
 impl CommittedConflict {
-    /// Finds an entry of a later leader in the place of a committed one.
+    /// Finds an entry of a later leader in the place of a committed one, among ascending ids from a leader's log.
     #[must_use]
-    pub fn find(
-        committed: Option<LogId>,
-        request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Option<Self> {
+    pub fn find(committed: Option<LogId>, named: impl Iterator<Item = LogId>) -> Option<Self> {
         let committed = committed?;
-        let entries = request.entries.iter().map(|entry| entry.log_id);
-        let named = request.prev_log_id.into_iter().chain(entries);
         let mut overlap = named.take_while(|id| id.index <= committed.index);
         overlap.any(|id| id > committed).then_some(Self(committed))
+    }
+
+    /// True if the replica still has that entry, and has committed none after it since.
+    #[must_use]
+    pub fn stands(self, committed: Option<LogId>, log_end: Option<LogId>) -> bool {
+        let is_kept = log_end.is_some_and(|end| end >= self.0 && end.index >= self.0.index);
+        is_kept && committed <= Some(self.0)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::{Entry, Payload, Vote};
+    use crate::raft::types::Vote;
 
     fn id((term, index): (u64, u64)) -> LogId {
         LogId::new(Vote::new(term, 1).leader_id, index)
@@ -46,18 +46,24 @@ mod tests {
             ((2, 4), &[(3, 5)], true),
             ((3, 4), &[], true),
         ] {
-            let entry = |at: &(u64, u64)| Entry {
-                log_id: id(*at),
-                payload: Payload::Blank,
-            };
-            let request = AppendEntriesRequest {
-                vote: Vote::new_committed(3, 1),
-                prev_log_id: Some(id(before)),
-                entries: entries.iter().map(entry).collect(),
-                leader_commit: None,
-            };
-            let found = CommittedConflict::find(Some(id((2, 5))), &request);
+            let named = std::iter::once(before).chain(entries.iter().copied());
+            let found = CommittedConflict::find(Some(id((2, 5))), named.map(id));
             assert_eq!(found.is_some(), is_conflict, "{before:?} {entries:?}");
+        }
+    }
+
+    #[test]
+    fn a_conflict_stands_until_the_replica_moves_on_or_is_emptied() {
+        for (committed, log_end, stands) in [
+            (Some((2, 5)), Some((2, 6)), true),
+            // After a restart.
+            (Some((2, 4)), Some((2, 5)), true),
+            (Some((4, 6)), Some((4, 6)), false),
+            (None, None, false),
+            (Some((1, 2)), Some((3, 4)), false),
+        ] {
+            let found = CommittedConflict(id((2, 5))).stands(committed.map(id), log_end.map(id));
+            assert_eq!(found, stands, "{committed:?} {log_end:?}");
         }
     }
 }

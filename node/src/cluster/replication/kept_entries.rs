@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::snapshot_receive::machine;
+use super::{conflict, snapshot_receive::machine};
 use crate::{
     net::peer::PeerClient,
     process::blocking::spawn_blocking,
@@ -168,9 +168,13 @@ async fn put(
 /// Tells a leader what it need not send.
 ///
 /// # Errors
-/// If the replica has stopped, or the disk fails.
-pub async fn held(storage: &Storage, shard: ShardId) -> Result<pb::GetKeptEntryResponse, Status> {
-    let machine = machine(storage, shard)?;
+/// If the replica takes no snapshot, has stopped, or the disk fails.
+pub async fn held(
+    storage: &Storage,
+    replica: &Replica,
+) -> Result<pb::GetKeptEntryResponse, Status> {
+    conflict::admit_snapshot(storage, replica)?;
+    let machine = machine(storage, replica.shard)?;
     let index = machine.held().await.map_err(not_kept)?;
     Ok(pb::GetKeptEntryResponse {
         index,

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+use super::conflict;
 use crate::{
     cluster::comparison::copied,
     raft::{
@@ -137,7 +138,8 @@ pub async fn offset(
 /// Receives the chunks after a head, and has Raft install the snapshot. Returns the replica's vote.
 ///
 /// # Errors
-/// If a chunk is missing, out of order or damaged, or the disk fails. What has arrived in order is kept.
+/// If the leader contradicts committed entries, a chunk is missing, out of order or damaged, or the disk fails. What has
+/// arrived in order is kept.
 pub async fn install(
     storage: &Storage,
     replica: Arc<Replica>,
@@ -149,6 +151,13 @@ pub async fn install(
     let snapshot = if offer.is_outdated(&replica) {
         SnapshotContent::Held(Bytes::new())
     } else {
+        let named = [*meta.last_membership.log_id(), meta.last_log_id];
+        let found = conflict::find(&replica, &vote, named.into_iter().flatten());
+        if let Some(found) = found {
+            conflict::record(storage, replica.shard, found).await;
+            return Err(Status::unavailable(found.to_string()));
+        }
+        conflict::admit_snapshot(storage, &replica)?;
         let machine = machine(storage, replica.shard)?;
         let received = tokio::spawn(receive(machine, offer.id, head.offset, parts)).await;
         let incoming = received.map_err(|error| not_stored(error.into()))??;

@@ -3,18 +3,10 @@
 //! Invariant: it is answered, in words if no replica could take it.
 
 use lockstep_proto::raft::v1 as pb;
-use openraft::async_runtime::WatchReceiver as _;
 use tonic::Status;
 
 use super::PeerServer;
-use crate::{
-    process::boot_time::BootTime,
-    raft::{committed_conflict::CommittedConflict, wire},
-    telemetry::throttle::Throttle,
-};
-
-/// The leader repeats its request several times a second.
-static CONFLICTS: Throttle = Throttle::new();
+use crate::{cluster::replication::conflict, process::boot_time::BootTime, raft::wire};
 
 /// Hands a request to its replica, when the result is first polled.
 pub(super) fn append(
@@ -26,6 +18,7 @@ pub(super) fn append(
         let admitted = server.router()?.copy_check.admits(leader);
         admitted.map(|()| replica).map_err(Status::unavailable)
     });
+    let node = server.context().ok();
     async move {
         let replica = match replica {
             Ok(replica) => replica,
@@ -40,12 +33,16 @@ pub(super) fn append(
             Ok(request) => request,
             Err(missing) => return wire::unavailable(&missing.to_string()),
         };
-        let committed = replica.raft.metrics().borrow_watched().local_committed;
-        if let Some(conflict) = CommittedConflict::find(committed, &request) {
-            if CONFLICTS.happened().is_some() {
-                tracing::error!(shard = %replica.shard, "{conflict}");
+        let found = {
+            let entries = request.entries.iter().map(|entry| entry.log_id);
+            let named = request.prev_log_id.into_iter().chain(entries);
+            conflict::find(&replica, &request.vote, named)
+        };
+        if let Some(found) = found {
+            if let Some(node) = node {
+                Box::pin(conflict::record(&node.storage, replica.shard, found)).await;
             }
-            return wire::unavailable(&conflict.to_string());
+            return wire::unavailable(&found.to_string());
         }
         // Before Raft takes it, so that a vote that Raft grants afterwards reports it.
         let term = request.vote.leader_id.term;
