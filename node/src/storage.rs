@@ -24,6 +24,7 @@ mod commit;
 mod database;
 mod directory;
 mod drop_shard;
+mod history;
 pub mod identity;
 mod log;
 mod machine;
@@ -34,6 +35,7 @@ mod repair;
 mod scrub;
 mod snapshots;
 mod succession;
+mod survey;
 mod verify;
 mod volume;
 
@@ -70,6 +72,7 @@ pub use self::{
     },
     directory::version_file::VersionFileError,
     drop_shard::{DropShardError, HeldClosed},
+    history::History,
     log::{
         ends::Ends,
         log_reader::{LogReader, LogUse, MAX_READ_BYTES, NotInLog},
@@ -86,7 +89,8 @@ pub use self::{
         snapshot_store::{Incoming, SnapshotId, SnapshotUse},
         stored_snapshot::StoredSnapshot,
     },
-    succession::{Replayed, StageError, Staged, Survey, SurveyError},
+    succession::{Replayed, StageError, Staged},
+    survey::{Survey, SurveyError},
     verify::{Verified, VerifyError},
     volume::{
         budget::Budget,

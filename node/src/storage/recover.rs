@@ -2,7 +2,8 @@
 //!
 //! It works on the data directories of stopped nodes. For each shard it takes the replica whose log
 //! ends last, applies the whole log, and turns the state into the snapshot of a new Raft group with
-//! the survivors as its only members, at an index and in a term above all that it saw. The cluster
+//! the survivors as its only members, at an index and in a term above all that it saw. What is
+//! damaged in that replica comes from the other directories ([`super::History`]). The cluster
 //! gets a new id, which every message between nodes names, so the lost nodes can never take part
 //! again.
 //!

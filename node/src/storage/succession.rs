@@ -6,7 +6,7 @@
 use std::io;
 
 use bytes::Bytes;
-use lockstep_model::{Batch, DecodeError, LogIndex, Machine, ShardId};
+use lockstep_model::{DecodeError, Machine, ShardId};
 
 use super::{
     Storage,
@@ -18,36 +18,22 @@ use super::{
         meta_record,
         op::Op,
         record::Problem,
-        records::{ReadError, shard_range},
+        records::{ReadError, Records, shard_range},
     },
     log::{log_mark::LogMark, log_reader::ShardLog, vote_record},
-    machine::empty,
     snapshots::{
         snapshot_record::{SnapshotHead, encode_head, head_key},
         snapshot_store::{self, Origin, store_chunks},
     },
+    survey::SurveyError,
 };
 use crate::{
     process::blocking::spawn_blocking,
     raft::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
-    storage::migration::first_entries,
 };
 
 /// How many bytes of entries are in memory at a time.
 const PIECE_BYTES: usize = 4 << 20;
-
-/// What a replica has on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Survey {
-    /// Its vote.
-    pub vote: Option<Vote>,
-    /// The end of its log or, if that is empty, of its snapshot.
-    pub last: LogId,
-    /// Up to where the log is purged.
-    pub purged: Option<LogId>,
-    /// What its snapshot covers.
-    pub snapshot: Option<LogId>,
-}
 
 /// A replica's state with all of its log applied, entries included that it does not know to be
 /// committed: they may have been acknowledged.
@@ -60,20 +46,6 @@ pub struct Replayed<M = Machine> {
     /// The last memberships of its group that it has, in their order, at most two. Only the last can be
     /// uncommitted (dissertation, section 4.1), so one of them is that by which entries are committed.
     pub memberships: Vec<StoredMembership>,
-}
-
-/// A replica could not be read.
-#[derive(Debug, thiserror::Error)]
-pub enum SurveyError {
-    /// It is open.
-    #[error(transparent)]
-    Open(#[from] AlreadyOpen),
-    /// A record cannot be trusted.
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    /// There is no such replica.
-    #[error("shard {0} has no replica here")]
-    Absent(ShardId),
 }
 
 /// A replica that is to take a shard's place.
@@ -107,97 +79,29 @@ pub enum StageError {
 }
 
 impl Storage {
-    /// What a shard's replica has; none if there is nothing of it. Blocks.
+    /// Applies a shard's whole log to the state that `start` makes of its snapshot, if it has one. Blocks.
     ///
     /// # Errors
-    /// If it is open, or a record of its ends cannot be trusted.
-    pub fn survey(&self, shard: ShardId) -> Result<Option<Survey>, SurveyError> {
-        let _log = self.shared.claims.take(shard, Part::Log)?;
-        let records = &self.shared.records;
-        let (log, _) = ShardLog::recover(records.clone(), shard)?;
-        let head = snapshot_store::current_head(records, shard)?;
-        let snapshot = head.and_then(|head| head.meta.last_log_id);
-        let state = log.tail.lock().state();
-        let vote = *log.vote.lock();
-        Ok(state.last_log_id.max(snapshot).map(|last| Survey {
-            vote,
-            last,
-            purged: state.last_purged_log_id,
-            snapshot,
-        }))
-    }
-
-    /// Reads a shard's snapshot and applies its whole log to it. Blocks.
-    ///
-    /// # Errors
-    /// If it is open, there is no such replica, or a record cannot be trusted.
-    pub fn replay(&self, shard: ShardId) -> Result<Replayed, SurveyError> {
-        let start = |snapshot: Option<&[u8]>| snapshot.map_or(Ok(empty(shard)), Machine::restore);
-        self.replay_with(shard, start, apply)
-    }
-
-    /// As [`Self::replay`], for a state that `start` makes of the snapshot, if there is one, and `apply` changes.
-    ///
-    /// # Errors
-    /// As [`Self::replay`]; what either function refuses counts as a damaged record.
+    /// If it is open, there is no such replica, or a record cannot be trusted. What either function refuses counts as a
+    /// damaged record.
     pub fn replay_with<M>(
         &self,
         shard: ShardId,
         start: impl FnOnce(Option<&[u8]>) -> Result<M, DecodeError>,
-        mut apply: impl FnMut(&mut M, &Entry) -> Result<(), String>,
+        apply: impl FnMut(&mut M, &Entry) -> Result<(), String>,
     ) -> Result<Replayed<M>, SurveyError> {
         let _log = self.shared.claims.take(shard, Part::Log)?;
         let _machine = self.shared.claims.take(shard, Part::Machine)?;
         let records = &self.shared.records;
-        let (head, snapshot) = snapshot_store::load(records, shard)?.unzip();
-        let mut machine = start(snapshot.as_deref()).map_err(|error| {
-            let generation = head.as_ref().map_or(0, |head| head.generation.0);
-            let record = RecordId::Snapshot { shard, generation };
-            records.corrupt(record, Problem::Content(error.to_string()))
-        })?;
-        drop(snapshot);
-        let mut last = None;
-        let mut memberships = Vec::new();
-        if let Some(head) = head {
-            last = head.meta.last_log_id;
-            memberships.push(head.meta.last_membership);
-        }
         let (log, _) = ShardLog::recover(records.clone(), shard)?;
-        let mut next = last.map_or(0, |last| last.index.saturating_add(1));
-        let missing = |index| {
-            let record = RecordId::LogEntry { shard, index };
-            records.corrupt(record, Problem::Missing)
-        };
         let purged = log.tail.lock().state().last_purged_log_id;
-        if purged.is_some_and(|purged| purged.index >= next) {
-            return Err(missing(next).into());
-        }
-        loop {
-            let entries = log.read_blocking(next, u64::MAX, PIECE_BYTES)?;
-            if entries.is_empty() {
-                break;
+        let read = |index: u64| {
+            if purged.is_some_and(|purged| purged.index >= index) {
+                return Err(records.corrupt(RecordId::LogEntry { shard, index }, Problem::Missing));
             }
-            for entry in entries {
-                if entry.log_id.index != next {
-                    return Err(missing(next).into());
-                }
-                next += 1;
-                last = Some(entry.log_id);
-                apply(&mut machine, &entry).map_err(|what| {
-                    let index = next - 1;
-                    records.corrupt(RecordId::LogEntry { shard, index }, Problem::Content(what))
-                })?;
-                if let Payload::Membership(members) = entry.payload {
-                    memberships.drain(..memberships.len().saturating_sub(1));
-                    memberships.push(StoredMembership::new(Some(entry.log_id), members));
-                }
-            }
-        }
-        Ok(Replayed {
-            machine,
-            last: last.ok_or(SurveyError::Absent(shard))?,
-            memberships,
-        })
+            log.read_blocking(index, u64::MAX, PIECE_BYTES)
+        };
+        replay(records, shard, start, apply, read)
     }
 
     /// Writes a replica that is to take the place of a shard's, beside it.
@@ -295,14 +199,51 @@ impl<M> Replayed<M> {
     }
 }
 
-fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), String> {
-    if let Some(migrated) = first_entries::state_in(&entry.payload) {
-        *machine = migrated.map_err(|error| error.to_string())?;
-    } else if let Payload::Normal(content) = &entry.payload {
-        let bytes = content.batch().map_err(|error| error.to_string())?;
-        let batch = Batch::decode(bytes).map_err(|error| error.to_string())?;
-        // Whoever waits for an effect is gone.
-        let _ = machine.apply(LogIndex(entry.log_id.index), batch);
+/// Applies entries to the snapshot in `records`. `read` gives some from an index on, and none after the last.
+pub(super) fn replay<M>(
+    records: &Records,
+    shard: ShardId,
+    start: impl FnOnce(Option<&[u8]>) -> Result<M, DecodeError>,
+    mut apply: impl FnMut(&mut M, &Entry) -> Result<(), String>,
+    read: impl Fn(u64) -> Result<Vec<Entry>, ReadError>,
+) -> Result<Replayed<M>, SurveyError> {
+    let (head, snapshot) = snapshot_store::load(records, shard)?.unzip();
+    let mut machine = start(snapshot.as_deref()).map_err(|error| {
+        let generation = head.as_ref().map_or(0, |head| head.generation.0);
+        let record = RecordId::Snapshot { shard, generation };
+        records.corrupt(record, Problem::Content(error.to_string()))
+    })?;
+    drop(snapshot);
+    let mut last = None;
+    let mut memberships = Vec::new();
+    if let Some(head) = head {
+        last = head.meta.last_log_id;
+        memberships.push(head.meta.last_membership);
     }
-    Ok(())
+    let mut next = last.map_or(0, |last| last.index.saturating_add(1));
+    loop {
+        let entries = read(next)?;
+        if entries.is_empty() {
+            break;
+        }
+        for entry in entries {
+            let record = RecordId::LogEntry { shard, index: next };
+            if entry.log_id.index != next {
+                return Err(records.corrupt(record, Problem::Missing).into());
+            }
+            next += 1;
+            last = Some(entry.log_id);
+            apply(&mut machine, &entry)
+                .map_err(|what| records.corrupt(record, Problem::Content(what)))?;
+            if let Payload::Membership(members) = entry.payload {
+                memberships.drain(..memberships.len().saturating_sub(1));
+                memberships.push(StoredMembership::new(Some(entry.log_id), members));
+            }
+        }
+    }
+    Ok(Replayed {
+        machine,
+        last: last.ok_or(SurveyError::Absent(shard))?,
+        memberships,
+    })
 }

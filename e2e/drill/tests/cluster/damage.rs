@@ -1,6 +1,6 @@
 //! Damage on a node's disk costs clients nothing, and reading a value costs about its size.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
@@ -12,7 +12,7 @@ use lockstep_harness::{
 use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::timeout;
 
-use crate::clients::connect_to;
+use crate::clients::{connect_node, connect_to};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const SOON: Duration = Duration::from_secs(40);
@@ -54,6 +54,13 @@ async fn publish(cluster: &Cluster) -> anyhow::Result<Client> {
     Ok(client)
 }
 
+async fn fill(client: &Client, writes: u32) -> anyhow::Result<()> {
+    for _ in 0..writes {
+        client.cache(NAME).put("filler", "x").await?;
+    }
+    Ok(())
+}
+
 /// Writes until no node has in its log, or in memory, what was written before.
 async fn purge(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     let index =
@@ -62,9 +69,7 @@ async fn purge(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     let last = index(leader, "lockstep_raft_last_index").await?;
     for at in 0..cluster.size() {
         while index(at, "lockstep_raft_purged_index").await? < last {
-            for _ in 0..10 {
-                client.cache(NAME).put("filler", "x").await?;
-            }
+            fill(client, 10).await?;
         }
     }
     Ok(())
@@ -254,6 +259,107 @@ async fn the_only_replica_is_healthy_and_restarts_once_what_it_lost_is_deleted()
         cluster.terminate(0).await?;
         cluster.restart(0).await?;
         ensure!(client.cache(NAME).get("key").await?.is_some());
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flipped_bit_in_each_stopped_nodes_log_is_recovered_from() -> anyhow::Result<()> {
+    const SMALL: u64 = 100;
+    let options = ClusterOptions::new("all-damaged").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = connect_to(cluster.endpoints()).await?;
+        let settings = QueueSettings {
+            partitions: 1,
+            ..QueueSettings::default()
+        };
+        client.queues().create(NAME, &settings).await?;
+        let producer = client.queues().producer(NAME);
+        // One at a time, so that the entries are small enough to go into a table.
+        for nth in 0..SMALL {
+            producer.send(content(nth, 500)).await?.await?;
+        }
+        drop((producer, client));
+        cluster.wait_converged().await?;
+        cluster.terminate_all().await?;
+        for (at, nth) in [(0, 20), (1, 50), (2, 80)] {
+            cluster.flip_bit_in(at, &content(nth, 32))?;
+        }
+        cluster.spawn_all()?;
+        for at in 0..cluster.size() {
+            logged(cluster, at, "with all their directories, damaged ones too").await?;
+        }
+        cluster.terminate_all().await?;
+        ensure!(cluster.recover(&[0]).await.is_err());
+
+        let said = cluster.recover(&[0, 1, 2]).await?;
+        ensure!(said.matches("partly damaged").count() == 3, "{said}");
+        ensure!(!said.contains("may lack"), "{said}");
+        let closed = |cluster: &Cluster| -> anyhow::Result<usize> {
+            (0..3).map(|at| cluster.said(at, "stays closed")).sum()
+        };
+        let before = closed(cluster)?;
+        cluster.spawn_all()?;
+        cluster.wait_all_ready().await?;
+        let client = connect_to(cluster.endpoints()).await?;
+        let mut consumer = client.queues().consumer(NAME, 100);
+        let mut held = Vec::new();
+        for nth in 0..SMALL {
+            let delivery = timeout(SOON, consumer.next()).await;
+            let delivery = delivery.with_context(|| format!("only {nth} messages came"))??;
+            let sent = content(delivery.sequence - 1, 500);
+            ensure!(delivery.message.data == sent, "a message has changed");
+            held.push(delivery);
+        }
+        let sequences: BTreeSet<u64> = held.iter().map(|delivery| delivery.sequence).collect();
+        ensure!(sequences.into_iter().eq(1..=SMALL));
+        ensure!(closed(cluster)? == before, "a replica does not open");
+        Ok(())
+    })
+    .await
+}
+
+/// Node 1 is put back on an older image of its disk, and elects a leader with node 2, which was down.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_snapshot_replaces_committed_entries_that_its_leader_lacks() -> anyhow::Result<()> {
+    with_cluster(options("old-image"), LIMIT, async |cluster| {
+        let client = connect_to(cluster.endpoints()).await?;
+        let settings = NamespaceSettings::default();
+        client.namespaces().create(NAME, &settings).await?;
+        cluster.make_leader(1, 0).await?;
+        client.cache(NAME).put("key", "old").await?;
+        cluster.wait_converged().await?;
+        cluster.terminate(2).await?;
+        cluster.take_image(1)?;
+        // The commit mark on disk lags behind the last entries.
+        for _ in 0..5 {
+            client.cache(NAME).put("key", "confirmed").await?;
+        }
+        cluster.kill(0).await?;
+        cluster.kill(1).await?;
+        cluster.restore_image(1)?;
+        cluster.spawn(1)?;
+        cluster.restart(2).await?;
+        let others = connect_to(cluster.endpoints().into_iter().skip(1)).await?;
+        fill(&others, 1).await?;
+        cluster.spawn(0)?;
+        logged(cluster, 0, "to give them up, replace this node shard=1").await?;
+
+        // The refusal outlasts a restart, and the purge of the leader's log.
+        cluster.kill(0).await?;
+        fill(&others, 60).await?;
+        cluster.spawn(0)?;
+        while cluster.said(0, "refusing a snapshot")? == 0 {
+            fill(&others, 10).await?;
+        }
+
+        cluster.kill_all().await?;
+        cluster.recover(&[0]).await?;
+        cluster.restart(0).await?;
+        let client = connect_node(cluster, 0).await?;
+        let found = client.cache(NAME).get("key").await?;
+        ensure!(found.is_some_and(|found| found.value == "confirmed"));
         Ok(())
     })
     .await

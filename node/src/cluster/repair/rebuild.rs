@@ -49,7 +49,8 @@ pub async fn rebuild(router: &Router, storage: &Storage, shard: ShardId) -> Resu
     }
     Err(Status::unavailable(
         "the replica is kept as it is until the shard has a healthy leader and a majority without it. If it never \
-         will, recover the cluster from a good node, or restore a backup",
+         will, stop all nodes and run `lockstepctl recover` with all their directories, damaged ones too: it takes each \
+         entry from a good copy",
     ))
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::join_all;
-use lockstep_model::{LogIndex, ShardId, body::BodyRef};
+use lockstep_model::{ShardId, body::BodyRef};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -40,9 +40,6 @@ use crate::{
         log::{log_entry, log_reader::ShardLog, tail::Found},
     },
 };
-
-/// How many bytes of entries are in memory while they are copied.
-const PIECE_BYTES: usize = 8 << 20;
 
 /// Reads of a shard from the disk at once. Each may be of a whole entry, which may have a mebibyte.
 const READS_AT_ONCE: usize = 8;
@@ -359,38 +356,6 @@ impl Storage {
             adopted
         };
         Ok(spawn_blocking(write).await.map_err(io::Error::other)??)
-    }
-
-    /// Keeps those entries of another node's directory that a shard's state refers to. Both nodes are stopped.
-    ///
-    /// # Errors
-    /// If one of them is missing or damaged, or the disk fails.
-    pub async fn copy_entries(
-        &self,
-        from: &Self,
-        shard: ShardId,
-        entries: &[LogIndex],
-    ) -> Result<(), io::Error> {
-        let mut piece = Vec::new();
-        let mut bytes = 0;
-        for LogIndex(index) in entries.iter().copied() {
-            let records = from.shared.records.clone();
-            let read = move || {
-                let missing = || {
-                    let record = RecordId::LogEntry { shard, index };
-                    records.corrupt(record, Problem::Missing)
-                };
-                stored_entry(&records, shard, index)?.ok_or_else(missing)
-            };
-            let entry = spawn_blocking(read).await.map_err(io::Error::other)??;
-            bytes += log_entry::size_in_memory(&entry);
-            piece.push(entry);
-            if bytes >= PIECE_BYTES {
-                self.keep_entries(shard, std::mem::take(&mut piece)).await?;
-                bytes = 0;
-            }
-        }
-        self.keep_entries(shard, piece).await
     }
 }
 

@@ -171,8 +171,9 @@ impl RecordId {
             | Self::SnapshotChunk { .. }
             | Self::Snapshot { .. }
             | Self::State { .. } => {
-                "The node repairs this from its peers, while its other replicas go on. If no peer has a good copy, \
-                 restore a backup"
+                "The node repairs this from its peers, while its other replicas go on. If most replicas of the \
+                 shard stay closed, stop all nodes and run `lockstepctl recover` with all their directories. If no \
+                 node has a good copy, restore a backup"
             }
             Self::Table { .. } | Self::Journal => {
                 "The node replaces the file by itself. If it does not, have it removed from the cluster, empty its \

@@ -14,7 +14,7 @@ use lockstep_model::ShardId;
 
 use super::mark::Mark;
 use crate::storage::{
-    ReadError, Storage, Survey, SurveyError,
+    CorruptRecord, History, ReadError, Storage, Survey, SurveyError,
     identity::{Founding, Identity},
     migration::{self, Staged},
 };
@@ -29,10 +29,12 @@ pub struct Directory {
     pub identity: Identity,
     /// Whether it was recovered before.
     pub mark: Option<Mark>,
-    /// Its replicas that can be read, as far as is known.
+    /// Its replicas that can be read, as far as is known, if need be with the help of other directories.
     pub replicas: BTreeMap<ShardId, Survey>,
     /// Those that cannot, and why. They count as absent.
     pub damaged: BTreeMap<ShardId, String>,
+    /// Those of them that can still give single entries to others.
+    pub partial: BTreeMap<ShardId, Survey>,
     /// If it is of release 7544b96: the migrated copy that `storage` has open, and so is dropped before.
     pub migrated: Option<Staged>,
 }
@@ -83,7 +85,7 @@ impl Directory {
         damaged.extend(migrated.iter().flat_map(|staged| staged.damaged.clone()));
         for shard in (0..=identity.plan.settings.shards).map(ShardId) {
             if !identity.holds(shard) {
-                if storage.has_replica(shard)? {
+                if storage.has_replica(shard) == Ok(true) {
                     damaged.insert(shard, moved_away(&identity));
                 }
                 continue;
@@ -105,14 +107,41 @@ impl Directory {
             mark,
             replicas,
             damaged,
+            partial: BTreeMap::new(),
             migrated,
         })
     }
 
     /// Treats a replica as absent, because it cannot be read.
     pub fn set_damaged(&mut self, shard: ShardId, error: &SurveyError) {
-        self.replicas.remove(&shard);
+        self.partial.extend(self.replicas.remove_entry(&shard));
         self.damaged.insert(shard, problem(error));
+    }
+
+    /// What is wrong with a replica, if anything is.
+    #[must_use]
+    pub fn problem_of(&self, shard: ShardId) -> Option<String> {
+        let met = || self.replicas.get(&shard)?.damage.as_ref().map(describe);
+        self.damaged.get(&shard).cloned().or_else(met)
+    }
+
+    /// The history of a replica, which the other directories complete.
+    ///
+    /// # Errors
+    /// If there is no such replica.
+    pub fn history(&self, shard: ShardId, all: &[Self]) -> anyhow::Result<History> {
+        let survey = self.replicas.get(&shard);
+        let survey = survey.context("a plan for other directories")?;
+        // An interrupted recovery leaves directories of two clusters.
+        let is_peer = |one: &&Self| {
+            one.identity.cluster == self.identity.cluster && one.identity.node != self.identity.node
+        };
+        let others = all.iter().filter(is_peer).filter_map(|one| {
+            let survey = one.replicas.get(&shard).or(one.partial.get(&shard))?;
+            Some((&one.storage, survey))
+        });
+        let others: Vec<_> = others.collect();
+        Ok(History::new(shard, &self.storage, survey, &others))
     }
 }
 
@@ -123,12 +152,14 @@ fn moved_away(identity: &Identity) -> String {
     )
 }
 
-/// The problem, without the advice for a running node.
+/// The damage, without the advice for a running node.
+pub(super) fn describe(corrupt: &CorruptRecord) -> String {
+    format!("{}: {}", corrupt.record, corrupt.problem)
+}
+
 fn problem(error: &SurveyError) -> String {
     match error {
-        SurveyError::Read(ReadError::Corrupt(corrupt)) => {
-            format!("{}: {}", corrupt.record, corrupt.problem)
-        }
+        SurveyError::Read(ReadError::Corrupt(corrupt)) => describe(corrupt),
         SurveyError::Read(ReadError::Engine(_)) | SurveyError::Open(_) | SurveyError::Absent(_) => {
             error.to_string()
         }

@@ -248,7 +248,7 @@ fn source(
     }))
 }
 
-/// A shard's most recent replica, and the nodes of all its replicas, most recent first.
+/// A shard's most recent replica, and the nodes that can take a new one, most recent first.
 fn furthest(
     directories: &[Directory],
     among: &BTreeSet<usize>,
@@ -266,10 +266,15 @@ fn furthest(
         vote.max(replica.last.leader_id.term)
     });
     let term = terms.max().unwrap_or_default().saturating_add(1);
-    let Some(&(directory, ..)) = found.first() else {
+    // A new snapshot cannot be written beside one that is damaged.
+    let usable = found
+        .iter()
+        .filter(|(_, _, replica)| !replica.is_snapshot_damaged);
+    let nodes: Vec<NodeId> = usable.map(|(_, one, _)| one.identity.node).collect();
+    let Some(&(directory, ..)) = found.first().filter(|_| !nodes.is_empty()) else {
         let problems = directories
             .iter()
-            .filter_map(|one| one.damaged.get(&shard))
+            .filter_map(|one| one.problem_of(shard))
             .map(|problem| format!("; {problem}"));
         bail!(
             "shard {shard} is in none of the directories, or cannot be read: it is lost{}",
@@ -280,6 +285,5 @@ fn furthest(
         directory,
         take: Take::Succeed { term },
     };
-    let nodes = found.iter().map(|(_, one, _)| one.identity.node);
-    Ok((source, nodes.collect()))
+    Ok((source, nodes))
 }

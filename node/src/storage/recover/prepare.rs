@@ -2,12 +2,15 @@
 //!
 //! Invariant: it is written beside the present data, where no node sees it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use anyhow::Context as _;
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterVersion, LogIndex, Machine, Millis, NodeId, ShardId, meta::ClusterView,
+    ClusterVersion, Machine, Millis, NodeId, ShardId, live_bodies::LiveBodies, meta::ClusterView,
 };
 
 use super::{
@@ -17,7 +20,7 @@ use super::{
 };
 use crate::{
     raft::types::{LeaderId, LogId, Membership, PeerAddress, StoredMembership, Vote},
-    storage::Staged,
+    storage::{History, Replayed, Staged},
 };
 
 /// What will be placed in one directory.
@@ -41,9 +44,9 @@ pub(super) struct Prepared {
 struct Made {
     state: Bytes,
     last: LogId,
-    /// The log entries whose bodies it needs, and which directory has them.
-    bodies: Vec<LogIndex>,
-    source: usize,
+    /// The bodies that it needs, and where they are.
+    bodies: Arc<LiveBodies>,
+    history: History,
 }
 
 /// Writes everything that will be placed, beside the present data.
@@ -55,13 +58,21 @@ pub(super) async fn prepare(directories: &[Directory], plan: &Plan) -> anyhow::R
         .filter(|(at, _)| plan.open.contains(at))
         .collect();
     let mut ready: BTreeMap<usize, Ready> = open.keys().map(|at| (*at, Ready::default())).collect();
+    for one in open.values() {
+        one.storage.stop_compacting_damage().await?;
+    }
     let mut longest = Millis(0);
     // The meta shard comes first: the others' members need its nodes' addresses.
     let mut view = plan.decided.clone();
     for (shard, planned) in &plan.shards {
         let mut made = None;
         if let Some(source) = planned.source {
-            let (machine, last, ttl) = make(directories, *shard, source, plan, &nodes).await?;
+            let from = directories.get(source.directory).context("a source")?;
+            let history = from.history(*shard, directories)?;
+            let replayed = replay(history.clone()).await?;
+            let replayed =
+                replayed.with_context(|| format!("shard {shard} in {}", from.path.display()))?;
+            let (machine, last, ttl) = make(directories, replayed, source, plan, &nodes)?;
             longest = longest.max(ttl);
             if let Machine::Meta(meta) = &machine {
                 view = meta.cluster();
@@ -70,8 +81,8 @@ pub(super) async fn prepare(directories: &[Directory], plan: &Plan) -> anyhow::R
             made = Some(Made {
                 state,
                 last,
-                bodies: machine.entries_with_bodies(),
-                source: source.directory,
+                bodies: Arc::new(machine.live_bodies()),
+                history,
             });
         }
         let view = view.as_ref().context("the meta shard has no tables")?;
@@ -79,10 +90,7 @@ pub(super) async fn prepare(directories: &[Directory], plan: &Plan) -> anyhow::R
             let ready = ready.entry(*at).or_default();
             if planned.voters.contains(&one.identity.node) {
                 let made = made.as_ref().context("a voter without a source")?;
-                let from = directories.get(made.source).context("a source")?;
-                let copied = one
-                    .storage
-                    .copy_entries(&from.storage, *shard, &made.bodies);
+                let copied = made.history.copy_bodies(&made.bodies, &one.storage);
                 copied.await.context("the bodies of messages")?;
                 let staged = stage(one, *shard, made, planned, view).await;
                 ready.staged.push(
@@ -102,9 +110,9 @@ pub(super) async fn prepare(directories: &[Directory], plan: &Plan) -> anyhow::R
 }
 
 /// The initial state of a shard's new group, and the longest TTL of the sessions that it ends.
-async fn make(
+fn make(
     directories: &[Directory],
-    shard: ShardId,
+    replayed: Replayed,
     source: Source,
     plan: &Plan,
     nodes: &BTreeSet<NodeId>,
@@ -112,9 +120,6 @@ async fn make(
     let directory = directories
         .get(source.directory)
         .context("a plan for other directories")?;
-    let replayed = replay(directory, shard).await?;
-    let replayed =
-        replayed.with_context(|| format!("shard {shard} in {}", directory.path.display()))?;
     let ttl = match &replayed.machine {
         Machine::Meta(_) => Millis(0),
         Machine::Data(shard) => shard.longest_ttl().unwrap_or(Millis(0)),

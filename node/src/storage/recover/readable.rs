@@ -2,7 +2,8 @@
 //! out.
 //!
 //! Invariant: nothing changes, and every replica in the plan has been read completely. One that
-//! cannot be read counts as absent, and the next best is taken if there is one.
+//! cannot be read, even with the other directories' copies, counts as absent, and the next best is
+//! taken if there is one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::{
     raft::types::StoredMembership,
-    storage::{Replayed, SurveyError},
+    storage::{History, Replayed, SurveyError},
 };
 
 /// What the chosen replicas say about the old cluster.
@@ -48,10 +49,11 @@ pub(super) async fn plan(
             if !read.insert((source.directory, *shard)) {
                 continue;
             }
-            let Some(directory) = directories.get_mut(source.directory) else {
+            let Some(directory) = directories.get(source.directory) else {
                 continue;
             };
-            match replay(directory, *shard).await? {
+            let history = directory.history(*shard, directories)?;
+            match replay(history).await? {
                 Ok(replayed) => {
                     found.memberships.insert(*shard, replayed.memberships);
                     if plan.decided.is_none()
@@ -61,7 +63,9 @@ pub(super) async fn plan(
                     }
                 }
                 Err(error) => {
-                    directory.set_damaged(*shard, &error);
+                    if let Some(directory) = directories.get_mut(source.directory) {
+                        directory.set_damaged(*shard, &error);
+                    }
                     continue 'plan;
                 }
             }
@@ -74,10 +78,6 @@ pub(super) async fn plan(
 ///
 /// # Errors
 /// If the runtime is shutting down.
-pub(super) async fn replay(
-    directory: &Directory,
-    shard: ShardId,
-) -> anyhow::Result<Result<Replayed, SurveyError>> {
-    let storage = directory.storage.clone();
-    Ok(spawn_blocking(move || storage.replay(shard)).await?)
+pub(super) async fn replay(history: History) -> anyhow::Result<Result<Replayed, SurveyError>> {
+    Ok(spawn_blocking(move || history.replay()).await?)
 }

@@ -11,7 +11,7 @@ use lockstep_model::{NodeId, ShardId, Timestamp, meta::NodeRecord};
 use serde::Serialize;
 
 use super::{
-    directory::Directory,
+    directory::{Directory, describe},
     plan::{Plan, Take},
     readable::Found,
 };
@@ -67,6 +67,9 @@ struct ShownReplica {
     snapshot_index: Option<u64>,
     /// True for the one that is taken.
     taken: bool,
+    /// The first damage in it. What is damaged is read from other directories.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    damage: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -102,7 +105,7 @@ impl Shown {
             });
             let have = directories
                 .iter()
-                .filter(|one| one.replicas.contains_key(shard));
+                .filter(|one| one.replicas.get(shard).is_some_and(|it| !it.is_end_damaged));
             let here = have.map(|one| one.identity.node.0).collect();
             ShownShard {
                 shard: shard.0,
@@ -201,6 +204,7 @@ impl ShownDirectory {
             purged_index: index(replica.purged),
             snapshot_index: index(replica.snapshot),
             taken: taken(shard),
+            damage: replica.damage.as_ref().map(describe),
         });
         let damaged = one.damaged.iter().map(|(shard, problem)| ShownDamage {
             shard: shard.0,
@@ -238,6 +242,9 @@ impl ShownDirectory {
                 dash(replica.snapshot_index),
                 if replica.taken { "  taken" } else { "" }
             )?;
+            if let Some(damage) = &replica.damage {
+                writeln!(out, "         partly damaged: {damage}")?;
+            }
         }
         for one in &self.damaged {
             writeln!(out, "  {:>5}  damaged: {}", one.shard, one.problem)?;

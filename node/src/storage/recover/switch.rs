@@ -83,6 +83,8 @@ impl Switch<'_> {
         for one in self.directories {
             let open = |mark: &Mark| mark.stage == Stage::Done && mark.new == self.plan.new;
             if !one.mark.as_ref().is_some_and(open) {
+                let dropped = one.storage.drop_damaged_logs().await;
+                dropped.with_context(|| format!("{}: {UNFINISHED}", one.path.display()))?;
                 self.put_mark(one, Stage::Done).await?;
             }
         }

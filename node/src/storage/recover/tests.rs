@@ -5,6 +5,8 @@
     reason = "a test that is out of bounds fails"
 )]
 
+mod damage;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use lockstep_model::{
@@ -25,7 +27,7 @@ use super::{
 use crate::{
     raft::types::{BatchBytes, Entry, LeaderId, LogId, Membership, Payload, PeerAddress, Vote},
     storage::{
-        Storage, Survey,
+        History, Storage, Survey,
         identity::{Founding, Identity, founding_command},
     },
 };
@@ -217,7 +219,7 @@ async fn look(dir: &TempDir) -> (Identity, Option<Mark>, Survey, Machine) {
     let identity = Identity::load(&storage).unwrap().unwrap();
     let mark = Mark::load(&storage).unwrap();
     let survey = storage.survey(DATA).unwrap().unwrap();
-    let replayed = storage.replay(DATA).unwrap();
+    let replayed = History::new(DATA, &storage, &survey, &[]).replay().unwrap();
     storage.shutdown().await.unwrap();
     (identity, mark, survey, replayed.machine)
 }

@@ -13,6 +13,7 @@ use crate::{
         database::{
             corrupt::RecordId,
             engine::{EngineError, Table},
+            family::Family,
             records::{ReadError, Records},
         },
     },
@@ -58,15 +59,10 @@ impl Storage {
         replicas: LocalReplicas,
         thorough: bool,
     ) -> Result<(), TableError> {
-        // Any write makes the writer reopen a database that has stopped.
-        self.shared
-            .writer
-            .write(Vec::new(), Durability::Synced)
-            .await?;
+        self.stop_compacting_damage().await?;
         let storage = self.clone();
         let replace = spawn_blocking(move || {
             let records = &storage.shared.records;
-            pause_compactions(records)?;
             let mut outcome = Ok(());
             for name in damaged_tables(records) {
                 outcome = storage
@@ -83,6 +79,37 @@ impl Storage {
             outcome
         });
         replace.await.map_err(|_| TableError::Stopping)?
+    }
+
+    /// Keeps compactions away from the damaged tables that are on the list, so that RocksDB takes writes.
+    ///
+    /// # Errors
+    /// If the database fails.
+    pub async fn stop_compacting_damage(&self) -> Result<(), TableError> {
+        // Any write makes the writer reopen a database that has stopped.
+        let writer = &self.shared.writer;
+        writer.write(Vec::new(), Durability::Synced).await?;
+        let records = self.shared.records.clone();
+        let paused = spawn_blocking(move || pause_compactions(&records)).await;
+        Ok(paused.map_err(|_| TableError::Stopping)??)
+    }
+
+    /// Deletes all tables of the logs if one of them is damaged. Call this only when no shard has any entry in its log, as
+    /// after a recovery: a damaged block would still keep the replicas from opening.
+    ///
+    /// # Errors
+    /// If the database fails.
+    pub async fn drop_damaged_logs(&self) -> Result<(), TableError> {
+        self.stop_compacting_damage().await?;
+        let records = self.shared.records.clone();
+        let dropped = spawn_blocking(move || -> Result<(), TableError> {
+            if damaged_families(&records)?.contains(&Family::Log) {
+                let logs = Table::whole(Family::Log);
+                records.engine.rewrite(&logs, |_| Ok(()))?;
+            }
+            Ok(())
+        });
+        dropped.await.map_err(|_| TableError::Stopping)?
     }
 
     fn replace_table(
@@ -132,11 +159,16 @@ fn damaged_tables(records: &Records) -> Vec<String> {
     names
 }
 
-/// Of the families that have a damaged table, and of no other.
-fn pause_compactions(records: &Records) -> Result<(), EngineError> {
+fn damaged_families(records: &Records) -> Result<BTreeSet<Family>, EngineError> {
     let mut families = BTreeSet::new();
     for name in damaged_tables(records) {
         families.extend(records.engine.table(&name)?.map(|table| table.family));
     }
+    Ok(families)
+}
+
+/// Of the families that have a damaged table, and of no other.
+fn pause_compactions(records: &Records) -> Result<(), EngineError> {
+    let families = damaged_families(records)?;
     records.engine.pause_compactions(&families)
 }
