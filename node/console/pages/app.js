@@ -8,6 +8,7 @@ import { Changes } from './changes.js';
 import { Cluster } from './cluster.js';
 import { Problem, Sign, inAWord } from './elements.js';
 import { health, nameOf } from './health.js';
+import { Jobs } from './jobs.js';
 import { useKeys } from './keys.js';
 import { useLive } from './live.js';
 import { Locks } from './locks.js';
@@ -23,6 +24,7 @@ const PAGES = [
   ['overview', 'Overview'],
   ['locks', 'Locks'],
   ['sessions', 'Sessions'],
+  ['jobs', 'Jobs'],
   ['queues', 'Queues'],
   ['topics', 'Topics'],
   ['cache', 'Cache'],
@@ -94,6 +96,7 @@ function App() {
     overview: () => (status ? html`<${Overview} status=${status} findings=${findings} since=${since} changes=${happened} />` : home),
     locks: () => html`<${Locks} at=${at} />`,
     sessions: () => html`<${Sessions} at=${at} />`,
+    jobs: () => html`<${Jobs} at=${at} />`,
     queues: () => html`<${Queues} at=${at} />`,
     topics: () => html`<${Topics} at=${at} />`,
     cache: () => html`<${CachePage} at=${at} />`,

@@ -33,6 +33,7 @@ test('every page shows what lockstepctl made', { skip }, async () => {
   await ctl('queue', 'publish', 'mails', '--file', CTL_INPUT);
   await ctl('cache', 'ns', 'create', 'flags');
   await ctl('cache', 'put', 'flags', 'dark-mode', 'on');
+  await ctl('job', 'run', 'report', '--every', '1d', '--once', '--', 'true');
   const holding = ctl('lock', 'run', 'orders/42', '--', 'sleep', '600');
   const { page, wrong } = await open(browser, url);
   try {
@@ -44,6 +45,8 @@ test('every page shows what lockstepctl made', { skip }, async () => {
       ['queues', 'mails'],
       ['queues?queue=mails', 'No consumers'],
       ['sessions', 'lockstepctl/'],
+      ['jobs', 'report'],
+      ['jobs', '1 d'],
       ['topics', 'No topics'],
       ['cache', 'flags'],
       ['cache?namespace=flags&key=dark-mode', 'Directory state'],

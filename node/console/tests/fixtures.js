@@ -136,6 +136,23 @@ const LOCKS = [
   lock('reports/daily', [holder('3', 'SHARED', 871, 42), holder('12648430', 'SHARED', 872, 40, { owner: 'reader' })]),
 ];
 
+const HOUR = 3_600_000;
+
+/** An hourly job. Its last begun and completed periods started so many hours before the current one. */
+function job(name, begun, completed) {
+  const start = (hours) => NOW - (NOW % HOUR) - hours * HOUR;
+  const [completedMs, dueMs] = completed === undefined ? [0, start(begun)] : [start(completed), start(completed) + HOUR];
+  return { name, size: 0, periodMs: String(HOUR), begunMs: String(start(begun)), completedMs: String(completedMs), dueMs: String(dueMs) };
+}
+
+const RECORDS = [
+  job('billing/export', 3),
+  job('cleanup', 0, 0),
+  job('digest', -24, -24),
+  { name: 'licences/pdf', size: 5, periodMs: '0', begunMs: '0', completedMs: '0', dueMs: '0' },
+  job('migrate/schema', 0, 1),
+];
+
 const wait = (id, name, holderId) => ({
   sessionId: id,
   owner: '~7',
@@ -332,7 +349,7 @@ function page(rows, { prefix = '', pageSize = 100, pageToken = '' }) {
   return { rows: found.slice(0, pageSize), next: found.length > pageSize ? found[pageSize - 1].name : '' };
 }
 
-function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlocks = DEADLOCKS, namespaces = NAMESPACES, keys = KEYS, topics = TOPICS, ...of } = {}) {
+function cluster({ locks = LOCKS, records = RECORDS, queues = QUEUES, sessions = SESSIONS, deadlocks = DEADLOCKS, namespaces = NAMESPACES, keys = KEYS, topics = TOPICS, ...of } = {}) {
   const info = ([sessionId, labels]) => ({
     sessionId,
     ttlMs: '10000',
@@ -353,6 +370,10 @@ function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlock
     [`${LOCK}/ListLocks`]: (asked) => {
       const { rows, next } = page(locks, asked);
       return { locks: rows, nextPageToken: next };
+    },
+    [`${LOCK}/ListLockRecords`]: (asked) => {
+      const { rows, next } = page(records, asked);
+      return { records: rows, nextPageToken: next };
     },
     [`${LOCK}/GetLock`]: ({ name }) => ({ lock: locks.find((one) => one.name === name) ?? lock(name, []) }),
     [`${SESSION}/ListSessions`]: { sessions: sessions.map(info), nextPageToken: '' },
@@ -447,6 +468,7 @@ function hostile() {
   const bad = (id) => ({ name: HOSTILE[id], zone: name, version: name, clientAddress: name, notReady: name, ready: false, diskLow: name, health, security });
   const of = cluster({
     locks,
+    records: HOSTILE.map((one) => job(one, 0)),
     sessions,
     deadlocks,
     queues: HOSTILE.map((one) => queue(one, [1, 1, 1, 1, 1, 1])),
@@ -485,7 +507,7 @@ export const fixtures = {
   lost: {
     ...cluster({ nodes: [node(1), away(2), away(3)], settled: false }),
     ...Object.fromEntries(
-      [`${LOCK}/ListLocks`, `${SESSION}/ListSessions`, `${LOCK}/ListDeadlocks`, 'queues', 'queue-page', `${TOPIC}/ListTopics`, `${CACHE}/ListNamespaces`].map((name) => [
+      [`${LOCK}/ListLocks`, `${LOCK}/ListLockRecords`, `${SESSION}/ListSessions`, `${LOCK}/ListDeadlocks`, 'queues', 'queue-page', `${TOPIC}/ListTopics`, `${CACHE}/ListNamespaces`].map((name) => [
         name,
         new Refused(503, 'unavailable', 'NO_LEADER', 'no leader of shard 0 can be reached; try again'),
       ]),
@@ -499,7 +521,7 @@ export const fixtures = {
     ),
     settled: false,
   }),
-  empty: cluster({ locks: [], queues: [], sessions: [], deadlocks: [], namespaces: [], topics: [] }),
+  empty: cluster({ locks: [], records: [], queues: [], sessions: [], deadlocks: [], namespaces: [], topics: [] }),
   hostile: hostile(),
   many: cluster({
     locks: Array.from({ length: 10_000 }, (_, place) => lock(`orders/${String(place).padStart(5, '0')}`, [holder('1', 'EXCLUSIVE', place, 5)])),

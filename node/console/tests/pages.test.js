@@ -10,7 +10,7 @@ import { GET_STATUS, HOSTILE_NAMES, NOW, Refused, TOKEN, fixtures, guarded, sign
 import { until } from './nodes.js';
 import { start } from './server.js';
 
-const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster'];
+const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'jobs', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster'];
 
 let browser;
 before(async () => {
@@ -101,9 +101,37 @@ test('the sentence follows the cluster, and says what happened', async () => {
 });
 
 test('without a majority every page loads and says what is missing', async () => {
-  for (const [path, words] of [['', 'No shard has a majority'], ['locks', 'no leader of shard 0'], ['queues', 'no leader of shard 0'], ['cache', 'no leader of shard 0'], ['sessions', 'no leader of shard 0'], ['topics', 'no leader of shard 0'], ['cluster', 'unreachable']]) {
+  for (const [path, words] of [['', 'No shard has a majority'], ['locks', 'no leader of shard 0'], ['queues', 'no leader of shard 0'], ['cache', 'no leader of shard 0'], ['sessions', 'no leader of shard 0'], ['jobs', 'no leader of shard 0'], ['topics', 'no leader of shard 0'], ['cluster', 'unreachable']]) {
     await on(fixtures.lost, path, (page) => page.locator('main').getByText(words).first().waitFor());
   }
+});
+
+const RECORDS = 'lockstep.lock.v1.LockService/ListLockRecords';
+
+/** The texts of the table of jobs. */
+async function jobRows(page) {
+  await page.getByRole('link', { name: 'billing/export' }).waitFor();
+  await loaded(page);
+  return page.locator('tbody tr').evaluateAll((rows) => rows.map((row) => [...row.cells].map((cell) => cell.textContent.trim())));
+}
+
+test('a job is on schedule, running, failed or ahead of its time', async () => {
+  const look = async (page) =>
+    assert.deepEqual(await jobRows(page), [
+      ['billing/export', '1 h', 'none', 'overdue by 3 h 2 min', 'failed', '–'],
+      ['cleanup', '1 h', '2026-03-14 14:00:00', 'in 57 min', 'completed', '–'],
+      ['digest', '1 h', '2026-03-15 14:00:00', 'in 1 d: a clock is or was wrong', 'completed', '–'],
+      ['migrate/schema', '1 h', '2026-03-14 13:00:00', 'due for 2 min', 'running for 12 min', 'invoice-export/8 on batch-1'],
+    ]);
+  await on(fixtures.healthy, 'jobs', look, { timezoneId: 'UTC' });
+});
+
+test('a run that is completed between two calls has not failed', async () => {
+  const [running] = fixtures.healthy[RECORDS]({}).records;
+  const completed = { ...running, completedMs: running.begunMs, dueMs: String(Number(running.begunMs) + Number(running.periodMs)) };
+  let calls = 0;
+  const list = () => ({ records: [calls++ % 2 ? completed : running], nextPageToken: '' });
+  await on({ ...fixtures.healthy, [RECORDS]: list }, 'jobs', async (page) => assert.equal((await jobRows(page))[0][4], 'completed'));
 });
 
 test('a node that refuses the stream is asked again and again instead', async () => {

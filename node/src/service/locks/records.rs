@@ -209,13 +209,20 @@ fn millis(field: &str, value: u64, range: RangeInclusive<Millis>) -> Result<Mill
 }
 
 fn to_wire((name, record): &(LockName, LockRecord)) -> pb::LockRecord {
-    let (size, completed_ms) = match record {
-        LockRecord::Job(job) => (0, job.completed.map_or(0, |start| start.0)),
-        LockRecord::Semaphore { size } => (*size, 0),
-    };
-    pb::LockRecord {
-        name: name.to_string(),
-        size,
-        completed_ms,
+    let name = name.to_string();
+    match record {
+        LockRecord::Job(job) => pb::LockRecord {
+            name,
+            size: 0,
+            completed_ms: job.completed.map_or(0, |start| start.0),
+            period_ms: job.length.0,
+            begun_ms: job.begun.0,
+            due_ms: job.completed_end.0,
+        },
+        LockRecord::Semaphore { size } => pb::LockRecord {
+            name,
+            size: *size,
+            ..pb::LockRecord::default()
+        },
     }
 }

@@ -45,6 +45,7 @@ const FILES: &[File] = files![
     "holders.js",
     "icon.svg",
     "index.html",
+    "jobs.js",
     "key.js",
     "keys.js",
     "live.js",

@@ -26,7 +26,13 @@ const FOR_ALL: Methods = &[
     (CLUSTER, &["GetStatus"]),
     (
         LOCK,
-        &["GetLock", "GetSession", "ListDeadlocks", "ListLocks"],
+        &[
+            "GetLock",
+            "GetSession",
+            "ListDeadlocks",
+            "ListLockRecords",
+            "ListLocks",
+        ],
     ),
     (SESSION, &["ListSessions"]),
     (QUEUE, &["GetQueue", "ListConsumers", "ListQueues"]),
