@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use lockstep_model::{
-    ClusterVersion, NodeId, VersionRange,
+    ClusterVersion, NodeId, ShardId, VersionRange,
     meta::{ClusterView, Lifecycle, NodeRecord},
 };
 use lockstep_proto::{cluster::v1 as pb, raft::v1 as raft_pb};
@@ -44,7 +44,7 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
                 .to_owned(),
         );
     }
-    if let Some(closed) = router.closed.first() {
+    if let Some(closed) = router.closed.first(|shard| !is_down_anyway(router, shard)) {
         return Err(closed);
     }
     let mut stopped = replicas.iter().filter_map(|replica| {
@@ -73,6 +73,17 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
             .serves()
             .map_err(|why| format!("{why}{}", unheard(router))),
     }
+}
+
+/// True if a data shard whose replica is closed here has no majority without it and the other damaged ones. Clients
+/// would be no better off elsewhere, and if all its nodes turned unready, the other shards would lose their clients too.
+fn is_down_anyway(router: &Router, shard: ShardId) -> bool {
+    let voters = router.directory().replicas(shard);
+    let reports = voters
+        .iter()
+        .filter_map(|node| router.health.peer(*node)?.report);
+    let others = reports.filter(|it| it.damaged.contains(&shard)).count();
+    shard != ShardId::META && others > 0 && 2 * (others + 1) >= voters.len()
 }
 
 /// Why the cluster's tables cannot be reached, to go on a sentence; empty if that is not known.

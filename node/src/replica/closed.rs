@@ -1,6 +1,7 @@
 //! The replicas that should be open on this node and are not, with the reason.
 //!
-//! Invariant: while a replica is in this list its node is not ready, and says why.
+//! Invariant: while a replica is in this list its node is not ready, and says why, unless the shard is down on
+//! the other nodes too.
 
 use std::collections::BTreeMap;
 
@@ -37,11 +38,11 @@ impl Closed {
         self.0.lock().keys().copied().collect()
     }
 
-    /// The first of them, in words.
+    /// The first of them that matters, in words.
     #[must_use]
-    pub fn first(&self) -> Option<String> {
-        let closed = self.0.lock();
-        let (shard, why) = closed.first_key_value()?;
+    pub fn first(&self, matters: impl Fn(ShardId) -> bool) -> Option<String> {
+        let closed = self.0.lock().clone();
+        let (shard, why) = closed.into_iter().find(|(shard, _)| matters(*shard))?;
         Some(format!("the replica of shard {shard} is closed: {why}"))
     }
 }
@@ -56,12 +57,13 @@ mod tests {
         closed.add(ShardId(1), "its disk is full".to_owned());
         closed.add(ShardId(2), "its records are damaged".to_owned());
         assert_eq!(closed.retain(&[ShardId(2), ShardId(3)]), [ShardId(1)]);
-        let words = closed.first().unwrap();
+        let words = closed.first(|_| true).unwrap();
         assert!(
             words.contains("shard 2") && words.contains("damaged"),
             "{words}"
         );
+        assert_eq!(closed.first(|shard| shard != ShardId(2)), None);
         assert_eq!(closed.retain(&[]), [ShardId(2)]);
-        assert_eq!(closed.first(), None);
+        assert_eq!(closed.first(|_| true), None);
     }
 }

@@ -290,6 +290,8 @@ async fn a_flipped_bit_in_each_stopped_nodes_log_is_recovered_from() -> anyhow::
         for at in 0..cluster.size() {
             logged(cluster, at, "with all their directories, damaged ones too").await?;
         }
+        // They could still serve other shards.
+        cluster.wait_all_ready().await?;
         cluster.terminate_all().await?;
         ensure!(cluster.recover(&[0]).await.is_err());
 
