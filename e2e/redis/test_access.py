@@ -15,7 +15,7 @@ from cluster import Cluster, program, until
 from wire import Wire
 
 RIGHTS = "ops * admin *\nshop cache use redis-0\nviewer cache read redis-*\nhasty cache use redis-0\ngone cache use *\n"
-RIGHTS += "popper cache use redis-1\n"
+RIGHTS += "popper cache use redis-1\nlistener cache read redis-0\nstandby cache read redis-0\n"
 RATE = 100
 
 
@@ -51,7 +51,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secure]:
     (pki / "auth").symlink_to(auth)
     tokens = {
         user: ctl("token", "new", user, "--add-to", auth / "tokens")
-        for user in ["shop", "viewer", "hasty", "gone", "popper"]
+        for user in ["shop", "viewer", "hasty", "gone", "popper", "listener", "standby"]
     }
     settings = {"TLS_DIR": str(pki / "node-1"), "AUTH_DIR": str(auth), "AUDIT_FILE": str(pki / "audit")}
     settings |= {"LIMIT_REQUESTS_PER_SECOND": str(RATE), "SHARDS": "1", "AUDIT_PREFIXES": "redis-1"}
@@ -117,6 +117,20 @@ def test_a_blocked_pop_ends_with_its_right(secure: Secure) -> None:
         until("it waits", lambda: any(it["who"] == "popper" and it["method"] == "blpop" for it in secure.audited()))
         file.write_text(RIGHTS.replace("popper cache use", "popper cache read"))
         assert popping.result().startswith("-NOPERM")
+
+
+def test_an_idle_subscriber_is_closed_with_its_right_unless_it_has_logged_in_anew(secure: Secure) -> None:
+    idle, renewed, file = secure.connect("listener"), secure.connect("listener"), secure.pki / "auth/rights"
+    assert renewed("HELLO", 3)[b"proto"] == 3
+    assert idle("SUBSCRIBE", "news") == [b"subscribe", b"news", 1]
+    assert renewed("SUBSCRIBE", "news") == ("push", b"subscribe", b"news", 1)
+    assert renewed("AUTH", secure.tokens["standby"]) == "+OK"
+    # A file that is being written would be read as empty.
+    file.with_suffix(".new").write_text(file.read_text().replace("listener cache read redis-0\n", ""))
+    file.with_suffix(".new").replace(file)
+    assert idle.read() is None
+    secure.connect("ops")("PUBLISH", "news", "still here")
+    assert renewed.read() == ("push", b"message", b"news", b"still here")
 
 
 def test_a_revoked_token_stops_working_on_an_open_connection(secure: Secure) -> None:

@@ -31,7 +31,8 @@ struct Watched {
 
 impl Right {
     /// The right that `check` asks for.
-    pub(super) fn new(
+    #[must_use]
+    pub fn new(
         access: &Access,
         check: impl Fn(&Access) -> Result<(), Fault> + Send + Sync + 'static,
     ) -> Self {

@@ -1,7 +1,7 @@
 //! A connection's subscriptions, and the messages that it sends to its client.
 //!
-//! Invariants: a subscription's messages come between its two confirmations. None is sent once the user has lost a right
-//! that it had when it subscribed.
+//! Invariants: a subscription's messages come between its two confirmations. The connection ends once the user has lost a
+//! right that it had when it subscribed, and no message is sent after that.
 
 use std::{collections::BTreeSet, future::pending, sync::Arc};
 
@@ -10,7 +10,8 @@ use lockstep_model::ClusterVersion;
 
 use super::Session;
 use crate::{
-    auth::Verb,
+    auth::{Access, Right, Service, Verb},
+    error::fault::Fault,
     frontend::redis::{
         batch::MAX_WAIT,
         commands::arguments,
@@ -37,6 +38,9 @@ pub(in crate::frontend::redis) struct Subscriptions {
     topics: BTreeSet<Topic>,
     shard_channels: usize,
     weight: usize,
+    /// That of the caller when it was last checked.
+    right: Right,
+    has_lapsed: bool,
 }
 
 impl Drop for Subscriptions {
@@ -53,10 +57,14 @@ impl Subscriptions {
     }
 
     /// Waits until there is something for [`Session::take_pushes`]. Cancel safe.
-    pub(in crate::frontend::redis) async fn ready(&self) {
-        match &self.inbox {
-            Some((_, mailbox)) => mailbox.ready().await,
-            None => pending().await,
+    pub(in crate::frontend::redis) async fn ready(&mut self) {
+        let Some((_, mailbox)) = &self.inbox else {
+            return pending().await;
+        };
+        tokio::select! {
+            biased;
+            () = mailbox.ready() => {}
+            _ = Box::pin(self.right.lapsed()) => self.has_lapsed = true,
         }
     }
 }
@@ -83,6 +91,30 @@ impl Session {
             selected: Databases::only(self.selected.number.into()),
             allowed: caller.map_or(Databases(0), |caller| self.tenant.allowed(caller, verb)),
         }
+    }
+
+    /// Ends the subscriptions if the caller lacks their right, and watches that right otherwise. The caller may have logged
+    /// in again since the last time, with a newer token.
+    fn watch_right(&mut self) {
+        let (Some((_, mailbox)), Some(caller)) = (&self.subscriptions.inbox, self.caller()) else {
+            return;
+        };
+        let (tenant, needed) = (self.tenant.clone(), mailbox.scope.allowed);
+        let check = move |access: &Access| -> Result<(), Fault> {
+            access.check_proof()?;
+            if tenant.allowed(access, Verb::Read).includes(needed) {
+                return Ok(());
+            }
+            Err(Fault::permission_denied(
+                "a subscription has lost its right",
+            ))
+        };
+        let access = caller.access(Service::Cache, "subscribe");
+        let right = Right::new(&access, check.clone());
+        if check(&access).is_err() {
+            mailbox.close(Closed::Revoked);
+        }
+        self.subscriptions.right = right;
     }
 
     /// None below cluster version 4.
@@ -140,7 +172,10 @@ impl Session {
                  unsubscribe from some"
             )));
         }
-        self.subscriptions.inbox = Some((Arc::clone(broker), mailbox));
+        let inbox = (Arc::clone(broker), mailbox);
+        if self.subscriptions.inbox.replace(inbox).is_none() {
+            self.watch_right();
+        }
         self.subscriptions.weight = weight;
         for topic in topics {
             if self.subscriptions.topics.insert(topic.clone()) && topic.kind == Kind::ShardChannel {
@@ -199,6 +234,9 @@ impl Session {
     /// Adds waiting messages to the replies, or ends a connection that has missed one. That gets no error: clients
     /// subscribe again after a broken connection, but not after an error.
     pub(in crate::frontend::redis) async fn take_pushes(&mut self) {
+        if std::mem::take(&mut self.subscriptions.has_lapsed) {
+            self.watch_right();
+        }
         let Some((_, mailbox)) = &self.subscriptions.inbox else {
             return;
         };
