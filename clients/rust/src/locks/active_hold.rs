@@ -90,7 +90,7 @@ macro_rules! hold_facts {
         /// whole process was paused. What the future has spawned goes on.
         ///
         /// # Errors
-        /// If it was lost before the future was done.
+        /// If it was lost before the future was done. The future does not begin unless [`Self::is_held`].
         pub async fn run<F: Future>(&self, work: F) -> Result<F::Output, $crate::Loss> {
             self.hold.run(work).await
         }
@@ -123,13 +123,17 @@ impl ActiveHold {
     }
 
     pub(crate) fn is_held(&self) -> bool {
-        self.held && self.loss().is_none()
+        self.loss().is_none()
     }
 
     fn loss(&self) -> Option<Loss> {
         match self.handle.state() {
             SessionState::Lost(loss) => Some(loss),
-            SessionState::Alive { .. } => self.is_overdue().then(overdue),
+            SessionState::Alive { .. } if self.is_overdue() => Some(overdue()),
+            SessionState::Alive { .. } => (!self.held).then(|| Loss::Ended {
+                reason: Reason::StaleToken,
+                message: format!("{:?} is no longer held under its token", self.name()),
+            }),
         }
     }
 

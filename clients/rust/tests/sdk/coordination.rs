@@ -210,6 +210,17 @@ async fn candidates_lead_one_after_another_and_say_who_they_are() {
         "{stale:?}"
     );
     assert!(!second.is_held());
+    let begun = second.run(async { 7 }).await;
+    assert!(
+        matches!(
+            begun,
+            Err(Loss::Ended {
+                reason: Reason::StaleToken,
+                ..
+            })
+        ),
+        "{begun:?}"
+    );
     fake.end_session(other.id().0, "SESSION_EXPIRED");
     second.lost().await;
 }
