@@ -48,6 +48,7 @@ func TestClient(t *testing.T) {
 		"a holder is not held up by its waiters":                     crowdedLock,
 		"a wait ends with the goroutine's other locks":               nestedLoss,
 		"a failed run is repeated, and a signal loses no completion": jobRuns,
+		"a period that is far away is reported":                      farPeriod,
 	} {
 		test := test
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, node) })
@@ -215,6 +216,21 @@ func nestedLoss(t *testing.T, node *cluster) {
 	busy.session.lose("the test ends it")
 	if err := <-nested; !errors.Is(err, ErrSessionLost) {
 		t.Fatal(err)
+	}
+}
+
+func farPeriod(t *testing.T, node *cluster) {
+	const year, words = 366 * 24 * time.Hour, "more than a period"
+	ctx, client := testContext(t), node.client()
+	defer client.Close()
+	// This period has just begun, whatever the date.
+	offset := time.Duration(time.Now().Unix()-60) * time.Second % year
+	log, yearly := captureLog(client), client.Job("job/far", year, Offset(offset))
+	if err := must(yearly.Next(ctx)).Complete(ctx); err != nil || must(yearly.Due(ctx)) != nil || log.count(words) != 0 {
+		t.Fatal(err, log.text)
+	}
+	if must(client.Job("job/far", time.Minute).Due(ctx)) != nil || log.count(words) != 1 {
+		t.Fatal(log.text)
 	}
 }
 

@@ -16,6 +16,8 @@ const (
 	// A run that failed is tried again after this, and twice as long each time, but at most after a period.
 	jobRetryPause        = 5 * time.Second
 	longestJobRetryPause = 5 * time.Minute
+	// The cluster corrects its clock by less than this while the nodes' clocks are right.
+	clockSlack = 2 * time.Second
 )
 
 // Job runs once for each period, across all processes that use its name. A period that was not completed is run
@@ -150,10 +152,15 @@ func (j *Job) begin(ctx context.Context) (*Run, time.Duration, error) {
 	if err = lock.call(ctx, "BeginRun", schedule, &answer); err == nil {
 		err = lock.Err()
 	}
-	if err != nil || answer.Wait > 0 {
+	wait := time.Duration(answer.Wait) * time.Millisecond
+	if wait > j.every+clockSlack {
+		j.client.gateway.config.Logf("lockstep: job %q is not due for %v, which is more than a period: its schedule has "+
+			"changed, or a clock was wrong. `lockstepctl lock forget` starts it anew", j.name, wait.Round(time.Second))
+	}
+	if err != nil || wait > 0 {
 		began := time.Now()
 		_ = lock.Release(ctx)
-		return nil, time.Duration(answer.Wait)*time.Millisecond - time.Since(began), err
+		return nil, wait - time.Since(began), err
 	}
 	if answer.Skipped > 0 {
 		j.client.gateway.config.Logf("lockstep: job %q skips %d periods that are too old for CatchUp", j.name, answer.Skipped)

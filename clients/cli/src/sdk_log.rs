@@ -1,4 +1,5 @@
-//! Shows as hints what only the SDK's log tells: outages, and subscriptions that outlive a right.
+//! Shows as hints what only the SDK's log tells: outages, subscriptions that outlive a right, and jobs that are not
+//! due for long.
 //!
 //! Invariant: the rest of that log stays off, because commands report those failures themselves.
 
@@ -13,7 +14,11 @@ use tracing_subscriber::{
 
 use crate::{args::Format, output::Output};
 
-const TARGETS: [&str; 2] = ["lockstep_client::accounts", "lockstep_client::outage"];
+const TARGETS: [&str; 3] = [
+    "lockstep_client::accounts",
+    "lockstep_client::outage",
+    "lockstep_client::schedule",
+];
 
 struct Hints(Output);
 

@@ -5,6 +5,7 @@ import re
 import signal
 import subprocess
 import threading
+import time
 import urllib.request
 from datetime import datetime, timedelta
 
@@ -87,6 +88,18 @@ async def test_skipped_periods_are_reported(client: aio.Client, name: str, caplo
     await late.complete()
     assert late.start - first.start == (late.skipped + 1) * TENTH
     assert f"skips {late.skipped} periods" in caplog.text
+
+
+async def test_a_period_that_is_far_away_is_reported(
+    node: Cluster, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with aio.connect(*node.endpoints) as client:
+        # This period has just begun, whatever the date.
+        yearly = client.job(name, every=YEAR, offset=int(time.time() - 60) % YEAR)
+        async with yearly.next():
+            pass
+        assert (await yearly.due(), "more than a period" in caplog.text) == (None, False)
+        assert (await client.job(name, every=60).due(), "more than a period" in caplog.text) == (None, True)
 
 
 async def test_a_wrong_job_is_refused(client: aio.Client, name: str) -> None:

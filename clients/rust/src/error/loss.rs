@@ -18,7 +18,7 @@ pub enum Loss {
     /// The cluster said so.
     Ended {
         /// [`Reason::SessionNotFound`], [`Reason::SessionExpired`] or [`Reason::SessionClosed`]. Or
-        /// [`Reason::StaleToken`], for a hold that has reached its time limit; its session lives on.
+        /// [`Reason::StaleToken`], for a hold that has reached its time limit or was taken away; its session lives on.
         reason: Reason,
         /// The server's message.
         message: String,

@@ -38,6 +38,9 @@ const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// The longest pause after a failed run: a job is back soon after its cause is fixed.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(300);
 
+/// The cluster corrects its clock by less than this while the nodes' clocks are right.
+const CLOCK_SLACK: Duration = Duration::from_secs(2);
+
 /// A periodic job. Each period is run under the lock of the job's name, and is due until a run of it is completed.
 /// So a run that is cut short is repeated: use [`Period::start`] as an idempotency key.
 ///
@@ -255,7 +258,17 @@ impl Job {
         if next.wait_ms > 0 {
             // If this fails, the lock is lost, or its release goes on in the background.
             let _ = hold.release().await;
-            return Ok(ControlFlow::Continue(millis(next.wait_ms)));
+            let wait = millis(next.wait_ms);
+            if wait > self.every + CLOCK_SLACK {
+                // It has a target of its own, which `lockstepctl` shows.
+                tracing::warn!(
+                    target: "lockstep_client::schedule",
+                    "job {:?} is not due for {} s, which is more than a period: its schedule has changed, or a clock was wrong. `lockstepctl lock forget` starts it anew",
+                    self.name,
+                    wait.as_secs()
+                );
+            }
+            return Ok(ControlFlow::Continue(wait));
         }
         if next.skipped > 0 {
             tracing::warn!(

@@ -27,6 +27,7 @@ $job echo twice
 lockstepctl semaphore resize yearly --size 2 2>/dev/null || echo refused
 lockstepctl lock forget yearly
 $job echo anew
+lockstepctl job run yearly --every 1s --once -- true 2>&1 | grep -c "more than a period"
 lockstepctl lock run hung --max-hold 1s -- sleep 600 2>/dev/null || echo "ended $?"
 "#;
 
@@ -43,7 +44,10 @@ async fn locks_and_jobs_need_no_session() -> Result<()> {
             Box::pin(a_failed_period_is_run_again(&client)).await?;
             Box::pin(each_job_in_a_select_owns_its_locks(&client)).await?;
             let said = cluster.script(SCRIPT, tempfile::tempdir()?.path()).await?;
-            ensure!(said == "failed 1\nran\nrefused\nanew\nended 74\n", "{said}");
+            ensure!(
+                said == "failed 1\nran\nrefused\nanew\n1\nended 74\n",
+                "{said}"
+            );
             Box::pin(a_limit_outlives_a_restart(cluster, &client)).await
         },
     )

@@ -40,6 +40,8 @@ _LONGEST_SLEEP = 60.0
 # A run that failed is tried again after so many seconds, and twice as many each time, but at most after a period.
 _RETRY_PAUSE = 5.0
 _LONGEST_RETRY_PAUSE = 300.0
+# The cluster corrects its clock by fewer milliseconds while the nodes' clocks are right.
+_CLOCK_SLACK_MS = 2_000
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -213,6 +215,13 @@ class Job:
             Hold(session, grants).release_soon()
             raise
         run, due = Run(grants, begun), clock.now() + begun.wait_ms / 1000
+        if begun.wait_ms > self._schedule["period_ms"] + _CLOCK_SLACK_MS:
+            _log.warning(
+                "job %r is not due for %d s, which is more than a period: its schedule has changed, or a clock was "
+                "wrong. `lockstepctl lock forget` starts it anew",
+                self.name,
+                begun.wait_ms // 1000,
+            )
         if begun.wait_ms or not run.is_held:
             with contextlib.suppress(UnknownOutcomeError):
                 await run.release()  # raises if it was lost
