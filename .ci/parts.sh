@@ -4,8 +4,8 @@
 # Invariant: no test is in two parts of `make ci`.
 
 readonly CI_PARTS=(tests simulation lints ports drills containers)
-readonly FULL_PARTS=(model new-seeds more-drills long-drills redis-programs sqs-programs install oldest-rust compose
-    kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
+readonly FULL_PARTS=(model new-seeds more-drills long-drills full-nodes large-nodes churn redis-programs sqs-programs
+    install oldest-rust compose kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
 
 # In the foreground, where sudo can ask for a password. If this fails, so does the step that needs the package.
 need() { .ci/setup.sh build "$@"; }
@@ -47,7 +47,7 @@ part_ports() {
 part_drills() {
     need faults python
     step drills make e2e ARGS=core
-    step full make e2e-full ARGS='--mib 256 --kinds lists'
+    step full make e2e-full ARGS='--mib 256 --kinds lists --skip replacement'
     step upgrade make drill NAME=upgrade
 }
 
@@ -71,7 +71,6 @@ part_new_seeds() { step new-seeds make simulate ARGS='--count 100 --seconds 1800
 part_more_drills() {
     need faults python
     step more-drills make e2e ARGS=more
-    step full-nodes make e2e-full
 }
 
 part_long_drills() {
@@ -83,6 +82,26 @@ part_long_drills() {
     for name in gray evict reclaim topic-rate; do
         step "$name" make drill NAME="$name"
     done
+}
+
+# The goals of these three refer to the optimized build.
+part_full_nodes() {
+    need python
+    step full-nodes make e2e-full ASSERTIONS=0
+    step crowded-nodes make e2e-full ASSERTIONS=0 ARGS='--kinds clients --ballast 50 --skip restart replacement'
+}
+
+part_large_nodes() {
+    need python
+    step large-nodes make e2e-full ASSERTIONS=0 ARGS='--mib 512 5120 --kinds large'
+    step lru make e2e-full ASSERTIONS=0 ARGS='--kinds lru'
+    step sizes make e2e-full ASSERTIONS=0 ARGS=sizes
+}
+
+# The rest of the part's hour is for the build.
+part_churn() {
+    need python
+    step churn make e2e-full ASSERTIONS=0 ARGS='churn --minutes 35'
 }
 
 part_redis_programs() {

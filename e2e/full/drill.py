@@ -1,115 +1,146 @@
-"""Fills three nodes with each kind of state in turn, while another user goes on working.
+"""Shows that a full cluster stays up, can be emptied, and harms only whoever filled it. See README.md.
 
-Each time the cluster is full, the drill works on all of the state, restarts a node, takes a backup, and empties it.
-Exits with 1 if a node was killed or exceeded its limit, if the other user got an error or lost its session, or if
-writes did not resume.
+Exits with 1 if a node was killed, the other user was refused or lost its session, or a result was wrong.
 """
 
 import argparse
 import contextlib
+import resource
 import shutil
 import signal
 import sys
 import tempfile
-import threading
-import time
-from collections.abc import Iterator
+import traceback
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from cluster import until
-from fillers import KINDS, Keys, Messages
+import churn
+import databases
+import native
+import sizes
+from filling import OPERATIONS, Filling
+from kind import Kind
 from limited import LimitedDeployment
-from neighbour import Neighbour
+from report import Report
 
-SAMPLE_INTERVAL = 0.05
+import clients
 
-
-def figure(name: str, value: float, unit: str, goal: float | None = None) -> bool:
-    """Print a figure, and return whether it is at most its goal."""
-    is_met = goal is None or value <= goal
-    verdict = "" if goal is None else f" goal <= {goal:g} {'met' if is_met else 'short'}"
-    print(f"figure full_{name} {round(value, 2)} {unit}{verdict}", flush=True)
-    return is_met
+STATE: dict[str, type[Kind]] = {
+    "keys": databases.Keys,
+    "ttls": databases.KeysWithTtls,
+    "hashes": databases.Hashes,
+    "lists": databases.Lists,
+    "jobs": databases.Jobs,
+    "sets": databases.Sets,
+    "sorted_sets": databases.SortedSets,
+    "expiring": databases.ExpiringKeys,
+    "native_keys": native.NativeKeys,
+    "delayed": native.DelayedMessages,
+    "keyed": native.KeyedMessages,
+    "failed": native.FailedMessages,
+    "locks": native.Locks,
+}
+CLIENTS: dict[str, type[Kind]] = {
+    "connections": clients.IdleConnections,
+    "slow_readers": clients.SlowReaders,
+    "large_requests": clients.LargeRequests,
+    "subscribers": clients.DeafSubscribers,
+    "patterns": clients.Patterns,
+    "consumers": clients.Consumers,
+    "long_polls": clients.LongPolls,
+    "scripts": clients.Scripts,
+}
+KINDS: dict[str, type[Kind]] = {**STATE, **CLIENTS, "large": databases.LargeLists, "lru": databases.Lru}
+GROUPS = {"state": list(STATE), "clients": list(CLIENTS)}
 
 
 @contextlib.contextmanager
-def sampling(cluster: LimitedDeployment) -> Iterator[list[int]]:
-    """Yield a list that fills with the memory of the largest node."""
-    samples, stopped = [0], threading.Event()
-
-    def sample() -> None:
-        while not stopped.wait(SAMPLE_INTERVAL):
-            samples.append(cluster.resident_bytes())
-
-    threading.Thread(target=sample, daemon=True).start()
+def scratch(report: Report) -> Iterator[Path]:
+    """A directory for one part of the run. An error there is a violation, after which its logs are kept."""
+    directory, known = Path(tempfile.mkdtemp(prefix="lockstep-full-")), len(report.violations)
+    report.say(f"logs in {directory}")
     try:
-        yield samples
+        yield directory
+    except Exception as error:
+        traceback.print_exc()
+        report.violation(f"{error!r:.500}")
     finally:
-        stopped.set()
+        # The nodes' data can take gigabytes.
+        for entry in directory.iterdir():
+            if entry.is_dir():
+                shutil.rmtree(entry)
+            elif entry.suffix != ".log":
+                entry.unlink()
+        if len(report.violations) == known:
+            shutil.rmtree(directory)
 
 
-def go_through(kind: str, filler: Keys | Messages, cluster: LimitedDeployment, neighbour: Neighbour) -> None:
-    """Fill the cluster, use it while it is full, and empty it."""
-    before = cluster.resident_bytes()
-    filler.fill()
-    figure(f"{kind}_stored", filler.count, "count")
-    figure(f"{kind}_bytes_each", (cluster.resident_bytes() - before) / filler.count, "bytes")
-    until(f"the status names the {filler.largest_user}", lambda: filler.largest_user in cluster.ctl("status"))
-    filler.work()
-
-    neighbour.is_timed, began = False, time.monotonic()
-    cluster.terminate(0)
-    cluster.restart(0)
-    figure(f"{kind}_restart", time.monotonic() - began, "s")
-    neighbour.is_timed = True
-
-    backup = cluster.directory / "backup"
-    cluster.ctl("backup", "save", str(backup))
-    backup.unlink()
-
-    filler.empty()
-    began = time.monotonic()
-    until("writes resume", filler.accepts)
-    figure(f"{kind}_room_after", time.monotonic() - began, "s", goal=5)
-    filler.clear()
+@contextlib.contextmanager
+def limited(directory: Path, mib: int, settings: Mapping[str, str], report: Report) -> Iterator[LimitedDeployment]:
+    """A new cluster of three nodes."""
+    cluster = LimitedDeployment(directory, mib, settings)
+    try:
+        report.say(f"{mib} MiB by {'control groups' if cluster.groups else 'memory_mib, for want of control groups'}")
+        yield cluster
+    finally:
+        cluster.stop()
 
 
-def run(cluster: LimitedDeployment, kinds: list[str], mib: int) -> bool:
-    """Go through these kinds, and return whether nobody else was harmed."""
-    user = cluster.user("large", "cache use redis-0", "queue use large")
-    with sampling(cluster) as samples, contextlib.closing(Neighbour(cluster)) as neighbour:
-        for kind in kinds:
-            go_through(kind, KINDS[kind](cluster, user), cluster, neighbour)
-    for error in neighbour.errors[:10]:
-        print(f"violation: the other user could not {error}")
-    figure("neighbour_longest_wait", neighbour.longest_wait, "s", goal=0.5)
-    return all(
-        [
-            figure("peak_memory", max(samples) / 2**20, "MiB", goal=mib),
-            figure("kills", len(cluster.dead_nodes()), "count", goal=0),
-            figure("neighbour_errors", len(neighbour.errors), "count", goal=0),
-            figure("neighbour_lost_sessions", int(neighbour.has_lost_session), "count", goal=0),
-        ]
-    )
+def fill(asked: argparse.Namespace, whole: Report) -> None:
+    """Go through the kinds at each size, and compare the times at the larger sizes with those at the first."""
+    limits = asked.mib or [512]
+    for name in [name for word in asked.kinds for name in GROUPS.get(word, [word])]:
+        reports = [whole.about(f"{name}_{mib}" if len(limits) > 1 else name) for mib in limits]
+        for mib, report in zip(limits, reports, strict=True):
+            with scratch(report) as directory, limited(directory, mib, KINDS[name].settings, report) as cluster:
+                Filling(cluster, mib, report).run(KINDS[name], asked.skip, asked.ballast)
+            for operation in ("restart", "replacement"):
+                first, this = (whole.figures.get(f"{it.subject}_{operation}") for it in (reports[0], report))
+                if first and this and mib > limits[0]:
+                    report.figure(f"{operation}_ratio", this / first, "x", goal=1.5 * mib / limits[0])
+
+
+def run_churn(asked: argparse.Namespace, whole: Report) -> None:
+    """Look for leaks."""
+    report, mib = whole.about("churn"), asked.mib[0] if asked.mib else 512
+    with scratch(report) as directory, limited(directory, mib, churn.SETTINGS, report) as cluster:
+        churn.churn(cluster, mib, asked.minutes, report)
+
+
+def measure_sizes(asked: argparse.Namespace, whole: Report) -> None:
+    """Measure the sizing table."""
+    version = sizes.redis_version()
+    whole.say(f"beside Redis {version}" if version else "without Redis, because LOCKSTEP_REDIS names none")
+    if not version.startswith("8."):
+        whole.say("the goals refer to Redis 8")
+    for name in asked.items:
+        report = whole.about(f"size_{name}")
+        with scratch(report) as directory:
+            sizes.measure(sizes.ITEMS[name], directory, asked.mib[0] if asked.mib else sizes.MIB, report)
 
 
 def main() -> None:
-    """Run the drill. Its directory is kept after a failure."""
+    """Run what the command line asks for."""
+    drills = {"fill": fill, "churn": run_churn, "sizes": measure_sizes}
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--mib", type=int, default=512, help="the memory limit of each node")
-    parser.add_argument("--kinds", nargs="+", choices=KINDS, default=list(KINDS))
+    parser.add_argument("drill", nargs="?", choices=drills, default="fill")
+    parser.add_argument("--mib", type=int, nargs="+", help="each node's memory limit; `fill` takes several")
+    parser.add_argument("--kinds", nargs="+", choices=[*GROUPS, *KINDS], default=list(GROUPS), help="for `fill`")
+    parser.add_argument("--skip", nargs="+", choices=OPERATIONS, default=[], help="for `fill`")
+    parser.add_argument(
+        "--ballast", type=int, default=0, help="for `fill`: percent of memory that is used before clients come"
+    )
+    parser.add_argument("--minutes", type=float, default=60, help="for `churn`")
+    parser.add_argument("--items", nargs="+", choices=sizes.ITEMS, default=list(sizes.ITEMS), help="for `sizes`")
     asked = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    directory = Path(tempfile.mkdtemp(prefix="lockstep-full-"))
-    with contextlib.ExitStack() as stack:
-        cluster = LimitedDeployment(directory, asked.mib)
-        stack.callback(cluster.stop)
-        limit = "control groups" if cluster.groups else "memory_mib, for want of control groups"
-        print(f"{asked.mib} MiB by {limit}; logs in {directory}", flush=True)
-        is_passed = run(cluster, asked.kinds, asked.mib)
-    if not is_passed:
-        sys.exit(1)
-    shutil.rmtree(directory)
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    report = Report()
+    drills[asked.drill](asked, report)
+    report.say(f"{len(report.violations)} violations")
+    if report.violations:
+        sys.exit("\n".join(f"violation: {it}" for it in report.violations))
 
 
 if __name__ == "__main__":

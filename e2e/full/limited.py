@@ -4,6 +4,8 @@ Invariant: the groups are children of this process's own, and are removed at the
 """
 
 import os
+import shutil
+from collections.abc import Mapping
 from pathlib import Path
 
 from cluster import NODES
@@ -29,37 +31,48 @@ def create_groups(mib: int) -> list[Path]:
     return groups
 
 
+def resident_bytes(pid: int) -> int:
+    """The memory that a process cannot give back to the kernel; 0 if it has ended."""
+    try:
+        lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    except OSError:
+        return 0
+    return sum(int(line.split()[1]) << 10 for line in lines if line.startswith("RssAnon:"))
+
+
 class LimitedDeployment(Deployment):
     """Without control groups the nodes get the setting `memory_mib`, and only `resident_bytes` shows an excess."""
 
-    def __init__(self, directory: Path, mib: int) -> None:
+    def __init__(self, directory: Path, mib: int, settings: Mapping[str, str]) -> None:
         """Start the nodes."""
         self.groups = create_groups(mib)
         try:
-            super().__init__(directory, {} if self.groups else {"MEMORY_MIB": str(mib)})
+            super().__init__(directory, {**settings, **({} if self.groups else {"MEMORY_MIB": str(mib)})})
         except BaseException:
             self._remove_groups()
             raise
 
     def command(self, at: int) -> list[str | Path]:
         """The node joins its group before it starts, as in a container."""
-        joining = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', self.groups[at] / "cgroup.procs"] if self.groups else []
-        return [*joining, *super().command(at)]
+        joining: list[str | Path] = ["sh", "-c", 'echo $$ >"$0" && exec "$@"']
+        return (
+            [*joining, self.groups[at] / "cgroup.procs", *super().command(at)] if self.groups else super().command(at)
+        )
 
-    def resident_bytes(self) -> int:
-        """The memory of the largest node."""
-        sizes = [0]
-        for pid in self.pids:
-            try:
-                lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-            except OSError:
-                continue
-            sizes += [int(line.split()[1]) << 10 for line in lines if line.startswith("RssAnon:")]
-        return max(sizes)
+    def lose_disk(self, at: int) -> None:
+        """End a node, and delete its data."""
+        self.kill(at)
+        shutil.rmtree(self.directory / f"node-{at + 1}")
 
     def dead_nodes(self) -> list[int]:
         """The nodes that do not run."""
         return [at for at, process in self._processes.items() if process.poll() is not None]
+
+    def kills(self) -> int:
+        """How often a node has died. The kernel also counts those that it killed while the drill was stopping them."""
+        files = [group / name for group in self.groups for name in ("memory.oom_control", "memory.events")]
+        lines = [line for file in files if file.exists() for line in file.read_text().splitlines()]
+        return max(len(self.dead_nodes()), sum(int(line.split()[1]) for line in lines if line.startswith("oom_kill ")))
 
     def stop(self) -> None:
         """End the nodes, and remove their groups."""
