@@ -11,7 +11,13 @@ use lockstep_model::NodeId;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::router::Router;
-use crate::{process::boot_time::BootTime, replica::Replica};
+use crate::{
+    process::{
+        boot_time::BootTime,
+        crash::{self, Fix},
+    },
+    replica::Replica,
+};
 
 /// The longest round, and how long a request for a vote stays in flight: enough for syncs of two seconds.
 pub const LONGEST: Duration = Duration::from_secs(8);
@@ -23,8 +29,22 @@ const SYNCS: u32 = 6;
 /// From a handover to the first heartbeat of the successor.
 const ROUND_TRIPS: u32 = 2;
 
+/// How long a request for a vote stays in flight.
+#[must_use]
+pub fn vote_timeout() -> Duration {
+    /// What openraft suggests with the default timing.
+    const SUGGESTED: Duration = Duration::from_millis(225);
+    match crash::reverts(Fix::SlowElections) {
+        true => SUGGESTED,
+        false => LONGEST,
+    }
+}
+
 /// True while the election or handover in which this replica takes part still has time.
 pub async fn is_under_way(router: &Router, replica: &Replica) -> bool {
+    if crash::reverts(Fix::SlowElections) {
+        return false;
+    }
     // The metrics show a vote only once it is on disk, and not when it was cast.
     let state = replica.raft.with_raft_state(|state| {
         let last_led = state.log_ids.last().map_or(0, |id| id.leader_id.term);

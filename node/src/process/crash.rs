@@ -1,8 +1,8 @@
 //! Named points at which a test makes the process die as if by kill -9, parts of a node that it makes
-//! panic, and replicas that it makes diverge.
+//! panic, replicas that it makes diverge, and fixes that it reverts.
 //!
-//! Invariant: without `LOCKSTEP_CRASH_AT=<point>[:n]`, `LOCKSTEP_BREAK=<part>[:n]` or `LOCKSTEP_DIVERGE=<shard>[:n]` in
-//! the environment, reaching one costs one relaxed load and does nothing.
+//! Invariant: without `LOCKSTEP_CRASH_AT=<point>[:n]`, `LOCKSTEP_BREAK=<part>[:n]`, `LOCKSTEP_DIVERGE=<shard>[:n]` or
+//! `LOCKSTEP_REVERT=<fix>` in the environment, reaching one costs one relaxed load and does nothing.
 
 use std::{
     sync::{
@@ -146,6 +146,27 @@ pub fn diverges(shard: ShardId) -> bool {
     trigger.as_ref().is_some_and(|it| {
         it.name.parse() == Ok(shard.0) && it.passed.fetch_add(1, Ordering::Relaxed) + 1 == it.nth
     })
+}
+
+/// A fix that a test takes out, to show that the simulation finds the fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fix {
+    /// An answer to a heartbeat counts although the next heartbeat is due.
+    LateHeartbeats,
+    /// A request for a vote stays in flight for seconds, and an election gets the time that its voters need.
+    SlowElections,
+}
+
+/// True if a test asked for it. Never without debug assertions.
+#[must_use]
+pub fn reverts(fix: Fix) -> bool {
+    static NAME: OnceLock<Option<String>> = OnceLock::new();
+    let name = match fix {
+        Fix::LateHeartbeats => "late-heartbeats",
+        Fix::SlowElections => "slow-elections",
+    };
+    let asked = || NAME.get_or_init(|| std::env::var("LOCKSTEP_REVERT").ok());
+    cfg!(debug_assertions) && asked().as_deref() == Some(name)
 }
 
 /// The pause between two comparisons of replicas, if a test that cannot wait for minutes has set

@@ -124,7 +124,7 @@ impl Link {
                 .vote(wire::vote_request(self.to.clone(), request, pre_vote))
                 .await
         };
-        let response = timeout(election_round::LONGEST, asked)
+        let response = timeout(election_round::vote_timeout(), asked)
             .await
             .map_err(|_| unreachable("no answer to a vote request in time"))?
             .map_err(|status| unreachable(status.message()))?;

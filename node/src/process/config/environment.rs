@@ -29,6 +29,7 @@ const OTHERS: &[&str] = &[
     "ENDPOINTS",
     "KEY",
     "ONLY_ENDPOINTS",
+    "REVERT",
     "TOKEN_FILE",
 ];
 

@@ -13,7 +13,10 @@ use openraft::raft::StreamAppendError;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::raft::{types::LogId, wire::AppendResult};
+use crate::{
+    process::crash::{self, Fix},
+    raft::{types::LogId, wire::AppendResult},
+};
 
 /// The last late answer of one follower that Raft has not seen.
 #[derive(Default)]
@@ -39,6 +42,9 @@ impl LateAnswers {
         let earlier = self.0.lock().take();
         if let Ok(answer) = answer {
             return Some(answer);
+        }
+        if crash::reverts(Fix::LateHeartbeats) {
+            return None;
         }
         let late = Arc::clone(&self.0);
         tokio::spawn(async move {
