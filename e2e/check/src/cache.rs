@@ -15,6 +15,7 @@ mod calm;
 pub mod client;
 pub mod mistake;
 pub mod property;
+pub mod receipts;
 pub mod setting;
 pub mod store;
 pub mod world;
@@ -29,7 +30,7 @@ use self::{
     calm::Calm,
     client::Deed,
     mistake::Mistake,
-    setting::Setting,
+    setting::{Policy, Setting},
     store::NAMESPACE,
     world::{Mark, World, Wrong},
 };
@@ -157,6 +158,9 @@ impl Model for Coherence {
             Property::always(property::APPLIED, |it: &Self, world: &World| {
                 world.shows_what_is_applied(it)
             }),
+            Property::always(property::DIRECT, |it: &Self, world: &World| {
+                world.reads_directly_what_is_latest(it)
+            }),
             Property::always(property::DIRECTORY, |it: &Self, world: &World| {
                 world.has_true_directory(it)
             }),
@@ -187,6 +191,12 @@ impl Model for Coherence {
             }),
         ];
         properties.extend(self.setting.shows.iter().copied().map(event));
+        if self.setting.policy == Policy::BackLocal && self.setting.keeps_local_writes() {
+            properties.push(Property::sometimes(
+                "a write that was acknowledged at once is read directly",
+                |it: &Self, world: &World| world.direct_reads(it, 0).any(|read| read.number > 0),
+            ));
+        }
         // The search for a mistake would spend most of its time on the others.
         if let Some(mistake) = self.setting.mistake {
             properties.retain(|property| property.name == mistake.breaks());

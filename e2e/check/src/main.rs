@@ -16,7 +16,7 @@ use std::{
 };
 
 use lockstep_check::{
-    cache::Coherence,
+    cache::{Coherence, receipts::Receipts},
     group::Group,
     locks::scenario::Scenario,
     near::NearCache,
@@ -75,6 +75,8 @@ enum Job {
     Cache(Coherence),
     /// A near cache.
     Near(NearCache),
+    /// The receipts of the cache's programs.
+    Receipts(Receipts),
 }
 
 impl Job {
@@ -85,6 +87,7 @@ impl Job {
             Self::Queue(queue) => queue.name(),
             Self::Cache(cache) => cache.setting.name,
             Self::Near(near) => near.name(),
+            Self::Receipts(receipts) => receipts.name(),
         }
     }
 }
@@ -115,6 +118,7 @@ fn jobs(arguments: impl Iterator<Item = String>) -> Option<Vec<Job>> {
     jobs.extend(queues.into_iter().map(Job::Queue));
     jobs.extend(caches.into_iter().map(Job::Cache));
     jobs.extend(near.into_iter().map(Job::Near));
+    jobs.extend(Receipts::all().into_iter().map(Job::Receipts));
     let is_known = |name: &String| jobs.iter().any(|job| job.name() == name);
     if options.iter().any(|option| option != "--quick") || !names.iter().all(is_known) {
         return None;
@@ -138,6 +142,7 @@ fn work(jobs: Vec<Job>) -> Sum {
                         Job::Queue(queue) => judge(&queue, &sum),
                         Job::Cache(cache) => judge(&cache, &sum),
                         Job::Near(near) => judge(&near, &sum),
+                        Job::Receipts(receipts) => judge(&receipts, &sum),
                     }
                 }
             });

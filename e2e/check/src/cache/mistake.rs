@@ -49,6 +49,12 @@ pub enum Mistake {
     UnreservesEarly,
     /// A transaction is applied although the one whose writes it saw was lost.
     IgnoresLoss,
+    /// A home answers a direct read although an agent may have acknowledged a later write.
+    ReadsDirtyKey,
+    /// A new home answers direct reads before it knows what the agents of its predecessor have.
+    ReadsWhileWaiting,
+    /// A home answers direct reads without the leader's lease, and so also once it is deposed.
+    ReadsWithoutLease,
 }
 
 impl Mistake {
@@ -76,6 +82,9 @@ impl Mistake {
             Self::UnreservesEarly => property::LATEST,
             Self::ReadsOvertaken => property::APPLIED,
             Self::IgnoresLoss => property::ONCE,
+            Self::ReadsDirtyKey | Self::ReadsWhileWaiting | Self::ReadsWithoutLease => {
+                property::DIRECT
+            }
         }
     }
 }

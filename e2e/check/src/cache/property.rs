@@ -6,7 +6,8 @@ use super::{
     Coherence,
     mistake::Mistake,
     setting::{KEYS, Policy},
-    world::{Agent, Mark, World, Wrong},
+    store::{Count, Store},
+    world::{Agent, Mark, Site, World, Wrong},
 };
 
 /// Across all agents and homes.
@@ -15,6 +16,8 @@ pub const ONE_WRITER: &str = "a key has one writer or many readers";
 pub const LATEST: &str = "who may read has what is committed";
 /// Reads that do not wait for a write under way agree with scans, and with all that was acknowledged.
 pub const APPLIED: &str = "a read beside a write has what is committed";
+/// Reads that take no line are as good as any.
+pub const DIRECT: &str = "a direct read has all that was committed or acknowledged";
 /// The home recalls a line from everybody who has it.
 pub const DIRECTORY: &str = "a home knows who has a line";
 /// With the one above and below: operations on a key are linearizable.
@@ -32,7 +35,45 @@ pub const DUE: &str = "only a value that was due expires";
 /// Once nothing is disturbed any more.
 pub const ENDS: &str = "every operation ends if nothing disturbs";
 
+/// What a home answers from its own replica, unless it declines: `node/src/service/cache/coherence/home/reads.rs` in small.
+fn direct_read(
+    model: &Coherence,
+    site: &Site,
+    store: &Store,
+    now: u64,
+    key: usize,
+) -> Option<Count> {
+    let (key, now) = (model.key(key), site.time(model, now));
+    // Under the other policies it is as in a `one_shard` namespace, where the directory is not asked.
+    let may_be_dirty =
+        model.setting.policy == Policy::BackLocal && site.home.may_be_dirty(now, key);
+    let ignores_that = model.has(Mistake::ReadsDirtyKey)
+        || (model.has(Mistake::ReadsWhileWaiting) && site.home.is_waiting(now));
+    (!site.is_down && (!may_be_dirty || ignores_that)).then(|| store.count(key))
+}
+
 impl World {
+    /// What direct reads of a key would be told now. A deposed home declines: Raft elects no successor while its lease
+    /// lasts, and no majority confirms it afterwards.
+    pub fn direct_reads(&self, model: &Coherence, key: usize) -> impl Iterator<Item = Count> {
+        let present = direct_read(model, &self.home, &self.store, self.now, key);
+        let deposed = self.deposed.as_ref();
+        let deposed = deposed
+            .filter(|_| model.has(Mistake::ReadsWithoutLease))
+            .and_then(|(site, store)| direct_read(model, site, store, self.now, key));
+        present.into_iter().chain(deposed)
+    }
+
+    /// A direct read changes nothing, so it is judged in every state instead of being a step.
+    #[must_use]
+    pub fn reads_directly_what_is_latest(&self, model: &Coherence) -> bool {
+        self.shown.iter().enumerate().all(|(key, shown)| {
+            let latest = self.store.count(model.key(key)).max(*shown);
+            let mut reads = self.direct_reads(model, key);
+            reads.all(|read| read.version >= latest.version)
+        })
+    }
+
     /// At most one agent may write a key, and then nobody else may read it.
     #[must_use]
     pub fn has_one_writer(&self, model: &Coherence) -> bool {

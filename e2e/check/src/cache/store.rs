@@ -14,7 +14,12 @@ use lockstep_model::{
         content::{Content, Write},
         home::Proposal,
         id::{AgentId, CacheKey, CacheValue, NamespaceId, Version},
-        memory::{Definition, Place, command::RowWrite},
+        memory::{
+            Definition, Place,
+            command::RowWrite,
+            commit::Commit,
+            receipt::{ProgramId, ProgramStatus, Receipt, SlotId},
+        },
         view::{Finished, Found, Value},
     },
     codec::Encode as _,
@@ -114,13 +119,36 @@ impl Store {
     /// # Errors
     /// A key does not hold what it expects.
     pub fn transact(&mut self, finished: Finished) -> Result<(), CacheRefusal> {
-        self.execute(CacheCommand::Transact(finished.transaction))?;
+        self.commit(finished, BTreeMap::new())
+    }
+
+    /// The same, with the receipts of its programs.
+    ///
+    /// # Errors
+    /// Also if a receipt is not newer than its slot's.
+    pub fn commit(
+        &mut self,
+        finished: Finished,
+        receipts: BTreeMap<SlotId, Receipt>,
+    ) -> Result<(), CacheRefusal> {
+        let commit = Commit {
+            transaction: finished.transaction,
+            collections: finished.collections,
+            receipts,
+        };
+        self.execute(commit.into_command())?;
         for (key, found) in finished.written {
             if let Some(Value::Loaded(value)) = found.value {
                 self.values.insert(key, value);
             }
         }
         Ok(())
+    }
+
+    /// Whether a program has run. The receipts that decide this are no part of the store's hash.
+    #[must_use]
+    pub fn program_status(&self, id: ProgramId) -> ProgramStatus {
+        self.memory.program_status(id)
     }
 
     /// What a transaction finds in a key.

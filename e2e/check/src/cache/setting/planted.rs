@@ -82,6 +82,9 @@ impl Setting {
             (Mistake::ExpiresAny, EXPIRY),
             (Mistake::UnreservesEarly, TRANSACTIONS),
             (Mistake::IgnoresLoss, TRANSACTIONS),
+            (Mistake::ReadsDirtyKey, HANDOVER),
+            (Mistake::ReadsWhileWaiting, HANDOVER),
+            (Mistake::ReadsWithoutLease, TIMELESS),
         ];
         let with = |(mistake, setting): (Mistake, Self)| Self {
             mistake: Some(mistake),
