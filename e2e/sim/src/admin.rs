@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use futures::future::join_all;
 use lockstep_proto::cluster::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use rand::seq::IndexedRandom as _;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -223,9 +224,9 @@ pub async fn remove(host: HostId) {
     }
 }
 
-/// Waits until each of the first so many nodes is ready, and knows a leader of every shard.
-pub async fn wait_until_ready(nodes: usize) -> anyhow::Result<()> {
-    for host in hosts(nodes) {
+/// Waits until each of these nodes is ready, and knows a leader of every shard.
+pub async fn wait_until_ready(nodes: impl IntoIterator<Item = HostId>) -> anyhow::Result<()> {
+    for host in nodes {
         let mut admin = Admin::at(host);
         let is_ready = async || {
             let status = admin.status().await?;
@@ -245,4 +246,35 @@ pub async fn wait_until_ready(nodes: usize) -> anyhow::Result<()> {
         eventually(&format!("{host} is ready"), is_ready).await?;
     }
     Ok(())
+}
+
+/// What each of the first so many nodes says about the shards and itself, one line each.
+pub async fn describe(nodes: usize) -> String {
+    let lines = hosts(nodes).map(|host| async move {
+        let status = Admin::at(host).status().await;
+        match status {
+            Ok(status) => format!("  {host}: {}", summarize(&status)),
+            Err(error) => format!("  {host} gives no status: {error:#}"),
+        }
+    });
+    join_all(lines).await.join("\n")
+}
+
+fn summarize(status: &pb::GetStatusResponse) -> String {
+    let mut facts = vec![format!("id {}", status.answered_by)];
+    for shard in &status.shards {
+        let voters = shard.replicas.iter().filter(|it| it.voter);
+        let voters: Vec<_> = voters.map(|it| it.node_id).collect();
+        facts.push(format!(
+            "shard {} on {voters:?} has leader {} in term {}, committed {} of {}",
+            shard.shard, shard.leader, shard.term, shard.committed_index, shard.last_index
+        ));
+    }
+    let mut nodes = status.nodes.iter();
+    if let Some(me) = nodes.find(|it| it.node_id == status.answered_by) {
+        facts.extend((!me.ready).then(|| format!("not ready: {}", me.not_ready)));
+        let problems = me.health.iter().flat_map(|health| &health.problems);
+        facts.extend(problems.map(|problem| problem.message.clone()));
+    }
+    facts.join("; ")
 }

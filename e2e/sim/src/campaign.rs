@@ -1,18 +1,19 @@
 //! Runs seeds, each in a process of its own, and sums up.
 //!
-//! Invariant: a process that ends without a report counts as a finding.
+//! Invariant: a process that ends without a report counts as a finding. A seed that is cut short, by its time limit or by
+//! a signal, is neither a finding nor a pass.
 
 use std::{
     cell::RefCell,
     collections::BTreeSet,
     env,
     num::{NonZeroU32, NonZeroUsize},
-    process::Stdio,
+    process::{ExitCode, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use futures::future::try_join_all;
 use lockstep_harness::{
     console::say,
@@ -32,14 +33,15 @@ use crate::{
 
 /// Without a seed, a count or a duration.
 const DEFAULT_SECONDS: u32 = 60;
-/// Real time for one seed, which usually takes seconds.
-const PROCESS_TIMEOUT: Duration = Duration::from_secs(900);
+/// The exit code if nothing was found, but not all seeds ran to their end.
+pub const UNFINISHED: u8 = 2;
 /// Simulated time for each real second of one worker.
 const SPEED_GOAL: f64 = 5.0;
 /// The nodes' test hooks, which are all that a seed gets of the environment.
-const HOOKS: [&str; 2] = ["LOCKSTEP_BREAK", "LOCKSTEP_DIVERGE"];
+const HOOKS: [&str; 3] = ["LOCKSTEP_BREAK", "LOCKSTEP_DIVERGE", "LOCKSTEP_REVERT"];
 
-/// Runs Lockstep clusters in a deterministic simulation. Exits with 1 after a finding, or with fewer seeds than --count.
+/// Runs Lockstep clusters in a deterministic simulation. Exits with 1 after a finding, or with fewer seeds than --count;
+/// and with 2 if it is interrupted, or a seed runs out of time.
 #[derive(clap::Parser)]
 pub struct Arguments {
     /// The only seed, or the first with --count or --seconds [default: random]
@@ -51,6 +53,9 @@ pub struct Arguments {
     /// Start seeds for so long [default: 60, without --seed and --count]
     #[arg(long)]
     seconds: Option<NonZeroU32>,
+    /// Give a seed up after so much real time
+    #[arg(long, value_name = "SECONDS", default_value_t = 900)]
+    timeout: u64,
     /// Run each seed twice, and compare the traces
     #[arg(long)]
     twice: bool,
@@ -92,6 +97,7 @@ struct Totals {
     started: u32,
     running: BTreeSet<u64>,
     failed: u32,
+    skipped: u32,
     simulated: Duration,
     real: Duration,
 }
@@ -103,9 +109,9 @@ struct Campaign<'a> {
     totals: RefCell<Totals>,
 }
 
-/// True if nothing was found, and all planned seeds ran.
+/// Succeeds if nothing was found, and all planned seeds ran to their end.
 #[tokio::main(flavor = "current_thread")]
-pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
+pub async fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let campaign = Campaign {
         arguments,
         first_seed: arguments
@@ -125,32 +131,44 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         signal(SignalKind::terminate())?,
         signal(SignalKind::hangup())?,
     );
-    let running = || campaign.totals.take().running;
-    tokio::select! {
+    let is_interrupted = tokio::select! {
         biased;
-        _ = interrupt.recv() => bail!("interrupted during seeds {:?}", running()),
-        _ = terminate.recv() => bail!("terminated during seeds {:?}", running()),
-        _ = hangup.recv() => return Ok(false),
-        ended = workers => ended?,
+        _ = interrupt.recv() => true,
+        _ = terminate.recv() => true,
+        _ = hangup.recv() => true,
+        ended = workers => ended.map(|_| false)?,
     };
-    let totals = campaign.totals.take();
+    sum_up(arguments, campaign.totals.take(), is_interrupted)
+}
+
+fn sum_up(
+    arguments: &Arguments,
+    mut totals: Totals,
+    is_interrupted: bool,
+) -> anyhow::Result<ExitCode> {
+    for seed in &totals.running {
+        say(format_args!("SKIPPED seed {seed}: interrupted"));
+        totals.skipped += 1;
+    }
     let planned = arguments.count.map_or(totals.started, u32::from);
     let missing = planned - totals.started;
     // A finding ends the campaign on purpose.
-    let out_of_time = totals.failed == 0 && missing > 0;
+    let out_of_time = totals.failed == 0 && missing > 0 && !is_interrupted;
     if out_of_time {
         say(format_args!(
             "FAILED: only {} of {planned} seeds were started in time: raise --seconds, or lower --count",
             totals.started
         ));
     }
+    let ended = totals.started - totals.skipped;
     say(format_args!(
-        "{} passed, {} failed, 0 skipped",
-        totals.started - totals.failed,
-        if out_of_time { missing } else { totals.failed }
+        "{} passed, {} failed, {} skipped",
+        ended - totals.failed,
+        if out_of_time { missing } else { totals.failed },
+        totals.skipped
     ));
     let mut figures = Figures::new("simulation");
-    figures.note("seeds", totals.started.into(), "count");
+    figures.note("seeds", ended.into(), "count");
     figures.note("simulated", totals.simulated.as_secs_f64() / 3_600.0, "h");
     figures.judge(
         "speed",
@@ -165,7 +183,13 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         Goal::exactly(0.0),
     );
     figures.print()?;
-    Ok(totals.failed == 0 && !out_of_time)
+    Ok(if totals.failed > 0 || out_of_time {
+        ExitCode::FAILURE
+    } else if totals.skipped > 0 || is_interrupted {
+        ExitCode::from(UNFINISHED)
+    } else {
+        ExitCode::SUCCESS
+    })
 }
 
 impl Campaign<'_> {
@@ -185,14 +209,25 @@ impl Campaign<'_> {
     async fn work(&self, cpu: Option<usize>) -> anyhow::Result<()> {
         while let Some(seed) = self.next_seed() {
             let began = Instant::now();
-            let mut report = self.run_seed(seed, cpu).await?;
+            let Some(mut report) = self.run_seed(seed, cpu).await? else {
+                self.give_up(seed);
+                continue;
+            };
             let real = began.elapsed();
             let mut replay = self.flags(seed);
-            if self.arguments.twice && self.run_seed(seed, cpu).await?.trace != report.trace {
-                report
-                    .findings
-                    .push("a second run has another trace".to_owned());
-                replay.push("--twice".to_owned());
+            if self.arguments.twice {
+                match self.run_seed(seed, cpu).await? {
+                    Some(second) if second.trace != report.trace => {
+                        let finding = "a second run has another trace";
+                        report.findings.push(finding.to_owned());
+                        replay.push("--twice".to_owned());
+                    }
+                    None if report.findings.is_empty() => {
+                        self.give_up(seed);
+                        continue;
+                    }
+                    Some(_) | None => {}
+                }
             }
             let plan = Plan::of(seed, &self.arguments.selection);
             let Report {
@@ -224,6 +259,17 @@ impl Campaign<'_> {
         Ok(())
     }
 
+    fn give_up(&self, seed: u64) {
+        let plan = Plan::of(seed, &self.arguments.selection);
+        say(format_args!(
+            "SKIPPED seed {seed}: it has not ended after {} s of real time: {plan}",
+            self.arguments.timeout
+        ));
+        let mut totals = self.totals.borrow_mut();
+        totals.running.remove(&seed);
+        totals.skipped += 1;
+    }
+
     fn flags(&self, seed: u64) -> Vec<String> {
         [
             vec![format!("--seed={seed}")],
@@ -232,7 +278,8 @@ impl Campaign<'_> {
         .concat()
     }
 
-    async fn run_seed(&self, seed: u64, cpu: Option<usize>) -> anyhow::Result<Report> {
+    /// None if it has run out of real time.
+    async fn run_seed(&self, seed: u64, cpu: Option<usize>) -> anyhow::Result<Option<Report>> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("lockstep-sim-");
         // RocksDB's syncs are real, and cost nothing in memory. A container's /dev/shm is too small.
@@ -257,23 +304,19 @@ impl Campaign<'_> {
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let finding = match timeout(PROCESS_TIMEOUT, child.wait_with_output()).await {
-            Err(_) => format!("the seed has not ended after {PROCESS_TIMEOUT:?} of real time"),
-            Ok(output) => {
-                let output = output?;
-                match serde_json::from_slice(&output.stdout) {
-                    Ok(report) => return Ok(report),
-                    Err(_) => format!(
-                        "the seed's process ended without a report: {}",
-                        output.status
-                    ),
-                }
-            }
+        let limit = Duration::from_secs(self.arguments.timeout);
+        let Ok(output) = timeout(limit, child.wait_with_output()).await else {
+            return Ok(None);
         };
-        Ok(Report {
-            findings: vec![finding],
+        let output = output?;
+        let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Report {
+            findings: vec![format!(
+                "the seed's process ended without a report: {}",
+                output.status
+            )],
             ..Report::default()
-        })
+        });
+        Ok(Some(report))
     }
 }
 

@@ -5,13 +5,13 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use lockstep_node::process::config::{self, Config, Flags};
-use rand::Rng as _;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    crash_image,
+    crash_image, damage,
     os::{self, HostId, ProcessId},
-    plan::Plan,
+    plan::{LockShards, Plan},
     report,
 };
 
@@ -64,6 +64,29 @@ pub struct Node {
 
 impl Node {
     pub fn new(host: HostId, plan: &Plan) -> anyhow::Result<Self> {
+        let flags = Flags {
+            initial_nodes: Some(endpoints(plan.founders, PEER_PORT).join(",")),
+            shards: Some(plan.shards),
+            replication_factor: Some(plan.replication_factor),
+            lock_shards: (plan.lock_shards == LockShards::All).then_some(plan.shards),
+            snapshot_entries: Some(plan.snapshot_entries),
+            ..Flags::default()
+        };
+        Self::with_flags(host, flags)
+    }
+
+    /// A cluster of its own, on the spare host.
+    pub fn alone() -> anyhow::Result<Self> {
+        let flags = Flags {
+            initial_nodes: Some(format!("{}:{PEER_PORT}", HostId::SPARE.ip())),
+            shards: Some(2),
+            replication_factor: Some(1),
+            ..Flags::default()
+        };
+        Self::with_flags(HostId::SPARE, flags)
+    }
+
+    fn with_flags(host: HostId, flags: Flags) -> anyhow::Result<Self> {
         let address = |port: u16| Some(format!("{}:{port}", host.ip()));
         let mut config = config::load(&Flags {
             name: Some(host.to_string()),
@@ -72,13 +95,8 @@ impl Node {
             http_listen: address(HTTP_PORT),
             sqs_listen: address(SQS_PORT),
             redis_listen: address(REDIS_PORT),
-            initial_nodes: Some(endpoints(plan.founders, PEER_PORT).join(",")),
-            shards: Some(plan.shards),
-            replication_factor: Some(plan.replication_factor),
-            lock_shards: Some(plan.shards),
-            snapshot_entries: Some(plan.snapshot_entries),
             memory_mib: Some(os::MEMORY_BYTES >> 20),
-            ..Flags::default()
+            ..flags
         })?;
         // At this rate the scrub never begins. What it reads depends on RocksDB's compactions.
         config.scrub_bytes_per_second = 1;
@@ -133,6 +151,18 @@ impl Node {
     /// Its next process finds an empty directory.
     pub fn replace_disk(&mut self) {
         self.directory += 1;
+    }
+
+    /// Damages a few records on its disk, unless it runs.
+    pub fn damage(&self) -> anyhow::Result<()> {
+        if self.running.is_some() {
+            return Ok(());
+        }
+        report::expect_damage(self.host);
+        let (directory, mut rng) = (self.data_dir(), StdRng::seed_from_u64(rand::random()));
+        let records = os::unsimulated(|| damage::flip_bits(&directory, &mut rng))?;
+        tracing::info!(host = %self.host, ?records, "flipped bits");
+        Ok(())
     }
 
     /// Like SIGTERM.

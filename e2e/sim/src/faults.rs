@@ -1,10 +1,11 @@
 //! Injects faults, and heals them.
 //!
-//! Invariant: every fault belongs to one node, so healing all others leaves each shard a healthy majority.
+//! Invariant: healing the faults of all nodes but one, and those that slow down all, leaves each shard a healthy majority.
 
+mod disks;
 mod links;
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use rand::{Rng as _, seq::IteratorRandom as _};
 use tokio::{task::JoinHandle, time::Instant};
@@ -15,7 +16,7 @@ use crate::{
     leases,
     os::{self, Host, HostId, Link},
     plan::{Fault, Plan},
-    random::{MILLISECOND, SECOND, log_uniform, pick},
+    random::{SECOND, log_uniform, pick},
 };
 
 /// Faults last from less than a heartbeat to more than a session's TTL.
@@ -24,6 +25,15 @@ const LONGEST: Duration = Duration::from_secs(12);
 /// While so many faults last, most shards are down, and further ones would test little.
 const MAX_ACTIVE: usize = 2;
 
+/// How slow a link or a disk gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Severity {
+    /// A single node may become too slow to count.
+    Any,
+    /// Every slow node still counts towards a majority.
+    Tolerable,
+}
+
 struct ActiveFault {
     fault: Fault,
     host: HostId,
@@ -31,6 +41,28 @@ struct ActiveFault {
     until: Option<Instant>,
     /// Sender, receiver and state of the links that it has changed.
     links: Vec<(HostId, HostId, Link)>,
+    /// The hosts whose syncs it has changed, each with its [`Host::sync_time`].
+    disks: Vec<(HostId, Option<Duration>)>,
+}
+
+impl fmt::Display for ActiveFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.fault)?;
+        // A fault of all nodes is the same everywhere.
+        let shown = if Fault::ALL_SLOW.contains(&self.fault) {
+            1
+        } else {
+            write!(f, " of {}", self.host)?;
+            usize::MAX
+        };
+        for (from, to, link) in self.links.iter().take(shown) {
+            write!(f, ", {from} to {to} {link:?}")?;
+        }
+        if let Some((_, Some(time))) = self.disks.first() {
+            write!(f, ", syncs of up to {time:?}")?;
+        }
+        Ok(())
+    }
 }
 
 /// The nodes, and what is wrong with them.
@@ -42,6 +74,7 @@ pub struct Injector<'a> {
     /// Removes the last node, which then stops and joins again with an empty disk.
     removal: Option<JoinHandle<()>>,
     client_latency: Duration,
+    has_lost_disk: bool,
 }
 
 impl<'a> Injector<'a> {
@@ -52,6 +85,7 @@ impl<'a> Injector<'a> {
             active: Vec::new(),
             removal: None,
             client_latency: plan.peer_latency,
+            has_lost_disk: false,
         }
     }
 
@@ -63,13 +97,18 @@ impl<'a> Injector<'a> {
         self.active.is_empty() && self.removal.is_none()
     }
 
+    /// The faults that are not healed.
+    pub fn describe(&self) -> String {
+        let faults: Vec<_> = self.active.iter().map(ToString::to_string).collect();
+        format!("[{}]", faults.join("; "))
+    }
+
     /// Starts the next node for the first time.
     pub fn add_node(&mut self) -> anyhow::Result<()> {
         let host = HostId(self.nodes.len() + 1);
         let uptime = log_uniform(&mut rand::rng(), 60 * SECOND, 1_000_000 * SECOND);
-        os::configure(host, |it| {
-            (it.uptime, it.sync_time) = (uptime, Some(self.plan.sync_time))
-        });
+        os::configure(host, |it| it.uptime = uptime);
+        self.update_disks();
         let mut node = Node::new(host, self.plan)?;
         node.start(self.plan.worker_threads);
         self.nodes.push(node);
@@ -102,33 +141,50 @@ impl<'a> Injector<'a> {
         }
     }
 
-    fn random_fault(&self) -> Fault {
+    fn update_disks(&self) {
+        let healthy = hosts(self.plan.nodes).map(|host| (host, Some(self.plan.sync_time)));
+        let changed = self.active.iter().flat_map(|active| &active.disks);
+        for (host, time) in healthy.chain(changed.copied()) {
+            os::configure(host, |it| it.sync_time = time);
+        }
+    }
+
+    fn random_fault(&self, except: &[Fault]) -> Fault {
         // Slow tasks accompany the other faults.
         let others = self
             .plan
             .faults
             .iter()
             .copied()
-            .filter(|fault| *fault != Fault::SlowTask);
+            .filter(|fault| *fault != Fault::SlowTask && !except.contains(fault));
         others.choose(&mut rand::rng()).unwrap_or(Fault::SlowTask)
     }
 
     /// Chooses the node for the next fault, which is more often a leader.
     pub fn random_node(&self) -> HostId {
-        let leader = leases::holder(rand::random_range(1..=self.plan.shards));
+        let leader = self.random_leader();
         let any = HostId(rand::random_range(1..=self.nodes.len()));
         pick(&mut rand::rng(), [leader, any])
     }
 
+    fn random_leader(&self) -> HostId {
+        leases::holder(rand::random_range(1..=self.plan.shards))
+    }
+
     /// Injects one of the plan's faults. Now and then, all nodes die together.
     pub fn inject_random(&mut self, host: HostId) -> anyhow::Result<()> {
-        let fault = self.random_fault();
+        let fault = self.random_fault(&[]);
+        let host = if Fault::DESTRUCTIVE.contains(&fault) {
+            self.plan.victim
+        } else {
+            host
+        };
         if self.active.len() >= MAX_ACTIVE && fault != Fault::Handover {
             return Ok(());
         }
         let hits_all = matches!(fault, Fault::Crash | Fault::PowerLoss) && rand::random_ratio(1, 8);
         for host in hosts(self.nodes.len()).filter(|other| hits_all || *other == host) {
-            let longest = if fault == Fault::Restart {
+            let longest = if matches!(fault, Fault::Restart | Fault::Damage) {
                 SECOND
             } else {
                 LONGEST
@@ -136,20 +192,44 @@ impl<'a> Injector<'a> {
             let until = Instant::now()
                 + log_uniform(&mut rand::rng(), SHORTEST, longest)
                     .max(rand::random_range(Duration::ZERO..longest / 3));
-            self.inject(fault, host, Some(until))?;
+            self.inject(fault, host, Some(until), Severity::Any)?;
         }
         Ok(())
     }
 
     /// Heals all nodes but one, which keeps its faults and gets another.
     pub fn heal_majority(&mut self) -> anyhow::Result<HostId> {
-        let (fault, broken) = (self.random_fault(), self.random_node());
+        let fault = self.random_fault(Fault::ALL_SLOW);
+        // The victim may not have its replicas back yet, so all others are needed.
+        let broken = if self.plan.has_any(Fault::DESTRUCTIVE) {
+            self.plan.victim
+        } else {
+            self.random_node()
+        };
         for active in &mut self.active {
-            active.until = (active.host != broken).then(Instant::now);
+            let stays = active.host == broken && !Fault::ALL_SLOW.contains(&active.fault);
+            active.until = (!stays).then(Instant::now);
         }
         self.heal_due()?;
-        self.inject(fault, broken, None)?;
+        self.inject(fault, broken, None, Severity::Any)?;
         Ok(broken)
+    }
+
+    /// Injects the next of [`Plan::lasting`] into a cluster that has no other faults. The second hits another node than
+    /// the first, or a leader if all are slow. If it stops that node, the node may come back.
+    pub fn inject_lasting(&mut self, fault: Fault) -> anyhow::Result<()> {
+        let host = match self.active.first() {
+            None => self.random_node(),
+            Some(first) if Fault::ALL_SLOW.contains(&first.fault) => self.random_leader(),
+            Some(first) => match self.random_node() {
+                host if host == first.host => HostId(host.0 % self.nodes.len() + 1),
+                host => host,
+            },
+        };
+        let returns =
+            !self.active.is_empty() && Fault::STOPPING.contains(&fault) && rand::random::<bool>();
+        let until = returns.then(|| Instant::now() + rand::random_range(SHORTEST..LONGEST));
+        self.inject(fault, host, until, Severity::Tolerable)
     }
 
     /// Makes all faults due.
@@ -159,7 +239,13 @@ impl<'a> Injector<'a> {
         }
     }
 
-    fn inject(&mut self, fault: Fault, host: HostId, until: Option<Instant>) -> anyhow::Result<()> {
+    fn inject(
+        &mut self,
+        fault: Fault,
+        host: HostId,
+        until: Option<Instant>,
+        severity: Severity,
+    ) -> anyhow::Result<()> {
         // A roll restarts one node at a time.
         if self
             .active
@@ -168,8 +254,28 @@ impl<'a> Injector<'a> {
         {
             return Ok(());
         }
-        let links = links::draw(fault, host, self.plan.nodes);
-        tracing::info!(%host, ?links, "injecting {fault:?}");
+        let active = ActiveFault {
+            fault,
+            host,
+            until,
+            links: links::draw(fault, host, self.plan.nodes, severity),
+            disks: disks::draw(fault, host, self.plan.nodes, severity),
+        };
+        tracing::info!("injecting {active}");
+        self.break_node(fault, host)?;
+        if !matches!(
+            fault,
+            Fault::Handover | Fault::Scale | Fault::Reset | Fault::SlowTask
+        ) {
+            self.active.push(active);
+            self.update_links();
+            self.update_disks();
+        }
+        Ok(())
+    }
+
+    /// Does all of a fault but its changes to links and syncs.
+    fn break_node(&mut self, fault: Fault, host: HostId) -> anyhow::Result<()> {
         let rng = &mut rand::rng();
         let node = &mut self.nodes[host.0 - 1];
         match fault {
@@ -177,14 +283,22 @@ impl<'a> Injector<'a> {
             Fault::Handover => drop(tokio::spawn(Admin::at(host).hand_over())),
             Fault::Scale => self.scale(host)?,
             Fault::Reset => os::reset_connections(host),
-            Fault::Restart => node.terminate(),
+            // After an orderly stop the records are in RocksDB, where they are damaged before the next start.
+            Fault::Restart | Fault::Damage => node.terminate(),
             Fault::Crash => node.kill()?,
             Fault::PowerLoss => {
                 os::configure(host, |it| it.has_power = false);
                 node.kill()?;
             }
+            Fault::LostDisk => {
+                node.kill()?;
+                // Only once: the next time, a shard might have both of the node's earlier ids among its voters.
+                if !self.has_lost_disk {
+                    node.replace_disk();
+                    self.has_lost_disk = true;
+                }
+            }
             Fault::Freeze => node.process().into_iter().for_each(os::freeze),
-            Fault::Cut | Fault::SlowLink | Fault::SlowTask => {}
             Fault::WrongClock => {
                 let (right, error) = (
                     Host::HEALTHY.unix_time,
@@ -193,28 +307,18 @@ impl<'a> Injector<'a> {
                 let wrong = pick(rng, [right - error, right + error]);
                 os::configure(host, |it| it.unix_time = wrong);
             }
-            Fault::SlowDisk => {
-                let time = log_uniform(rng, 50 * MILLISECOND, SECOND);
-                os::configure(host, |it| it.sync_time = Some(time));
-            }
-            Fault::StalledDisk => os::configure(host, |it| it.sync_time = None),
             Fault::LowSpace => os::configure(host, |it| it.free_bytes = os::VOLUME_BYTES / 100),
             Fault::LowMemory => {
                 let used = os::MEMORY_BYTES / 100 * rng.random_range(55..98);
                 os::configure(host, |it| it.used_memory = used);
             }
-        }
-        if !matches!(
-            fault,
-            Fault::Handover | Fault::Scale | Fault::Reset | Fault::SlowTask
-        ) {
-            self.active.push(ActiveFault {
-                fault,
-                host,
-                until,
-                links,
-            });
-            self.update_links();
+            Fault::Cut
+            | Fault::SlowLink
+            | Fault::AllLinksSlow
+            | Fault::SlowDisk
+            | Fault::StalledDisk
+            | Fault::AllDisksSlow
+            | Fault::SlowTask => {}
         }
         Ok(())
     }
@@ -252,7 +356,8 @@ impl<'a> Injector<'a> {
         }
         self.finish_removal();
         let is_due = |it: &mut ActiveFault| {
-            let waits = it.fault == Fault::Restart && self.nodes[it.host.0 - 1].is_stopping();
+            let waits = matches!(it.fault, Fault::Restart | Fault::Damage)
+                && self.nodes[it.host.0 - 1].is_stopping();
             !waits && it.until.is_some_and(|until| until <= Instant::now())
         };
         for ActiveFault { fault, host, .. } in
@@ -261,20 +366,25 @@ impl<'a> Injector<'a> {
             tracing::info!(%host, "healing {fault:?}");
             let node = &mut self.nodes[host.0 - 1];
             match fault {
-                Fault::Restart | Fault::Crash | Fault::PowerLoss => {
+                Fault::Restart
+                | Fault::Crash
+                | Fault::PowerLoss
+                | Fault::Damage
+                | Fault::LostDisk => {
                     if node.has_stopped() {
                         node.kill()?;
+                    }
+                    if fault == Fault::Damage {
+                        node.damage()?;
                     }
                     node.start(self.plan.worker_threads);
                 }
                 Fault::Freeze => node.process().into_iter().for_each(os::thaw),
-                Fault::Cut | Fault::SlowLink => self.update_links(),
+                Fault::Cut | Fault::SlowLink | Fault::AllLinksSlow => self.update_links(),
                 Fault::WrongClock => {
                     os::configure(host, |it| it.unix_time = Host::HEALTHY.unix_time)
                 }
-                Fault::SlowDisk | Fault::StalledDisk => {
-                    os::configure(host, |it| it.sync_time = Some(self.plan.sync_time))
-                }
+                Fault::SlowDisk | Fault::StalledDisk | Fault::AllDisksSlow => self.update_disks(),
                 Fault::LowSpace => {
                     os::configure(host, |it| it.free_bytes = Host::HEALTHY.free_bytes)
                 }

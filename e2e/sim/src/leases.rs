@@ -60,6 +60,10 @@ pub fn wants(metadata: &Metadata<'_>) -> bool {
 
 pub fn check(event: &Event<'_>) -> anyhow::Result<()> {
     let (mut fields, os::Position { time, host, .. }) = (Fields::default(), os::position());
+    // Its shards are those of another cluster.
+    if host == HostId::SPARE {
+        return Ok(());
+    }
     event.record(&mut fields);
     let Fields { shard, term, .. } = fields;
     let mut shards = TERMS.lock();

@@ -1,11 +1,18 @@
 //! The clients of a run, each kind with its checker.
 
 mod backlog;
+mod backup;
+mod calls;
 mod counters;
 mod drills;
 mod expiry;
+mod hold_limits;
+mod jobs;
+mod probes;
 mod recreation;
+mod resizing;
 mod sessions;
+mod turns;
 
 use std::{convert::Infallible, sync::atomic::AtomicBool, time::Duration};
 
@@ -14,6 +21,8 @@ use lockstep_client::{Client, ClientConfig};
 use lockstep_proto::cache::v1::WritePolicy;
 use tokio::{sync::Notify, time::timeout};
 
+pub use self::probes::Probes;
+use self::turns::Turns;
 use crate::{
     cluster::{CLIENT_PORT, endpoints},
     plan::{LoadKind, Plan},
@@ -50,6 +59,10 @@ pub async fn start(kind: LoadKind, plan: &Plan) -> anyhow::Result<Box<dyn Load>>
         LoadKind::Backlog => Box::new(backlog::Backlog::start(plan).await?),
         LoadKind::Recreation => Box::new(recreation::Recreation::start(plan).await?),
         LoadKind::Expiry => Box::new(expiry::Expiry::start(plan).await?),
+        LoadKind::Jobs => Box::new(Turns::start(plan, jobs::Job::default())),
+        LoadKind::HoldLimits => Box::new(Turns::start(plan, hold_limits::LimitedHolds)),
+        LoadKind::Resizing => Box::new(Turns::start(plan, resizing::ResizedSemaphores)),
+        LoadKind::Backup => Box::new(backup::Backups::start(plan).await?),
     })
 }
 
@@ -63,7 +76,11 @@ pub fn client_latency(kind: LoadKind) -> Duration {
         | LoadKind::Counters
         | LoadKind::Backlog
         | LoadKind::Recreation
-        | LoadKind::Expiry => Duration::ZERO,
+        | LoadKind::Expiry
+        | LoadKind::Jobs
+        | LoadKind::HoldLimits
+        | LoadKind::Resizing
+        | LoadKind::Backup => Duration::ZERO,
     }
 }
 

@@ -7,6 +7,7 @@ mod admin;
 mod campaign;
 mod cluster;
 mod crash_image;
+mod damage;
 mod faults;
 mod leases;
 mod loads;
@@ -29,11 +30,10 @@ fn main() -> ExitCode {
         run::run(&plan);
     }
     match campaign::run(&arguments) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
+        Ok(code) => code,
         Err(error) => {
             eprintln!("lockstep-sim: {error:#}");
-            ExitCode::from(2)
+            ExitCode::from(campaign::UNFINISHED)
         }
     }
 }

@@ -1,4 +1,5 @@
-//! How a seed's process logs and ends. Any panic, and any error that the node's own code logs, is a finding.
+//! How a seed's process logs and ends. Any panic is a finding, and so is any error that the node's own code logs, except
+//! for reports of the damage that was injected.
 //!
 //! Invariant: logging does not change a run.
 
@@ -7,7 +8,10 @@ use std::{
     fmt::{Debug, Write as _},
     io::{self, Write as _},
     panic,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -15,12 +19,39 @@ use serde::{Deserialize, Serialize};
 use tracing::{Event, Level, Metadata, Subscriber, field::Field, span, subscriber::Interest};
 use tracing_subscriber::filter::Targets;
 
-use crate::{leases, os};
+use crate::{
+    leases,
+    os::{self, HostId},
+};
 
-/// The module that warns when a follower lacks entries that it has acknowledged. Only a move may cause that.
+/// The module that warns when a follower lacks entries that it has acknowledged. Only a move or a rebuild may cause that.
 const LOG_REVERSION: &str = "openraft::progress::entry::update";
 /// The module that reports a move, and its words.
 const MOVE: (&str, &str) = ("lockstep_node::server::replica_host", "has moved away");
+
+/// What a node says about damage on its disk, until that is repaired.
+const DAMAGE_REPORTS: [&str; 7] = [
+    "corrupt record",
+    "the replica stays closed",
+    "the replica has stopped",
+    "damage cannot be repaired yet",
+    "cannot be read",
+    "cannot read",
+    "cannot trim a log entry",
+];
+
+/// The host whose disk was damaged.
+static DAMAGED: OnceLock<HostId> = OnceLock::new();
+
+/// From now on this host may report damage, and rebuild its replicas. A run has one such host.
+pub fn expect_damage(host: HostId) {
+    assert_eq!(*DAMAGED.get_or_init(|| host), host);
+}
+
+fn is_about_injected_damage(line: &str) -> bool {
+    DAMAGED.get() == Some(&os::position().host)
+        && DAMAGE_REPORTS.iter().any(|words| line.contains(words))
+}
 
 /// What a seed's process writes to its standard output.
 #[derive(Default, Serialize, Deserialize)]
@@ -78,7 +109,9 @@ impl Logger {
         match *metadata.level() {
             Level::ERROR => metadata.target().starts_with("lockstep_node"),
             Level::WARN => {
-                metadata.target() == LOG_REVERSION && !self.has_moved.load(Ordering::Relaxed)
+                metadata.target() == LOG_REVERSION
+                    && !self.has_moved.load(Ordering::Relaxed)
+                    && DAMAGED.get().is_none()
             }
             _ => false,
         }
@@ -127,7 +160,7 @@ impl Subscriber for Logger {
                 name => write!(line, " {name}={value:?}"),
             };
         });
-        if self.is_finding(metadata) {
+        if self.is_finding(metadata) && !is_about_injected_damage(&line) {
             fail(|| line);
         }
         self.has_moved

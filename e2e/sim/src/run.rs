@@ -1,28 +1,29 @@
-//! One seed: founding, faults under load, a healthy majority, a healthy cluster, and the checks.
+//! One seed: founding, faults under load, a healthy majority, a healthy cluster, the checks, and lasting faults.
 //!
 //! The drills' clients send as fast as they are answered, and a run's real time goes into their requests. So their
 //! links are slow, except around each fault, where the races are.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use futures::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     admin::{self, Admin, eventually},
+    cluster::hosts,
     faults::Injector,
-    loads::{self, Load},
+    loads::{self, Load, Probes},
     os::{self, HostId, Stalls},
     plan::{Fault, Plan},
     random::{MILLISECOND, SECOND, log_uniform},
     report,
 };
 
-/// How long faults are injected.
-const FAULT_PHASE: Duration = Duration::from_secs(30);
 /// How long the last fault gets to take effect before clients must be served.
 const LAST_FAULT: Duration = Duration::from_secs(3);
+/// The longest time between two lasting faults: a little more than nodes take to report a slow disk.
+const LASTING_INTERVAL: Duration = Duration::from_secs(7);
 /// How often faults are healed.
 const TICK: Duration = Duration::from_millis(50);
 /// How long clients are fast after a fault has begun.
@@ -35,7 +36,7 @@ const STALL_BOOST: f64 = 4.0;
 
 /// Runs the plan in the current directory, and ends the process.
 pub fn run(plan: &Plan) -> ! {
-    os::boot(plan.seed, plan.nodes + 1, plan.tcp_window);
+    os::boot(plan.seed, HostId::SPARE.0 + 1, plan.tcp_window);
     // A new thread, because this one's hash maps have real random keys.
     let simulate = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -60,7 +61,7 @@ async fn phases(plan: &Plan, findings: &mut Vec<String>) -> anyhow::Result<()> {
         injector.add_node()?;
         sleep(rand::random_range(Duration::ZERO..SECOND / 2)).await;
     }
-    admin::wait_until_ready(plan.founders).await?;
+    admin::wait_until_ready(hosts(plan.founders)).await?;
     // The drills create their queues and namespaces without retries.
     os::set_stalls(Stalls::default());
     let mut loads = Vec::new();
@@ -84,7 +85,7 @@ async fn phases(plan: &Plan, findings: &mut Vec<String>) -> anyhow::Result<()> {
     };
     eventually("all nodes run", is_healed).await?;
     let nodes = injector.node_count();
-    admin::wait_until_ready(nodes).await?;
+    admin::wait_until_ready(hosts(nodes)).await?;
     tracing::info!("checking");
     injector.set_client_latency(2 * FAST_CLIENTS);
     let results = join_all(loads.into_iter().map(|load| load.finish(nodes))).await;
@@ -96,7 +97,11 @@ async fn phases(plan: &Plan, findings: &mut Vec<String>) -> anyhow::Result<()> {
     eventually("all replicas are equal", async || {
         admin.compare_replicas().await
     })
-    .await
+    .await?;
+    if findings.is_empty() && !plan.lasting.is_empty() {
+        serve_with_lasting_faults(plan, &mut injector).await?;
+    }
+    Ok(())
 }
 
 async fn inject_faults(plan: &Plan, injector: &mut Injector<'_>) -> anyhow::Result<()> {
@@ -106,7 +111,7 @@ async fn inject_faults(plan: &Plan, injector: &mut Injector<'_>) -> anyhow::Resu
         .copied()
         .map(loads::client_latency)
         .fold(FAST_CLIENTS, Duration::max);
-    let end = Instant::now() + FAULT_PHASE;
+    let end = Instant::now() + plan.fault_phase;
     injector.set_client_latency(slow);
     while Instant::now() < end {
         pass(
@@ -168,9 +173,50 @@ async fn serve_with_majority(
         }
         Ok(())
     };
-    eventually(
-        &format!("clients are served while only {broken} is broken"),
-        is_served,
-    )
-    .await
+    let what = format!("clients are served while only {broken} is broken");
+    let served = eventually(&what, is_served).await;
+    explain(served, injector).await
+}
+
+/// Demands progress of a majority that can commit, but is slow or has lost two nodes. The loads have ended by now: their
+/// clients give up sooner than such a cluster answers, and send more than its links may carry.
+async fn serve_with_lasting_faults(plan: &Plan, injector: &mut Injector<'_>) -> anyhow::Result<()> {
+    tracing::info!("injecting lasting faults");
+    let probes = Probes::prepare(plan, injector.node_count()).await?;
+    for (nth, fault) in plan.lasting.iter().enumerate() {
+        if nth > 0 {
+            // Only so that this fault may meet requests under way.
+            let pause = rand::random_range(Duration::ZERO..LASTING_INTERVAL);
+            let (_, passed) = tokio::join!(timeout(pause, probes.run()), pass(pause, injector));
+            passed?;
+        }
+        injector.inject_lasting(*fault)?;
+    }
+    let injected = injector.describe();
+    pass(LAST_FAULT, injector).await?;
+    let served = tokio::select! {
+        biased;
+        served = probes.run() => served,
+        error = keep_healing(injector) => return Err(error),
+    };
+    let served = served.map_err(|error| error.context(format!("after {injected}")));
+    explain(served, injector).await
+}
+
+async fn keep_healing(injector: &mut Injector<'_>) -> anyhow::Error {
+    loop {
+        if let Err(error) = pass(TICK, injector).await {
+            return error;
+        }
+    }
+}
+
+/// Adds the faults and the nodes' own views to a lack of progress.
+async fn explain(served: anyhow::Result<()>, injector: &Injector<'_>) -> anyhow::Result<()> {
+    let Err(error) = served else {
+        return Ok(());
+    };
+    let (time, faults) = (os::position().time, injector.describe());
+    let nodes = admin::describe(injector.node_count()).await;
+    bail!("{error:#}\n  faults at {time:.3?}: {faults}\n{nodes}")
 }

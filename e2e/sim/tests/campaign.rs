@@ -1,6 +1,14 @@
 //! The simulation as its users run it.
 
-use std::process::Command;
+use std::{
+    io::{BufRead as _, BufReader},
+    process::{Command, Stdio},
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// A seed that runs for hours.
+const ENDLESS: &str = "--seed=1 --loads=expiry --faults=wrong-clock --fault-seconds=1000000";
 
 struct Output {
     code: Option<i32>,
@@ -37,7 +45,7 @@ fn simulate(flags: &str, hooks: &[(&str, &str)]) -> Output {
 
 #[test]
 fn a_seed_has_the_same_trace_with_and_without_logs() {
-    let flags = "--seed=1 --loads=expiry --faults=power-loss,freeze,cut";
+    let flags = "--seed=1 --loads=expiry --faults=power-loss,freeze,cut --fault-seconds=15";
     let (quiet, logged) = (
         simulate(flags, &[]),
         simulate(&format!("{flags} --log=debug"), &[]),
@@ -66,7 +74,7 @@ fn a_panic_fails_the_run_and_the_printed_command_replays_it() {
 #[test]
 fn fewer_seeds_than_planned_are_a_failure() {
     let late = simulate(
-        "--seed=1 --count=1000 --seconds=1 --jobs=1 --loads=expiry --faults=wrong-clock",
+        "--seed=1 --count=1000 --seconds=1 --jobs=1 --loads=expiry --faults=wrong-clock --fault-seconds=0",
         &[],
     );
     assert_eq!(late.code, Some(1), "{}", late.text);
@@ -94,6 +102,79 @@ fn a_replica_that_diverges_is_found() {
 
 #[test]
 fn a_seed_repeats_although_its_restarts_cause_compactions() {
-    let repeated = simulate("--seed=70002 --twice", &[]);
+    let repeated = simulate("--seed=70002 --loads=locks --lock-shards=all --twice", &[]);
     assert_eq!(repeated.code, Some(0), "{}", repeated.text);
+    assert!(repeated.text.contains("handover,restart,scale"));
+}
+
+#[test]
+fn a_seed_that_runs_out_of_real_time_neither_passes_nor_fails() {
+    let slow = simulate(&format!("{ENDLESS} --timeout=1"), &[]);
+    assert_eq!(slow.code, Some(2), "{}", slow.text);
+    assert!(slow.after("SKIPPED seed 1: ").contains("has not ended"));
+    assert_eq!(slow.after("0 passed, "), "0 failed, 1 skipped");
+    assert!(!slow.text.contains("violation"), "{}", slow.text);
+}
+
+#[test]
+fn an_interrupted_run_prints_its_totals() {
+    let mut campaign = Command::new(env!("CARGO_BIN_EXE_lockstep-sim"))
+        .args(ENDLESS.split(' '))
+        .arg("--log=lockstep_sim=info")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // The seed logs its plan as soon as it runs.
+    let mut log = BufReader::new(campaign.stderr.take().unwrap());
+    log.read_line(&mut String::new()).unwrap();
+    kill_process(Pid::from_child(&campaign), Signal::TERM).unwrap();
+    let output = campaign.wait_with_output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(2), "{text}");
+    let totals = "SKIPPED seed 1: interrupted\n0 passed, 0 failed, 1 skipped\nfigure seeds 0 ";
+    assert!(text.starts_with(totals), "{text}");
+}
+
+/// These lasting faults stop no service, unless the fix is taken out.
+fn needs_fix(faults: &str, fix: &str) {
+    // The seed has three nodes and one data shard.
+    let flags = format!("--seed=2 --loads=expiry --faults={faults} --fault-seconds=0");
+    let fixed = simulate(&flags, &[]);
+    assert_eq!(fixed.code, Some(0), "{}", fixed.text);
+    let reverted = simulate(&flags, &[("LOCKSTEP_REVERT", fix)]);
+    assert_eq!(reverted.code, Some(1), "{}", reverted.text);
+    let finding = reverted.after("violation: ");
+    assert!(finding.contains("no node serves"), "{}", reverted.text);
+}
+
+#[test]
+fn dropped_answers_to_heartbeats_are_found_on_slow_links() {
+    needs_fix("all-links-slow", "late-heartbeats");
+}
+
+#[test]
+fn dropped_requests_for_votes_are_found_on_slow_disks() {
+    needs_fix("all-disks-slow,crash", "slow-elections");
+}
+
+#[test]
+fn damage_is_found_and_backups_are_restored() {
+    // The seed builds no snapshots, so a restart reads every log entry.
+    let flags = "--seed=8 --loads=backup --faults=damage --fault-seconds=5";
+    let log = "--log=lockstep_sim=info,lockstep_node=error";
+    let run = simulate(&format!("{flags} {log}"), &[]);
+    assert_eq!(run.code, Some(0), "{}", run.text);
+    for words in ["corrupt record", "restored the backup"] {
+        assert!(run.log.contains(words), "no {words:?} in:\n{}", run.log);
+    }
+}
+
+#[test]
+fn jobs_limits_and_semaphores_outlive_a_lost_disk() {
+    let flags = "--seed=8 --loads=jobs,hold-limits,resizing --faults=lost-disk --fault-seconds=4";
+    let log = "--log=lockstep_node::cluster::formation=info";
+    let run = simulate(&format!("{flags} --lock-shards=default {log}"), &[]);
+    assert_eq!(run.code, Some(0), "{}", run.text);
+    assert!(run.log.contains("joining: joined"), "{}", run.log);
 }

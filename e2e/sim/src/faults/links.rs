@@ -1,7 +1,10 @@
 //! Chooses the links that a fault cuts or slows down.
 
+use std::time::Duration;
+
 use rand::{Rng as _, seq::IndexedRandom as _};
 
+use super::Severity;
 use crate::{
     cluster::hosts,
     os::{HostId, Link},
@@ -9,13 +12,31 @@ use crate::{
     random::{MILLISECOND, SECOND, log_uniform, pick},
 };
 
-/// Some or all of a node's links, in one direction or both.
-pub fn draw(fault: Fault, host: HostId, nodes: usize) -> Vec<(HostId, HostId, Link)> {
+/// Half of the longest round trip with which a cluster must serve.
+const TOLERABLE: Duration = Duration::from_millis(300);
+
+/// Some or all of a node's links, in one direction or both; or all links between nodes.
+pub(super) fn draw(
+    fault: Fault,
+    host: HostId,
+    nodes: usize,
+    severity: Severity,
+) -> Vec<(HostId, HostId, Link)> {
     let rng = &mut rand::rng();
-    let slow = Link::Up(log_uniform(rng, 60 * MILLISECOND, 2 * SECOND));
+    let slow = Link::Up(match (fault, severity) {
+        (Fault::AllLinksSlow, Severity::Tolerable) => TOLERABLE,
+        (Fault::AllLinksSlow, Severity::Any) | (Fault::SlowLink, Severity::Tolerable) => {
+            rng.random_range(TOLERABLE / 3..=TOLERABLE)
+        }
+        _ => log_uniform(rng, 60 * MILLISECOND, 2 * SECOND),
+    });
     let link = match fault {
         Fault::Cut => pick(rng, [Link::Cut, Link::Cut, Link::RepliesOnly]),
         Fault::SlowLink => slow,
+        Fault::AllLinksSlow => {
+            let all = hosts(nodes).flat_map(|from| hosts(nodes).map(move |to| (from, to, slow)));
+            return all.filter(|(from, to, _)| from != to).collect();
+        }
         _ => return Vec::new(),
     };
     let peers: Vec<_> = hosts(nodes).filter(|peer| *peer != host).collect();

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{Load, Pacer, Verdict, sdk};
+use super::{Load, Pacer, Verdict, calls::peek_all, sdk};
 use crate::{
     admin::{Admin, eventually},
     cluster::hosts,
@@ -83,24 +83,6 @@ impl Backlog {
         })
     }
 
-    async fn read_all(&self) -> anyhow::Result<Vec<Message>> {
-        let mut all = Vec::new();
-        for partition in 0..PARTITIONS {
-            let mut after = 0;
-            loop {
-                let page = self
-                    .client
-                    .queues()
-                    .peek(QUEUE, partition, after, 1_000)
-                    .await?;
-                let Some(last) = page.last() else { break };
-                after = last.sequence;
-                all.extend(page.into_iter().map(|peeked| peeked.message));
-            }
-        }
-        Ok(all)
-    }
-
     fn check(&self, stored: &[Message]) -> anyhow::Result<()> {
         let (mut missing, mut last_of_key) = (self.confirmed.lock().clone(), BTreeMap::new());
         for found in stored {
@@ -147,7 +129,7 @@ impl Load for Backlog {
             for host in hosts(nodes) {
                 let read = async || {
                     Admin::at(host).take_leadership().await?;
-                    self.read_all().await
+                    peek_all(&self.client, QUEUE, PARTITIONS).await
                 };
                 let stored =
                     eventually(&format!("{host} leads and reads all bodies"), read).await?;

@@ -6,7 +6,7 @@ use lockstep_client::{Client, NamespaceOptions};
 use lockstep_drill::{
     caches::{CacheLoad, Summary, collections::CollectionLoad, redis},
     checker::{Expectations, Judge},
-    load::{self, Arena, Door, LoadOptions},
+    load::{self, Door, LoadOptions},
     queues::{QueueLoad, TopicLoad},
 };
 use lockstep_harness::figure::Figures;
@@ -14,7 +14,9 @@ use lockstep_proto::cache::v1::WritePolicy;
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{FAULT_INJECTED, Load, Verdict, founders, random_write_policy, sdk};
+use super::{
+    FAULT_INJECTED, Load, Verdict, calls::spread_locks, founders, random_write_policy, sdk,
+};
 use crate::{
     admin::connect,
     cluster::{REDIS_PORT, SQS_PORT, addresses},
@@ -38,9 +40,7 @@ pub struct Locks {
 
 impl Locks {
     pub async fn start(plan: &Plan) -> anyhow::Result<Self> {
-        let arena =
-            Arena::spread_behind(Door::new(connect(HostId(1))), plan.shards, LOCKS_PER_SHARD)
-                .await?;
+        let arena = spread_locks(LOCKS_PER_SHARD).await?;
         let sessions_survive = plan.is_routine();
         let mut options = LoadOptions::new(CLIENTS, rand::random());
         if !sessions_survive {

@@ -47,10 +47,15 @@ struct Shared {
 
 /// A replica's clock is behind its leader's by the delay of the quickest entry, and a new replica has seen few.
 fn clock_skew(plan: &Plan) -> Option<Duration> {
-    if plan.has_any(&[Fault::Crash, Fault::PowerLoss]) && plan.has_any(&[Fault::WrongClock]) {
+    let may_lose_all =
+        plan.has_any(&[Fault::Crash, Fault::PowerLoss]) || plan.has_any(Fault::DESTRUCTIVE);
+    let has_new_replicas = may_lose_all || plan.has_any(&[Fault::Restart, Fault::Scale]);
+    if may_lose_all && plan.has_any(&[Fault::WrongClock]) {
         // After all replicas were down, the wall clocks decide.
         None
-    } else if plan.has_any(&[Fault::Crash, Fault::PowerLoss, Fault::Restart, Fault::Scale]) {
+    } else if has_new_replicas && plan.has_any(Fault::ALL_SLOW) {
+        Some(3 * SECOND)
+    } else if has_new_replicas {
         Some(SECOND)
     } else {
         Some(ROUNDING + 2 * (plan.peer_latency + plan.sync_time))

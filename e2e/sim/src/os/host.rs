@@ -13,6 +13,8 @@ pub struct HostId(pub usize);
 
 impl HostId {
     pub const CLIENTS: Self = Self(0);
+    /// The last host, beyond the largest cluster. Backups are restored there.
+    pub const SPARE: Self = Self(6);
 
     /// A loopback address, so that a call which escaped the simulation would stay on this machine.
     pub const fn ip(self) -> Ipv4Addr {

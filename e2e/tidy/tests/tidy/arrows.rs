@@ -283,7 +283,7 @@ const SIM: Crate = Crate {
         &["random"],
         &["os"],
         &["leases"],
-        &["crash_image", "plan", "report"],
+        &["crash_image", "damage", "plan", "report"],
         &["campaign", "cluster"],
         &["admin"],
         &["faults", "loads"],
