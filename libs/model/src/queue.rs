@@ -24,6 +24,7 @@
 //! [`QueueCommand::ExpireDue`], so that a new leader can give consumers time to find it.
 
 mod attach;
+mod ballast;
 mod bodies;
 mod by_sequence;
 pub mod command;
@@ -41,6 +42,7 @@ mod index;
 pub mod labels;
 mod lease;
 mod message;
+mod message_set;
 mod offer;
 mod order;
 mod partition;
@@ -62,6 +64,7 @@ mod transfer;
 mod usage;
 mod view;
 mod window;
+mod work;
 
 #[cfg(test)]
 #[path = "../tests/suite/seed.rs"]
@@ -78,7 +81,7 @@ pub use partition::{Counts, Totals};
 pub use query::{QueueAnswer, QueueQuery};
 pub use reply::{Offered, Published, QueueRefusal, QueueReply};
 pub use suspect::{FIRST_ISOLATION, Oldest};
-pub use usage::{MAX_LIMITED_QUEUES, RowLimits};
+pub use usage::{MAX_LIMITED_LEASES, MAX_LIMITED_QUEUES, RowLimits};
 pub use window::{MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, PRODUCER_LIFE, PRODUCER_SILENCE};
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -233,6 +236,7 @@ impl Queues {
                     .push(QueueEffect::AvailableFor { partition, head }),
             }
         }
+        self.index.resize_ballast();
         let due = self.next_due();
         if due != self.due_before {
             self.effects.push(QueueEffect::NextDue(due));

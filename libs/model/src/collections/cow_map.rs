@@ -38,8 +38,8 @@ pub(crate) enum CowMap<K, V> {
 #[derive(Clone, Debug)]
 pub(crate) struct Layers<K, V> {
     base: Arc<BTreeMap<K, V>>,
-    /// `None` for removed entries.
-    delta: BTreeMap<K, Option<V>>,
+    /// `None` for removed entries. Boxed, so that a removal takes less memory than it frees in the map's indexes.
+    delta: BTreeMap<K, Option<Box<V>>>,
     len: usize,
 }
 
@@ -196,7 +196,7 @@ impl<K: Ord + Clone, V: Clone> Layers<K, V> {
         for _ in 0..FOLDED_AT_ONCE {
             match self.delta.pop_first() {
                 Some((key, Some(value))) => {
-                    base.insert(key, value);
+                    base.insert(key, *value);
                 }
                 Some((key, None)) => {
                     base.remove(&key);
@@ -210,7 +210,7 @@ impl<K: Ord + Clone, V: Clone> Layers<K, V> {
     #[cold]
     fn get(&self, key: &K) -> Option<&V> {
         match self.delta.get(key) {
-            Some(changed) => changed.as_ref(),
+            Some(changed) => changed.as_deref(),
             None => self.base.get(key),
         }
     }
@@ -219,9 +219,9 @@ impl<K: Ord + Clone, V: Clone> Layers<K, V> {
     fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         if !self.delta.contains_key(key) {
             let copy = self.base.get(key)?.clone();
-            self.delta.insert(key.clone(), Some(copy));
+            self.delta.insert(key.clone(), Some(Box::new(copy)));
         }
-        self.delta.get_mut(key)?.as_mut()
+        self.delta.get_mut(key)?.as_deref_mut()
     }
 
     #[cold]
@@ -235,7 +235,7 @@ impl<K: Ord + Clone, V: Clone> Layers<K, V> {
         let base = &self.base;
         self.delta
             .entry(key.clone())
-            .or_insert_with(|| base.get(key).cloned())
+            .or_insert_with(|| base.get(key).cloned().map(Box::new))
             .get_or_insert_default()
     }
 
@@ -244,13 +244,13 @@ impl<K: Ord + Clone, V: Clone> Layers<K, V> {
         if self.get(&key).is_none() {
             self.len += 1;
         }
-        self.delta.insert(key, Some(value));
+        self.delta.insert(key, Some(Box::new(value)));
     }
 
     #[cold]
     fn remove(&mut self, key: &K) -> Option<V> {
         let value = match self.delta.remove(key) {
-            Some(changed) => changed,
+            Some(changed) => changed.map(|value| *value),
             None => self.base.get(key).cloned(),
         };
         if self.base.contains_key(key) {
@@ -298,7 +298,7 @@ impl<K: Decode + Ord, V: Decode> Decode for CowMap<K, V> {
 /// Both layers as one.
 pub(crate) struct Iter<'a, K, V> {
     base: Peekable<Range<'a, K, V>>,
-    delta: Peekable<Range<'a, K, Option<V>>>,
+    delta: Peekable<Range<'a, K, Option<Box<V>>>>,
 }
 
 impl<'a, K: Ord, V> Iterator for Iter<'a, K, V> {
@@ -314,7 +314,7 @@ impl<'a, K: Ord, V> Iterator for Iter<'a, K, V> {
                 Some(_) | None => {}
             }
             if let Some((key, Some(value))) = self.delta.next() {
-                return Some((key, value));
+                return Some((key, &**value));
             }
         }
         self.base.next()

@@ -185,12 +185,4 @@ impl Queues {
         let (at, _) = self.consumers.range_from(Bound::Included(&first)).next()?;
         (at.0 == id).then_some(at.1)
     }
-
-    pub(super) fn forget_first_consumer(&mut self, id: PartitionId) -> bool {
-        let first = self.first_consumer(id);
-        if let Some(consumer) = first {
-            self.forget_consumer(id, consumer);
-        }
-        first.is_some()
-    }
 }

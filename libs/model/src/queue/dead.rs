@@ -131,7 +131,7 @@ impl Queues {
         self.definition(id)?;
         let mut count = 0;
         for at in sequences.iter().map(|sequence| (id, *sequence)) {
-            if !self.index.dead_letters.contains(&at) {
+            if !self.index.dead_letters.contains(at) {
                 continue;
             }
             // One that is on its way back already keeps the number of its move, or it might be stored twice.
@@ -154,7 +154,7 @@ impl Queues {
         self.definition(id)?;
         let mut count = 0;
         for at in sequences.iter().map(|sequence| (id, *sequence)) {
-            if self.index.dead_letters.contains(&at) {
+            if self.index.dead_letters.contains(at) {
                 count += u32::from(self.drop_message(at, End::Purged));
             }
         }

@@ -7,11 +7,14 @@ use std::{ops::Bound, sync::Arc};
 
 use super::{
     Definition, Known, QueueEffect, QueueRefusal, QueueReply, Queues,
-    id::{PartitionId, PartitionNumber, QueueId, Sequence},
+    id::{
+        ConsumerEpoch, MessageId, PartitionId, PartitionNumber, ProducerEpoch, QueueId, Sequence,
+    },
     index::Due,
     message::End,
+    window::Numberer,
 };
-use crate::types::id::ShardTime;
+use crate::{collections::cow_map::CowMap, types::id::ShardTime};
 
 /// When a removed queue is due to be swept: at once.
 pub(super) const AT_ONCE: ShardTime = ShardTime(0);
@@ -93,26 +96,59 @@ impl Queues {
                 self.index.set_due(AT_ONCE, Due::Sweep(queue), false);
                 break;
             };
-            swept += 1;
-            if !self.sweep_one(id) {
-                self.partitions.remove(&id);
-            }
+            swept += self.sweep_partition(id, most - swept);
         }
         swept
     }
 
-    /// False if there is nothing left but the core.
-    fn sweep_one(&mut self, id: PartitionId) -> bool {
+    /// The same for one partition, whose core goes last.
+    ///
+    /// Each kind of thing is listed once. During a snapshot, a search for the first passes over all that were dropped.
+    fn sweep_partition(&mut self, id: PartitionId, most: usize) -> usize {
         let first = (id, Sequence(0));
-        let row = self.rows.first_from(Bound::Included(&first));
-        let row = row.filter(|at| at.0 == id);
-        let lease = self.leases.range_from(Bound::Included(&first)).next();
-        let lease = lease.map(|(at, _)| *at).filter(|at| at.0 == id);
-        let plain = self.partitions.get(&id).and_then(|core| core.ready.first());
-        let plain = plain.map(|sequence| (id, Sequence(sequence)));
-        if let Some(at) = row.or(lease).or(plain) {
-            return self.drop_message(at, End::Purged);
+        let rows: Vec<_> = self.rows.keys_from(first).take(most).collect();
+        let mut left = most - rows.len();
+        for at in rows {
+            self.drop_message(at, End::Purged);
         }
-        self.forget_first_consumer(id) || self.forget_first_window(id) || self.forget_first_id(id)
+        for sequence in take_keys(&self.leases, &first, &mut left) {
+            self.drop_message((id, sequence), End::Purged);
+        }
+        while left > 0
+            && let Some(plain) = self.partitions.get(&id).and_then(|core| core.ready.first())
+        {
+            self.drop_message((id, Sequence(plain)), End::Purged);
+            left -= 1;
+        }
+        for consumer in take_keys(&self.consumers, &(id, ConsumerEpoch(0)), &mut left) {
+            self.forget_consumer(id, consumer);
+        }
+        let least = (id, Numberer::Producer(ProducerEpoch(0)));
+        for of in take_keys(&self.windows, &least, &mut left) {
+            self.forget_window(id, of);
+        }
+        if let Ok(least) = MessageId::new("\0") {
+            for message in take_keys(&self.ids, &(id, least), &mut left) {
+                self.forget_id(id, message);
+            }
+        }
+        if left > 0 {
+            self.partitions.remove(&id);
+            left -= 1;
+        }
+        most - left
     }
+}
+
+/// Up to `left` keys of one partition, from the `first` on. Takes their number off `left`.
+fn take_keys<K: Ord + Clone, V: Clone>(
+    map: &CowMap<(PartitionId, K), V>,
+    first: &(PartitionId, K),
+    left: &mut usize,
+) -> Vec<K> {
+    let entries = map.range_from(Bound::Included(first)).take(*left);
+    let entries = entries.take_while(|(key, _)| key.0 == first.0);
+    let keys: Vec<K> = entries.map(|(key, _)| key.1.clone()).collect();
+    *left -= keys.len();
+    keys
 }

@@ -10,17 +10,19 @@ use std::{
 };
 
 use super::{
+    ballast::{Ballast, KEY_ENTRY_BYTES, possible_growth},
     command::MAX_EXPIRED,
     id::{
         ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MoveNumber, OrderingKey, PartitionId,
         ProducerEpoch, ProducerId, QueueId, Rank, Sequence,
     },
+    message_set::MessageSet,
     row::{MessageAt, Row, Standing, State},
     timer::Timers,
     usage::{ID_BYTES, row_bytes},
     window::Numberer,
 };
-use crate::{collections::sequence_set::SequenceSet, types::id::ShardTime};
+use crate::types::id::ShardTime;
 
 /// Something that is done when its time has come.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,14 +60,14 @@ pub(crate) struct Index {
     pub(crate) deliveries: BTreeMap<DeliveryAt, Sequence>,
     pub(crate) consumers: BTreeMap<(PartitionId, ConsumerId), ConsumerEpoch>,
     pub(crate) producers: BTreeMap<(PartitionId, ProducerId), ProducerEpoch>,
-    /// Rows that are ready or delayed. No set is empty.
-    waiting: BTreeMap<PartitionId, SequenceSet>,
+    /// Rows that are ready or delayed.
+    waiting: MessageSet,
     /// About how much memory each queue's rows and remembered ids take. Never 0.
     pub(crate) bytes: BTreeMap<QueueId, u64>,
     /// Rows that are dead, and ready ones that were given up elsewhere.
     pub(crate) redrivable: BTreeSet<MessageAt>,
     /// Rows that are dead or moving, and those that were given up elsewhere and are not leased.
-    pub(crate) dead_letters: BTreeSet<MessageAt>,
+    pub(crate) dead_letters: MessageSet,
     /// How many waiting rows each partition has of each queue that gave them up. Never 0.
     pub(crate) received: BTreeMap<(PartitionId, QueueId), u64>,
     /// Memory that error texts take.
@@ -79,8 +81,9 @@ pub(crate) struct Index {
     busy: BTreeSet<(PartitionId, OrderingKey, Sequence)>,
     /// Always some key: none is where a range begins.
     open: BTreeSet<(PartitionId, Rank, Option<OrderingKey>)>,
-    /// As whose rank a key is among `open`.
-    ranks: BTreeMap<(PartitionId, OrderingKey), Rank>,
+    /// The [`possible_growth`] of all rows.
+    possible_growth: u64,
+    pub(super) ballast: Ballast,
 }
 
 /// Puts something in or takes it out. False if it was so already.
@@ -139,19 +142,14 @@ impl Index {
 
     /// The oldest row of a partition that is ready or delayed.
     pub(crate) fn first_waiting(&self, id: PartitionId) -> Option<Sequence> {
-        self.waiting.get(&id)?.first().map(Sequence)
+        self.waiting.first(id)
     }
 
-    fn note_waiting(&mut self, (id, sequence): MessageAt, is_in: bool) -> bool {
-        let waiting = self.waiting.entry(id).or_default();
-        if is_in {
-            return waiting.insert(sequence.0);
-        }
-        let was_in = waiting.remove(sequence.0);
-        if waiting.len() == 0 {
-            self.waiting.remove(&id);
-        }
-        was_in
+    /// Sets as much memory aside as the entries of the present rows may still take.
+    pub(crate) fn resize_ballast(&mut self) {
+        let taken = self.open.len() as u64 * KEY_ENTRY_BYTES;
+        self.ballast
+            .resize(self.possible_growth.saturating_sub(taken));
     }
 
     /// A row is there, or is not any more. False if that contradicts what is known.
@@ -159,8 +157,13 @@ impl Index {
         let (id, sequence) = at;
         let mut is_sound = true;
         count(&mut self.bytes, id.queue, row_bytes(row), is_in);
+        let growth = possible_growth(row, state);
+        self.possible_growth = match is_in {
+            true => self.possible_growth.saturating_add(growth),
+            false => self.possible_growth.saturating_sub(growth),
+        };
         if matches!(state, State::Ready | State::Delayed) {
-            is_sound &= self.note_waiting(at, is_in);
+            is_sound &= self.waiting.set(at, is_in);
             if let Some(origin) = row.origin {
                 count(&mut self.received, (id, origin.source.queue), 1, is_in);
             }
@@ -174,7 +177,7 @@ impl Index {
         if matches!(state, State::Dead | State::Moving)
             || (state != State::Leased && row.origin.is_some())
         {
-            is_sound &= change(&mut self.dead_letters, at, is_in);
+            is_sound &= self.dead_letters.set(at, is_in);
         }
         let rank = row.priority.rank();
         match (&row.standing, &row.key) {
@@ -208,25 +211,28 @@ impl Index {
         is_busy: bool,
         is_in: bool,
     ) -> bool {
+        let before = self.open_rank(id, key);
         let at = (id, key.clone(), sequence);
         let mut is_sound = change_map(&mut self.keyed, at, rank, is_in);
-        let at = (id, key.clone());
         if is_busy {
             is_sound &= change(&mut self.busy, (id, key.clone(), sequence), is_in);
         }
-        if let Some(rank) = self.ranks.remove(&at) {
-            self.open.remove(&(id, rank, Some(key.clone())));
-        }
-        if !self.is_busy(id, key) {
-            let first = (id, key.clone(), Sequence(0));
-            let first = self.keyed.range(first..).next();
-            let is_its = |of: &&(PartitionId, OrderingKey, Sequence)| of.0 == id && of.1 == *key;
-            if let Some((_, rank)) = first.filter(|(of, _)| is_its(of)) {
-                self.open.insert((id, *rank, Some(key.clone())));
-                self.ranks.insert(at, *rank);
+        let after = self.open_rank(id, key);
+        if before != after {
+            if let Some(rank) = before {
+                self.open.remove(&(id, rank, Some(key.clone())));
+            }
+            if let Some(rank) = after {
+                self.open.insert((id, rank, Some(key.clone())));
             }
         }
         is_sound
+    }
+
+    /// The rank of a key's first message; none unless the key is open.
+    fn open_rank(&self, id: PartitionId, key: &OrderingKey) -> Option<Rank> {
+        let ((of, found, _), rank) = self.keyed.range((id, key.clone(), Sequence(0))..).next()?;
+        (*of == id && found == key && !self.is_busy(id, key)).then_some(*rank)
     }
 
     /// True if a message of the key is leased, or waits to be tried again.

@@ -173,6 +173,9 @@ impl Queues {
         if self.failures.oldest.len() > 0 {
             self.failures.oldest.remove(&at);
         }
+        if self.is_limited(at.0.queue) {
+            self.first_received.remove(&at);
+        }
         self.index.deliveries.remove(&(at.0, consumer, number));
         self.index.set_due(deadline, Due::Lease(at), false);
         if let Some(consumer) = self.consumers.get_mut(&(at.0, consumer)) {

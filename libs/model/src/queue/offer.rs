@@ -110,7 +110,7 @@ impl Queues {
         turns.extend(after);
         let mut next_in_batch = None;
         for _ in 0..MAX_MESSAGES {
-            let Some((consumer, left)) = turns.first_mut() else {
+            let Some((consumer, left)) = turns.first_mut().filter(|_| self.admits_lease(id)) else {
                 break;
             };
             let Some(pick) = next_in_batch.take().or_else(|| self.pick(id)) else {

@@ -445,34 +445,11 @@ impl Queues {
         *producers = producers.saturating_sub(1);
     }
 
-    pub(super) fn forget_first_window(&mut self, id: PartitionId) -> bool {
-        let first = (id, Numberer::Producer(ProducerEpoch(0)));
-        let window = self.windows.range_from(Bound::Included(&first)).next();
-        let of = window.map(|(at, _)| *at).filter(|at| at.0 == id);
-        if let Some((id, of)) = of {
-            self.forget_window(id, of);
-        }
-        of.is_some()
-    }
-
     pub(super) fn forget_id(&mut self, id: PartitionId, message: MessageId) {
         let at = (id, message);
         if let Some(remembered) = self.ids.remove(&at) {
             self.index
                 .set_due(remembered.until, Due::Id(at.0, at.1), false);
         }
-    }
-
-    pub(super) fn forget_first_id(&mut self, id: PartitionId) -> bool {
-        let Ok(least) = MessageId::new("\0") else {
-            return false;
-        };
-        let first = self.ids.range_from(Bound::Included(&(id, least))).next();
-        let message = first.map(|(at, _)| at.clone()).filter(|at| at.0 == id);
-        if let Some((id, message)) = message {
-            self.forget_id(id, message);
-            return true;
-        }
-        false
     }
 }

@@ -64,6 +64,7 @@ impl Decode for Queues {
         queues.restore_plain()?;
         queues.restore_windows()?;
         queues.restore_retention();
+        queues.index.resize_ballast();
         Ok(queues)
     }
 }
@@ -208,7 +209,7 @@ impl Queues {
 
     fn restore_rows(&mut self) -> Result<(), DecodeError> {
         for (at, row) in self.rows.iter() {
-            let is_leased = self.leases.contains_key(at);
+            let is_leased = self.leases.contains_key(&at);
             let Some(partition) = self.partitions.get_mut(&at.0) else {
                 return wrong("a message of no partition");
             };
@@ -226,10 +227,10 @@ impl Queues {
             let state = row.state(is_leased);
             partition.counts.add(state);
             partition.counts.bytes += u64::from(row.body.length);
-            if !self.index.note(*at, &row, state, true) {
+            if !self.index.note(at, &row, state, true) {
                 return wrong("two messages in one place");
             }
-            if let (Some(lease), Some(key)) = (self.leases.get(at), &row.key)
+            if let (Some(lease), Some(key)) = (self.leases.get(&at), &row.key)
                 && let Some(first) = self.index.first_busy(at.0, key)
                 && let Some(other) = self.leases.get(&(at.0, first))
                 && other.consumer != lease.consumer

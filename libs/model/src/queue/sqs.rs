@@ -76,6 +76,9 @@ impl Queues {
         at: MessageAt,
         by: Millis,
     ) -> bool {
+        if !self.admits_lease(at.0) {
+            return false;
+        }
         let known = self.index.consumers.get(&(at.0, LATE_RENEWALS)).copied();
         let Some(consumer) = known.or_else(|| self.new_consumer(at.0, LATE_RENEWALS).ok()) else {
             return false;

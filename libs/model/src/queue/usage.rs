@@ -8,16 +8,22 @@
 
 use std::collections::BTreeSet;
 
-use super::{MAX_IDS, MAX_ROWS, QueueReply, Queues, id::QueueId, row::Row};
+use super::{
+    MAX_IDS, MAX_ROWS, QueueReply, Queues,
+    id::{PartitionId, QueueId},
+    row::Row,
+};
 use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, sections};
 
 /// The tag of the [`RowLimits`] in a snapshot.
 const ROW_LIMITS_SECTION: u8 = 120;
 /// Most queues that [`RowLimits`] names. Where more have taken their share, it stops them all.
 pub const MAX_LIMITED_QUEUES: usize = 1_024;
+/// A partition of such a queue leases no message while it has so many leases: a quarter of a MiB, and enough to drain it.
+pub const MAX_LIMITED_LEASES: u64 = 1_024;
 
 /// Memory of a row with its entries in the indexes, in bytes.
-const ROW_BYTES: u64 = 190;
+const ROW_BYTES: u64 = 120;
 /// What a key, a TTL or an origin adds.
 const LARGE_ROW_BYTES: u64 = 210;
 /// What a key adds beyond that and its text.
@@ -29,7 +35,8 @@ const LEASE_BYTES: u64 = 250;
 /// Memory of a message's place in the order.
 const MESSAGE_BYTES: u64 = 6;
 
-/// Which queues get no new rows when deliveries of their plain messages fail. Such a message is delivered again at once.
+/// Which queues may take no more memory for their deliveries. A plain message whose delivery fails gets no row, and is
+/// delivered again at once. A partition has at most [`MAX_LIMITED_LEASES`], and the time of a first receive ends with its lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowLimits {
     /// True if none gets any.
@@ -89,10 +96,19 @@ impl Queues {
 
     /// True if a failed delivery may add one to the shard's `present` rows or suspects.
     pub(super) fn admits_failure(&self, queue: QueueId, present: usize) -> bool {
-        match &self.row_limits {
-            Some(limits) => !limits.all && !limits.queues.contains(&queue),
-            None => present < MAX_ROWS,
-        }
+        !self.is_limited(queue) && !self.exceeds_shared(present + 1, MAX_ROWS)
+    }
+
+    /// True if a partition may lease another message.
+    pub(super) fn admits_lease(&self, id: PartitionId) -> bool {
+        let leased = || self.partitions.get(&id).map_or(0, |it| it.counts.leased);
+        !self.is_limited(id.queue) || leased() < MAX_LIMITED_LEASES
+    }
+
+    /// True if the [`RowLimits`] apply to a queue.
+    pub(super) fn is_limited(&self, queue: QueueId) -> bool {
+        let limits = self.row_limits.as_ref();
+        limits.is_some_and(|limits| limits.all || limits.queues.contains(&queue))
     }
 
     /// Appends the optional section of a shard's snapshot that holds the [`RowLimits`].
@@ -109,3 +125,6 @@ impl Queues {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -127,8 +127,8 @@ impl Queues {
         std::iter::from_fn(move || {
             let from = (id, after);
             let ready = core.and_then(|core| core.ready.at_or_after(after.0.checked_add(1)?));
-            let row = self.rows.first_from(Bound::Excluded(&from));
-            let row = row.filter(|at| at.0 == id).map(|at| at.1);
+            let row = self.rows.keys_from(from).find(|at| *at != from);
+            let row = row.map(|at| at.1);
             let leased = self.leases.range_from(Bound::Excluded(&from)).next();
             let leased = leased.filter(|(at, _)| at.0 == id).map(|(at, _)| at.1);
             let all = [ready.map(Sequence), row, leased];
@@ -142,9 +142,8 @@ impl Queues {
         id: PartitionId,
         after: Sequence,
     ) -> impl Iterator<Item = MessageAt> + '_ {
-        let range = (Bound::Excluded((id, after)), Bound::Unbounded);
-        let all = self.index.dead_letters.range(range).copied();
-        all.take_while(move |at| at.0 == id)
+        let all = &self.index.dead_letters;
+        std::iter::successors(all.after((id, after)), move |at| all.after(*at))
     }
 
     fn view_message(&self, at: MessageAt) -> Option<MessageView> {
