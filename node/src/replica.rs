@@ -400,7 +400,7 @@ impl Replica {
     async fn read(&self, query: &Query) -> Result<Answer, RequestError> {
         self.confirm_leadership().await?;
         self.prepare_for(query).await?;
-        let mut answer = self.answer(query);
+        let mut answer = self.answer(query).await;
         // The machine's time stands still between two batches.
         if let Answer::Queue(QueueAnswer::Queue(Some(view))) = &mut answer {
             view.now = self.time.now();
@@ -498,11 +498,11 @@ impl Replica {
         self.waiters.register((session, END), answer);
         // Until the clock runs, what earlier leaders committed may not be applied here.
         let runs = self.clock.runs_in(self.term());
-        let end = match &*self.machine.read() {
+        let end_in = |machine: &Machine| match machine {
             Machine::Data(shard) => shard.end_of(session),
             Machine::Meta(_) => Some(Refusal::Session(SessionRefusal::NoSession { session })),
         };
-        let over = match (runs, end) {
+        let over = match (runs, self.machine.read_with(end_in).await) {
             (false, _) => Some(Err(RequestError::NotLeader { leader: None })),
             (true, Some(refusal)) => Some(Ok(Reply::Refused(refusal))),
             (true, None) => None,

@@ -61,6 +61,9 @@ use crate::{
     },
 };
 
+/// Room for so many changed locks is kept between batches. The end of a session can have needed far more.
+const KEPT_CHANGED: usize = 1_024;
+
 /// What a session holds in a shard, by lock and owner.
 type Holdings = BTreeMap<(LockName, Owner), FencingToken>;
 
@@ -89,7 +92,7 @@ pub(crate) struct Locks {
     /// Locks whose holders or queue the current command has changed; empty between commands.
     changed: VecDeque<LockName>,
     /// The holder changes of the current batch; empty between batches.
-    changes: Vec<Change>,
+    changes: VecDeque<Change>,
 }
 
 /// The numbers of locks, holders and waiters.
@@ -131,7 +134,7 @@ impl Locks {
             deadlock_count: 0,
             deadlocks: VecDeque::new(),
             changed: VecDeque::new(),
-            changes: Vec::new(),
+            changes: VecDeque::new(),
         }
     }
 
@@ -215,9 +218,20 @@ impl Locks {
             self.withdraw(kernel, session, serial);
         }
         for ((name, _), token) in self.holdings.remove(&session).unwrap_or_default() {
-            self.remove_hold(kernel, &name, token);
+            let removed = self.remove_uncontended(kernel, &name, token, |_| true);
+            if removed.is_none() {
+                self.remove_hold(kernel, &name, token);
+            } else if self.changed.is_empty() {
+                // Nobody can take this lock before its turn to be settled, so there would be nothing to do.
+                continue;
+            }
             self.changed.push_back(name);
         }
+    }
+
+    /// How many holds a session has.
+    pub(crate) fn hold_count(&self, session: SessionId) -> usize {
+        self.holdings.get(&session).map_or(0, BTreeMap::len)
     }
 
     /// Ends the waits that have timed out by the shard's time.
@@ -233,7 +247,8 @@ impl Locks {
 
     /// Takes the holder changes of the current batch, for watches.
     pub(crate) fn take_changes(&mut self) -> Vec<Change> {
-        std::mem::take(&mut self.changes)
+        self.changed.shrink_to(KEPT_CHANGED);
+        std::mem::take(&mut self.changes).into()
     }
 
     /// How many requests wait: as many as the kernel has pending.

@@ -15,6 +15,7 @@ pub mod reply;
 mod restore;
 pub mod snapshot;
 mod view;
+mod work;
 
 use crate::{
     cache::{Memory, memory::Place},

@@ -31,6 +31,15 @@ pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
+/// As [`block_in_place`] for work that is long. Handing the worker's tasks over would take longer than other work does.
+pub fn block_in_place_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+    if is_long {
+        block_in_place(work)
+    } else {
+        work()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures::FutureExt as _;

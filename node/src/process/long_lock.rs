@@ -2,14 +2,17 @@
 //!
 //! A node may have only two runtime workers. If both waited for one shard, no other shard would send a heartbeat.
 //!
-//! Invariant: a worker waits for such a lock only for a moment. Then it hands its other tasks to another thread.
+//! Invariant: a worker waits for such a lock only for a moment. Then it hands its other tasks to another thread. That
+//! takes a thread for each waiter, and holds up the waiter's whole task, so clients' requests wait asynchronously or not at all.
 
 use std::{
+    mem,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::sync::Notify;
 
 use super::blocking::block_in_place;
 
@@ -35,46 +38,105 @@ impl Contention {
     }
 }
 
-/// A read-write lock: see the module.
+/// A read-write lock: see the module. Its value is freed off the workers too.
 #[derive(Debug, Default)]
-pub struct LongRwLock<T>(RwLock<T>, Contention);
+pub struct LongRwLock<T: Default> {
+    lock: RwLock<T>,
+    contention: Contention,
+    /// Set during [`Self::run_heavy`].
+    is_heavy: AtomicBool,
+    heavy_ended: Notify,
+}
 
-impl<T> LongRwLock<T> {
+/// Ends [`LongRwLock::run_heavy`], also if its work panics.
+struct Heavy<'a, T: Default>(&'a LongRwLock<T>);
+
+impl<T: Default> Drop for Heavy<'_, T> {
+    fn drop(&mut self) {
+        self.0.is_heavy.store(false, Ordering::SeqCst);
+        self.0.heavy_ended.notify_waiters();
+    }
+}
+
+impl<T: Default> LongRwLock<T> {
     /// Unlocked.
     pub fn new(value: T) -> Self {
-        Self(RwLock::new(value), Contention::default())
+        Self {
+            lock: RwLock::new(value),
+            contention: Contention::default(),
+            is_heavy: AtomicBool::new(false),
+            heavy_ended: Notify::new(),
+        }
+    }
+
+    /// Runs work that will hold the lock for long, after the worker has handed its other tasks over. One at a time.
+    pub fn run_heavy<R>(&self, work: impl FnOnce() -> R) -> R {
+        self.is_heavy.store(true, Ordering::SeqCst);
+        let _heavy = Heavy(self);
+        block_in_place(work)
     }
 
     /// Locks it for reading.
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
         let wait = || {
-            self.1
-                .wait(|time| self.try_read_for(time), || self.0.read())
+            self.contention
+                .wait(|time| self.try_read_for(time), || self.lock.read())
         };
-        self.0.try_read().unwrap_or_else(wait)
+        self.lock.try_read().unwrap_or_else(wait)
+    }
+
+    /// As [`Self::read`]; none if that would wait for [heavy work](Self::run_heavy).
+    pub fn read_unless_heavy(&self) -> Option<RwLockReadGuard<'_, T>> {
+        let is_heavy = || self.is_heavy.load(Ordering::SeqCst);
+        self.lock.try_read().or_else(|| {
+            if is_heavy() {
+                return None;
+            }
+            // Heavy work may be next, and get the lock first.
+            let guard = self.try_read_for(PATIENCE);
+            guard.or_else(|| (!is_heavy()).then(|| self.read()))
+        })
+    }
+
+    /// Reads it. Its task goes on with other things during [heavy work](Self::run_heavy).
+    pub async fn read_with<R>(&self, read: impl FnOnce(&T) -> R) -> R {
+        loop {
+            let ended = self.heavy_ended.notified();
+            if let Some(guard) = self.read_unless_heavy() {
+                return read(&guard);
+            }
+            ended.await;
+        }
     }
 
     /// Locks it for writing.
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         let wait = || {
-            self.1
-                .wait(|time| self.try_write_for(time), || self.0.write())
+            self.contention
+                .wait(|time| self.try_write_for(time), || self.lock.write())
         };
-        self.0.try_write().unwrap_or_else(wait)
+        self.lock.try_write().unwrap_or_else(wait)
     }
 
     /// As [`Self::read`]; none if that takes longer.
     pub fn try_read_for(&self, time: Duration) -> Option<RwLockReadGuard<'_, T>> {
-        self.0.try_read_for(time)
+        self.lock.try_read_for(time)
     }
 
     /// As [`Self::write`]; none if that takes longer.
     pub fn try_write_for(&self, time: Duration) -> Option<RwLockWriteGuard<'_, T>> {
-        self.0.try_write_for(time)
+        self.lock.try_write_for(time)
     }
 }
 
-/// A mutex whose holder may wait for a [`LongRwLock`].
+impl<T: Default> Drop for LongRwLock<T> {
+    fn drop(&mut self) {
+        let value = mem::take(self.lock.get_mut());
+        block_in_place(move || drop(value));
+    }
+}
+
+/// A mutex whose holder may take long, or wait for a [`LongRwLock`].
 #[derive(Debug, Default)]
 pub struct LongMutex<T>(Mutex<T>, Contention);
 
@@ -98,6 +160,8 @@ impl<T> LongMutex<T> {
 mod tests {
     use std::sync::{Arc, mpsc};
 
+    use futures::FutureExt as _;
+
     use super::*;
 
     #[test]
@@ -119,5 +183,19 @@ mod tests {
         drop(held);
         assert!(all_started);
         assert_eq!(waiters.map(|it| runtime.block_on(it).unwrap()), [7; 3]);
+    }
+
+    #[test]
+    fn readers_that_must_not_block_decline_or_wait_for_the_end_of_heavy_work() {
+        let lock = LongRwLock::new(7);
+        let mut read = Box::pin(lock.read_with(|value| *value));
+        lock.run_heavy(|| {
+            assert_eq!(lock.read_unless_heavy().as_deref(), Some(&7));
+            let mut value = lock.write();
+            assert!(lock.read_unless_heavy().is_none());
+            assert_eq!(read.as_mut().now_or_never(), None);
+            *value = 8;
+        });
+        assert_eq!(read.now_or_never(), Some(8));
     }
 }

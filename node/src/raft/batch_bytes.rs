@@ -22,6 +22,10 @@ use lockstep_model::{
     body::{Body, BodyRef},
 };
 
+/// A larger entry may take a tenth of a second to encode, decode or apply, so it must not hold up a runtime worker. Full
+/// batches of ordinary commands stay below this.
+pub const LARGE_BYTES: usize = 5 << 18;
+
 /// Bytes of the count, and of each body's place.
 const COUNT: usize = 4;
 const PLACE: usize = 8;

@@ -15,6 +15,10 @@ use crate::process::config::Timing;
 pub const MAX_PAYLOAD_ENTRIES: u64 = 32;
 /// openraft's internal queues. Its callers here are bounded by the proposer, so they never fill.
 const CHANNEL: u64 = 4_096;
+/// A follower takes no entries while so many wait to be applied: those of several seconds, behind a heavy one. The queue to
+/// its state machine has room for twice as many, because Raft answers no heartbeat while that is full.
+pub const MAX_UNAPPLIED_ENTRIES: u64 = 32_768;
+
 /// The configuration of one shard's group. The replica's election timer is off until it is told to
 /// stand, because peers have to be able to reach it first.
 ///
@@ -40,6 +44,7 @@ pub fn config(
         replication_lag_threshold: snapshot_entries,
         api_channel_size: Some(CHANNEL),
         notification_channel_size: Some(CHANNEL),
+        state_machine_channel_size: Some(2 * MAX_UNAPPLIED_ENTRIES),
         // A member may come back empty: after a rebuild, or if its node deletes it late, when it was already added again.
         // `replica::eligibility` keeps its votes safe. Without this, the leader would never send it the log again.
         allow_log_reversion: Some(true),

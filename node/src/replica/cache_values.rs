@@ -53,10 +53,10 @@ impl Replica {
         }
     }
 
-    /// A body that this replica has in its key's row.
+    /// A body that this replica has in its key's row. None during a heavy entry: the log has the body too.
     #[must_use]
     pub fn inline_value(&self, key: &CacheKey, body: BodyRef) -> Option<CacheValue> {
-        let Machine::Data(shard) = &*self.machine.read() else {
+        let Machine::Data(shard) = &*self.machine.read_unless_heavy()? else {
             return None;
         };
         let row = shard.cache().row(key.namespace(), key.name());

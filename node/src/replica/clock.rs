@@ -2,9 +2,9 @@
 //!
 //! Keep-alives are not Raft entries: the leader keeps deadlines in memory, and only expiry is
 //! proposed. Invariant: no session ends before its TTL has passed since its last confirmed
-//! keep-alive, not counting time in which this process did not run or nobody led. And elections do
-//! not give a session endless life, because the remaining time of silent ones is written to the log
-//! now and then (etcd issues 9395 and 15247 show what happens otherwise).
+//! keep-alive, not counting time in which this process did not run, nobody led, or a heavy entry held
+//! the shard. And elections do not give a session endless life, because the remaining time of silent
+//! ones is written to the log now and then (etcd issues 9395 and 15247 show what happens otherwise).
 //!
 //! Checkpoints and their reversals are proposed in the order in which the clock decides them, under
 //! its lock, so the log's last word on a session is the clock's. A tick costs what is due, not what
@@ -36,6 +36,8 @@ const MAX_PER_TICK: usize = 8_000;
 const MAX_ENDING: usize = 4_000;
 /// A longer gap between two ticks means that the process did not run: sessions get that time back.
 const OUTAGE: Duration = Duration::from_millis(1_000);
+/// A shorter stall of the shard gives sessions no time back: that would look at each of them.
+const MIN_STALL: Duration = Duration::from_millis(100);
 
 /// The result of a keep-alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +78,8 @@ struct Watched {
     /// The remaining time by the log's latest entry, including proposed ones; the TTL if it was
     /// never checkpointed.
     written: Duration,
+    /// What stalls have added since its last keep-alive.
+    credited: Duration,
     /// Pending proposals that undo a checkpoint.
     revivals: usize,
     /// It gets no more time.
@@ -92,11 +96,17 @@ impl Watched {
             ttl,
             deadline: now + left,
             written: left,
+            credited: Duration::ZERO,
             revivals: 0,
             revoked: false,
             ending: false,
             look: None,
         }
+    }
+
+    /// Its client was heard of.
+    fn renew(&mut self, now: BootTime) {
+        (self.deadline, self.credited) = (now + self.ttl, Duration::ZERO);
     }
 
     /// The remaining time at which it is next checkpointed; `None` if it will not be.
@@ -219,7 +229,7 @@ impl SessionClock {
         watch.look(now);
         match watch.sessions.get_mut(&session) {
             Some(watched) if !watched.revoked && !watched.ending => {
-                watched.deadline = now + watched.ttl;
+                watched.renew(now);
                 let ttl = millis(watched.ttl);
                 if watched.written < watched.ttl || watched.revivals > 0 {
                     watched.written = watched.ttl;
@@ -260,10 +270,29 @@ impl SessionClock {
             Some(watched) if watched.revoked => true,
             Some(watched) if watched.ending => false,
             Some(watched) => {
-                watched.deadline = now + watched.ttl;
+                watched.renew(now);
                 true
             }
             None => true,
+        }
+    }
+
+    /// Gives sessions back the time for which an entry has held the shard: their keep-alives may have waited for it. Between
+    /// two keep-alives a session gets at most one TTL, so that a shard which stalls all the time still ends the dead ones.
+    pub fn stalled(&self, since: BootTime, now: BootTime) {
+        let mut watch = self.watch.lock();
+        let Some(watch) = watch.as_mut().filter(|_| now - since >= MIN_STALL) else {
+            return;
+        };
+        // The time since the last look is given back anyway if it is an outage.
+        let is_outage = now - watch.last_look > OUTAGE;
+        let stall = if is_outage { watch.last_look } else { now } - since;
+        watch.look(now);
+        for watched in watch.sessions.values_mut().filter(|it| !it.revoked) {
+            let spent = watched.ttl.saturating_sub(watched.deadline - now);
+            let credit = stall.min(spent).min(watched.ttl - watched.credited);
+            watched.deadline += credit;
+            watched.credited += credit;
         }
     }
 

@@ -93,6 +93,10 @@ impl EffectSink for Effects {
         }
     }
 
+    fn stalled(&self, since: BootTime) {
+        self.clock.stalled(since, BootTime::now());
+    }
+
     fn restored(&self, revision: Revision) {
         self.history.restart(revision);
     }

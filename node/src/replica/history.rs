@@ -5,14 +5,14 @@
 
 use std::collections::VecDeque;
 
-use lockstep_model::{Revision, locks::change::Change};
+use lockstep_model::{
+    Revision,
+    locks::change::{Change, MAX_CHANGES},
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Most changes that a cluster's only lock shard keeps: those of three seconds at 20,000 a second. Moving to another node
-/// takes less.
-pub const MAX_CHANGES: usize = 65_536;
-/// Most bytes of names and values among them.
+/// Most bytes of names and values among the changes.
 pub const MAX_BYTES: usize = 32 << 20;
 /// Several lock shards share these bounds, but each gets at least an eighth: one lock may have most of the changes.
 const MAX_SHARES: usize = 8;
@@ -70,6 +70,12 @@ impl History {
         };
         {
             let mut kept = self.kept.lock();
+            // The entry may have had more, which it has left out.
+            if changes.len() == MAX_CHANGES {
+                kept.changes.clear();
+                kept.base = Revision(last.0.saturating_sub(MAX_CHANGES as u64));
+                kept.bytes = 0;
+            }
             let (max_changes, max_bytes) = (MAX_CHANGES / self.shares, MAX_BYTES / self.shares);
             for change in changes {
                 kept.bytes += size(&change);
@@ -156,6 +162,16 @@ mod tests {
     fn what_is_kept_is_bounded() {
         assert_keeps(&History::new(1), 65_536, 32 << 20);
         assert_keeps(&History::new(16), 8_192, 4 << 20);
+    }
+
+    #[test]
+    fn changes_that_an_entry_has_left_out_are_no_silent_gap() {
+        let history = History::new(1);
+        history.append(vec![change(1, b"")]);
+        let last = (11..).take(MAX_CHANGES);
+        history.append(last.map(|revision| change(revision, b"")).collect());
+        assert_eq!(revisions(&history, 9, 1), Err(Compacted));
+        assert_eq!(revisions(&history, 10, 1), Ok(vec![11]));
     }
 
     fn assert_keeps(history: &History, changes: u64, bytes: usize) {

@@ -13,7 +13,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    Batch, Command, NodeId, Outcome, Reply, ShardId, command::MAX_COMMANDS_PER_BATCH,
+    Batch, Command, DecodeError, NodeId, Outcome, Reply, ShardId, body::Body,
+    command::MAX_COMMANDS_PER_BATCH,
 };
 use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError};
 use opentelemetry::{KeyValue, trace::SpanBuilder};
@@ -33,12 +34,13 @@ use super::{
 };
 use crate::{
     net::request::RequestError,
-    process::{adaptive_yield::AdaptiveYield, clock, crash},
+    process::{adaptive_yield::AdaptiveYield, blocking::block_in_place_if, clock, crash},
     raft::{
+        batch_bytes::LARGE_BYTES,
         responder::OnComplete,
         types::{BatchBytes, LeaderId, TypeConfig},
     },
-    storage::{Beat, DecodedBatches},
+    storage::{Beat, DecodedBatches, DecodedGuard},
     telemetry::{metrics, traces::Span},
 };
 use acks::Riding;
@@ -367,10 +369,8 @@ impl Worker {
             wall: clock::now(),
             commands,
         };
-        let content = BatchBytes::new(&batch, &bodies);
-        drop(batch);
-        // What cannot be read would stop every replica for good, so it never gets into the log.
-        let decoded = match self.decoded.decode(&content) {
+        let (content, decoded) = self.encode(batch, &bodies, gathered.bytes);
+        let decoded = match decoded {
             Ok(decoded) => decoded,
             Err(error) => {
                 tracing::error!(shard = %self.shard, %error, "a batch cannot be read back");
@@ -401,6 +401,21 @@ impl Worker {
                 callers.tell(Err(RequestError::NotLeader { leader: None }));
             }
         }
+    }
+
+    /// Encodes a batch of about so many bytes, and reads it back. What cannot be read would stop every replica for good,
+    /// so it must not get into the log.
+    fn encode(
+        &self,
+        batch: Batch,
+        bodies: &[(Body, Bytes)],
+        bytes: usize,
+    ) -> (BatchBytes, Result<DecodedGuard, DecodeError>) {
+        block_in_place_if(bytes > LARGE_BYTES, || {
+            let content = BatchBytes::new(&batch, bodies);
+            let decoded = self.decoded.decode(&content, batch);
+            (content, decoded)
+        })
     }
 
     /// Refuses the commands of earlier terms. Returns the leader that must append the others, if any of them cares.

@@ -14,6 +14,7 @@ use super::Replica;
 use crate::{
     net::request::RequestError,
     process::memory::Memory,
+    raft::config::MAX_UNAPPLIED_ENTRIES,
     storage::{Level, Space},
 };
 
@@ -150,8 +151,10 @@ impl Replica {
             let metrics = metrics.borrow_watched();
             [metrics.last_applied, metrics.local_committed].map(|id| id.map(|id| id.index))
         };
-        if applied < committed
-            && self.keeper.bytes_between(applied, committed) > MAX_UNAPPLIED_BYTES
+        let unapplied = committed.unwrap_or(0).saturating_sub(applied.unwrap_or(0));
+        if unapplied > MAX_UNAPPLIED_ENTRIES
+            || (applied < committed
+                && self.keeper.bytes_between(applied, committed) > MAX_UNAPPLIED_BYTES)
         {
             return Some(BEHIND);
         }

@@ -14,7 +14,8 @@ impl Replica {
     /// If this replica does not lead.
     pub async fn end_timers(&self) -> Result<(), RequestError> {
         let now = self.time.now();
-        while self.next_timer().is_some_and(|due| due <= now)
+        while let Some(due) = self.machine.read_with(next_timer).await
+            && due <= now
             && let Some(advance) = self.time.advance()
         {
             self.proposer.propose(Command::Clock(advance)).await?;
@@ -34,20 +35,26 @@ impl Replica {
     }
 
     /// Answers a query from the state, at the present time.
-    pub(super) fn answer(&self, query: &Query) -> Answer {
-        let machine = self.machine.read();
-        if let (Machine::Data(shard), Query::Cache(query)) = (&*machine, query) {
-            return Answer::Cache(shard.cache().query_at(query, self.time.now()));
-        }
-        machine.query(query)
+    pub(super) async fn answer(&self, query: &Query) -> Answer {
+        let answer = |machine: &Machine| {
+            if let (Machine::Data(shard), Query::Cache(query)) = (machine, query) {
+                return Answer::Cache(shard.cache().query_at(query, self.time.now()));
+            }
+            machine.query(query)
+        };
+        self.machine.read_with(answer).await
     }
 
     /// When the next TTL or delay of a message is over.
     #[must_use]
     pub fn next_timer(&self) -> Option<ShardTime> {
-        match &*self.machine.read() {
-            Machine::Data(shard) => shard.next_timer_in_queues(),
-            Machine::Meta(_) => None,
-        }
+        next_timer(&self.machine.read())
+    }
+}
+
+fn next_timer(machine: &Machine) -> Option<ShardTime> {
+    match machine {
+        Machine::Data(shard) => shard.next_timer_in_queues(),
+        Machine::Meta(_) => None,
     }
 }

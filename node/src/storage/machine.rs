@@ -6,6 +6,7 @@
 //! Invariant: the machine, the place up to which it has applied, and the membership change together,
 //! under the machine's write lock; who holds its read lock sees all three of one moment.
 
+mod apply;
 mod catch_up;
 mod checkpoint;
 mod decoded;
@@ -29,6 +30,7 @@ use lockstep_model::{
 };
 use openraft::{OptionalSend, storage::RaftStateMachine};
 use parking_lot::Mutex;
+use tokio::task::yield_now;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::{
@@ -50,23 +52,20 @@ use super::{
 use crate::{
     process::{
         blocking::{block_in_place, spawn_blocking},
+        boot_time::BootTime,
         crash,
         long_lock::LongRwLock,
     },
     raft::{
         snapshot_content::SnapshotContent,
         types::{
-            BatchBytes, Entry, EntryResponder, LogId, Outcomes, Payload, Snapshot, SnapshotMeta,
+            BatchBytes, Entry, EntryResponder, LogId, Payload, Snapshot, SnapshotMeta,
             StoredMembership, TypeConfig,
         },
     },
     storage::migration::first_entries,
     telemetry::metrics,
 };
-
-/// A larger entry may take a tenth of a second to apply, so it must not hold up a runtime worker. Full batches of ordinary
-/// commands stay below this.
-const HEAVY_BYTES: usize = 5 << 18;
 
 /// A machine's [`Machine::now`] and [`Machine::reported_time`].
 type Times = (ShardTime, Option<ShardTime>);
@@ -89,6 +88,9 @@ pub trait EffectSink: Send + Sync + 'static {
     /// The shard's times now that a batch was applied, or the machine was replaced. Called on every
     /// replica.
     fn time(&self, _times: Times) {}
+
+    /// A heavy entry has held the machine since then, and is about to let go of it. Must not wait.
+    fn stalled(&self, _since: BootTime) {}
 
     /// The machine was replaced by a snapshot: the changes that led there are not known.
     fn restored(&self, _revision: Revision) {}
@@ -202,12 +204,15 @@ impl Storage {
     }
 }
 
+/// What an entry holds for the machine.
+struct Content {
+    migrated: Option<Machine>,
+    batch: Option<Batch>,
+}
+
 impl Core {
-    fn apply(
-        &self,
-        entry: Entry,
-        recent: &mut RecentAcks,
-    ) -> Result<(ModelApplied, Times), io::Error> {
+    /// Decodes the next entry.
+    fn content(&self, entry: &Entry) -> io::Result<Content> {
         let log_id = entry.log_id;
         let invalid = io::ErrorKind::InvalidData;
         self.follows(log_id.index)
@@ -223,6 +228,18 @@ impl Core {
             }
             Payload::Blank | Payload::Membership(_) => None,
         };
+        Ok(Content { migrated, batch })
+    }
+
+    /// Applies the next entry, and calls `before_unlock` while the machine is still locked.
+    fn apply(
+        &self,
+        entry: Entry,
+        Content { migrated, batch }: Content,
+        recent: &mut RecentAcks,
+        before_unlock: impl FnOnce(),
+    ) -> (ModelApplied, Times) {
+        let log_id = entry.log_id;
         crash::part("the application of a log");
         let mut machine = self.machine.write();
         if let Some(migrated) = migrated {
@@ -253,7 +270,8 @@ impl Core {
                 progress.membership = StoredMembership::new(Some(log_id), membership);
             }
         }
-        Ok((applied, times(&machine)))
+        before_unlock();
+        (applied, times(&machine))
     }
 
     /// Whether an entry is the next one to be applied.
@@ -291,6 +309,8 @@ pub struct MachineStore {
     core: Arc<Core>,
     sink: Arc<dyn EffectSink>,
     recent_acks: RecentAcks,
+    /// What it has applied since it last let other tasks run.
+    work_in_turn: usize,
     /// Raft drops the store when it stops, and when applying an entry panics.
     ended: DropGuard,
 }
@@ -338,7 +358,8 @@ impl MachineStore {
         }
         sink.restored(revision(&machine));
         let kept = storage.shared.kept(shard);
-        let (records, alive) = (storage.shared.records.clone(), machine.live_bodies());
+        let alive = block_in_place(|| machine.live_bodies());
+        let records = storage.shared.records.clone();
         let received = spawn_blocking(move || has_received_entries(&records, shard)).await;
         let covers = applied.last.map(|last| last.index);
         kept.restored(covers, alive, received.map_err(io::Error::other)??);
@@ -362,6 +383,7 @@ impl MachineStore {
             core,
             sink,
             recent_acks: RecentAcks::default(),
+            work_in_turn: 0,
         })
     }
 
@@ -420,35 +442,13 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     where
         Strm: Stream<Item = Result<EntryResponder, io::Error>> + Unpin + OptionalSend,
     {
-        while let Some((entry, responder)) = entries.try_next().await? {
-            let is_migrated = first_entries::is_one(&entry.log_id);
-            let is_heavy =
-                matches!(&entry.payload, Payload::Normal(content) if content.0.len() > HEAVY_BYTES);
-            let apply = || self.core.apply(entry, &mut self.recent_acks);
-            let (applied, now) = if is_heavy {
-                block_in_place(apply)
-            } else {
-                apply()
-            }?;
-            if is_migrated {
-                self.sink.restored(revision(&self.core.machine.read()));
-            }
-            let ModelApplied {
-                outcomes,
-                effects,
-                changes,
-            } = applied;
-            self.sink.time(now);
-            // Effects first: a client that has its answer may act on it at once, and must find
-            // what it brought about (its session watched over) already there.
-            if !effects.is_empty() {
-                self.sink.effects(effects);
-            }
-            if !changes.is_empty() {
-                self.sink.changes(changes);
-            }
-            if let Some(responder) = responder {
-                responder.send(Outcomes(outcomes));
+        while let Some(next) = entries.try_next().await? {
+            let work = self.apply_entry(next)?;
+            self.work_in_turn = self.work_in_turn.saturating_add(work);
+            // A replica that catches up gets thousands of entries at once.
+            if self.work_in_turn >= Machine::HEAVY_WORK {
+                self.work_in_turn = 0;
+                yield_now().await;
             }
         }
         Ok(())

@@ -30,6 +30,7 @@ mod table;
 pub mod tombstones;
 pub mod transact;
 mod view;
+mod work;
 mod write;
 
 pub use command::CacheCommand;

@@ -1,7 +1,8 @@
 //! What watches are told.
 //!
 //! Invariant: every change of who holds a lock, how, or with which value is one [`Change`], in
-//! order, numbered without a gap within its shard. Every replica produces the same ones.
+//! order, numbered without a gap within its shard. Every replica produces the same ones. A batch reports its last
+//! [`MAX_CHANGES`].
 
 use crate::{
     codec::{
@@ -13,6 +14,10 @@ use crate::{
         value::Value,
     },
 };
+
+/// Most changes that a batch reports, and that a cluster's only lock shard keeps for watches: those of three seconds at
+/// 20,000 a second. Moving to another node takes less.
+pub const MAX_CHANGES: usize = 65_536;
 
 /// A change of a lock's holders.
 #[derive(Clone, Debug, PartialEq, Eq)]

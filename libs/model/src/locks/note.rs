@@ -5,7 +5,7 @@
 use super::{Locks, reply::Kernel};
 use crate::{
     locks::{
-        change::{Change, ChangeKind},
+        change::{Change, ChangeKind, MAX_CHANGES},
         lock::{Hold, Lock},
         mode::Mode,
     },
@@ -120,6 +120,9 @@ impl Locks {
     pub(super) fn publish(&mut self, change: Change) {
         self.revision = self.revision.next();
         let revision = self.revision;
-        self.changes.push(Change { revision, ..change });
+        if self.changes.len() == MAX_CHANGES {
+            self.changes.pop_front();
+        }
+        self.changes.push_back(Change { revision, ..change });
     }
 }

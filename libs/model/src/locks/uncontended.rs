@@ -68,25 +68,36 @@ impl Locks {
     ) -> bool {
         let is_last =
             |hold: &Hold| hold.session == session && (hold.granted, hold.pending) == (1, 0);
+        let Some(owner) = self.remove_uncontended(kernel, name, token, is_last) else {
+            return false;
+        };
+        if let Some(holdings) = self.holdings.get_mut(&session) {
+            holdings.remove(&(name.clone(), owner));
+        }
+        true
+    }
+
+    /// Removes a hold that meets a condition together with its lock, if that leaves the lock idle. Returns its owner, whose
+    /// session still lists it.
+    pub(super) fn remove_uncontended(
+        &mut self,
+        kernel: &Kernel,
+        name: &LockName,
+        token: FencingToken,
+        condition: impl FnOnce(&Hold) -> bool,
+    ) -> Option<Owner> {
         let becomes_idle = |lock: &Lock| {
             lock.held.count() == 1
                 && lock.queued() == 0
                 && lock.upgrader.is_none()
-                && lock.held.get(token).is_some_and(is_last)
+                && lock.held.get(token).is_some_and(condition)
         };
-        let Some(Lock { held, .. }) = self.table.remove_if(name, becomes_idle) else {
-            return false;
-        };
+        let Lock { held, .. } = self.table.remove_if(name, becomes_idle)?;
         self.limits.remove(token);
-        if let Some(hold) = held.get(token)
-            && let Some(mode) = held.mode_of(hold)
-        {
-            if let Some(holdings) = self.holdings.get_mut(&session) {
-                holdings.remove(&(name.clone(), hold.owner.clone()));
-            }
-            let change = self.change(kernel, ChangeKind::Released, name, token, hold, mode);
-            self.publish(change);
-        }
-        true
+        let hold = held.get(token)?;
+        let mode = held.mode_of(hold)?;
+        let change = self.change(kernel, ChangeKind::Released, name, token, hold, mode);
+        self.publish(change);
+        Some(hold.owner.clone())
     }
 }

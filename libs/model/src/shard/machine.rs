@@ -28,7 +28,27 @@ pub enum Machine {
     Data(Shard),
 }
 
+/// An empty meta shard.
+impl Default for Machine {
+    fn default() -> Self {
+        Self::new_meta()
+    }
+}
+
 impl Machine {
+    /// From so much [work](Self::work) on, a batch is heavy. Full batches of ordinary commands stay below it.
+    pub const HEAVY_WORK: usize = 1 << 14;
+
+    /// About how many locks, messages, keys and elements applying a batch would handle, rather too many than too few. Its
+    /// size in the log does not tell: a few bytes can end a session with all its locks.
+    #[must_use]
+    pub fn work(&self, batch: &Batch) -> usize {
+        match self {
+            Self::Meta(_) => batch.commands.len(),
+            Self::Data(shard) => shard.work(batch),
+        }
+    }
+
     /// Applies the committed batch that the log has at `index`.
     pub fn apply(&mut self, index: LogIndex, batch: Batch) -> Applied {
         self.apply_with_bodies(index, batch, &NoBodies)

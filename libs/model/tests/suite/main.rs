@@ -22,6 +22,8 @@ mod deadlocks;
 #[cfg(test)]
 mod format;
 #[cfg(test)]
+mod heavy;
+#[cfg(test)]
 mod history;
 #[cfg(test)]
 mod jobs;

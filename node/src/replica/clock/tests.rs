@@ -170,6 +170,41 @@ fn time_in_which_the_process_did_not_run_does_not_count() {
     assert_eq!(run(&clock, later, 8_000).last().unwrap().0, 8_000);
 }
 
+/// When a silent session expires if the shard stalls at these times. Another session's keep-alives get through meanwhile,
+/// or nothing does.
+fn expiry_with_stalls(stalls: &[(u64, u64)], is_heard: bool) -> u64 {
+    let (clock, begin) = started(None);
+    let at = |millis| begin + Duration::from_millis(millis);
+    let expires = |now: &u64| {
+        let stall = stalls.iter().find(|(from, to)| from < now && now <= to);
+        if let Some(&(from, to)) = stall {
+            if is_heard {
+                clock.keep_alive(SessionId(2), at(*now), || ());
+            }
+            if *now < to {
+                return false;
+            }
+            clock.stalled(at(from), at(to));
+        }
+        tick(&clock, at(*now)).expired == [A]
+    };
+    (200..60_000).step_by(200).find(expires).unwrap()
+}
+
+#[test]
+fn time_in_which_the_shard_stalled_is_given_back_once() {
+    for is_heard in [false, true] {
+        assert_eq!(expiry_with_stalls(&[(7_600, 8_200)], is_heard), 8_600);
+        assert_eq!(expiry_with_stalls(&[(6_000, 9_000)], is_heard), 11_000);
+    }
+}
+
+#[test]
+fn a_dead_session_ends_although_the_shard_always_stalls() {
+    let stalls: Vec<_> = (0..150).map(|nth| (nth * 400, nth * 400 + 400)).collect();
+    assert_eq!(expiry_with_stalls(&stalls, true), 2 * TTL.0);
+}
+
 /// A revoked session lives until its deadline, under the next leader too.
 #[test]
 fn a_revoked_session_gets_no_more_time() {

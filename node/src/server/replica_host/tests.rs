@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::FutureExt as _;
 use lockstep_model::{
     ClusterId, Command, Millis, Priority, Reply, SessionCommand, SessionId,
     meta::{ClusterView, NodeRecord, Settings},
@@ -302,6 +303,23 @@ impl Alone {
             }
         }
     }
+}
+
+/// One task serves all requests of a peer, so one that blocked it would hold up the keep-alives behind it.
+#[tokio::test]
+async fn a_heavy_entry_blocks_no_request_and_delays_no_keep_alive() {
+    let alone = Alone::start().await;
+    let (replica, session) = (&alone.replica, SessionId(1));
+    alone.open_session(session).await;
+    let mut reading = Box::pin(replica.execute(Request::AwaitEnd(SessionId(2))));
+    replica.machine.run_heavy(|| {
+        let _state = replica.machine.write();
+        assert!(reading.as_mut().now_or_never().is_none());
+        let kept = replica.execute(Request::KeepAlive(session)).now_or_never();
+        assert!(matches!(kept, Some(Ok(Response::KeptAlive(_)))), "{kept:?}");
+    });
+    let ended = timeout(PATIENCE, reading).await.unwrap();
+    assert!(matches!(ended, Ok(Response::Reply(Reply::Refused(_)))));
 }
 
 /// They wait for what this replica will never tell them.

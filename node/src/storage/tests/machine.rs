@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use futures::stream;
 use lockstep_model::{
-    Batch, Command, Effect, Machine, Millis, Priority, SessionCommand, SessionId, ShardId,
-    ShardTime, Timestamp,
+    Batch, Command, Effect, Machine, Millis, Priority, QueueCommand, SessionCommand, SessionId,
+    ShardId, ShardTime, Timestamp,
 };
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use parking_lot::Mutex;
 
 use super::{SHARD, batch, blank, id, membership, open};
 use crate::{
+    process::boot_time::BootTime,
     raft::{
         snapshot_content::SnapshotContent,
         types::{Entry, Payload, SnapshotMeta, StoredMembership},
@@ -106,6 +107,33 @@ async fn an_entry_is_applied_only_after_the_one_before_it() {
         refused(&mut machine, found, 2).await;
     }
     apply(&mut machine, [session(1, 2)]).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_small_entry_of_much_work_is_reported_as_a_stall() {
+    #[derive(Default)]
+    struct Stalls(Mutex<usize>);
+
+    impl EffectSink for Stalls {
+        fn effects(&self, _: Vec<Effect>) {}
+
+        fn stalled(&self, _: BootTime) {
+            *self.0.lock() += 1;
+        }
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let (storage, stalls) = (open(dir.path()), Arc::<Stalls>::default());
+    let opened = MachineStore::open(&storage, SHARD, Arc::clone(&stalls) as _);
+    let mut machine = opened.await.unwrap();
+    let heavy = Batch {
+        at: ShardTime(1_000),
+        wall: Timestamp(1_000),
+        commands: vec![Command::Queue(QueueCommand::ExpireDue); 5],
+    };
+    let entries = [session(1, 0), batch(1, 1, &heavy.encode()), session(1, 2)];
+    apply(&mut machine, entries).await.unwrap();
+    assert_eq!(*stalls.0.lock(), 1);
 }
 
 #[tokio::test]

@@ -222,7 +222,7 @@ fn take_elements(input: &mut Reader<'_>, kind: Kind, len: usize) -> Result<Tree,
 }
 
 impl Trees {
-    fn is_valid(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         let ascends = |tree: &Tree| {
             let keys = tree.iter().map(|record| (record.tag, record.name));
             keys.is_sorted_by(|one, next| one < next)

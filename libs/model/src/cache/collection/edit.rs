@@ -2,13 +2,18 @@
 //!
 //! Invariant: any edit applies to any collection, and leaves a valid one. An edit for another kind has no effect.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use super::{
-    Collection, Element, Form, Lookup, MAX_SMALL, Trees, leaf::Record, name_tag, score_tag,
-    tree::Tree,
+    Collection, Edits, Element, Form, Lookup, MAX_SMALL, Trees, from_index,
+    leaf::Record,
+    name_tag, score_tag,
+    tree::{Builder, Tree},
 };
 use crate::cache::id::Kind;
+
+/// Looking one member up in a sorted set's index costs about as much as passing over so many.
+const LOOKUP_COST: usize = 16;
 
 /// One change of a collection.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -131,6 +136,47 @@ impl Collection {
         Some(self.len().abs_diff(len))
     }
 
+    /// What edits make of an empty collection, in a fraction of their time. None unless they are many, and each only appends a
+    /// new element.
+    pub(in crate::cache) fn build(kind: Kind, edits: &Edits) -> Option<Self> {
+        edits.iter().nth(MAX_SMALL)?;
+        let mut elements = Builder::default();
+        for (len, edit) in edits.iter().enumerate() {
+            elements.push(match (kind, edit) {
+                (Kind::Hash, Edit::Put { name, value }) => {
+                    let tag = name_tag(name);
+                    Record { tag, name, value }
+                }
+                (Kind::Set, Edit::Add { name }) => record(name_tag(name), name),
+                (Kind::SortedSet, Edit::Score { name, score }) if !score.is_nan() => {
+                    record(score_tag(score), name)
+                }
+                (Kind::List, Edit::Insert { rank, name }) if rank >= len => record(0, name),
+                _ => return None,
+            });
+        }
+        let mut trees = Trees {
+            kind,
+            elements: elements.finish(),
+            lookup: Lookup::Linear,
+        };
+        trees.build_lookup();
+        let is_valid = trees.is_valid();
+        is_valid.then(|| Self(Form::Trees(Arc::new(trees))))
+    }
+
+    /// A clone that is only good for freeing the elements later. It shares no index, which can so be edited in place.
+    pub(in crate::cache) fn share_elements(&self) -> Self {
+        let Form::Trees(trees) = &self.0 else {
+            return self.clone();
+        };
+        Self(Form::Trees(Arc::new(Trees {
+            kind: trees.kind,
+            elements: trees.elements.clone(),
+            lookup: Lookup::Linear,
+        })))
+    }
+
     fn put(&mut self, place: Result<usize, usize>, record: Record<'_>) {
         if let Form::Packed(packed) = &mut self.0
             && packed.put(place, record)
@@ -177,15 +223,7 @@ impl Collection {
         }
         let trees = self.0.trees_mut();
         if let Lookup::Index(index) = &mut trees.lookup {
-            if ranks.len() > index.len() / 2 {
-                trees.elements.remove(ranks);
-                return trees.build_lookup();
-            }
-            for Record { name, .. } in trees.elements.range(ranks.clone()) {
-                if let Ok(rank) = index.search(name_tag(name), name) {
-                    index.remove(rank..rank + 1);
-                }
-            }
+            unindex(index, &trees.elements, ranks.clone());
         }
         trees.elements.remove(ranks);
     }
@@ -194,16 +232,38 @@ impl Collection {
         let most = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
         let items = self.0.iter().enumerate();
         let equal = items.filter_map(|(rank, item)| (item.name == name).then_some(rank));
-        let mut ranks: Vec<usize> = match count {
-            ..0 => equal.rev().take(most).collect(),
-            0 => equal.collect(),
-            1.. => equal.take(most).collect(),
-        };
-        ranks.sort_unstable();
-        for run in ranks.chunk_by(|rank, next| rank + 1 == *next).rev() {
-            self.remove(*run.first()?..run.last()? + 1);
+        let ranks = match count {
+            ..0 => span(equal.rev().take(most)),
+            0 => span(equal),
+            1.. => span(equal.take(most)),
+        }?;
+        let elements = &mut self.0.trees_mut().elements;
+        elements.remove_where(ranks, &|item: Record<'_>| item.name == name);
+        Some(())
+    }
+}
+
+/// The least range that holds these ranks, which ascend or descend.
+fn span(mut ranks: impl Iterator<Item = usize>) -> Option<Range<usize>> {
+    let first = ranks.next()?;
+    let (least, most) = ranks.fold((first, first), |_, last| (first.min(last), first.max(last)));
+    Some(least..most + 1)
+}
+
+/// Takes the members at some ranks out of their sorted set's index.
+fn unindex(index: &mut Tree, members: &Tree, ranks: Range<usize>) {
+    let len = index.len();
+    if ranks.len() <= len / LOOKUP_COST {
+        for Record { name, .. } in members.range(ranks) {
+            if let Ok(rank) = index.search(name_tag(name), name) {
+                index.remove(rank..rank + 1);
+            }
         }
-        (!ranks.is_empty()).then_some(())
+    } else if let Some((first, last)) = members.get(ranks.start).zip(members.get(ranks.end - 1)) {
+        index.remove_where(0..len, &|record: Record<'_>| {
+            let Record { tag, name, .. } = from_index(record);
+            (first.tag, first.name) <= (tag, name) && (tag, name) <= (last.tag, last.name)
+        });
     }
 }
 
@@ -221,7 +281,7 @@ impl Trees {
             let by_name = || name(one.1).cmp(&name(other.1));
             one.0.cmp(&other.0).then_with(by_name)
         });
-        let (mut sorted, is_index) = (Tree::default(), self.kind == Kind::SortedSet);
+        let (mut sorted, is_index) = (Builder::default(), self.kind == Kind::SortedSet);
         for (tag, rank) in order {
             if let Some(record) = self.elements.get(rank) {
                 let (name, score) = (record.name, record.tag.to_le_bytes());
@@ -229,6 +289,7 @@ impl Trees {
                 sorted.push(Record { tag, name, value });
             }
         }
+        let sorted = sorted.finish();
         if is_index {
             self.lookup = Lookup::Index(Box::new(sorted));
         } else {

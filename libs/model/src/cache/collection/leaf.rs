@@ -37,18 +37,31 @@ struct Header {
 impl Leaf {
     /// Of records that have so many bytes.
     pub(super) fn of<'a>(records: impl ExactSizeIterator<Item = Record<'a>>, bytes: usize) -> Self {
-        let (mut headers, mut buffer) =
-            (Vec::with_capacity(records.len()), Vec::with_capacity(bytes));
+        let mut leaf = Self {
+            headers: Vec::with_capacity(records.len()),
+            buffer: Vec::with_capacity(bytes),
+        };
         for record in records {
-            headers.push(Header {
-                tag: record.tag,
-                start: buffer.len() as u32,
-                name_len: record.name.len() as u32,
-            });
-            buffer.extend_from_slice(record.name);
-            buffer.extend_from_slice(record.value);
+            leaf.push(record);
         }
-        Self { headers, buffer }
+        leaf
+    }
+
+    /// Appends a record. Unlike [`Self::splice`], it may leave spare capacity.
+    pub(super) fn push(&mut self, record: Record<'_>) {
+        self.headers.push(Header {
+            tag: record.tag,
+            start: self.buffer.len() as u32,
+            name_len: record.name.len() as u32,
+        });
+        self.buffer.extend_from_slice(record.name);
+        self.buffer.extend_from_slice(record.value);
+    }
+
+    /// Removes all records, and keeps the capacity.
+    pub(super) fn clear(&mut self) {
+        self.headers.clear();
+        self.buffer.clear();
     }
 
     pub(super) const fn len(&self) -> usize {

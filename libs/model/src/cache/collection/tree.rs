@@ -3,8 +3,11 @@
 //! Invariants: all leaves are at one depth; only the root may be empty; a leaf above [`MAX_LEAF_BYTES`] has one record,
 //! and no edit copies it. The shape is not observable, so replicas may differ in it.
 
+mod bulk;
+
 use std::{cmp::Ordering, ops::Range, sync::Arc};
 
+pub(super) use self::bulk::Builder;
 use super::leaf::{Leaf, Record};
 
 /// Most records of a leaf: an edit moves half of them.

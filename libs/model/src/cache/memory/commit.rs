@@ -44,6 +44,8 @@ pub struct CollectionWrite {
     pub origin: Origin,
     /// In order.
     pub edits: Edits,
+    /// What they lead to, if that is at hand: see [`Commit::attach_results`]. It is not encoded.
+    pub result: Option<Collection>,
 }
 
 /// Where a collection comes from.
@@ -110,6 +112,11 @@ impl Memory {
         let held = |step: usize| self.rows.get(steps.get(step)?.0)?.collection();
         let resolved = writes.into_iter().filter_map(|write| {
             let kind = steps.get(write.step)?.1.write?.kind;
+            let is_new = write.origin == Origin::Empty;
+            let build = || is_new.then(|| Collection::build(kind, &write.edits))?;
+            if let Some(result) = write.result.or_else(build) {
+                return Some((write.step, (Some(result), Edits::default())));
+            }
             let start = match write.origin {
                 Origin::Key(step) if step == write.step => {
                     return Some((step, (None, write.edits)));
@@ -148,7 +155,7 @@ impl Garbage {
             if let Edit::RemoveRange { start, end } = edit
                 && (start..end.min(collection.len())).len() > MAX_FREED_ELEMENTS
             {
-                self.0.push(collection.clone());
+                self.0.push(collection.share_elements());
             }
             collection.apply(edit);
         }
@@ -176,7 +183,8 @@ fields!(Commit {
 fields!(CollectionWrite {
     step,
     origin,
-    edits
+    edits;
+    result: None
 });
 
 tagged!(Origin, "origin of a collection", {

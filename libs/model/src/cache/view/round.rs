@@ -324,6 +324,7 @@ impl View {
                         Origin::Copy(at) => Origin::Copy(step_of(at)),
                     },
                     edits: self.journal.edits(lineage),
+                    result: None,
                 });
             }
             let write = state.key_write(&mut finished.values, &checksum);

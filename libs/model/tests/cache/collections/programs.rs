@@ -88,7 +88,7 @@ fn random_programs_leave_in_the_memory_what_their_view_showed() {
             }
             let (growth, used) = (view.growth(), shard.used());
             let (before, point) = (shard.machine.snapshot(), shard.machine.point());
-            shard.commit(view);
+            shard.commit_twice(view);
             assert_eq!(point.snapshot(), before);
             assert!(programs > 1 || shard.used().saturating_sub(used) == growth);
             let used = shard.used();

@@ -99,6 +99,26 @@ impl Shard {
         self.apply(commit.into_command())
     }
 
+    /// As [`Self::commit`], and checks that a leader which has the view's results gets the same state. Returns the work of
+    /// a follower, and of that leader.
+    pub(super) fn commit_twice(&mut self, view: View) -> [usize; 2] {
+        let (mut finished, mut commit) = (view.finish(|_| 0), Commit::default());
+        (commit.transaction, commit.collections) = (finished.transaction, finished.collections);
+        let mut with_results = commit.clone();
+        with_results.attach_results(&mut finished.written);
+        let batch = |commit: &Commit| Batch {
+            at: ShardTime(0),
+            wall: Timestamp(0),
+            commands: vec![commit.clone().into_command().into()],
+        };
+        let mut leader = self.machine.clone();
+        let work = [&commit, &with_results].map(|it| leader.work(&batch(it)));
+        self.apply(commit.into_command());
+        leader.apply(LogIndex(self.index), batch(&with_results));
+        assert!(leader.snapshot() == self.machine.snapshot(), "they differ");
+        work
+    }
+
     pub(super) fn run<T>(&mut self, program: impl FnOnce(&mut View) -> T) -> usize {
         let mut view = self.view(&NAMES.map(key));
         program(&mut view);

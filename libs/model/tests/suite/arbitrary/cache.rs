@@ -166,6 +166,7 @@ fn commit() -> impl Strategy<Value = CacheCommand> {
                 step,
                 origin,
                 edits,
+                result: None,
             }
         });
     (transaction(Just(ValueWrite::Keep)), vec(write, 0..3)).prop_map(|parts| {

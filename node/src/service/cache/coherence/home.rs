@@ -59,6 +59,7 @@ pub use self::{
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
     net::directory::Directory,
+    process::long_lock::LongMutex,
     replica::{Replica, proposer::Proposer, room::Room},
     service::cache::coherence::message::Letter,
 };
@@ -81,7 +82,7 @@ pub struct ShardHome {
     directory: Arc<Directory>,
     downlinks: Arc<Downlinks>,
     timing: Timing,
-    home: Mutex<Option<Home>>,
+    home: LongMutex<Option<Home>>,
     earlier: Mutex<EarlierLeases>,
     /// Notified when a home begins, or admits an agent.
     changed: Notify,
@@ -99,7 +100,7 @@ pub struct ShardHome {
     /// Transactions that wait for their keys.
     reservations: Reservations,
     /// Clients that wait for elements. Locked before the state machine.
-    waits: Mutex<WaitTable>,
+    waits: LongMutex<WaitTable>,
     departures: Arc<Departures>,
 }
 
@@ -157,7 +158,7 @@ pub async fn run(
     let home = Arc::new(ShardHome {
         downlinks: Arc::clone(&cache.downlinks),
         timing: homes.timing,
-        home: Mutex::default(),
+        home: LongMutex::default(),
         earlier: Mutex::default(),
         changed: Notify::new(),
         forgets: AtomicBool::new(false),
@@ -168,7 +169,7 @@ pub async fn run(
         limits: Limits::default(),
         proposals: ProposalTask::start(),
         reservations: Reservations::default(),
-        waits: Mutex::default(),
+        waits: LongMutex::default(),
         departures: Arc::clone(&homes.departures),
         replica,
     });

@@ -58,7 +58,7 @@ fn read_key(cache: &Cache, shard: ShardId, key: &CacheKey) -> Option<Entry> {
     let Some(entry) = cache.agent.hit_entry(namespace, key.name()) else {
         return home.read_key(key);
     };
-    if home.memory(|memory| memory.evicts(namespace))? {
+    if home.memory_unless_heavy(|memory| memory.evicts(namespace))? {
         cache.agent.note_use(namespace, key.name());
     }
     let bytes = entry.value.as_ref().map_or(0, |it| it.as_bytes().len());

@@ -5,10 +5,13 @@
 
 use std::sync::Arc;
 
-use lockstep_model::cache::{
-    Memory,
-    id::{CacheKey, Version},
-    view::View,
+use lockstep_model::{
+    Machine,
+    cache::{
+        Memory,
+        id::{CacheKey, Version},
+        view::View,
+    },
 };
 use tokio::{sync::RwLock, task::spawn_blocking, time::Instant};
 
@@ -17,12 +20,15 @@ use super::{
     language::interpret,
     source::{MAX_READ_BYTES, RunReads, Source},
 };
-use crate::service::{
-    cache::coherence::{
-        home::Reservation,
-        programs::{Failure, Outcome, Task, Thread},
+use crate::{
+    process::blocking::block_in_place_if,
+    service::{
+        cache::coherence::{
+            home::Reservation,
+            programs::{Failure, Outcome, Task, Thread},
+        },
+        context::NodeContext,
     },
-    context::NodeContext,
 };
 
 /// Most runs of a program in one batch. Beyond three, each takes a write by a native client at the wrong moment.
@@ -61,6 +67,11 @@ impl Execution {
             commits,
             read_bytes: 0,
         }
+    }
+
+    /// True if going through all its keys takes too long for a worker.
+    pub(super) const fn has_many_keys(&self) -> bool {
+        self.size.0 >= Machine::HEAVY_WORK
     }
 
     /// Runs one program. Unless it has a reply, the caller discards its writes. None if its interpreter has panicked.
@@ -199,7 +210,9 @@ async fn run_once(
     may_block: bool,
 ) -> Option<(Option<Outcome>, View)> {
     if !may_block {
-        return Some((interpret(context, task, &mut view, Thread::Worker), view));
+        let run = || interpret(context, task, &mut view, Thread::Worker);
+        let done = block_in_place_if(task.keys.len() >= Machine::HEAVY_WORK, run);
+        return Some((done, view));
     }
     let (context, task) = (Arc::clone(context), Arc::clone(task));
     let run = move || {

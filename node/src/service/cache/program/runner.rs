@@ -12,7 +12,7 @@ use std::{
 };
 
 use lockstep_model::{
-    CacheRefusal, ClusterVersion, Refusal, Reply,
+    CacheRefusal, ClusterVersion, Machine, Refusal, Reply,
     cache::{
         id::NamespaceId,
         memory::{
@@ -35,7 +35,11 @@ use super::{
 };
 use crate::{
     net::request::RequestError,
-    process::clock,
+    process::{
+        blocking::{block_in_place, block_in_place_if},
+        clock,
+        long_lock::LongMutex,
+    },
     service::{
         cache::{
             coherence::{
@@ -59,7 +63,7 @@ const MAX_BATCH_TIME: Duration = Duration::from_millis(50);
 /// Of one namespace in one shard.
 pub(super) struct Runner {
     namespace: NamespaceId,
-    pending: Arc<Mutex<Pending>>,
+    pending: Arc<LongMutex<Pending>>,
     /// Each transaction under way holds it for reading, so a writer waits for all of them.
     commits: Arc<RwLock<()>>,
     account: Arc<Account>,
@@ -141,7 +145,8 @@ impl Runner {
             }
         }
         turn.leave_out(jobs.len());
-        let finished = view.finish(crc32fast::hash);
+        let is_large = batch.bytes > MAX_BATCH_BYTES || batch.execution.has_many_keys();
+        let finished = block_in_place_if(is_large, || view.finish(crc32fast::hash));
         let written = finished.written.iter();
         let to_sweep = written.filter(|(_, it)| it.expires.is_some() || it.value.is_none());
         let to_sweep = to_sweep.count();
@@ -162,9 +167,11 @@ impl Runner {
             is_speculative: false.into(),
             run: Mutex::default(),
         });
-        let found = source.find_all(reservation.keys());
-        let (base, now) = (reservation.base, reservation.time());
-        let mut view = View::new(namespace, &definition, found, base, now, clock::now().0);
+        let mut view = block_in_place_if(reservation.keys().len() >= Machine::HEAVY_WORK, || {
+            let found = source.find_all(reservation.keys());
+            let (base, now) = (reservation.base, reservation.time());
+            View::new(namespace, &definition, found, base, now, clock::now().0)
+        });
         view.set_keyspace(Box::new(SharedSource(Arc::clone(&source))));
         if home.saves_memory() {
             view.save_memory();
@@ -180,7 +187,7 @@ impl Runner {
         Ok((batch, view))
     }
 
-    async fn commit(&self, mut batch: Batch, finished: Finished, turn: WindowPermit) {
+    async fn commit(&self, mut batch: Batch, mut finished: Finished, turn: WindowPermit) {
         if let Some(budget) = &mut batch.budget {
             budget.close();
         }
@@ -191,11 +198,15 @@ impl Runner {
             return batch.answer(failure.as_ref());
         }
         let under_way = Arc::clone(&self.commits).read_owned().await;
-        let commit = Commit {
+        let mut commit = Commit {
             transaction: finished.transaction,
             collections: finished.collections,
             receipts: std::mem::take(&mut batch.receipts),
         };
+        // All of the shard's requests wait while its leader applies an entry, so the leader does not repeat heavy edits.
+        if commit.work() >= Machine::HEAVY_WORK {
+            block_in_place(|| commit.attach_results(&mut finished.written));
+        }
         let Ok(proposed) = reservation.propose(commit, finished.values) else {
             return batch.answer(Some(&Failure::NotDone));
         };

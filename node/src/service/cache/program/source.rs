@@ -17,7 +17,7 @@ use lockstep_model::{
 use parking_lot::Mutex;
 
 use super::pending::Pending;
-use crate::service::cache::coherence::home::ShardHome;
+use crate::{process::long_lock::LongMutex, service::cache::coherence::home::ShardHome};
 
 /// Most bytes of values that are read from the log for one program.
 pub(super) const MAX_READ_BYTES: usize = 32 << 20;
@@ -28,7 +28,7 @@ pub(super) struct Source {
     pub(super) home: Arc<ShardHome>,
     pub(super) namespace: NamespaceId,
     pub(super) one_shard: bool,
-    pub(super) pending: Arc<Mutex<Pending>>,
+    pub(super) pending: Arc<LongMutex<Pending>>,
     /// True once the batch has seen a write that is not committed.
     pub(super) is_speculative: AtomicBool,
     pub(super) run: Mutex<RunReads>,

@@ -64,7 +64,7 @@ impl ShardHome {
 
     /// What a key holds, with the version that its line would show.
     pub fn read_key(self: &Arc<Self>, key: &CacheKey) -> Option<Entry> {
-        let (namespace, floor) = (key.namespace(), self.memory(Memory::floor)?);
+        let (namespace, floor) = (key.namespace(), self.memory_unless_heavy(Memory::floor)?);
         // Before the state: whatever was acknowledged by now is applied, unless the key may be dirty.
         let (term, is_used, may_be_dirty) = {
             let home = self.home.lock();
@@ -129,7 +129,7 @@ impl ShardHome {
 
     fn read_leased<T>(&self, read: impl FnOnce(&Memory, ShardTime) -> Option<T>) -> Option<T> {
         let (term, time) = (self.term()?, self.replica.time.now());
-        let found = self.memory(|memory| read(memory, time))??;
+        let found = self.memory_unless_heavy(|memory| read(memory, time))??;
         (self.replica.leads() && self.led_term() == Some(term)).then_some(found)
     }
 }

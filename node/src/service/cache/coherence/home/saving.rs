@@ -30,6 +30,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::ShardHome;
 use crate::{
     error::fault::Fault,
+    process::long_lock::LongMutex,
     service::cache::coherence::redis::{Found, RedisError},
 };
 
@@ -51,7 +52,7 @@ const MAX_LOOKED_AT: usize = 500;
 
 /// What serves the namespaces of one home.
 #[derive(Default)]
-pub(super) struct Savers(Mutex<BTreeMap<NamespaceId, Saver>>);
+pub(super) struct Savers(LongMutex<BTreeMap<NamespaceId, Saver>>);
 
 /// What serves one of them. It ends when this is dropped.
 struct Saver {
@@ -247,9 +248,9 @@ impl ShardHome {
                     _stop: stop.drop_guard(),
                 }
             });
+            let written = saver.progress.lock().written;
+            let next = self.memory(|memory| memory.unsaved_after(namespace, written).next());
             let mut progress = saver.progress.lock();
-            let next =
-                self.memory(|memory| memory.unsaved_after(namespace, progress.written).next());
             let since = progress.behind_since.unwrap_or_else(Instant::now);
             progress.behind_since = next.flatten().map(|_| since);
         }
@@ -258,6 +259,14 @@ impl ShardHome {
     /// Something of the memory as it is now.
     pub fn memory<T>(&self, read: impl FnOnce(&Memory) -> T) -> Option<T> {
         match &*self.replica.machine.read() {
+            Machine::Data(shard) => Some(read(shard.cache())),
+            Machine::Meta(_) => None,
+        }
+    }
+
+    /// As [`Self::memory`]; none while a heavy entry is applied.
+    pub fn memory_unless_heavy<T>(&self, read: impl FnOnce(&Memory) -> T) -> Option<T> {
+        match &*self.replica.machine.read_unless_heavy()? {
             Machine::Data(shard) => Some(read(shard.cache())),
             Machine::Meta(_) => None,
         }

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    CacheCommand, ShardTime,
+    CacheCommand, Machine, ShardTime,
     body::BodyRef,
     cache::{
         home::HomeEvent,
@@ -29,7 +29,8 @@ use tokio::{
 
 use super::{PAUSE, ShardHome, TICK};
 use crate::{
-    net::request::RequestError, replica::proposer::Enqueued, service::cache::coherence::now,
+    net::request::RequestError, process::blocking::block_in_place_if, replica::proposer::Enqueued,
+    service::cache::coherence::now,
 };
 
 /// How long a reservation waits: longer than a new home does for agents that are gone.
@@ -99,7 +100,9 @@ impl ShardHome {
             keys: keys.clone(),
             base: Version::NONE,
         };
-        self.step(term, HomeEvent::Reserve(id, keys));
+        block_in_place_if(keys.len() >= Machine::HEAVY_WORK, || {
+            self.step(term, HomeEvent::Reserve(id, keys))
+        });
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
             match timeout(TICK, &mut complete).await {
@@ -172,6 +175,12 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
+        block_in_place_if(self.keys.len() >= Machine::HEAVY_WORK, || self.release());
+    }
+}
+
+impl Reservation {
+    fn release(&mut self) {
         let (home, keys) = (&self.home, std::mem::take(&mut self.keys));
         home.reservations.waiting.lock().remove(&self.id);
         home.wake_waiters(&keys);
