@@ -651,6 +651,15 @@ pub struct LockRecord {
     /// The start of a job's last completed period: Unix time in milliseconds. 0 if there is none.
     #[prost(uint64, tag = "3")]
     pub completed_ms: u64,
+    /// The length of the period that a job began last. This and the times below are 0 for a semaphore, and on nodes before 0.4.0.
+    #[prost(uint64, tag = "4")]
+    pub period_ms: u64,
+    /// The start of that period: Unix time in milliseconds.
+    #[prost(uint64, tag = "5")]
+    pub begun_ms: u64,
+    /// The start of the job's oldest period that is not completed: Unix time in milliseconds.
+    #[prost(uint64, tag = "6")]
+    pub due_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteLockRecordRequest {
