@@ -14,7 +14,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -26,10 +26,13 @@ use tokio::sync::watch;
 
 use self::{report::Report, verdict::Verdict};
 
+/// Limits grow no further with slower commits, which a leader gives up after four seconds anyway.
+const MAX_COMMIT_TIME: Duration = Duration::from_secs(3);
+
 /// What is known of a peer.
 #[derive(Clone, Debug, Default)]
 pub struct PeerHealth {
-    /// The time since its last answer.
+    /// The time since its last answer, less the round trip that the next one needs.
     pub silence: Duration,
     /// How long that answer took.
     pub round_trip: Duration,
@@ -47,7 +50,7 @@ struct Answer {
 impl Answer {
     fn health(&self) -> PeerHealth {
         PeerHealth {
-            silence: self.at.elapsed(),
+            silence: self.at.elapsed().saturating_sub(self.round_trip),
             round_trip: self.round_trip,
             report: self.report.clone(),
         }
@@ -62,6 +65,8 @@ pub struct Health {
     refusal: watch::Sender<Option<&'static str>>,
     avoids_leadership: AtomicBool,
     peers: Mutex<BTreeMap<NodeId, Answer>>,
+    /// Milliseconds that a commit takes, by the latest verdict.
+    commit_ms: AtomicU64,
 }
 
 impl Health {
@@ -74,9 +79,32 @@ impl Health {
     /// Replaces it.
     pub fn set_verdict(&self, verdict: Arc<Verdict>) {
         let refusal = verdict.refusal;
+        let commit_ms = u64::try_from(self.commit_time(&verdict).as_millis());
+        self.commit_ms
+            .store(commit_ms.unwrap_or_default(), Ordering::Relaxed);
         *self.verdict.lock() = verdict;
         self.refusal
             .send_if_modified(|present| std::mem::replace(present, refusal) != refusal);
+    }
+
+    /// A round trip and a sync of the quickest majority of the nodes that answer. So one slow node changes nothing.
+    fn commit_time(&self, verdict: &Verdict) -> Duration {
+        let of_peer = |node: &NodeId| {
+            let peer = self.peer(*node)?;
+            Some(peer.round_trip.saturating_add(peer.report?.write_latency))
+        };
+        let mut times: Vec<_> = verdict.reachable.iter().filter_map(of_peer).collect();
+        times.push(verdict.report.write_latency);
+        times.sort_unstable();
+        let majority = times.get(times.len() / 2).copied();
+        majority.unwrap_or_default().min(MAX_COMMIT_TIME)
+    }
+
+    /// A time limit that is meant for a quick cluster, plus what so many commits or round trips take now. Never for a
+    /// lease, or anything else that safety rests on.
+    #[must_use]
+    pub fn allow(&self, limit: Duration, rounds: u32) -> Duration {
+        limit + Duration::from_millis(self.commit_ms.load(Ordering::Relaxed)) * rounds
     }
 
     /// Whether this node can serve clients.
@@ -166,5 +194,38 @@ impl Health {
         let peers = self.peers.lock();
         let all = peers.iter().map(|(node, answer)| (*node, answer.health()));
         all.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit of a second for two rounds, beside peers with these round trips and syncs in milliseconds.
+    fn allowed(peers: &[(u64, u64)]) -> u128 {
+        let health = Health::default();
+        let nodes: Vec<_> = (2..).map(NodeId).take(peers.len()).collect();
+        health.set_peers(&nodes);
+        for (node, (round_trip, sync)) in nodes.iter().zip(peers) {
+            let report = Report {
+                write_latency: Duration::from_millis(*sync),
+                ..Report::default()
+            };
+            health.answered(*node, Some(report), Duration::from_millis(*round_trip));
+        }
+        health.set_verdict(Arc::new(Verdict {
+            reachable: nodes.into_iter().collect(),
+            ..Verdict::default()
+        }));
+        health.allow(Duration::from_secs(1), 2).as_millis()
+    }
+
+    #[test]
+    fn limits_grow_only_if_every_majority_is_slow_and_only_to_a_bound() {
+        assert_eq!(allowed(&[]), 1_000);
+        assert_eq!(allowed(&[(0, 0), (600, 9_000)]), 1_000);
+        assert_eq!(allowed(&[(600, 100), (600, 500)]), 2_400);
+        assert_eq!(allowed(&[(600, 0)]), 2_200, "the third node is dead");
+        assert_eq!(allowed(&[(0, 60_000), (0, 60_000)]), 7_000);
     }
 }

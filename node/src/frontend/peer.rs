@@ -364,8 +364,7 @@ impl PeerService for PeerServer {
         let mut requests = request.into_inner();
         self.addressed(requests.message().await?.and_then(|first| first.to))?;
         let cache = Arc::clone(&self.context()?.cache);
-        let answers = requests.map(move |request| request.map(|it| direct::serve(&cache, &it)));
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(direct::serve(cache, requests)))
     }
 
     async fn write_cache_back(

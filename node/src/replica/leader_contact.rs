@@ -19,9 +19,8 @@ use tokio::time::timeout;
 use super::Replica;
 use crate::process::boot_time::BootTime;
 
-/// How long a confirmation may take: the wait for the next heartbeat, and a round trip as long as a leader's lease at the
-/// default election timeout. An agent waits for longer.
-const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1_200);
+/// How long a confirmation may take: longer than a commit may.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(6);
 /// Pause between the extra heartbeats of a confirmation.
 const HEARTBEAT_RETRY: Duration = Duration::from_millis(250);
 
@@ -134,28 +133,56 @@ impl Replica {
 
     /// True once a majority has confirmed this leader by messages that were sent after the call. Sends extra heartbeats if
     /// the usual traffic has not done that within `delay`. Unlike a read, it waits for no entry to be applied.
-    pub async fn confirm_for_lease(&self, mut delay: Duration) -> bool {
+    ///
+    /// It gives up when the majority's answers stop, but not within `slack`: those of slow disks come in bursts.
+    pub async fn confirm_for_lease(&self, delay: Duration, slack: Duration) -> bool {
         let since = BootTime::now();
+        let term = self.await_quorum(since, delay, slack).await;
+        // The leader is one of the majority.
+        term.is_some_and(|term| self.contact.note(term, since))
+    }
+
+    /// True once this leader's lease is known to reach beyond the start of the call: nobody else has led by then. Without
+    /// a lease, it waits for answers that are mostly on their way already. For `slack`, see [`Self::confirm_for_lease`].
+    pub async fn await_lease(&self, slack: Duration) -> bool {
+        let began = BootTime::now();
+        let is_covered = || self.leads_until().is_some_and(|until| began < until);
+        if is_covered() {
+            return true;
+        }
+        let since = began - self.lease + Duration::from_millis(1);
+        let term = Box::pin(self.await_quorum(since, HEARTBEAT_RETRY, slack)).await;
+        term.is_some() && is_covered()
+    }
+
+    /// The term in which a majority has confirmed this leader by messages that were sent at `since` or later.
+    async fn await_quorum(
+        &self,
+        since: BootTime,
+        mut delay: Duration,
+        slack: Duration,
+    ) -> Option<u64> {
         let (leader, configs) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let members = metrics.membership_config.membership();
             (metrics.vote.leader_id, members.get_joint_config().clone())
         };
+        let patient_until = BootTime::now() + slack;
+        let is_patient = || BootTime::now() < patient_until && self.leads_until().is_some();
         let confirming = async {
             let mut confirmed = pin!(self.confirmations.quorum_since(since, leader, &configs));
-            while leader.node_id == *self.raft.node_id() && self.is_followed() {
+            while leader.node_id == *self.raft.node_id() && (self.is_followed() || is_patient()) {
                 if timeout(delay, &mut confirmed).await.is_ok() {
-                    // The leader is one of the majority.
-                    return self.contact.note(leader.term, since);
+                    return Some(leader.term);
                 }
                 // If Raft has stopped, the lease lapses.
                 let _ = self.raft.trigger().heartbeat().await;
                 delay = HEARTBEAT_RETRY;
             }
-            false
+            None
         };
-        timeout(CONFIRM_TIMEOUT, confirming).await == Ok(true)
+        timeout(CONFIRM_TIMEOUT, confirming).await.ok().flatten()
     }
 }
 

@@ -105,8 +105,12 @@ async fn a_leader_that_has_voted_for_another_serves_nothing() {
     let alone = Alone::start().await;
     let (replica, session) = (&alone.replica, SessionId(1));
     alone.open_session(session).await;
+    let slack = std::time::Duration::from_secs(60);
+    assert!(replica.await_lease(slack).await);
     replica.voted_in(replica.term() + 1);
     assert!(!replica.leads() && !replica.is_followed());
+    assert!(!replica.await_lease(slack).await);
+    assert!(!replica.confirm_for_lease(slack, slack).await);
     let refusal = replica.execute(Request::KeepAlive(session)).await.err();
     assert_eq!(refusal, Some(RequestError::NotLeader { leader: None }));
 }

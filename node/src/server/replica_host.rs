@@ -307,7 +307,7 @@ impl ReplicaHost {
         let home = home::run(
             Arc::clone(&replica),
             Arc::clone(&self.cache),
-            Arc::clone(self.router.directory()),
+            Arc::clone(&self.router),
             one.clone(),
         );
         let clock = clock_sync::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());

@@ -167,6 +167,11 @@ impl Home {
         self.agents.term()
     }
 
+    /// Sets [`Timing::patience`]: on a slow cluster, a willing agent needs longer to answer a recall.
+    pub const fn set_patience(&mut self, patience: Millis) {
+        self.agents.set_patience(patience);
+    }
+
     /// True while it listens to an agent under this lease. Once it does not, it never will again.
     #[must_use]
     pub fn is_leased(&self, now: BootTime, agent: AgentId, lease: LeaseNumber) -> bool {

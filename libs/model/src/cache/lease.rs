@@ -9,6 +9,10 @@
 //!
 //! A lease is also the agent's connection with its home. Where one loses the other, or something that
 //! was sent, the agent begins a new lease: so there is one way to recover, and nothing is sent twice.
+//!
+//! A *renewal* waits for a majority to confirm the home, and so rules out a later home for as long as it lasts. Where
+//! that is too slow, the agent also sends *keep-alives*, which the home answers at once. They keep its lines, and give
+//! it no right to answer from them.
 
 use super::id::{BootTime, LeaseNumber, Term};
 use crate::types::id::Millis;
@@ -54,8 +58,13 @@ enum State {
     Closed,
     /// It is asked for, and worth nothing after this even if it was given.
     Asked(BootTime),
-    /// It lasts until then.
-    Open(BootTime),
+    /// It was given.
+    Given {
+        /// The home honours the lines until then.
+        alive: BootTime,
+        /// No later home serves before then. Never after `alive`.
+        confirmed: BootTime,
+    },
 }
 
 /// A request for a lease, or for more of it.
@@ -92,10 +101,17 @@ impl Link {
         self.lease
     }
 
-    /// True if lines that were granted under this lease may be used.
+    /// True if no later home has served anybody by this time. So a call that came then may be answered from a line of
+    /// this lease, for as long as the lease [is alive](Self::is_alive).
     #[must_use]
-    pub fn is_open(&self, now: BootTime) -> bool {
-        matches!(self.state, State::Open(until) if now < until)
+    pub fn is_open(&self, time: BootTime) -> bool {
+        matches!(self.state, State::Given { confirmed, .. } if time < confirmed)
+    }
+
+    /// True if the home still honours the lines that it has granted under this lease.
+    #[must_use]
+    pub fn is_alive(&self, now: BootTime) -> bool {
+        matches!(self.state, State::Given { alive, .. } if now < alive)
     }
 
     /// There is a home of this term. All that an earlier one granted is void. False if it is no news.
@@ -116,7 +132,7 @@ impl Link {
 
     /// What to send to the home now, and every [`RENEWAL`]. Begins a new lease where the last one is over.
     pub fn renew(&mut self, now: BootTime, timing: Timing) -> Renewal {
-        if let State::Open(until) | State::Asked(until) = self.state
+        if let State::Given { alive: until, .. } | State::Asked(until) = self.state
             && now >= until
         {
             self.close();
@@ -131,22 +147,44 @@ impl Link {
         }
     }
 
-    /// The home has renewed. True if the lease is open by this, and lines that wait can ask now.
+    /// The home has renewed, however long ago that was asked for. True if lines that wait may go on now.
     pub fn renewed(&mut self, now: BootTime, renewal: Renewal, timing: Timing) -> bool {
+        let until = renewal.sent.plus(timing.agent_lease);
+        self.extend(now, renewal, until, until)
+    }
+
+    /// The home has answered a keep-alive. True if lines that wait may go on now.
+    pub fn kept_alive(&mut self, now: BootTime, renewal: Renewal, timing: Timing) -> bool {
+        let until = renewal.sent.plus(timing.agent_lease);
+        self.extend(now, renewal, until, BootTime(0))
+    }
+
+    fn extend(
+        &mut self,
+        now: BootTime,
+        renewal: Renewal,
+        alive: BootTime,
+        confirmed: BootTime,
+    ) -> bool {
         if renewal.term != self.term || renewal.lease != self.lease {
             return false;
         }
-        let until = renewal.sent.plus(timing.agent_lease);
         match self.state {
-            State::Asked(end) if now < end.max(until) => {
-                self.state = State::Open(until);
-                now < until
+            State::Asked(end) if now < end.max(alive) => {
+                self.state = State::Given { alive, confirmed };
+                now < alive
             }
-            State::Open(end) if now < end => {
-                self.state = State::Open(until.max(end));
-                false
+            State::Given {
+                alive: end,
+                confirmed: before,
+            } if now < end => {
+                self.state = State::Given {
+                    alive: alive.max(end),
+                    confirmed: confirmed.max(before),
+                };
+                before <= now && before < confirmed
             }
-            State::Closed | State::Asked(_) | State::Open(_) => false,
+            State::Closed | State::Asked(_) | State::Given { .. } => false,
         }
     }
 }

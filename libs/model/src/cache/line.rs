@@ -1,8 +1,8 @@
 //! One key at an agent: a cache line, with its MESI state.
 //!
-//! Invariants: a line is used only under the lease that it was granted under, while that is open; who
-//! writes is answered when the write is committed (but see [`Acknowledge::Local`]), and nobody is shown a
-//! value before; and a line with a write under way is not given up.
+//! Invariants: a line is used only under the lease that it was granted under, while that is alive, and for calls
+//! that came while it was open; who writes is answered when the write is committed (but see [`Acknowledge::Local`]),
+//! and nobody is shown a value before; and a line with a write under way is not given up.
 //!
 //! | state | what the line is | what may be done |
 //! |---|---|---|
@@ -46,7 +46,7 @@ pub enum Acknowledge {
     /// When a majority has it.
     #[default]
     Durable,
-    /// At once. It is committed after the next [`LineEvent::Flush`], and lost if the agent dies before. If
+    /// At once, while the lease is open. It is committed after the next [`LineEvent::Flush`], and lost if the agent dies before. If
     /// the agent only loses its lease, it claims the key with the next one and writes again. If the home has ended
     /// the lease before that, others may have read what was before, and what they have written stays.
     Local,
@@ -218,13 +218,13 @@ impl Line {
         effects
     }
 
-    /// True if what it was granted, or asks for, stands under the present lease, and that is open.
+    /// True if what it was granted, or asks for, stands under the present lease, and that is alive.
     fn is_leased(&self, now: BootTime, link: &Link) -> bool {
         match self.state {
             State::Free => true,
             State::Asked { lease, .. }
             | State::Shared { lease, .. }
-            | State::Owned { lease, .. } => lease == link.lease() && link.is_open(now),
+            | State::Owned { lease, .. } => lease == link.lease() && link.is_alive(now),
         }
     }
 
@@ -445,6 +445,7 @@ impl Line {
 
     /// Carries out what can be carried out, and asks for the line if more is needed.
     fn work(&mut self, access: &mut Access<'_>, effects: &mut Vec<LineEffect>) {
+        let unconfirmed = self.take_unconfirmed(access.now, access.link);
         let calls = std::mem::take(&mut self.calls);
         let mut calls = calls.into_iter();
         for task in calls.by_ref() {
@@ -461,6 +462,20 @@ impl Line {
         if !self.calls.is_empty() && !self.is_lent() {
             self.ask(access, effects);
         }
+        self.calls.extend(unconfirmed);
+    }
+
+    /// Takes out the calls that came after the lease was open: they wait for a renewal that reaches to them. What was
+    /// acknowledged is written again without one, and so are the calls that it builds on.
+    fn take_unconfirmed(&mut self, now: BootTime, link: &Link) -> Vec<Task> {
+        if link.is_open(now) || !link.is_alive(now) {
+            return Vec::new();
+        }
+        let acknowledged = self.calls.iter().rposition(|task| task.is_answered);
+        let repeated = acknowledged.map_or(0, |last| last + 1);
+        let others = self.calls.iter().skip(repeated);
+        let confirmed = others.take_while(|it| link.is_open(it.arrival())).count();
+        self.calls.split_off(repeated + confirmed)
     }
 
     /// Gives the task back if the line does not allow it.
@@ -515,7 +530,8 @@ impl Line {
                 (answer.reply(), true)
             }
         };
-        let is_durable = access.acknowledge == Acknowledge::Durable;
+        let is_durable =
+            access.acknowledge == Acknowledge::Durable || !access.link.is_open(access.now);
         match writes {
             Some(writes) if is_write || is_durable => {
                 if !is_durable {
@@ -540,7 +556,7 @@ impl Line {
             State::Owned { writes: None, .. } if self.waits_for_expiry() => {}
             State::Asked { .. } | State::Owned { .. } => return,
         }
-        if !access.link.is_open(access.now) {
+        if !access.link.is_alive(access.now) {
             return;
         }
         let reads = self.calls.iter().all(|it| it.call.operation.only_reads());

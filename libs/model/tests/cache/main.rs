@@ -12,6 +12,8 @@ mod homes;
 #[cfg(test)]
 mod inline;
 #[cfg(test)]
+mod keep_alives;
+#[cfg(test)]
 mod limits;
 #[cfg(test)]
 mod memory;

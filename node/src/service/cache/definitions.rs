@@ -36,7 +36,14 @@ pub async fn find(context: &Arc<NodeContext>, text: &str) -> Result<Arc<Namespac
     };
     if namespaces.may_be_gone(&known) {
         // Without a lease nothing is answered from memory anyway.
-        let _late = timeout(CHECK_TIMEOUT, Box::pin(check(Arc::clone(context), known))).await;
+        let is_due = known.begin_check();
+        let checking = Box::pin(check(Arc::clone(context), known));
+        if is_due {
+            // It outlives the request, or a slow cluster would keep old settings for ever.
+            let _late = timeout(CHECK_TIMEOUT, tokio::spawn(checking)).await;
+        } else {
+            let _late = timeout(CHECK_TIMEOUT, checking).await;
+        }
         return match namespaces.get(text) {
             Some(known) => Ok(known),
             None => Box::pin(current(context, text)).await,

@@ -6,7 +6,10 @@
 
 mod serve;
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
@@ -35,6 +38,11 @@ use super::{
 };
 use crate::service::context::NodeContext;
 
+/// Shorter than an election, so a home that hangs delays no read beyond its failover.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Round trips that a slow cluster gets on top of that: to connect, to the home, and to the home's followers.
+const ANSWER_ROUNDS: u32 = 3;
+
 /// The cursor that continues a scan, or 0 at its end; and a page of keys.
 pub type ScanPage = (u64, Vec<(CacheKey, Kind)>);
 
@@ -49,7 +57,10 @@ pub(super) fn snapshot_local(
     names: &[&[u8]],
 ) -> Option<Vec<Entry>> {
     let cache = &context.cache;
-    let entries = cache.homes.get(shard)?.read_snapshot(namespace, names)?;
+    let entries = cache
+        .homes
+        .get(shard)?
+        .read_snapshot(namespace, names, None)?;
     cache.agent.want_lease(shard);
     let hits = &cache.agent.counts.home_hits;
     hits.fetch_add(names.len() as u64, Relaxed);
@@ -87,7 +98,7 @@ pub(super) fn key_local(
     shard: ShardId,
     key: &CacheKey,
 ) -> Option<CallReply> {
-    let Entry { value, version, .. } = context.cache.homes.get(shard)?.read_key(key)?;
+    let Entry { value, version, .. } = context.cache.homes.get(shard)?.read_key(key, None)?;
     context.cache.agent.want_lease(shard);
     Counts::count(&context.cache.agent.counts.home_hits);
     Some(CallReply::Value { value, version })
@@ -143,7 +154,7 @@ pub(super) async fn scan(
         ..request(pb::CacheReadKind::Scan, shard, namespace, prefix)
     };
     if remote_home(context, shard).is_none() {
-        return serve::scan(&context.cache, &read);
+        return serve::scan(&context.cache, &read, None);
     }
     let answer = send(context, read, limit)?.await.ok()?;
     decode_versioned(&answer.bytes).ok()
@@ -172,13 +183,17 @@ fn send(
     let (shard, directory, peers) = (ShardId(read.shard), context.directory(), context.peers());
     let home = remote_home(context, shard).filter(|_| directory.version() >= ClusterVersion::V4)?;
     context.cache.agent.want_lease(shard);
-    context.cache.read_streams.send(home, read, keys, || {
-        // On the shared connection, reads would wait behind log entries.
-        let client = peers
-            .apart(home, &directory.node(home)?.peer_address)
-            .ok()?;
-        Some((client, peers.addressee(home, ShardId::META)))
-    })
+    let limit = context.router.health.allow(ANSWER_TIMEOUT, ANSWER_ROUNDS);
+    context
+        .cache
+        .read_streams
+        .send(home, read, keys, limit, || {
+            // On the shared connection, reads would wait behind log entries.
+            let client = peers
+                .apart(home, &directory.node(home)?.peer_address)
+                .ok()?;
+            Some((client, peers.addressee(home, ShardId::META)))
+        })
 }
 
 fn line_read(shard: ShardId, namespace: &Namespace, key: CacheKey) -> Asked {

@@ -22,7 +22,7 @@ use crate::{
     service::{
         cache::coherence::{
             downlink::agent_of,
-            home::{LeaseRequest, Renewed},
+            home::{LeaseKind, LeaseRequest, Renewed},
             lease::NoRoom,
         },
         context::NodeContext,
@@ -31,10 +31,11 @@ use crate::{
 
 /// How long a home may wait until it can give a lease: less than the lease would last.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
-/// How long a renewal may take beyond that: a whole lease, after which it is worth nothing.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long other answers may take, for which the home asks nobody else.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long an answer may take: about as long as calls wait. A renewal that comes after its end still serves the calls that
+/// came before.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a node that stops waits for the others to hear of it.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How leases are renewed.
 #[derive(Clone)]
@@ -83,7 +84,7 @@ impl Leases {
                 }
             }
         };
-        timeout(patience + RENEWAL_TIMEOUT, asked).await.ok()?
+        timeout(ANSWER_TIMEOUT, asked).await.ok()?
     }
 
     /// Hands the homes the agent's reports. Their answers; none if they do not answer.
@@ -143,7 +144,7 @@ pub async fn leave(context: &NodeContext) {
         client.renew_cache_leases(request).await.ok()
     });
     // Who does not hear of it finds out by the lease.
-    let _ = timeout(ANSWER_TIMEOUT, join_all(told)).await;
+    let _ = timeout(LEAVE_TIMEOUT, join_all(told)).await;
 }
 
 /// Asks the home of a shard on this node.
@@ -198,6 +199,7 @@ fn to_wire(request: &LeaseRequest) -> pb::CacheLease {
         lease: request.renewal.lease.0,
         sent: request.renewal.sent.0,
         claims: claims.collect(),
+        keep_alive: request.kind == LeaseKind::KeepAlive,
     }
 }
 
@@ -206,6 +208,10 @@ fn from_wire(lease: &pb::CacheLease) -> LeaseRequest {
     let key = |it: &pb::CacheUsedKey| CacheKey::long(NamespaceId(it.namespace_id), &it.key).ok();
     LeaseRequest {
         shard: ShardId(lease.shard),
+        kind: match lease.keep_alive {
+            true => LeaseKind::KeepAlive,
+            false => LeaseKind::Renewal,
+        },
         renewal: Renewal {
             term: Term(lease.term),
             lease: LeaseNumber(lease.lease),

@@ -18,7 +18,7 @@ use futures::{
     stream::{BoxStream, FuturesUnordered},
 };
 use lockstep_model::{
-    NodeId, ShardId,
+    ClusterVersion, Millis, NodeId, ShardId,
     cache::{
         lease::{RENEWAL, Renewal},
         line::HomeClock,
@@ -41,7 +41,7 @@ use super::{
 use crate::service::{
     cache::coherence::{
         downlink,
-        home::{LeaseRequest, Renewed},
+        home::{LeaseKind, LeaseRequest, Renewed},
         lease::Lease,
         message::Letter,
         now,
@@ -54,8 +54,10 @@ use crate::service::{
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a connection may take to open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
-/// From this round trip on, a renewal takes a large part of a lease: one round trip to the home, and one to its followers.
-const FAR: Duration = Duration::from_millis(250);
+/// Round trips that it gets on top of that: for TCP, TLS, and the stream.
+const OPEN_ROUNDS: u32 = 3;
+/// A lease with less time left is late: its last renewal has taken more than a quarter of a second.
+const LATE: Millis = Millis(1_400);
 /// Most bytes of claims in one request: about 100,000 short keys, which the home takes in within a fraction of a second.
 const MAX_CLAIM_BYTES: usize = 4 << 20;
 
@@ -108,6 +110,8 @@ struct Connection {
 
 /// What was asked for and with what patience, and the answers, if there are any.
 type Answered = (Vec<LeaseRequest>, Duration, Option<Vec<Renewed>>);
+/// Requests of one kind that share a message.
+type Batch<'a> = (LeaseKind, Vec<(&'a Lease, Renewal)>);
 
 impl Uplink {
     const fn new(context: Arc<NodeContext>, node: NodeId) -> Self {
@@ -182,7 +186,8 @@ impl Uplink {
         };
         // Both connections open at once: a new home serves nobody until every agent has asked it for a lease.
         let both = async { tokio::join!(opening, for_leases.probe(pb::ProbeRequest::default())).0 };
-        let answers = timeout(OPEN_TIMEOUT, both).await;
+        let limit = self.context.router.health.allow(OPEN_TIMEOUT, OPEN_ROUNDS);
+        let answers = timeout(limit, both).await;
         let answers = answers.map_err(|_| Status::unavailable("no answer in time"))??;
         let letters = answers.map(|answer| {
             let messages = answer.ok()?.messages;
@@ -268,7 +273,8 @@ impl Uplink {
                 };
                 if !is_open && begun.insert(lease.shard) {
                     let renewal = lease.renew(now(), agent.timing, connection, out);
-                    asked.push(Box::pin(self.ask(leases, vec![(lease, renewal)], PATIENCE)));
+                    let batch = (LeaseKind::Renewal, vec![(lease, renewal)]);
+                    asked.push(Box::pin(self.ask(leases, batch, PATIENCE)));
                 }
             }
             if shards == 0 {
@@ -278,18 +284,9 @@ impl Uplink {
                 () = wanted => {}
                 _ = changes.changed() => {}
                 _ = ticks.tick() => {
-                    // A distant home is asked twice as often, and before its first answer, or each lease would end
-                    // before its renewal arrives.
-                    let is_far = self.is_far();
                     is_due = !is_due;
-                    let open = self.leases();
-                    let open = open.filter(|lease| is_far || (is_due && !begun.contains(&lease.shard)));
-                    let open = open.map(|lease| {
-                        (lease, lease.renew(now(), agent.timing, connection, out))
-                    });
-                    let renewals: Vec<_> = open.collect();
-                    if !renewals.is_empty() {
-                        asked.push(Box::pin(self.ask(leases, renewals, Duration::ZERO)));
+                    for batch in self.batches(connection, out, is_due) {
+                        asked.push(Box::pin(self.ask(leases, batch, Duration::ZERO)));
                     }
                 }
                 Some((requests, patience, answers)) = asked.next() => {
@@ -302,17 +299,44 @@ impl Uplink {
         }
     }
 
-    fn is_far(&self) -> bool {
-        let peer = self.context.router.health.peer(self.node);
-        peer.is_some_and(|peer| peer.round_trip > FAR)
+    /// What is sent at a tick, whatever is still unanswered. A late lease is renewed at every tick, and kept alive too,
+    /// because its renewals may come after its end. The timely ones have their own message, and wait for no late one.
+    fn batches(&self, connection: u64, out: &Outbox<LineToHome>, is_due: bool) -> Vec<Batch<'_>> {
+        let timing = self.context.cache.agent.timing;
+        let quickest = match self.context.directory().version() >= ClusterVersion::V5 {
+            true => LeaseKind::KeepAlive,
+            false => LeaseKind::Renewal,
+        };
+        let (mut batches, mut timely, mut late) = (Vec::new(), Vec::new(), Vec::new());
+        for lease in self.leases() {
+            let link = lease.read().link.clone();
+            let request = (lease, lease.renew(now(), timing, connection, out));
+            if link.is_open(now().plus(LATE)) {
+                timely.push(request);
+            } else if link.is_alive(now()) {
+                late.push(request);
+            } else {
+                // It may begin the lease, so it needs a whole message for its claims.
+                batches.push((quickest, vec![request]));
+            }
+        }
+        if is_due {
+            batches.push((LeaseKind::Renewal, timely));
+        }
+        if quickest == LeaseKind::KeepAlive {
+            batches.push((LeaseKind::KeepAlive, late.clone()));
+        }
+        batches.push((LeaseKind::Renewal, late));
+        batches.retain(|(_, requests)| !requests.is_empty());
+        batches
     }
 
     /// Takes answers in.
     fn answered(&self, requests: &[LeaseRequest], answers: Option<Vec<Renewed>>) {
         let agent = &self.context.cache.agent;
         let answers = answers.unwrap_or_default();
-        for (LeaseRequest { shard, renewal, .. }, answer) in requests.iter().zip(answers) {
-            let Some(lease) = agent.lease(*shard) else {
+        for (request, answer) in requests.iter().zip(answers) {
+            let Some(lease) = agent.lease(request.shard) else {
                 continue;
             };
             // First, because who has the lease goes by what this says.
@@ -331,11 +355,16 @@ impl Uplink {
                     lease.hear_time(term, HomeClock { time, heard: now() });
                 }
             }
-            if answer.is_renewed {
-                self.context.cache.namespaces.heard(renewal.sent);
+            if !answer.is_renewed {
+                continue;
             }
-            if answer.is_renewed && lease.renewed(now(), *renewal, agent.timing) {
-                agent.leased(*shard);
+            self.context.cache.namespaces.heard(request.renewal.sent);
+            let wakes = match request.kind {
+                LeaseKind::Renewal => lease.renewed(now(), request.renewal, agent.timing),
+                LeaseKind::KeepAlive => lease.kept_alive(request.renewal, agent.timing),
+            };
+            if wakes {
+                agent.leased(request.shard);
             }
         }
     }
@@ -343,7 +372,7 @@ impl Uplink {
     async fn ask(
         &self,
         leases: &Leases,
-        renewals: Vec<(&Lease, Renewal)>,
+        (kind, renewals): Batch<'_>,
         patience: Duration,
     ) -> Answered {
         let agent = &self.context.cache.agent;
@@ -354,14 +383,15 @@ impl Uplink {
             children
                 .outwait(|lender| lender.clear_for(now(), shard, renewal.lease))
                 .await;
-            // Until the new lease is open nothing more is acknowledged, so the list is complete.
-            let is_open = lease.read().link.is_open(now());
-            let claims = match is_open {
+            // Until the new lease is given nothing more is acknowledged, so the list is complete.
+            let is_alive = lease.read().link.is_alive(now());
+            let claims = match is_alive {
                 true => Vec::new(),
                 false => agent.claims(shard, claim_bytes),
             };
             requests.push(LeaseRequest {
                 shard,
+                kind,
                 renewal,
                 claims,
             });

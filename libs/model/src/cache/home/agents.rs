@@ -109,6 +109,10 @@ impl Agents {
         self.timing.patience
     }
 
+    pub(super) const fn set_patience(&mut self, patience: Millis) {
+        self.timing.patience = patience;
+    }
+
     pub(super) fn admitted(&mut self, now: BootTime, agent: AgentId) {
         if let Some(Agent::Proposed) = self.known.get(&agent) {
             self.known.insert(agent, Agent::Admitted(now));

@@ -63,7 +63,7 @@ impl Line {
         link: &Link,
         applied: Version,
     ) -> Option<&Option<CacheValue>> {
-        if !self.is_leased(now, link) || self.has_acknowledged() {
+        if !self.is_leased(now, link) || !link.is_open(now) || self.has_acknowledged() {
             return None;
         }
         let writes = self.writes()?;

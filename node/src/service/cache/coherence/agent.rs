@@ -1,6 +1,6 @@
 //! This node's cache controller: it answers from its lines, and asks their homes for what it lacks.
 //!
-//! Invariants: a value is shown only if its line's lease was still open after the line was read; the bytes of lines,
+//! Invariants: a value is shown only if its line's lease was open when its reader came, or later; the bytes of lines,
 //! and of calls that wait, are bounded.
 
 mod calls;

@@ -1,7 +1,7 @@
 //! The home of a shard's keys, where the shard is led.
 //!
-//! Invariants: there is one home in a term, made once all entries of earlier terms are applied here; it gives leases
-//! only while a majority has confirmed the leader; and what it proposes is repeated until it is applied, or refused for
+//! Invariants: there is one home in a term, made once all entries of earlier terms are applied here; it renews a lease
+//! only after a majority has confirmed the leader; and what it proposes is repeated until it is applied, or refused for
 //! good.
 
 mod departures;
@@ -27,7 +27,7 @@ use lockstep_model::{
     cache::{
         content::{Answers, Content},
         home::{Granted, HolderView, Home, HomeEffect, HomeEvent, Proposal},
-        id::{AgentId, BootTime, CacheKey, CacheValue, LeaseNumber, Term, Version},
+        id::{AgentId, CacheKey, CacheValue, LeaseNumber, Term, Version},
         lease::Timing,
         memory::command::RowWrite,
         message::{LineToAgent, LineToHome, ToHome},
@@ -51,13 +51,14 @@ use self::{
     wakeups::WaitTable,
 };
 pub use self::{
-    leases::{LeaseRequest, Renewed},
+    leases::{LeaseKind, LeaseRequest, Renewed},
     limits::EVICTED_KEYS,
     transactions::Reservation,
     wakeups::{Wait, WaitStream},
 };
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
+    cluster::router::Router,
     net::directory::Directory,
     process::long_lock::LongMutex,
     replica::{Replica, proposer::Proposer, room::Room},
@@ -68,6 +69,8 @@ use crate::{
 const TICK: Duration = Duration::from_millis(100);
 /// Pause before something is proposed, or read, again.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Round trips and commits that a slow cluster gets on top of a limit: a recall waits for up to two writes of its holder.
+const SLACK_ROUNDS: u32 = 5;
 
 /// The homes on this node.
 pub struct Homes {
@@ -79,6 +82,7 @@ pub struct Homes {
 /// See the module. It is there while the replica is, and has a home while that leads.
 pub struct ShardHome {
     replica: Arc<Replica>,
+    router: Arc<Router>,
     directory: Arc<Directory>,
     downlinks: Arc<Downlinks>,
     timing: Timing,
@@ -147,7 +151,7 @@ impl Homes {
 pub async fn run(
     replica: Arc<Replica>,
     cache: Arc<Cache>,
-    directory: Arc<Directory>,
+    router: Arc<Router>,
     stop: CancellationToken,
 ) {
     let shard = replica.shard;
@@ -165,7 +169,8 @@ pub async fn run(
         sweeps: AtomicBool::new(false),
         expiring: TaskTracker::new(),
         savers: Savers::default(),
-        directory,
+        directory: Arc::clone(router.directory()),
+        router,
         limits: Limits::default(),
         proposals: ProposalTask::start(),
         reservations: Reservations::default(),
@@ -275,35 +280,21 @@ impl ShardHome {
         tracing::debug!(shard = %self.replica.shard, %term, "the home of its keys is here");
     }
 
-    /// Until when a majority has confirmed the leader.
-    fn confirmed(&self) -> Option<BootTime> {
-        let until = self.replica.leads_until()?;
-        Some(BootTime(until.millis()))
+    /// What the cluster's slowness adds to the limits here; next to nothing on a quick cluster.
+    fn slack(&self) -> Duration {
+        self.router.health.allow(Duration::ZERO, SLACK_ROUNDS)
     }
 
     /// Something happens to the home of a term; nothing does if it is not here any more.
-    fn step(self: &Arc<Self>, term: Term, event: HomeEvent) -> bool {
-        // Only leases depend on it, and finding it takes three locks.
-        let is_renewal = matches!(
-            event,
-            HomeEvent::Receive {
-                message: ToHome::Renew(..),
-                ..
-            }
-        );
-        let confirmed = if is_renewal { self.confirmed() } else { None };
+    fn step(self: &Arc<Self>, term: Term, event: HomeEvent) {
         let effects = {
             let mut home = self.home.lock();
             let Some(home) = home.as_mut().filter(|home| home.term() == term) else {
-                return false;
+                return;
             };
-            let now = now();
-            if let Some(confirmed) = confirmed {
-                home.step(now, HomeEvent::Confirmed(confirmed));
-            }
-            home.step(now, event)
+            home.step(now(), event)
         };
-        self.carry_out(term, effects)
+        self.carry_out(term, effects);
     }
 
     /// True if a lease was renewed by it.

@@ -19,7 +19,7 @@ use lockstep_model::{
 };
 use parking_lot::{RwLock, RwLockReadGuard};
 
-use super::{outbox::Outbox, reports::Reports};
+use super::{now as read_clock, outbox::Outbox, reports::Reports};
 use crate::service::cache::coherence::message::Letter;
 
 /// See the module.
@@ -162,9 +162,17 @@ impl Lease {
         present.link.renew(now, timing)
     }
 
-    /// The home has renewed. True if lines that wait can ask now.
+    /// The home has renewed. True if lines that wait may go on now.
     pub fn renewed(&self, now: BootTime, renewal: Renewal, timing: Timing) -> bool {
-        self.state.write().link.renewed(now, renewal, timing)
+        let mut present = self.state.write();
+        // A line may have found the lease lapsed since the caller read the clock, and must be woken.
+        present.link.renewed(now.max(read_clock()), renewal, timing)
+    }
+
+    /// The home has answered a keep-alive. True if lines that wait may go on now.
+    pub fn kept_alive(&self, renewal: Renewal, timing: Timing) -> bool {
+        let mut present = self.state.write();
+        present.link.kept_alive(read_clock(), renewal, timing)
     }
 
     /// There is a home of this term. If that is news, the lease is over by it.

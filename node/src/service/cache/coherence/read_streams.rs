@@ -25,15 +25,13 @@ use crate::net::peer::PeerClient;
 /// Reads that wait for one node: a few messages' worth.
 const MAX_WAITING: usize = 16_384;
 /// Most unanswered messages. More would only make them smaller.
-const MAX_IN_FLIGHT: usize = 3;
+pub const MAX_IN_FLIGHT: usize = 3;
 /// One more may be unanswered for each such part of the fastest round trip. Near the home, a message costs more than waiting.
 const TIME_PER_MESSAGE: Duration = Duration::from_micros(700);
 /// Keys after which a message takes no more reads: a few milliseconds for the home, and a few mebibytes of values.
 const MAX_KEYS: usize = 4_096;
 /// The same in bytes of keys, and the most of one read.
 const MAX_BYTES: usize = 1 << 20;
-/// Shorter than an election, so a home that hangs delays no read beyond its failover.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long all reads are declined after a failure.
 const BACKOFF: Duration = Duration::from_millis(250);
 /// A stream that is unused for so long is closed.
@@ -54,22 +52,26 @@ pub struct ReadAnswer {
 struct QueuedRead {
     read: pb::CacheRead,
     keys: usize,
+    limit: Duration,
     answer: oneshot::Sender<ReadAnswer>,
 }
 
 struct SentBatch {
     at: Instant,
+    limit: Duration,
     keys: usize,
     answers: Vec<oneshot::Sender<ReadAnswer>>,
 }
 
 impl ReadStreams {
-    /// Queues a read of so many `keys`; none if there is no room. `connect` is called if the node has no stream.
+    /// Queues a read of so many `keys`, which the node has to answer within `limit`; none if there is no room. `connect`
+    /// is called if the node has no stream.
     pub fn send(
         &self,
         node: NodeId,
         read: pb::CacheRead,
         keys: usize,
+        limit: Duration,
         connect: impl FnOnce() -> Option<(PeerClient, pb::Addressee)>,
     ) -> Option<oneshot::Receiver<ReadAnswer>> {
         if read.keys.len() > MAX_BYTES {
@@ -79,20 +81,29 @@ impl ReadStreams {
         let mut queues = self.0.lock();
         if queues.get(&node).is_none_or(mpsc::Sender::is_closed) {
             let ((client, to), (queue, waiting)) = (connect()?, mpsc::channel(MAX_WAITING));
-            tokio::spawn(run(client, to, waiting));
+            tokio::spawn(run(client, to, limit, waiting));
             queues.retain(|_, queue| !queue.is_closed());
             queues.insert(node, queue);
         }
-        let queued = queues
-            .get(&node)?
-            .try_send(QueuedRead { read, keys, answer });
+        let queued = QueuedRead {
+            read,
+            keys,
+            limit,
+            answer,
+        };
+        let queued = queues.get(&node)?.try_send(queued);
         queued.is_ok().then_some(answered)
     }
 }
 
-async fn run(client: PeerClient, to: pb::Addressee, mut waiting: mpsc::Receiver<QueuedRead>) {
+async fn run(
+    client: PeerClient,
+    to: pb::Addressee,
+    open_limit: Duration,
+    mut waiting: mpsc::Receiver<QueuedRead>,
+) {
     let node = to.node_id;
-    if let Err(status) = exchange(client, to, &mut waiting).await {
+    if let Err(status) = exchange(client, to, open_limit, &mut waiting).await {
         tracing::debug!(node, %status, "cannot read keys at their home");
         let _over = timeout(BACKOFF, async { while waiting.recv().await.is_some() {} }).await;
     }
@@ -101,6 +112,7 @@ async fn run(client: PeerClient, to: pb::Addressee, mut waiting: mpsc::Receiver<
 async fn exchange(
     mut client: PeerClient,
     to: pb::Addressee,
+    open_limit: Duration,
     waiting: &mut mpsc::Receiver<QueuedRead>,
 ) -> Result<(), Status> {
     let late = || Status::unavailable("no answer in time");
@@ -112,11 +124,11 @@ async fn exchange(
         reads: Vec::new(),
     };
     let outgoing = tokio_stream::once(first).chain(ReceiverStream::new(outgoing));
-    let opened = timeout(ANSWER_TIMEOUT, client.read_cache_keys(outgoing)).await;
+    let opened = timeout(open_limit, client.read_cache_keys(outgoing)).await;
     let mut responses = opened.map_err(|_| late())??.into_inner();
     let mut in_flight = VecDeque::<SentBatch>::new();
     loop {
-        let deadline = in_flight.front().map(|batch| batch.at + ANSWER_TIMEOUT);
+        let deadline = in_flight.front().map(|batch| batch.at + batch.limit);
         tokio::select! {
             biased;
             response = responses.message() => {
@@ -144,6 +156,7 @@ fn next_batch(
     first: QueuedRead,
     waiting: &mut mpsc::Receiver<QueuedRead>,
 ) -> (pb::ReadCacheKeysRequest, SentBatch) {
+    let limit = first.limit;
     let (mut reads, mut answers, mut keys, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
     for queued in std::iter::once(first).chain(std::iter::from_fn(|| waiting.try_recv().ok())) {
         keys += queued.keys;
@@ -156,6 +169,7 @@ fn next_batch(
     }
     let sent = SentBatch {
         at: Instant::now(),
+        limit,
         keys,
         answers,
     };

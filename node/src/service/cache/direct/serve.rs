@@ -1,12 +1,18 @@
 //! Answers direct reads on the node of their home.
 //!
-//! Invariant: nothing here waits, so one read never delays the others of its stream.
+//! Invariant: a message waits only for leaders without a lease, so on a quick cluster no read delays another.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
+use futures::{StreamExt as _, future::join_all, stream::BoxStream};
 use lockstep_model::{
     ShardId,
     cache::{
-        id::{CacheKey, NamespaceId},
+        id::{CacheKey, NamespaceId, Term},
         memory::{MAX_INLINE_BYTES, transact::MAX_KEYS_V3},
         view::Entry,
     },
@@ -14,49 +20,80 @@ use lockstep_model::{
     page::MAX_PAGE,
 };
 use lockstep_proto::raft::v1 as pb;
+use tonic::{Status, Streaming};
 
 use super::{ScanPage, unpack};
-use crate::service::cache::coherence::Cache;
+use crate::service::cache::coherence::{Cache, read_streams::MAX_IN_FLIGHT};
 
 /// Bytes of answers after which the other reads of a message are declined. A full message of the largest values fits.
 const MAX_RESPONSE_BYTES: usize = 12 << 20;
 
-/// Answers another node's message.
-#[must_use]
-pub fn serve(cache: &Cache, request: &pb::ReadCacheKeysRequest) -> pb::ReadCacheKeysResponse {
+/// Answers another node's messages, in their order.
+pub fn serve(
+    cache: Arc<Cache>,
+    requests: Streaming<pb::ReadCacheKeysRequest>,
+) -> BoxStream<'static, Result<pb::ReadCacheKeysResponse, Status>> {
+    let answers = requests.map(move |request| answer_all(Arc::clone(&cache), request));
+    answers.buffered(MAX_IN_FLIGHT).boxed()
+}
+
+async fn answer_all(
+    cache: Arc<Cache>,
+    request: Result<pb::ReadCacheKeysRequest, Status>,
+) -> Result<pb::ReadCacheKeysResponse, Status> {
+    let reads = request?.reads;
+    let shards: BTreeSet<u32> = reads.iter().map(|read| read.shard).collect();
+    let mut confirming = Vec::with_capacity(shards.len());
+    for shard in shards {
+        confirming.push(confirm(&cache, shard));
+    }
+    let confirmed: BTreeMap<_, _> = join_all(confirming).await.into_iter().flatten().collect();
     let mut bytes = 0;
-    let answers = request.reads.iter().map(|read| {
-        let found = (bytes < MAX_RESPONSE_BYTES).then(|| answer(cache, read));
+    let answers = reads.iter().map(|read| {
+        let confirmed = confirmed.get(&read.shard).copied();
+        let found = (bytes < MAX_RESPONSE_BYTES).then(|| answer(&cache, read, confirmed));
         let found = found.flatten().unwrap_or_default();
         bytes += found.len();
         Bytes::from(found)
     });
-    pb::ReadCacheKeysResponse {
+    Ok(pb::ReadCacheKeysResponse {
         answers: answers.collect(),
-    }
+    })
 }
 
-fn answer(cache: &Cache, read: &pb::CacheRead) -> Option<Vec<u8>> {
+async fn confirm(cache: &Cache, shard: u32) -> Option<(u32, Term)> {
+    let home = cache.homes.get(ShardId(shard))?;
+    let term = home.confirm().await?;
+    Some((shard, term))
+}
+
+fn answer(cache: &Cache, read: &pb::CacheRead, confirmed: Option<Term>) -> Option<Vec<u8>> {
     let (shard, namespace) = (ShardId(read.shard), NamespaceId(read.namespace_id));
     Some(match read.kind() {
         pb::CacheReadKind::Snapshot => {
             let names = unpack(&read.keys).filter(|names| names.len() <= MAX_KEYS_V3)?;
-            encode_versioned(&cache.homes.get(shard)?.read_snapshot(namespace, &names)?)
+            let home = cache.homes.get(shard)?;
+            encode_versioned(&home.read_snapshot(namespace, &names, confirmed)?)
         }
         pb::CacheReadKind::Key => {
             let key = CacheKey::long(namespace, &read.keys).ok()?;
-            encode_versioned(&read_key(cache, shard, &key)?)
+            encode_versioned(&read_key(cache, shard, &key, confirmed)?)
         }
-        pb::CacheReadKind::Scan => encode_versioned(&scan(cache, read)?),
+        pb::CacheReadKind::Scan => encode_versioned(&scan(cache, read, confirmed)?),
         pb::CacheReadKind::Unspecified => return None,
     })
 }
 
 /// Writes go to the home's node, so its own agent is the usual reason that a key may be dirty.
-fn read_key(cache: &Cache, shard: ShardId, key: &CacheKey) -> Option<Entry> {
+fn read_key(
+    cache: &Cache,
+    shard: ShardId,
+    key: &CacheKey,
+    confirmed: Option<Term>,
+) -> Option<Entry> {
     let (home, namespace) = (cache.homes.get(shard)?, key.namespace());
     let Some(entry) = cache.agent.hit_entry(namespace, key.name()) else {
-        return home.read_key(key);
+        return home.read_key(key, confirmed);
     };
     if home.memory_unless_heavy(|memory| memory.evicts(namespace))? {
         cache.agent.note_use(namespace, key.name());
@@ -65,7 +102,11 @@ fn read_key(cache: &Cache, shard: ShardId, key: &CacheKey) -> Option<Entry> {
     (bytes <= MAX_INLINE_BYTES).then_some(entry)
 }
 
-pub(super) fn scan(cache: &Cache, read: &pb::CacheRead) -> Option<ScanPage> {
+pub(super) fn scan(
+    cache: &Cache,
+    read: &pb::CacheRead,
+    confirmed: Option<Term>,
+) -> Option<ScanPage> {
     let (home, cursors) = (
         cache.homes.get(ShardId(read.shard))?,
         cache.programs.interpreter()?,
@@ -76,7 +117,8 @@ pub(super) fn scan(cache: &Cache, read: &pb::CacheRead) -> Option<ScanPage> {
     );
     // A lost cursor starts over, like 0.
     let after = cursors.find_cursor(namespace, read.cursor);
-    let (keys, more) = home.read_page(namespace, &read.keys, after.as_deref(), limit as usize)?;
+    let (prefix, after) = (&read.keys, after.as_deref());
+    let (keys, more) = home.read_page(namespace, prefix, after, limit as usize, confirmed)?;
     let last = keys.last().filter(|_| more);
     let next = last.map_or(0, |(key, _)| cursors.save_cursor(namespace, key.name()));
     Some((next, keys))

@@ -194,8 +194,15 @@ impl Runner {
         let reservation = &batch.execution.reservation;
         let is_speculative = batch.execution.source.is_speculative.load(Relaxed);
         if finished.written.is_empty() && batch.receipts.is_empty() && !is_speculative {
-            let failure = (!reservation.stands()).then_some(Failure::NotDone);
-            return batch.answer(failure.as_ref());
+            if reservation.stands() {
+                return batch.answer(None);
+            }
+            tokio::spawn(async move {
+                let stands = batch.execution.reservation.confirm().await;
+                batch.answer((!stands).then_some(Failure::NotDone).as_ref());
+                drop((turn, batch));
+            });
+            return;
         }
         let under_way = Arc::clone(&self.commits).read_owned().await;
         let mut commit = Commit {

@@ -1,12 +1,13 @@
 //! Renews agents' leases, and tells a new home how long those of earlier homes may last.
 //!
 //! Invariants: a lease is renewed only after a majority has confirmed the leader, by messages sent after the request
-//! came. A new home relies on that only from cluster version 4 on, because earlier releases do not keep to it.
+//! came. A new home relies on that only from cluster version 4 on, because earlier releases do not keep to it. A
+//! keep-alive needs no majority, because its agent answers nothing by it.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    ClusterVersion, Machine, ShardId, ShardTime,
+    ClusterVersion, Machine, Millis, ShardId, ShardTime,
     cache::{
         home::HomeEvent,
         id::{AgentId, BootTime, CacheKey, NamespaceId, Term},
@@ -24,11 +25,22 @@ use crate::service::cache::coherence::{lease::NoRoom, now};
 /// cause at most eight extra heartbeats a second.
 const CONFIRM_DELAY: Duration = Duration::from_millis(125);
 
+/// What a request does for a lease: see [`lockstep_model::cache::lease`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseKind {
+    /// It waits for a majority, and lets the agent answer from its lines.
+    Renewal,
+    /// It is answered at once, and only keeps the lines.
+    KeepAlive,
+}
+
 /// What an agent asks of the home of a shard.
 #[derive(Clone, Debug)]
 pub struct LeaseRequest {
     /// The shard.
     pub shard: ShardId,
+    /// What it is for.
+    pub kind: LeaseKind,
     /// The lease.
     pub renewal: Renewal,
     /// With a new lease: the keys whose writes the agent has acknowledged and not committed.
@@ -130,28 +142,31 @@ impl ShardHome {
         request: &LeaseRequest,
         patience: Duration,
     ) -> (Option<Term>, bool) {
-        let (deadline, renewal) = (Instant::now() + patience, request.renewal);
+        let mut deadline = Instant::now() + patience;
         // Only an agent without a lease lets the home wait, and its clients wait too.
         let delay = match patience.is_zero() {
             true => CONFIRM_DELAY,
             false => Duration::ZERO,
         };
-        let mut is_confirmed = false;
+        // Whether it may be granted, once the agent is admitted.
+        let mut is_due = request.kind == LeaseKind::KeepAlive && self.replica.probably_leads();
         loop {
             let changed = self.changed.notified();
             let term = self.term();
             if let Some(term) = term {
-                if term != renewal.term {
+                if term != request.renewal.term {
                     return (Some(term), false);
                 }
-                is_confirmed =
-                    is_confirmed || Box::pin(self.replica.confirm_for_lease(delay)).await;
-                let event = || HomeEvent::Receive {
-                    from: agent,
-                    lease: renewal.lease,
-                    message: ToHome::Renew(renewal, request.claims.clone()),
-                };
-                if is_confirmed && self.leads(term) && self.step(term, event()) {
+                if !is_due && request.kind == LeaseKind::Renewal {
+                    let slack = self.slack();
+                    is_due = Box::pin(self.replica.confirm_for_lease(delay, slack)).await;
+                    // An agent that had to ask again after its admission could be dismissed before its next request
+                    // is confirmed, again and again.
+                    if is_due && !patience.is_zero() {
+                        deadline = Instant::now() + patience + slack;
+                    }
+                }
+                if is_due && self.leads(term) && self.grant_lease(term, agent, request) {
                     return (Some(term), true);
                 }
             }
@@ -161,6 +176,28 @@ impl ShardHome {
                 return (term, false);
             }
         }
+    }
+
+    /// True if the agent has the lease by this.
+    fn grant_lease(self: &Arc<Self>, term: Term, agent: AgentId, request: &LeaseRequest) -> bool {
+        let slack = u64::try_from(self.slack().as_millis()).unwrap_or_default();
+        let event = HomeEvent::Receive {
+            from: agent,
+            lease: request.renewal.lease,
+            message: ToHome::Renew(request.renewal, request.claims.clone()),
+        };
+        let effects = {
+            let mut home = self.home.lock();
+            let Some(home) = home.as_mut().filter(|home| home.term() == term) else {
+                return false;
+            };
+            let now = now();
+            home.set_patience(Millis(self.timing.patience.0 + slack));
+            // The caller has the confirmation that this one request needs. The leader's own lease does not matter.
+            home.step(now, HomeEvent::Confirmed(now.plus(Millis(1))));
+            home.step(now, event)
+        };
+        self.carry_out(term, effects)
     }
 }
 

@@ -4,8 +4,9 @@
 //!
 //! - A durable write is acknowledged or shown only after the leader has applied it, and all other copies of its key were
 //!   recalled before. So it takes effect when the leader applies it. A follower may apply it earlier or later.
-//! - The home exists before the read, so all entries of earlier terms are applied. The leader's lease holds after the
-//!   read, so no later term had begun.
+//! - The home exists before the read, so all entries of earlier terms are applied. The leader's lease reaches beyond the
+//!   read's arrival, so no later term had begun by then. The lease holds after the read, or else the reader has waited
+//!   for [`ShardHome::confirm`], and passes its result as `confirmed`.
 //! - `back-local` acknowledges earlier, and an agent may go by a newer or an older policy than the shard. So the directory
 //!   decides whether a key may be dirty, not the policy. Only a `one_shard` namespace can never be `back-local`.
 //! - An expired value is not reported as absent: its deletion has to be committed first.
@@ -19,7 +20,7 @@ use lockstep_model::{
     body::BodyRef,
     cache::{
         Memory,
-        id::{CacheKey, CacheValue, Kind, NamespaceId},
+        id::{CacheKey, CacheValue, Kind, NamespaceId, Term},
         memory::RowRef,
         view::Entry,
     },
@@ -32,13 +33,22 @@ use crate::service::cache::coherence::now;
 const MAX_PAGE_BYTES: usize = 256 << 10;
 
 impl ShardHome {
+    /// The term of the home, once the leader's lease reaches beyond this call: at once, or after at most a quorum round.
+    /// If the replica still leads in that term afterwards, no later home had begun when this was called.
+    pub async fn confirm(&self) -> Option<Term> {
+        let term = self.term()?;
+        let is_confirmed = self.replica.await_lease(self.slack()).await;
+        is_confirmed.then_some(term)
+    }
+
     /// What keys of a `one_shard` namespace hold at one moment, with the versions that a program would see.
     pub fn read_snapshot(
         self: &Arc<Self>,
         namespace: NamespaceId,
         names: &[&[u8]],
+        confirmed: Option<Term>,
     ) -> Option<Vec<Entry>> {
-        let (entries, evicts) = self.read_leased(|memory, time| {
+        let (entries, evicts) = self.read_leased(confirmed, |memory, time| {
             memory
                 .definition(namespace)
                 .ok()
@@ -63,7 +73,7 @@ impl ShardHome {
     }
 
     /// What a key holds, with the version that its line would show.
-    pub fn read_key(self: &Arc<Self>, key: &CacheKey) -> Option<Entry> {
+    pub fn read_key(self: &Arc<Self>, key: &CacheKey, confirmed: Option<Term>) -> Option<Entry> {
         let (namespace, floor) = (key.namespace(), self.memory_unless_heavy(Memory::floor)?);
         // Before the state: whatever was acknowledged by now is applied, unless the key may be dirty.
         let (term, is_used, may_be_dirty) = {
@@ -75,7 +85,7 @@ impl ShardHome {
                 home.may_be_dirty(now(), key),
             )
         };
-        let (found, evicts) = self.read_leased(|memory, time| {
+        let (found, evicts) = self.read_leased(confirmed, |memory, time| {
             let definition = memory.definition(namespace).ok()?;
             if definition.redis.is_some() || (may_be_dirty && !definition.one_shard) {
                 return None;
@@ -105,8 +115,9 @@ impl ShardHome {
         prefix: &[u8],
         after: Option<&[u8]>,
         limit: usize,
+        confirmed: Option<Term>,
     ) -> Option<(Vec<(CacheKey, Kind)>, bool)> {
-        self.read_leased(|memory, time| {
+        self.read_leased(confirmed, |memory, time| {
             memory.definition(namespace).ok()?;
             let (mut keys, mut bytes) = (Vec::with_capacity(limit), 0);
             let rows = memory.scan(namespace, prefix, after);
@@ -127,10 +138,15 @@ impl ShardHome {
         self.replica.inline_value(key, body)
     }
 
-    fn read_leased<T>(&self, read: impl FnOnce(&Memory, ShardTime) -> Option<T>) -> Option<T> {
+    fn read_leased<T>(
+        &self,
+        confirmed: Option<Term>,
+        read: impl FnOnce(&Memory, ShardTime) -> Option<T>,
+    ) -> Option<T> {
         let (term, time) = (self.term()?, self.replica.time.now());
         let found = self.memory_unless_heavy(|memory| read(memory, time))??;
-        (self.replica.leads() && self.led_term() == Some(term)).then_some(found)
+        let is_confirmed = confirmed == Some(term) || self.replica.leads();
+        (is_confirmed && self.led_term() == Some(term)).then_some(found)
     }
 }
 

@@ -30,7 +30,6 @@ use tokio::{
 use super::{PAUSE, ShardHome, TICK};
 use crate::{
     net::request::RequestError, process::blocking::block_in_place_if, replica::proposer::Enqueued,
-    service::cache::coherence::now,
 };
 
 /// How long a reservation waits: longer than a new home does for agents that are gone.
@@ -63,14 +62,10 @@ pub struct Reservation {
 }
 
 impl ShardHome {
-    /// True if the home is here, and a majority has confirmed that lately.
+    /// True if the home is here, and a majority's answers keep arriving, however late.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.term().is_some_and(|term| self.serves(term))
-    }
-
-    fn serves(&self, term: Term) -> bool {
-        self.leads(term) && self.confirmed().is_some_and(|until| now() < until)
+        self.term().is_some_and(|term| self.leads(term)) && self.replica.is_followed()
     }
 
     /// Reads values from their rows or the log. [`Self::value_blocking`] reports why one is missing.
@@ -101,7 +96,7 @@ impl ShardHome {
             base: Version::NONE,
         };
         block_in_place_if(keys.len() >= Machine::HEAVY_WORK, || {
-            self.step(term, HomeEvent::Reserve(id, keys))
+            self.step(term, HomeEvent::Reserve(id, keys));
         });
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
@@ -137,10 +132,16 @@ impl Reservation {
         self.home.replica.time.now()
     }
 
-    /// True if no other home has begun: what was read under the reservation before was the latest.
+    /// True if the leader's lease shows that no other home has begun: what was read under the reservation before was
+    /// the latest.
     #[must_use]
     pub fn stands(&self) -> bool {
-        self.home.serves(self.term)
+        self.home.replica.leads() && self.home.leads(self.term)
+    }
+
+    /// The same without a lease: it waits for a majority.
+    pub async fn confirm(&self) -> bool {
+        self.home.confirm().await == Some(self.term) && self.home.leads(self.term)
     }
 
     /// Gives a transaction of its keys the next place in the log.

@@ -192,7 +192,8 @@ impl WaitStream {
     /// True if the home has moved, or a waiter has let its turn pass. A node that lives then opens another stream.
     #[must_use]
     pub fn is_stale(&self) -> bool {
-        let is_late = |it: &Stream| it.awake.values().any(|(_, at)| at.elapsed() > MAX_TURN);
+        let turn = MAX_TURN + self.home.slack();
+        let is_late = |it: &Stream| it.awake.values().any(|(_, at)| at.elapsed() > turn);
         let has_moved = !self.home.leads(self.term);
         let table = self.home.waits.lock();
         has_moved || table.streams.get(&self.number).is_none_or(is_late)
