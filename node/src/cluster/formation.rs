@@ -50,8 +50,15 @@ use crate::{
 const ROUND: Duration = Duration::from_millis(300);
 /// How long one question may take.
 const ANSWER: Duration = Duration::from_millis(1_000);
+/// Each round that fails gives its questions as much more time, up to so many times that.
+const MAX_ANSWER_FACTOR: u32 = 4;
 /// Rounds between two lines in the log about what is still missing.
 const ROUNDS_PER_LINE: u32 = 10;
+
+/// How long a question may take after so many rounds have failed.
+fn answer_limit(round: u32) -> Duration {
+    ANSWER * MAX_ANSWER_FACTOR.min(round.saturating_add(1))
+}
 
 /// Why a node cannot take part.
 #[derive(Debug, thiserror::Error)]
@@ -318,7 +325,7 @@ impl Lobby {
         loop {
             let known = self.identity.borrow().clone();
             for (address, client) in peers {
-                let Some(answer) = self.ask(client).await else {
+                let Some(answer) = self.ask(client, round).await else {
                     continue;
                 };
                 match &known {
@@ -386,9 +393,9 @@ impl Lobby {
     ) -> Result<Gathered, FormationError> {
         let mut round = 0;
         loop {
-            let answers = peers
-                .iter()
-                .map(|(address, client)| async move { (address, client, self.ask(client).await) });
+            let answers = peers.iter().map(|(address, client)| async move {
+                (address, client, self.ask(client, round).await)
+            });
             let answers = futures::future::join_all(answers).await;
             for (address, client, answer) in &answers {
                 if answer.as_ref().is_some_and(|answer| answer.active)
@@ -528,7 +535,9 @@ impl Lobby {
                     plan: plan.clone(),
                 };
                 let stored = match peers.get(&node.peer_address) {
-                    Some(client) => timeout(ANSWER, client.clone().found(request)).await,
+                    Some(client) => {
+                        timeout(answer_limit(round), client.clone().found(request)).await
+                    }
                     None => continue,
                 };
                 match stored {

@@ -33,6 +33,10 @@ const DAMAGED: Penalty = Penalty(u32::MAX);
 /// How long a shard that comes back stays before it is handed on again, at first and at most.
 const FIRST_WAIT: Duration = Duration::from_secs(2);
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// How long a handover is waited for on a quick cluster, and at most: an orderly stop has more to do afterwards.
+const HANDOVER: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(5));
+/// Round trips and syncs that a handover takes on a slow cluster, until the successor is heard.
+pub(super) const HANDOVER_ROUNDS: u32 = 6;
 
 /// A voter that could take a shard over. The order is that of preference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,7 +134,12 @@ pub async fn transfer(
         let successor = successors.choose(&replica, |it| is_wanted(it.node));
         moves.push((replica, successor));
     }
-    hand_over(directory, &moves).await
+    hand_over(directory, &moves, handover_limit(router)).await
+}
+
+fn handover_limit(router: &Router) -> Duration {
+    let (quick, longest) = HANDOVER;
+    router.health.allow(quick, HANDOVER_ROUNDS).min(longest)
 }
 
 /// Hands over all shards as [`transfer`] does, and avoids leadership from now on.
@@ -187,7 +196,7 @@ impl Evacuation {
         let router = Arc::clone(router);
         (!moves.is_empty()).then_some(async move {
             tracing::info!(shards = moves.len(), "handing shards to fitter nodes");
-            hand_over(router.directory(), &moves).await;
+            hand_over(router.directory(), &moves, handover_limit(&router)).await;
         })
     }
 }

@@ -61,6 +61,6 @@ pub async fn ask(router: &Router, record: &NodeRecord) -> Option<pb::ProbeRespon
     let peer = router.peers().get(record.node, &record.peer_address).ok()?;
     let mut client = peer.client();
     let asked = client.probe(pb::ProbeRequest::default());
-    let answer = timeout(ANSWER, asked).await.ok()?;
+    let answer = timeout(peer.liveness.allow(ANSWER), asked).await.ok()?;
     answer.ok().map(tonic::Response::into_inner)
 }

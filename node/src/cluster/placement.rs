@@ -19,7 +19,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use handovers::Handovers;
+use handovers::{CHECK_AFTER, Handovers};
 use lockstep_model::{
     ClusterVersion, MetaCommand, NodeId, Reply, ShardId,
     meta::{ClusterView, Lifecycle},
@@ -30,7 +30,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::{placement_progress::ROUND, router::Router},
+    cluster::{leadership::HANDOVER_ROUNDS, placement_progress::ROUND, router::Router},
     process::{
         blocking::spawn_blocking,
         crash::{self, Point},
@@ -108,7 +108,9 @@ impl Driver {
         let mut plan = plan(&observation.observed);
         self.router.placement.set(&plan);
         self.hold_back(&view, &observation, &mut plan);
-        self.handovers.begin(&plan.steps, Instant::now());
+        let check_after = self.router.health.allow(CHECK_AFTER, HANDOVER_ROUNDS);
+        self.handovers
+            .begin(&plan.steps, Instant::now() + check_after);
         if !plan.steps.is_empty() {
             crash::point(Point::StepsPlanned);
         }

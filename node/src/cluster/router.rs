@@ -117,6 +117,12 @@ impl Router {
         self.replicas.read().values().cloned().collect()
     }
 
+    /// How many there are.
+    #[must_use]
+    pub fn replica_count(&self) -> usize {
+        self.replicas.read().len()
+    }
+
     /// The replica of a shard on this node.
     #[must_use]
     pub fn replica(&self, shard: ShardId) -> Option<Arc<Replica>> {

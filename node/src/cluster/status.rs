@@ -112,7 +112,7 @@ pub fn local(router: &Router) -> Vec<raft_pb::Replica> {
 }
 
 fn describe(replica: &Arc<Replica>) -> raft_pb::Replica {
-    let leads = replica.leads();
+    let leads = replica.is_followed();
     let metrics = replica.raft.metrics();
     let metrics = metrics.borrow_watched();
     let index = |id: &Option<crate::raft::types::LogId>| id.as_ref().map_or(0, |id| id.index);

@@ -37,10 +37,10 @@ pub use self::{
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a probe may take: generous, because a starved process is not a dead one.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a connection may take to open. For an outside server, that includes the handshake of TLS.
+/// How long a connection with an outside server may take to open, with the handshake of TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// What a peer gets on top of that for the handshake, which takes another round trip.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// What a peer gets for TCP's handshake, and again for that of TLS: any link that keeps a connection can also open one.
+const PEER_HANDSHAKE_TIMEOUT: Duration = KEEP_ALIVE_TIMEOUT;
 /// HTTP/2 flow control: unread bytes allowed in flight on one stream.
 const STREAM_WINDOW: u32 = 4 << 20;
 /// HTTP/2 flow control for all streams of a connection together.

@@ -12,9 +12,6 @@ use tokio::time::timeout;
 use super::Replica;
 use crate::{net::directory::Directory, process::boot_time::BootTime};
 
-/// How long one hand-over may take.
-const HAND_OVER: Duration = Duration::from_secs(3);
-
 /// The term of the last leader that a replica has seen hand over, and when that began.
 #[derive(Debug, Default)]
 pub struct LastHandover(Mutex<Option<(u64, BootTime)>>);
@@ -45,14 +42,16 @@ pub struct HandedOver {
     pub kept: Vec<ShardId>,
 }
 
-/// Hands each leading replica's shard to its successor. One without a successor is kept.
+/// Hands each leading replica's shard to its successor. One without a successor is kept, and so is one that takes
+/// longer than `limit`.
 pub async fn hand_over(
     directory: &Directory,
     moves: &[(Arc<Replica>, Option<NodeId>)],
+    limit: Duration,
 ) -> HandedOver {
     let outcomes = moves.iter().map(|(replica, to)| async move {
         let is_transferred = match to {
-            Some(to) => hand_over_one(directory, replica, *to).await,
+            Some(to) => hand_over_one(directory, replica, *to, limit).await,
             None => false,
         };
         (replica.shard, is_transferred)
@@ -68,7 +67,12 @@ pub async fn hand_over(
 }
 
 /// Whether another node leads now.
-async fn hand_over_one(directory: &Directory, replica: &Replica, to: NodeId) -> bool {
+async fn hand_over_one(
+    directory: &Directory,
+    replica: &Replica,
+    to: NodeId,
+    limit: Duration,
+) -> bool {
     let shard = replica.shard;
     let followed = async {
         // The directory hears it from peers too; the replica only once its disk has the new vote.
@@ -80,7 +84,7 @@ async fn hand_over_one(directory: &Directory, replica: &Replica, to: NodeId) -> 
         let other = leader.wait_for(|leader| leader.is_some_and(|node| node != directory.me));
         *other.await.ok()?
     };
-    let leader = timeout(HAND_OVER, followed).await.ok().flatten();
+    let leader = timeout(limit, followed).await.ok().flatten();
     match leader {
         Some(leader) => tracing::info!(%shard, to = leader.0, "leadership handed over"),
         None => tracing::warn!(%shard, "no node took over leadership in time"),

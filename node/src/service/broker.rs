@@ -66,6 +66,8 @@ pub struct Broker {
     progress: Notify,
     room: Semaphore,
     heavy_matches: Semaphore,
+    /// [`PEER_WAIT`], and more on a slow cluster. The links keep it up to date.
+    peer_wait: Mutex<Duration>,
     buffers: Buffers,
 }
 
@@ -80,6 +82,7 @@ impl Broker {
             progress: Notify::new(),
             room: Semaphore::new(MAX_AWAITED_BYTES),
             heavy_matches: Semaphore::new(MAX_HEAVY_MATCHES),
+            peer_wait: Mutex::new(PEER_WAIT),
             buffers,
         }
     }
@@ -270,7 +273,8 @@ impl Broker {
                 progress.await;
             }
         };
-        if timeout(PEER_WAIT, synced).await.is_err() {
+        let limit = *self.peer_wait.lock();
+        if timeout(limit, synced).await.is_err() {
             self.state
                 .lock()
                 .awaited(end)

@@ -188,7 +188,8 @@ async fn lives(router: &Router, node: &NodeRecord) -> bool {
     let Ok(peer) = router.peers().get(node.node, &node.peer_address) else {
         return false;
     };
-    let asked = timeout(ANSWER, peer.client().probe(pb::ProbeRequest::default())).await;
+    let limit = peer.liveness.allow(ANSWER);
+    let asked = timeout(limit, peer.client().probe(pb::ProbeRequest::default())).await;
     asked.is_ok_and(|answer| {
         answer.is_ok_and(|answer| {
             let answer = answer.into_inner();

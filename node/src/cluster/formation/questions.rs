@@ -9,7 +9,7 @@ use lockstep_proto::raft::v1 as pb;
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::{ANSWER, FormationError, Lobby};
+use super::{FormationError, Lobby, answer_limit};
 use crate::{
     net::peer,
     process::version,
@@ -33,10 +33,16 @@ impl Lobby {
             .collect()
     }
 
-    pub(super) async fn ask(&self, client: &peer::PeerClient) -> Option<pb::ProbeResponse> {
+    pub(super) async fn ask(
+        &self,
+        client: &peer::PeerClient,
+        round: u32,
+    ) -> Option<pb::ProbeResponse> {
         let node_id = self.identity.borrow().as_ref().map_or(0, |own| own.node.0);
         let question = pb::ProbeRequest { node_id };
-        let answer = timeout(ANSWER, client.clone().probe(question)).await.ok()?;
+        let answer = timeout(answer_limit(round), client.clone().probe(question))
+            .await
+            .ok()?;
         match old_peers::unless_old(answer, |words| self.holds_back(words))? {
             Ok(answer) => Some(answer.into_inner()),
             Err(status) => {
@@ -50,7 +56,8 @@ impl Lobby {
 
     /// What the node at an address says of itself, whatever name its certificate has.
     pub(crate) async fn ask_at(&self, address: &str) -> Option<pb::ProbeResponse> {
-        self.ask(&peer::client(address, &self.dialer).ok()?).await
+        self.ask(&peer::client(address, &self.dialer).ok()?, 0)
+            .await
     }
 
     /// Refuses a directory whose node answers at the address that it had last. Two with one id could both
@@ -62,7 +69,7 @@ impl Lobby {
             return Ok(());
         };
         let client = peer::client(&own.peer_address, &self.dialer)?;
-        let answer = self.ask(&client).await;
+        let answer = self.ask(&client, 0).await;
         // The old address may lead here too; then it says so.
         let another = answer.filter(|answer| {
             answer.cluster_id.as_ref() == identity.cluster.0
@@ -86,7 +93,7 @@ impl Lobby {
     ) -> Result<bool, FormationError> {
         let answers = peers
             .iter()
-            .map(|(address, client)| async move { (address, self.ask(client).await) });
+            .map(|(address, client)| async move { (address, self.ask(client, 0).await) });
         for (address, answer) in futures::future::join_all(answers).await {
             let Some(answer) = answer else { continue };
             if self

@@ -1,8 +1,8 @@
 //! Judges a node's health from samples. It is pure: time comes in with each sample.
 //!
 //! Invariants: a slow or full disk, or a slow link, earns a penalty only in comparison with the peers', and a peer is unreachable
-//! only if another node reaches it. Time in which this process did not run counts against nobody. So neither overload nor a dead
-//! peer makes a node unhealthy.
+//! only if another node reaches it. Time in which this process did not run earns nobody a penalty. So neither overload nor a dead
+//! peer makes a node unhealthy, as long as it keeps its leases.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -170,7 +170,7 @@ impl Judge {
         self.judge_damage(sample, elapsed, &mut verdict);
         self.judge_network(sample, elapsed, &mut verdict);
         self.judge_latency(sample, elapsed, &mut verdict);
-        self.judge_leases(sample, elapsed, &mut verdict);
+        self.judge_leases(sample, &mut verdict);
         if verdict.report.penalty > Penalty::NONE {
             self.probation = PROBATION;
         } else if !self.probation.is_zero() {
@@ -245,8 +245,10 @@ impl Judge {
         penalize(verdict, &self.long_damaged, DAMAGED_PENALTY);
     }
 
-    /// It earns no penalty: if another voter could do better, the node has slow links.
-    fn judge_leases(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
+    /// It earns no penalty: if another voter could do better, the node has slow links. Late samples count too, or a
+    /// node that is too short of CPU to lead would never say so.
+    fn judge_leases(&mut self, sample: &Sample, verdict: &mut Verdict) {
+        let elapsed = sample.elapsed.min(2 * TICK);
         let is_of_network = |problem: &Problem| problem.kind() == Problem::Unconfirmed.kind();
         let is_explained = verdict.refusal.is_some() || verdict.problems.iter().any(is_of_network);
         let holds = sample.lacks_lease && !is_explained;

@@ -16,7 +16,7 @@ use lockstep_model::{
 use crate::cluster::backoff::Backoff;
 
 /// A handover has failed if its target does not lead after so long: before leadership is spread the next time.
-const CHECK_AFTER: Duration = Duration::from_secs(4);
+pub(super) const CHECK_AFTER: Duration = Duration::from_secs(4);
 /// How long a node is handed nothing after its first failure, and after many.
 const FIRST_WAIT: Duration = Duration::from_secs(10);
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
@@ -37,11 +37,11 @@ impl Default for Handovers {
 }
 
 impl Handovers {
-    /// Notes the handovers among steps that are about to be carried out.
-    pub(super) fn begin(&mut self, steps: &[Step], now: Instant) {
+    /// Notes the handovers among steps that are about to be carried out, and when they are to be checked.
+    pub(super) fn begin(&mut self, steps: &[Step], due: Instant) {
         for step in steps {
             if let Step::TransferLeader { shard, to } = *step {
-                self.unchecked.insert(shard, (to, now));
+                self.unchecked.insert(shard, (to, due));
             }
         }
     }
@@ -49,8 +49,8 @@ impl Handovers {
     /// Checks the handovers that are due, and bars the nodes that have failed from all shards.
     pub(super) fn review(&mut self, shards: &mut BTreeMap<ShardId, ShardView>, now: Instant) {
         let mut failed = BTreeSet::new();
-        self.unchecked.retain(|shard, (to, began)| {
-            let is_due = now >= *began + CHECK_AFTER;
+        self.unchecked.retain(|shard, (to, due)| {
+            let is_due = now >= *due;
             if is_due && shards.get(shard).and_then(|view| view.leader) != Some(*to) {
                 failed.insert(*to);
             }
@@ -91,7 +91,7 @@ mod tests {
             handovers.review(&mut shards, now);
             if shards[&SHARD].barred.is_empty() && handovers.unchecked.is_empty() {
                 let (shard, to) = (SHARD, NodeId(2));
-                handovers.begin(&[Step::TransferLeader { shard, to }], now);
+                handovers.begin(&[Step::TransferLeader { shard, to }], now + CHECK_AFTER);
                 attempts.push(second);
             }
         }

@@ -1,6 +1,6 @@
 //! What the driver observes of nodes and shards.
 //!
-//! Invariant: only a leader that a quorum has just confirmed is believed about its shard's members
+//! Invariant: only a leader that a quorum keeps answering is believed about its shard's members
 //! and progress.
 
 use std::{

@@ -98,7 +98,7 @@ async fn ask(
     let to = Some(router.peers().addressee(node, shard));
     let mut client = client(router, node)?;
     let answer = timeout(
-        FETCH_TIMEOUT,
+        router.health.allow(FETCH_TIMEOUT, 1),
         client.read_entry(pb::ReadEntryRequest { to, index }),
     )
     .await;

@@ -60,7 +60,8 @@ async fn ask(router: &Router, node: NodeId, shard: ShardId) -> Result<LogId, Sta
         node_id: router.directory().me.0,
     };
     let mut client = client(router, node)?;
-    let answer = timeout(PREPARE_TIMEOUT, client.prepare_rebuild(request)).await;
+    let limit = router.health.allow(PREPARE_TIMEOUT, 3);
+    let answer = timeout(limit, client.prepare_rebuild(request)).await;
     let answer = answer.map_err(|_| Status::deadline_exceeded("it does not answer"))??;
     let reach = answer.into_inner().reach.map(wire::to_log_id);
     reach.ok_or_else(|| Status::internal("the answer names no place in the log"))
@@ -76,7 +77,7 @@ pub async fn serve_rebuild(
 ) -> Result<Response<pb::PrepareRebuildResponse>, Status> {
     let deposed = || Status::unavailable("this node does not lead the shard");
     let term = replica.term();
-    if !replica.leads() {
+    if !replica.is_followed() {
         return Err(deposed());
     }
     if replica.bodies.is_damaged() {

@@ -176,7 +176,8 @@ impl Check {
             return last.clone();
         }
         let began = Instant::now();
-        let tables = timeout(LOOKUP_TIMEOUT, joining::tables(&router)).await;
+        let limit = router.health.allow(LOOKUP_TIMEOUT, 3);
+        let tables = timeout(limit, joining::tables(&router)).await;
         let tables = tables.ok().and_then(Result::ok);
         let is_current = tables.is_some();
         if let Some(tables) = tables {

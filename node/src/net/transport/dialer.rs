@@ -13,7 +13,7 @@ use tonic::{
 use tower::ServiceExt as _;
 
 use super::{
-    CONNECT_TIMEOUT, CONNECTION_WINDOW, HANDSHAKE_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT,
+    CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, PEER_HANDSHAKE_TIMEOUT,
     STREAM_WINDOW,
     gathered::Gathered,
     tls::{Expected, Tls, connector},
@@ -64,7 +64,7 @@ impl Dialer {
                 source,
             })?;
         let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT + HANDSHAKE_TIMEOUT)
+            .connect_timeout(PEER_HANDSHAKE_TIMEOUT * 2)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
@@ -92,7 +92,7 @@ fn plain()
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     // Shared by the addresses of a name, so that one that is silent leaves time for the next.
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    tcp.set_connect_timeout(Some(PEER_HANDSHAKE_TIMEOUT));
     tower::service_fn(move |to: Uri| {
         let tcp = tcp.clone();
         async move {

@@ -114,7 +114,7 @@ fn keep_log(replica: &Replica, router: &Router, storage: &Storage) {
     if router.directory().version() >= ClusterVersion::V4 {
         storage.allow_paging();
     }
-    let replicas = router.replicas().len();
+    let replicas = router.replica_count();
     replica
         .keeper
         .look(&replica.raft, &replica.machine, &storage.space(), replicas);

@@ -64,7 +64,7 @@ pub async fn announce(router: &Router, authorizer: &Authorizer) {
                     .await;
             }
         });
-    let _late = timeout(PERIOD, join_all(refreshed)).await;
+    let _late = timeout(router.health.allow(PERIOD, 4), join_all(refreshed)).await;
 }
 
 /// Follows the table until cancelled.

@@ -50,6 +50,8 @@ pub async fn run(broker: Arc<Broker>, router: Arc<Router>, stop: CancellationTok
 async fn link(broker: &Broker, router: &Router, node: NodeId) {
     let mut route = None;
     while !router.directory().was_removed(node) {
+        // An event may wait for the exchange under way, and then takes its own.
+        *broker.peer_wait.lock() = router.health.allow(super::PEER_WAIT, 2);
         if let Some(via) = route {
             let has_news = wait(broker, || broker.state.lock().has_news_for(node)).await;
             if !has_news && broker.state.lock().counts().all(|counts| counts.is_empty()) {

@@ -155,7 +155,8 @@ async fn failure_at(
             // Any key of the namespace will do.
             key: bytes::Bytes::from_static(b"-"),
         };
-        let answer = timeout(PATIENCE, peer.client().inspect_cache_line(request)).await;
+        let limit = peer.liveness.allow(PATIENCE);
+        let answer = timeout(limit, peer.client().inspect_cache_line(request)).await;
         answer.ok()?.ok()?.into_inner().redis_failure?
     };
     found.message = format!("{}: {}", record.name, found.message);

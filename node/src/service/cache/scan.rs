@@ -57,8 +57,9 @@ pub async fn scan(
         WritePolicy::BackLocal(delay) => write_back(context, record.namespace, delay).await?,
         // It may have been `back-local` until a moment ago, and still be for other nodes.
         WritePolicy::Back | WritePolicy::Through => {
+            let limit = context.router.health.allow(BRIEF_WAIT, 3);
             let _silent_node =
-                timeout(BRIEF_WAIT, write_back(context, record.namespace, Millis(0))).await;
+                timeout(limit, write_back(context, record.namespace, Millis(0))).await;
         }
     }
     let query = Query::Cache(CacheQuery::Scan {

@@ -36,6 +36,8 @@ const AGAIN: Duration = Duration::from_secs(1);
 const MAX_WAITS: usize = 10_000;
 /// How long one question may take. A shard without a leader is left out until the next walk.
 const PATIENCE: Duration = Duration::from_millis(800);
+/// Round trips that a slow cluster gets on top of that: to the leader, and up to two to its followers.
+const ROUNDS: u32 = 3;
 
 /// Looks for deadlocks until cancelled.
 pub async fn chase(router: Arc<Router>, stop: CancellationToken) {
@@ -123,7 +125,12 @@ impl Chaser {
             party: victim,
             ..
         } = abort.victim();
-        match timeout(PATIENCE, self.router.command(*shard, abort.command())).await {
+        match timeout(
+            self.patience(),
+            self.router.command(*shard, abort.command()),
+        )
+        .await
+        {
             Ok(Ok(Reply::Done)) => {
                 tracing::info!(%shard, %victim, cycle = words(abort.cycle()), "broke a deadlock");
             }
@@ -134,10 +141,14 @@ impl Chaser {
         }
     }
 
+    fn patience(&self) -> Duration {
+        self.router.health.allow(PATIENCE, ROUNDS)
+    }
+
     /// Asks shards, all at once; those that do not answer in time are left out.
     async fn ask(&self, questions: &[Question]) -> Vec<Option<Answer>> {
         let asked = questions.iter().map(async |Question { shard, query }| {
-            let answer = timeout(PATIENCE, self.router.query(*shard, query.clone())).await;
+            let answer = timeout(self.patience(), self.router.query(*shard, query.clone())).await;
             answer.ok()?.ok()
         });
         join_all(asked).await

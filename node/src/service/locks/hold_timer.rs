@@ -53,7 +53,8 @@ async fn expire_holds(router: &Router) {
             }
         }
         // What fails is still due at the next tick.
-        let _ = timeout(COMMIT_TIMEOUT, join_all(expiries)).await;
+        let limit = router.health.allow(COMMIT_TIMEOUT, 2);
+        let _ = timeout(limit, join_all(expiries)).await;
     }
 }
 

@@ -67,7 +67,7 @@ async fn look_after(replica: &Replica, router: &Router) {
         }
         // If it fails, they are still over at the next look.
         let _ = replica.end_timers().await;
-        if since.elapsed() >= GRACE {
+        if since.elapsed() >= router.health.allow(GRACE, 4) {
             expire(replica, term).await;
             absent.look(replica, term);
         } else {

@@ -169,8 +169,9 @@ impl Consumer {
             }
         });
         let places = places.collect();
+        let gathering = router.health.allow(GATHERING, 3);
         tokio::spawn(async move {
-            sleep(GATHERING).await;
+            sleep(gathering).await;
             let _ = told.send((0, LinkEvent::Overdue)).await;
         });
         Self {

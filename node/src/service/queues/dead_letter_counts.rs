@@ -59,7 +59,8 @@ pub(super) async fn add(
             .unwrap_or_default();
     }
     if is_supported(router) {
-        found.in_dead_letter_queue = timeout(OTHER_QUEUE_LIMIT, sent(router, queue))
+        let limit = router.health.allow(OTHER_QUEUE_LIMIT, 4);
+        found.in_dead_letter_queue = timeout(limit, sent(router, queue))
             .await
             .unwrap_or_default();
     }

@@ -377,6 +377,19 @@ fn a_leader_without_a_lease_says_so_without_a_penalty_unless_the_cause_is_known(
 }
 
 #[test]
+fn a_starved_leader_without_a_lease_says_so_but_not_after_one_pause() {
+    let mut judge = Judge::new(NodeId(1), Duration::from_secs(2), TICK);
+    let sample = Sample {
+        elapsed: Duration::from_secs(60),
+        lacks_lease: true,
+        ..Sample::default()
+    };
+    let problems: Vec<_> = (0..10).map(|_| judge.judge(&sample).problems).collect();
+    assert!(problems[8].is_empty(), "{problems:?}");
+    assert_eq!(problems[9], [Problem::Unconfirmed]);
+}
+
+#[test]
 fn half_of_the_nodes_keep_their_clients_if_they_have_the_meta_shard() {
     let voters = |nodes: &[usize]| Vec::from_iter(ids(nodes));
     let refusing = |size, meta: &[usize]| {

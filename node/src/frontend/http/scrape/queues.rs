@@ -30,6 +30,8 @@ const MAX_NAMED: u32 = 200;
 const MAX_NUMBERED: u32 = 16;
 /// How long the meta shard may take to say which these are; beyond, the last ones stay.
 const NAMES_LIMIT: Duration = Duration::from_millis(500);
+/// The same on a slow cluster, whose scrapes must not fail: half of Prometheus's default timeout.
+const MAX_NAMES_LIMIT: Duration = Duration::from_secs(5);
 
 /// Of which queue, and where.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -142,7 +144,8 @@ impl Queues {
             after: None,
             limit: MAX_NAMED,
         });
-        let answer = timeout(NAMES_LIMIT, router.query(ShardId::META, query)).await;
+        let limit = router.health.allow(NAMES_LIMIT, 3).min(MAX_NAMES_LIMIT);
+        let answer = timeout(limit, router.query(ShardId::META, query)).await;
         if let Ok(Ok(Answer::Meta(MetaAnswer::Queues(page)))) = answer {
             let names = page.rows.into_iter();
             let names = names.map(|record| (record.queue, record.name.as_str().to_owned()));

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ENOUGH, ReceiveOptions, Received, limits_consumers, release};
 use crate::{
-    cluster::router::Router,
+    cluster::{health::Health, router::Router},
     service::queues::{
         consumer::{Consumer, Delivered, News},
         settle::settle,
@@ -50,7 +50,7 @@ pub(super) async fn gather(
     let mut bytes = 0;
     while all.len() < options.most as usize && bytes < ENOUGH {
         let news = if all.is_empty() {
-            first(consumer, began, options.wait, can_probe).await
+            first(&router.health, consumer, began, options.wait, can_probe).await
         } else {
             timeout(LINGER, consumer.next()).await.ok()
         };
@@ -94,6 +94,7 @@ pub fn cut_at_gaps(all: &mut Vec<Delivered>) {
 
 /// Waits for news. A short poll then goes on until all partitions are idle, or its patience ends.
 async fn first(
+    health: &Health,
     consumer: &mut Consumer,
     began: Instant,
     wait: Duration,
@@ -104,10 +105,10 @@ async fn first(
         return Some(news);
     }
     let may_be_refused = limits_consumers(&consumer.queue);
-    let (mut next_probe, mut patience) = (began, PATIENCE);
+    let (mut next_probe, mut patience) = (began, health.allow(PATIENCE, 1));
     while wait < PATIENCE && !consumer.found_all_idle() {
         if consumer.is_attaching() || (consumer.has_credit() && !may_be_refused) {
-            patience = BUSY_PATIENCE;
+            patience = health.allow(BUSY_PATIENCE, 4);
         }
         if began.elapsed() >= patience {
             break;
@@ -120,12 +121,12 @@ async fn first(
             return Some(news);
         }
     }
-    under_way(consumer).await
+    under_way(consumer, health.allow(RECALL, 3)).await
 }
 
 /// Takes a consumer's credit back, and waits for what it was spent on. If a lease took longer to commit than callers
 /// wait, every message would otherwise arrive too late and be given back, again and again.
-async fn under_way(consumer: &mut Consumer) -> Option<News> {
+async fn under_way(consumer: &mut Consumer, limit: Duration) -> Option<News> {
     consumer.resize(0);
     let recalled = async {
         while consumer.has_credit() {
@@ -135,5 +136,5 @@ async fn under_way(consumer: &mut Consumer) -> Option<News> {
         }
         None
     };
-    timeout(RECALL, recalled).await.ok().flatten()
+    timeout(limit, recalled).await.ok().flatten()
 }
