@@ -4,7 +4,7 @@
 # Invariant: no test is in two parts of `make ci`.
 
 readonly CI_PARTS=(tests simulation lints ports drills containers)
-readonly FULL_PARTS=(model new-seeds more-drills long-drills full-nodes large-nodes churn redis-programs sqs-programs
+readonly FULL_PARTS=(model new-seeds more-drills long-drills slow-nodes full-nodes large-nodes churn redis-programs sqs-programs
     install oldest-rust compose kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
 
 # In the foreground, where sudo can ask for a password. If this fails, so does the step that needs the package.
@@ -102,6 +102,14 @@ part_large_nodes() {
 part_churn() {
     need python
     step churn make e2e-full ASSERTIONS=0 ARGS='churn --minutes 35'
+}
+
+part_slow_nodes() {
+    need faults
+    local fault
+    for fault in slow-links slow-syncs slow-cpu; do
+        step "$fault" make drill NAME=gray ARGS="--fault $fault"
+    done
 }
 
 part_redis_programs() {

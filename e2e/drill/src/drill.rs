@@ -151,14 +151,18 @@ impl Outcome {
     /// The outcome of a drill whose volumes cannot be had on this machine; none if they can.
     fn skipped(cluster: &ClusterOptions) -> Option<Self> {
         let obstacle = cluster.volumes?.obstacle()?;
+        Some(Self::skipped_for(cluster, obstacle))
+    }
+
+    fn skipped_for(cluster: &ClusterOptions, obstacle: impl fmt::Display) -> Self {
         say(format_args!("{}: skipped: {obstacle}", cluster.name));
         let mut figures = Figures::new(&cluster.name);
         figures.set("skipped", obstacle);
-        Some(Self {
+        Self {
             figures,
             verdict: Verdict::default(),
             kept: None,
-        })
+        }
     }
 }
 

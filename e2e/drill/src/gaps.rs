@@ -47,7 +47,9 @@ impl Probes {
     /// # Errors
     /// If the cluster does not serve.
     pub async fn start(endpoints: &[String], name: &str) -> anyhow::Result<Self> {
-        let probes = Probe::each(endpoints, name, QueueSettings::default().partitions).await?;
+        let partitions = QueueSettings::default().partitions;
+        let probes =
+            Probe::each(endpoints, name, partitions, SessionOptions::default().ttl).await?;
         let (stop, mut tasks) = (CancellationToken::new(), JoinSet::new());
         for (service, probe) in probes {
             let stop = stop.clone();
@@ -98,15 +100,17 @@ async fn spread<P: Ord, F: Future<Output = anyhow::Result<P>>>(
 }
 
 impl Probe {
-    /// One for each service, with its name. The queue has so many partitions, each on another shard.
+    /// One for each service, with its name. The queue has so many partitions, each on another shard, and the session has
+    /// this TTL.
     pub(crate) async fn each(
         endpoints: &[String],
         name: &str,
         partitions: u32,
+        ttl: Duration,
     ) -> anyhow::Result<[(&'static str, Self); 3]> {
         let connect = || Client::connect(client_config(endpoints.to_vec()));
         Ok([
-            ("locks", Self::locks(connect().await?, name).await?),
+            ("locks", Self::locks(connect().await?, name, ttl).await?),
             (
                 "queue",
                 Self::queue(connect().await?, name, partitions).await?,
@@ -115,10 +119,14 @@ impl Probe {
         ])
     }
 
-    async fn locks(client: Client, name: &str) -> anyhow::Result<Self> {
+    async fn locks(client: Client, name: &str, ttl: Duration) -> anyhow::Result<Self> {
         let shard = async |lock: String| Ok(client.get_lock(&lock).await?.shard);
         let keys = spread(name, shard).await?;
-        let session = client.open_session(SessionOptions::default()).await?;
+        let options = SessionOptions {
+            ttl,
+            ..SessionOptions::default()
+        };
+        let session = client.open_session(options).await?;
         Ok(Self::new(
             client,
             name,

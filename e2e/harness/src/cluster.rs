@@ -8,6 +8,7 @@ mod binary;
 mod bit_rot;
 mod clock;
 mod comparison;
+mod cpu;
 mod http;
 mod image;
 mod members;
@@ -40,6 +41,7 @@ use tokio::{
 
 pub use self::{
     bit_rot::FlippedBit,
+    cpu::CpuGroups,
     http::{HttpAnswer, get, get_within},
     members::SETTLE_LIMIT,
     metrics::Samples,

@@ -49,7 +49,7 @@ enum Drill {
     BitRot(Asked),
     /// Cuts links between nodes, in one direction or both.
     Partition(Asked),
-    /// Keeps a node half broken while clients of all five kinds must be served. Skipped where no file system can be
+    /// Keeps a node half broken, or all nodes slow, while clients of all five kinds must be served. Skipped where no file system can be
     /// mounted. Without TLS.
     Gray(AskedGray),
     /// Grows the cluster from three nodes to five, and shrinks it again.
@@ -151,6 +151,9 @@ struct AskedGray {
     /// The faults of each cycle, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "all")]
     fault: Vec<GrayFault>,
+    /// Makes slow-links, slow-syncs and slow-cpu so many times as slow: 0.1 to 10.
+    #[arg(long, default_value_t = 1.0, value_name = "FACTOR")]
+    slowness: f64,
 }
 
 #[derive(Args)]
@@ -376,7 +379,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::DiskFull(asked) => disk_full(asked.options(), cluster("disk-full")).await,
         Drill::BitRot(asked) => bit_rot(asked.options(), cluster("bit-rot")).await,
         Drill::Partition(asked) => partition(asked.options(), cluster("partition")).await,
-        Drill::Gray(it) => gray(it.asked.options(), cluster("gray"), &it.fault).await,
+        Drill::Gray(it) => gray(it.asked.options(), cluster("gray"), &it.fault, it.slowness).await,
         Drill::Scale(asked) => scale(asked.options(), cluster("scale")).await,
         Drill::Roll(asked) => roll(asked.options(), cluster("roll")).await,
         Drill::Upgrade(AskedUpgrade { asked, from }) => {

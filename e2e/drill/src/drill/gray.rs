@@ -9,11 +9,14 @@ mod front_ends;
 mod injection;
 mod loads;
 mod report;
+mod slow;
+mod slowness;
 mod waits;
 
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
+use lockstep_client::SessionOptions;
 use lockstep_harness::{
     balancer::Balancer,
     cluster::{Cluster, ClusterOptions, SETTLE_LIMIT},
@@ -31,6 +34,7 @@ use self::{
     injection::{Injection, MEMORY_MIB},
     loads::Loads,
     report::Report,
+    slowness::Slowness,
     waits::Clients,
 };
 use super::{DrillOptions, Exercise, Going, Outcome, SMALL_VOLUME, observer::Observer};
@@ -44,6 +48,8 @@ const HOLD: Duration = Duration::from_secs(18);
 const TICK: Duration = Duration::from_millis(200);
 /// So that the scrub finds flipped bits while the fault is on.
 const SCRUB_MIB_PER_SECOND: u64 = 16;
+/// Clients of each load: few, because five loads share the machine with the nodes.
+const LOAD_CLIENTS: usize = 4;
 
 struct Gray {
     exercise: Exercise,
@@ -56,7 +62,7 @@ struct Gray {
 }
 
 /// Each cycle has every one of `faults` once, each time on a healthy cluster. From cycle to cycle the faulty node
-/// rotates.
+/// rotates. The faults that slow the whole cluster down are `factor` times as severe.
 ///
 /// # Errors
 /// If the harness itself fails, or a fault did not take effect.
@@ -64,7 +70,21 @@ pub async fn gray(
     options: DrillOptions,
     cluster: ClusterOptions,
     faults: &[GrayFault],
+    factor: f64,
 ) -> anyhow::Result<Outcome> {
+    ensure!(
+        (0.1..=10.0).contains(&factor),
+        "--slowness must be 0.1 to 10"
+    );
+    let slow = faults.iter().filter_map(|it| Slowness::of(*it, factor));
+    let slow: Vec<_> = slow.collect();
+    if !slow.is_empty() {
+        ensure!(
+            slow.len() == faults.len(),
+            "slow-links, slow-syncs and slow-cpu need default settings: run the other faults apart"
+        );
+        return Box::pin(slow::run(options, cluster, &slow)).await;
+    }
     let mut cluster = cluster
         .with_links()
         .with_front_ends()
@@ -83,10 +103,16 @@ pub async fn gray(
     };
     let mut exercise = Exercise::start("gray", options, cluster, expectations).await?;
     let balancer = Balancer::start(&exercise.cluster).await?;
+    let (nodes, ttl) = (exercise.cluster.size(), SessionOptions::default().ttl);
     let mut gray = Gray {
         observer: Observer::start(&exercise.cluster)?,
-        clients: Box::pin(Clients::create(&exercise.cluster, &balancer)).await?,
-        loads: Box::pin(Loads::start(&exercise.cluster, &mut exercise.rng)).await?,
+        clients: Box::pin(Clients::create(&exercise.cluster, &balancer, nodes, ttl)).await?,
+        loads: Box::pin(Loads::start(
+            &exercise.cluster,
+            LOAD_CLIENTS,
+            &mut exercise.rng,
+        ))
+        .await?,
         balancer,
         exercise,
         report: Report::default(),

@@ -36,6 +36,10 @@ pub(super) struct Observed {
 
 impl Observer {
     pub(super) fn start(cluster: &Cluster) -> anyhow::Result<Self> {
+        Self::with_period(cluster, PERIOD)
+    }
+
+    pub(super) fn with_period(cluster: &Cluster, period: Duration) -> anyhow::Result<Self> {
         let (observed, mut tasks) = (Arc::<Mutex<Observed>>::default(), JoinSet::new());
         for at in 0..cluster.size() {
             let (mut node, observed) = (cluster.cluster_service(at)?, Arc::clone(&observed));
@@ -44,7 +48,7 @@ impl Observer {
                     if let Ok(status) = node.get_status(GetStatusRequest {}).await {
                         observed.lock().add(at, status.get_ref());
                     }
-                    sleep(PERIOD).await;
+                    sleep(period).await;
                 }
             });
         }

@@ -37,6 +37,7 @@ mod routing;
 mod scaling;
 mod security;
 mod sessions;
+mod setting_ranges;
 mod settings;
 mod shapes;
 mod slow_nodes;

@@ -11,8 +11,9 @@ use lockstep_harness::{
     link::LinkMode,
     poll::until,
 };
+use redis::{AsyncConnectionConfig, Cmd, aio::MultiplexedConnection, cmd};
 
-use crate::clients::connect_to;
+use crate::clients::{connect_node, connect_to};
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -83,6 +84,64 @@ async fn slow_links_stop_neither_a_service_nor_a_failover() -> anyhow::Result<()
         application.is_served("slow").await?;
         cluster.kill(leader).await?;
         application.is_served("failed over").await
+    })
+    .await
+}
+
+async fn redis_port(cluster: &Cluster, at: usize) -> anyhow::Result<MultiplexedConnection> {
+    let client = redis::Client::open(format!("redis://{}", cluster.addresses(at)?.redis))?;
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None);
+    let connecting = client.get_multiplexed_async_connection_with_config(&config);
+    Ok(Box::pin(connecting).await?)
+}
+
+/// Repeats a command after an error, as the SDK does: on a busy machine one may take the node's ten seconds.
+async fn ask(port: &MultiplexedConnection, command: &Cmd) -> anyhow::Result<Option<String>> {
+    let answered = until("the Redis port answers", STEP, || async {
+        let mut port = port.clone();
+        let reply = command.query_async::<Option<String>>(&mut port).await;
+        reply.map_err(|error| error.to_string())
+    });
+    Ok(answered.await?)
+}
+
+/// No leader has a lease, and followers' renewals come about when they end.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cache_serves_the_latest_value_without_a_lease() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("no-cache-lease").with_shards(1);
+    let options = options.with_links().with_front_ends();
+    with_cluster(options, LIMIT, async |cluster| {
+        let cluster = &*cluster;
+        let leader = cluster.leader_of(SHARD).await.context("no leader")?;
+        let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let writer = connect_node(cluster, one).await?;
+        let reader = connect_node(cluster, other).await?;
+        let settings = NamespaceSettings::default();
+        writer.namespaces().create("n", &settings).await?;
+        let (writer, reader) = (writer.cache("n"), reader.cache("n"));
+        let setter = redis_port(cluster, one).await?;
+        let getter = redis_port(cluster, other).await?;
+        for (value, round_trip) in [("quick", 0), ("slow", 900)] {
+            set_round_trips(cluster, Duration::from_millis(round_trip))?;
+            let native = async {
+                writer.put("k", value).await?;
+                let found = reader.get("k").await?.context("the key is gone")?;
+                ensure!(found.value == value);
+                anyhow::Ok(())
+            };
+            let redis = async {
+                ask(&setter, cmd("SET").arg("k").arg(value)).await?;
+                let found = ask(&getter, cmd("GET").arg("k")).await?;
+                ensure!(found.as_deref() == Some(value), "{found:?}");
+                // It runs a program that only reads.
+                ask(&getter, cmd("WATCH").arg("absent")).await?;
+                anyhow::Ok(())
+            };
+            tokio::try_join!(Box::pin(native), Box::pin(redis))?;
+        }
+        Ok(())
     })
     .await
 }

@@ -36,8 +36,14 @@ pub enum GrayFault {
     AllSlow,
     /// All volumes are nearly full.
     AllFull,
-    /// Each of these in turn.
+    /// Each of the above in turn.
     All,
+    /// All round trips between nodes take 0.6 s: alone, with a restart, and with a kill.
+    SlowLinks,
+    /// All syncs take 0.5 s, in the same three ways.
+    SlowSyncs,
+    /// Each node is held to a tenth of a core, in the same three ways.
+    SlowCpu,
 }
 
 /// One fault, with its nodes.
@@ -71,6 +77,8 @@ impl GrayFault {
             Self::OldImage => Fault::OldImage(victim),
             Self::AllSlow => Fault::AllSlow,
             Self::AllFull => Fault::AllFull,
+            // They run on a cluster of their own.
+            Self::SlowLinks | Self::SlowSyncs | Self::SlowCpu => return Vec::new(),
             Self::EveryCut => {
                 let pairs = (0..nodes).map(|a| (a, next(a)));
                 let cuts = |(a, b)| [Cut::Pair(a, b), Cut::OneWay(a, b), Cut::OneWay(b, a)];

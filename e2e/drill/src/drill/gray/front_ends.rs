@@ -64,10 +64,11 @@ impl SqsProbe {
         }
     }
 
-    /// As many for each shard as there are nodes.
+    /// So many for each shard.
     pub(super) async fn spread(
         cluster: &Cluster,
         address: SocketAddr,
+        count: usize,
     ) -> anyhow::Result<Vec<(u32, Self)>> {
         let queues = Client::connect(client_config(cluster.endpoints())).await?;
         let queues = queues.queues();
@@ -77,7 +78,7 @@ impl SqsProbe {
             ..QueueSettings::default()
         };
         let (shards, mut probes) = (cluster.options().shards, Vec::new());
-        for nth in 0..cluster.size() {
+        for nth in 0..count {
             let name = |number| format!("sqs-{nth}-{number}");
             let create = async |number: u32| {
                 queues.create(&name(number), &settings).await?;
@@ -143,10 +144,11 @@ impl SqsProbe {
 }
 
 impl RedisProbe {
-    /// As many for each shard as there are nodes.
+    /// So many for each shard.
     pub(super) async fn spread(
         cluster: &Cluster,
         address: SocketAddr,
+        count: usize,
     ) -> anyhow::Result<Vec<(u32, Self)>> {
         let sdk = Client::connect(client_config(cluster.endpoints())).await?;
         let create = async |database: u32| {
@@ -157,7 +159,7 @@ impl RedisProbe {
         };
         let (shards, mut probes) = (cluster.options().shards, Vec::new());
         for (shard, database) in one_per_shard(shards, 1..DATABASES, create).await? {
-            for nth in 0..cluster.size() {
+            for nth in 0..count {
                 let probe = Self {
                     client: redis::Client::open(format!("redis://{address}/{database}"))?,
                     connection: None,

@@ -13,8 +13,6 @@ use crate::{
     queues::QueueLoad,
 };
 
-/// Of each load: few, because five loads share the machine with the nodes.
-const CLIENTS: usize = 4;
 /// Longest pause of a producer.
 const THINK: Duration = Duration::from_millis(100);
 /// How long the same keys are hot. Judging a key takes exponential time in its writes with unknown outcomes.
@@ -30,16 +28,21 @@ pub(super) struct Loads {
 }
 
 impl Loads {
-    pub(super) async fn start(cluster: &Cluster, rng: &mut StdRng) -> anyhow::Result<Self> {
+    /// Each has so many clients.
+    pub(super) async fn start(
+        cluster: &Cluster,
+        clients: usize,
+        rng: &mut StdRng,
+    ) -> anyhow::Result<Self> {
         let (nodes, balancer) = (&cluster.endpoints(), Balancer::start(cluster).await?);
         let policy = WritePolicy::Back;
         let mut redis = CacheLoad::start(nodes, redis::NAMESPACE, 1, policy, rng.random()).await?;
         redis.ledger().allow_out_of_memory();
-        redis.add_redis_clients(&[balancer.redis], CLIENTS, rng);
+        redis.add_redis_clients(&[balancer.redis], clients, rng);
         Ok(Self {
-            queue: QueueLoad::start_paced(nodes, "native", CLIENTS, rng.random(), THINK).await?,
-            sqs: QueueLoad::through_sqs(nodes, &[balancer.sqs], CLIENTS, rng.random()).await?,
-            cache: CacheLoad::start(nodes, "native", CLIENTS, policy, rng.random()).await?,
+            queue: QueueLoad::start_paced(nodes, "native", clients, rng.random(), THINK).await?,
+            sqs: QueueLoad::through_sqs(nodes, &[balancer.sqs], clients, rng.random()).await?,
+            cache: CacheLoad::start(nodes, "native", clients, policy, rng.random()).await?,
             redis,
             rotated: Cell::new(Instant::now()),
             _balancer: balancer,

@@ -93,27 +93,28 @@ impl Report {
     /// A time that is missing never ended.
     fn seconds(&mut self, fault: Fault, name: &str, time: Option<Duration>, goal: Option<Goal>) {
         let seconds = time.map_or(f64::INFINITY, |time| time.as_secs_f64());
-        self.add(fault, name, seconds, "s", goal);
+        self.add(fault.name(), name, seconds, "s", goal);
     }
 
     fn leader_changes(&mut self, fault: Fault, name: &str, observed: &Observed) {
         let changes = observed.most_leader_changes() as f64;
-        self.add(fault, name, changes, "count", Some(LEADER_CHANGES));
+        self.add(fault.name(), name, changes, "count", Some(LEADER_CHANGES));
         if !LEADER_CHANGES.is_met_by(changes) {
             say(format_args!("  by shard and term: {:?}", observed.leaders));
         }
     }
 
-    fn add(
+    /// Adds a figure of the fault that has this name.
+    pub(super) fn add(
         &mut self,
-        fault: Fault,
+        fault: &str,
         name: &str,
         value: f64,
         unit: &'static str,
         goal: Option<Goal>,
     ) {
         say(format_args!("  {name}: {value:.1} {unit}"));
-        let name = format!("{}_{name}", fault.name());
+        let name = format!("{fault}_{name}");
         match self.figures.iter_mut().find(|(known, ..)| *known == name) {
             Some((_, worst, ..)) => *worst = worst.max(value),
             None => self.figures.push((name, value, unit, goal)),

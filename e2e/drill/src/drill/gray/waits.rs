@@ -40,8 +40,14 @@ enum Protocol {
 }
 
 impl Clients {
-    /// For each node: an SDK client of each service, which uses all shards, and an SQS and a Redis client of each shard.
-    pub(super) async fn create(cluster: &Cluster, balancer: &Balancer) -> anyhow::Result<Self> {
+    /// So many `sets`, each with an SDK client of each service, which uses all shards, and an SQS and a Redis client of
+    /// each shard. Their sessions have this TTL.
+    pub(super) async fn create(
+        cluster: &Cluster,
+        balancer: &Balancer,
+        sets: usize,
+        ttl: Duration,
+    ) -> anyhow::Result<Self> {
         let (endpoints, mut clients) = (cluster.endpoints(), Vec::new());
         let mut add = |kind, target, protocol| {
             clients.push(Client {
@@ -51,16 +57,18 @@ impl Clients {
                 rounds: 0,
             });
         };
-        for nth in 0..cluster.size() {
+        for nth in 0..sets {
             let name = format!("probe-{nth}");
-            for (kind, probe) in Probe::each(&endpoints, &name, cluster.options().shards).await? {
+            for (kind, probe) in
+                Probe::each(&endpoints, &name, cluster.options().shards, ttl).await?
+            {
                 add(kind, name.clone(), Protocol::Sdk(Box::new(probe)));
             }
         }
-        for (shard, probe) in SqsProbe::spread(cluster, balancer.sqs).await? {
+        for (shard, probe) in SqsProbe::spread(cluster, balancer.sqs, sets).await? {
             add("sqs", format!("shard {shard}"), Protocol::Sqs(probe));
         }
-        for (shard, probe) in RedisProbe::spread(cluster, balancer.redis).await? {
+        for (shard, probe) in RedisProbe::spread(cluster, balancer.redis, sets).await? {
             add("redis", format!("shard {shard}"), Protocol::Redis(probe));
         }
         Ok(Self(clients))
