@@ -24,23 +24,42 @@ struct Run {
 #[derive(Clone, Copy, Debug)]
 pub struct EntryBodies<'a>(&'a [Run]);
 
+/// The runs among bodies, in the order in which these come.
+fn runs_of(bodies: impl Iterator<Item = BodyRef>) -> impl Iterator<Item = Run> {
+    let mut bodies = bodies.peekable();
+    std::iter::from_fn(move || {
+        let body = bodies.next()?;
+        let mut run = Run {
+            index: body.index,
+            first: body.ordinal,
+            count: 1,
+            bytes: body.length,
+        };
+        while let Some(next) = bodies.next_if(|it| it.index == run.index && it.ordinal == run.end())
+        {
+            run.count += 1;
+            run.bytes = run.bytes.saturating_add(next.length);
+        }
+        Some(run)
+    })
+}
+
 impl FromIterator<BodyRef> for LiveBodies {
     fn from_iter<I: IntoIterator<Item = BodyRef>>(bodies: I) -> Self {
-        let mut runs: Vec<Run> = Vec::new();
-        for body in bodies {
-            match runs.last_mut() {
-                Some(run) if run.index == body.index && run.end() == body.ordinal => {
-                    run.count += 1;
-                    run.bytes = run.bytes.saturating_add(body.length);
-                }
-                Some(_) | None => runs.push(Run {
-                    index: body.index,
-                    first: body.ordinal,
-                    count: 1,
-                    bytes: body.length,
-                }),
-            }
-        }
+        Self::sorted(runs_of(bodies.into_iter()).collect())
+    }
+}
+
+impl LiveBodies {
+    /// Like collecting them, but it counts first. Every key of a cache may be a run until they are sorted, and a list that grew
+    /// by doubling would take up to three times the memory.
+    pub(crate) fn counted<I: Iterator<Item = BodyRef>>(bodies: impl Fn() -> I) -> Self {
+        let mut runs = Vec::with_capacity(runs_of(bodies()).count());
+        runs.extend(runs_of(bodies()));
+        Self::sorted(runs)
+    }
+
+    fn sorted(mut runs: Vec<Run>) -> Self {
         runs.sort_unstable();
         // The cache's values come by key, so neighbours in an entry meet only now.
         runs.dedup_by(|next, run| {
@@ -138,5 +157,29 @@ impl EntryBodies<'_> {
     /// Their ordinals.
     pub fn ordinals(&self) -> impl Iterator<Item = u32> + '_ {
         self.0.iter().flat_map(|run| run.first..run.end())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neighbours_in_an_entry_become_one_run_in_any_order() {
+        let places = [(7, 2), (7, 3), (5, 0), (7, 0), (5, 2), (7, 1)];
+        let bodies = places.map(|(index, ordinal)| BodyRef {
+            index: LogIndex(index),
+            ordinal,
+            length: 10,
+        });
+        let run = |index, first, count: u32| Run {
+            index: LogIndex(index),
+            first,
+            count,
+            bytes: 10 * count,
+        };
+        let expected = LiveBodies(vec![run(5, 0, 1), run(5, 2, 1), run(7, 0, 4)]);
+        assert_eq!(LiveBodies::counted(|| bodies.into_iter()), expected);
+        assert_eq!(bodies.into_iter().collect::<LiveBodies>(), expected);
     }
 }

@@ -113,7 +113,7 @@ impl Machine {
     pub fn live_bodies(&self) -> LiveBodies {
         match self {
             Self::Meta(_) => LiveBodies::default(),
-            Self::Data(shard) => shard.bodies_after(LogIndex(0)).collect(),
+            Self::Data(shard) => LiveBodies::counted(|| shard.bodies_after(LogIndex(0))),
         }
     }
 
