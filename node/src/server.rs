@@ -346,11 +346,12 @@ async fn start(
     let mut components = JoinSet::new();
     let sending = broker::link::run(broker, Arc::clone(&router), stop.clone());
     components.spawn(component("the broker", sending));
+    // Before the replicas are opened: replaying their logs takes memory, and those that are open serve.
+    let watching = share_memory(Arc::clone(&node), stop.clone());
+    components.spawn(component("the watch over memory", watching));
     host.open_all().await;
     components.spawn(component("the replica host", host.run()));
     maintain_storage(&mut components, config, storage, &router, stop);
-    let watching = share_memory(Arc::clone(&node), stop.clone());
-    components.spawn(component("the watch over memory", watching));
     let monitor = health_monitor::Monitor::new(
         Arc::clone(&router),
         Arc::clone(storage),
@@ -399,7 +400,10 @@ fn maintain_storage(
 async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
     let fit = |memory: &Memory, share: &mut Share| {
         node.cache.agent.fit(memory, share);
-        cache_values::fit(&node.replicas(), &node.storage, memory, share);
+        // Inline values must not take the room of states that are yet to be loaded.
+        if node.is_opened() {
+            cache_values::fit(&node.replicas(), &node.storage, memory, share);
+        }
     };
     let forget_old = || {
         for replica in node.replicas() {

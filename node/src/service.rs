@@ -15,6 +15,7 @@ pub mod operation;
 pub mod propagate;
 pub mod queues;
 mod readable;
+pub mod recent_map;
 
 use std::sync::Arc;
 

@@ -151,6 +151,8 @@ pub(crate) struct Shared {
     snapshot_worker: SnapshotWorker,
     /// A node hashes one state at a time.
     hashing: Arc<tokio::sync::Mutex<()>>,
+    /// It also captures one state at a time for a snapshot. The others would hold memory while they wait to be written.
+    capturing: tokio::sync::Mutex<()>,
 }
 
 impl Shared {

@@ -5,6 +5,7 @@
 
 mod addressee;
 mod append;
+mod consume;
 mod election;
 pub mod execute;
 mod members_only;
@@ -15,7 +16,6 @@ use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 use futures::{Stream, StreamExt as _};
 use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, cache::id::NamespaceId};
 use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
-use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -32,7 +32,10 @@ use crate::{
         shard_state, status,
     },
     error::fault::Fault,
-    net::{peer::sender::Sender, request::RequestError, served::Served, transport::origin::Remote},
+    net::{
+        framing, peer::sender::Sender, request::RequestError, served::Served,
+        transport::origin::Remote,
+    },
     process::repoll::Repoll,
     raft::{together::together, wire},
     replica::members,
@@ -43,12 +46,8 @@ use crate::{
         cache::{blocking, coherence::downlink, convert, direct, inspect, renewal, through},
         context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
-        queues::partition,
     },
 };
-
-/// Answers to a consumer that wait for the connection.
-const ANSWERS_AHEAD: usize = 64;
 
 /// How long answers to heartbeats gather for one message: shards answer within microseconds, unless
 /// one of them installs a snapshot.
@@ -88,7 +87,7 @@ impl PeerServer {
 impl PeerService for PeerServer {
     type ReplicateStream = Repoll<Replicating>;
     type HeartbeatStream = Answers<pb::HeartbeatResponse>;
-    type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
+    type ConsumePartitionStream = framing::Bypassed<pb::ConsumePartitionResponse>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
     type AwaitCacheKeysStream = blocking::Notices;
     type ReadCacheKeysStream = Answers<pb::ReadCacheKeysResponse>;
@@ -262,26 +261,8 @@ impl PeerService for PeerServer {
         &self,
         request: Request<Streaming<pb::ConsumePartitionRequest>>,
     ) -> Result<Response<Self::ConsumePartitionStream>, Status> {
-        use pb::consume_partition_request::Request as Part;
-        let mut requests = request.into_inner();
-        let server = self.clone();
-        let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
-        tokio::spawn(async move {
-            let served = async {
-                let first = requests.message().await?.and_then(|first| first.request);
-                let Some(Part::Attach(mut attach)) = first else {
-                    return Err(Status::invalid_argument("a consumer attaches first"));
-                };
-                let replica = server.replica(attach.to.take())?;
-                // A connection that breaks ends the stream.
-                let requests = tokio_stream::StreamExt::map_while(requests, Result::ok);
-                partition::serve(replica, attach, requests, &answers).await
-            };
-            if let Err(status) = served.await {
-                let _ = answers.send(Err(status)).await;
-            }
-        });
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        let body = consume::serve(self.clone(), request.into_inner());
+        Ok(framing::bypass(body))
     }
 
     async fn await_cache_keys(

@@ -1,5 +1,5 @@
-//! The other nodes: one HTTP/2 connection to each for all shards, and one for their heartbeats, which must not wait
-//! behind bodies.
+//! The other nodes: one HTTP/2 connection to each for all shards, one for their heartbeats, which must not wait
+//! behind bodies, and one for consumers, which must not hold up anything else when they do not read.
 //!
 //! Invariant: every message names its addressee (cluster, node, shard), so a reused address can
 //! never deliver it to a stranger.
@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use crate::{
     net::{
         directory::Directory,
-        transport::{self, DialError, Dialer, tls::Expected},
+        transport::{self, DialError, Dialer},
     },
     raft::snapshot_pace::Pace,
 };
@@ -52,6 +52,7 @@ pub struct Peer {
     client: PeerClient,
     /// On the heartbeats' connection.
     quick_client: PeerClient,
+    consumers: Channel,
     /// Whether it answers.
     pub liveness: Arc<liveness::Liveness>,
     /// Heartbeats of all shards, together.
@@ -76,13 +77,13 @@ impl Drop for Peer {
 /// # Errors
 /// If the address is malformed.
 pub fn client(address: &str, dialer: &Dialer) -> Result<PeerClient, DialError> {
-    client_of(address, dialer, Arc::new(|| None))
+    dialer.channel(address, Arc::new(|| None)).map(client_of)
 }
 
-fn client_of(address: &str, dialer: &Dialer, node: Expected) -> Result<PeerClient, DialError> {
-    Ok(PeerServiceClient::new(dialer.channel(address, node)?)
+fn client_of(channel: Channel) -> PeerClient {
+    PeerServiceClient::new(channel)
         .max_decoding_message_size(transport::MAX_PEER_MESSAGE_BYTES)
-        .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES))
+        .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES)
 }
 
 impl Peers {
@@ -120,6 +121,7 @@ impl Peers {
         }
         let client = self.apart(node, address)?;
         let quick_client = self.apart(node, address)?;
+        let consumers = self.channel(node, address)?;
         let stop = self.stop.child_token();
         let liveness = Arc::<liveness::Liveness>::default();
         let peer = Arc::new(Peer {
@@ -142,6 +144,7 @@ impl Peers {
             ),
             client,
             quick_client,
+            consumers,
             snapshot_turns: Semaphore::new(SNAPSHOTS_AT_ONCE),
             stop,
         });
@@ -154,10 +157,14 @@ impl Peers {
     /// # Errors
     /// If the address is malformed.
     pub fn apart(&self, node: NodeId, address: &str) -> Result<PeerClient, DialError> {
+        self.channel(node, address).map(client_of)
+    }
+
+    fn channel(&self, node: NodeId, address: &str) -> Result<Channel, DialError> {
         let directory = Arc::clone(&self.directory);
         // A node may get another name.
         let name = move || directory.node(node).map(|record| record.name);
-        client_of(address, &self.dialer, Arc::new(name))
+        self.dialer.channel(address, Arc::new(name))
     }
 
     /// How fast snapshots go to all peers together.
@@ -193,6 +200,12 @@ impl Peer {
     #[must_use]
     pub fn quick_client(&self) -> PeerClient {
         self.quick_client.clone()
+    }
+
+    /// The connection for consumers' streams. It opens when the first one needs it.
+    #[must_use]
+    pub fn consumers(&self) -> Channel {
+        self.consumers.clone()
     }
 }
 

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::gaps::Gaps;
 pub use self::{
-    buffers::{BufferCharge, Buffers, BuffersFull, ConsumerSlot},
+    buffers::{BufferCharge, Buffers, BuffersFull, ConsumerSlot, ReceivedCharge},
     host::limit,
     pages::fit_pages_to,
     share::Share,
@@ -141,6 +141,18 @@ impl Memory {
     #[must_use]
     pub fn demands_eviction(&self) -> bool {
         self.live() > self.mark(EVICTING)
+    }
+
+    /// True while resident memory is so high that whatever can wait or be given up has to.
+    #[must_use]
+    pub fn is_critical(&self) -> bool {
+        self.used() > self.mark(LOW)
+    }
+
+    /// Bytes that can become resident before the smallest queues and namespaces are refused.
+    #[must_use]
+    pub fn spare(&self) -> u64 {
+        self.mark(SHARED).saturating_sub(self.used())
     }
 
     /// True while the process is about to be killed for its memory.

@@ -63,6 +63,17 @@ impl Replica {
         row.filter(|row| row.body == Some(body))?.value()
     }
 
+    /// The length of a key's value; 0 for none, and for a collection.
+    #[must_use]
+    pub fn value_bytes(&self, key: &CacheKey) -> usize {
+        let Machine::Data(shard) = &*self.machine.read() else {
+            return 0;
+        };
+        let row = shard.cache().row(key.namespace(), key.name());
+        row.and_then(|row| row.body)
+            .map_or(0, |body| body.length as usize)
+    }
+
     fn inline_bytes(&self) -> Option<u64> {
         Some(match &*self.machine.try_read_for(LOCK_WAIT)? {
             Machine::Data(shard) => shard.cache().inline_bytes(),

@@ -36,8 +36,10 @@ pub const MAX_PAUSE: Duration = Duration::from_millis(150);
 const MAX_AGE: Duration = Duration::from_secs(6 * 3_600);
 /// Backups of a shard at once: a scheduled one and a manual one. Each holds memory for what changes meanwhile.
 const MAX_BACKUPS: usize = 2;
-/// How often a frozen state checks that its node can afford it.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a frozen state checks that its node can afford it: as often as memory is measured.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Bytes of entries after which a frozen state may hold mebibytes of pages that the shard has replaced.
+const COSTLY_BYTES: u64 = 256 << 10;
 /// Bodies of a page that are read at once.
 const READS_AT_ONCE: usize = 64;
 /// Fewer bodies of an entry are read one by one: they may be all that is alive of it.
@@ -114,6 +116,8 @@ pub struct Frozen<'a> {
     replica: &'a Replica,
     point: Point,
     pin: BodyPin,
+    /// The index of the marker.
+    index: u64,
     _permit: SemaphorePermit<'a>,
 }
 
@@ -176,7 +180,8 @@ impl<'a> Prepared<'a> {
             let marker = result.ok().map(|written| written.log_id);
             if let Some(marker) = marker.filter(|marker| marker.leader_id.term == term) {
                 let point = machine.write().point();
-                let _ = capture.send((point, storage.pin_bodies(shard, marker.index)));
+                let pin = storage.pin_bodies(shard, marker.index);
+                let _ = capture.send((point, pin, marker.index));
             }
         });
         let pause = async {
@@ -198,12 +203,13 @@ impl<'a> Prepared<'a> {
         };
         let paused = timeout(MAX_PAUSE, pause).await;
         paused.map_err(|_| FreezeError::PauseTimeout)??;
-        let (point, pin) = captured.await.map_err(|_| FreezeError::NotLeader)?;
+        let (point, pin, index) = captured.await.map_err(|_| FreezeError::NotLeader)?;
         metrics::get().backups.frozen.inc();
         Ok(Frozen {
             replica,
             point,
             pin,
+            index,
             _permit: permit,
         })
     }
@@ -256,6 +262,11 @@ impl Frozen<'_> {
         let since = Instant::now();
         while since.elapsed() < MAX_AGE {
             sleep(CHECK_INTERVAL).await;
+            if self.replica.memory.is_exhausted()
+                && self.replica.keeper.log.bytes_above(Some(self.index)) > COSTLY_BYTES
+            {
+                return FreezeError::MemoryLow;
+            }
             // An idle node that is short of room can still be backed up.
             if !self.pin.holds_space() {
                 continue;

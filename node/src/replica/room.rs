@@ -5,7 +5,10 @@
 //!
 //! Invariant: a follower refuses entries for lack of memory only while the other voters are a majority without it.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU8, Ordering},
+};
 
 use lockstep_model::{Command, ShardId};
 use openraft::async_runtime::WatchReceiver as _;
@@ -22,6 +25,8 @@ use crate::{
 const SNAPSHOT_EXPANSION: u64 = 4;
 /// openraft reads all committed entries into memory before it applies them. Only a follower that catches up comes near this.
 const MAX_UNAPPLIED_BYTES: u64 = 32 << 20;
+/// The same on a node that is nearly full, where all shards together may have less than that to spare.
+const MAX_UNAPPLIED_BYTES_WHEN_FULL: u64 = 4 << 20;
 const BEHIND: &str = "the follower has to apply its committed entries first";
 const EXHAUSTED: &str =
     "the follower's memory is used up: give that node more memory, or raise its memory_mib";
@@ -129,7 +134,7 @@ impl Replica {
 
     /// This node's memory.
     #[must_use]
-    pub fn node_memory(&self) -> &Memory {
+    pub const fn node_memory(&self) -> &Arc<Memory> {
         &self.memory
     }
 
@@ -151,10 +156,13 @@ impl Replica {
             let metrics = metrics.borrow_watched();
             [metrics.last_applied, metrics.local_committed].map(|id| id.map(|id| id.index))
         };
+        let most = match self.memory.is_high() {
+            true => MAX_UNAPPLIED_BYTES_WHEN_FULL,
+            false => MAX_UNAPPLIED_BYTES,
+        };
         let unapplied = committed.unwrap_or(0).saturating_sub(applied.unwrap_or(0));
         if unapplied > MAX_UNAPPLIED_ENTRIES
-            || (applied < committed
-                && self.keeper.bytes_between(applied, committed) > MAX_UNAPPLIED_BYTES)
+            || (applied < committed && self.keeper.bytes_between(applied, committed) > most)
         {
             return Some(BEHIND);
         }

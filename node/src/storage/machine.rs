@@ -7,6 +7,7 @@
 //! under the machine's write lock; who holds its read lock sees all three of one moment.
 
 mod apply;
+mod captures;
 mod catch_up;
 mod checkpoint;
 mod decoded;
@@ -33,15 +34,16 @@ use parking_lot::Mutex;
 use tokio::task::yield_now;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use self::{
+    captures::Captures,
+    checkpoint::Written,
+    digest::Digests,
+    recent_acks::{RecentAcks, acks_in},
+};
 pub use self::{
     checkpoint::SnapshotBuilder,
     decoded::{DecodedBatches, DecodedGuard},
     digest::Digest,
-};
-use self::{
-    checkpoint::Written,
-    digest::Digests,
-    recent_acks::{RecentAcks, acks_in},
 };
 use super::{
     OpenShardError, Shared, Storage,
@@ -55,6 +57,7 @@ use crate::{
         boot_time::BootTime,
         crash,
         long_lock::LongRwLock,
+        memory::Memory,
     },
     raft::{
         snapshot_content::SnapshotContent,
@@ -173,6 +176,7 @@ struct Core {
     written: Mutex<Option<Written>>,
     kept: Arc<KeptEntries>,
     digests: Digests,
+    captures: Captures,
     decoded: Arc<DecodedBatches>,
     shared: Arc<Shared>,
     /// Cancelled once nothing is applied any more.
@@ -223,6 +227,7 @@ impl Core {
             Payload::Normal(content) => {
                 self.grown
                     .fetch_add(content.0.len() as u64, Ordering::Relaxed);
+                self.captures.applies(content.0.len() as u64);
                 let batch = self.decode(log_id.index, content);
                 Some(batch.map_err(|unreadable| io::Error::new(invalid, unreadable))?)
             }
@@ -261,8 +266,9 @@ impl Core {
         {
             runtime.spawn_blocking(move || drop(garbage));
         }
+        let may_freeze = !self.captures.lacks_memory();
         self.digests
-            .applied(self.shard, &mut machine, index, is_marker);
+            .applied(self.shard, &mut machine, index, is_marker, may_freeze);
         {
             let mut progress = self.applied.lock();
             progress.last = Some(log_id);
@@ -372,6 +378,7 @@ impl MachineStore {
             snapshots,
             kept,
             digests: Digests::default(),
+            captures: Captures::default(),
             decoded: Arc::default(),
             shared: Arc::clone(&storage.shared),
             ended: CancellationToken::new(),
@@ -385,6 +392,14 @@ impl MachineStore {
             recent_acks: RecentAcks::default(),
             work_in_turn: 0,
         })
+    }
+
+    /// Keeps what snapshots and digests hold within the node's memory. The log up to `replayed` is from before this start.
+    pub fn within(&self, memory: Arc<Memory>, replayed: Option<LogId>) {
+        self.core.captures.within(memory);
+        self.core
+            .digests
+            .ignore_markers_up_to(replayed.map_or(0, |last| last.index));
     }
 
     /// Cancelled once nothing is applied any more.
@@ -443,6 +458,9 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         Strm: Stream<Item = Result<EntryResponder, io::Error>> + Unpin + OptionalSend,
     {
         while let Some(next) = entries.try_next().await? {
+            if self.core.captures.must_wait() {
+                Box::pin(self.core.captures.wait()).await;
+            }
             let work = self.apply_entry(next)?;
             self.work_in_turn = self.work_in_turn.saturating_add(work);
             // A replica that catches up gets thousands of entries at once.

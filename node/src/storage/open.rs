@@ -240,6 +240,7 @@ impl Storage {
             inline: super::InlineAllowance::new(),
             snapshot_worker: super::SnapshotWorker::default(),
             hashing: Arc::default(),
+            capturing: tokio::sync::Mutex::default(),
         });
         Ok(Self { shared })
     }

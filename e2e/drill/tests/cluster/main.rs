@@ -4,6 +4,7 @@ mod applications;
 mod backup;
 mod bad_input;
 mod browsing;
+mod buffers;
 mod cache;
 mod cache_limits;
 mod cache_sdk;

@@ -98,6 +98,7 @@ const NODE: Crate = Crate {
             "service/operation",
             "service/propagate",
             "service/readable",
+            "service/recent_map",
         ],
         &["service/context"],
         &["service/cache", "service/locks", "service/queues"],

@@ -6,11 +6,13 @@
 
 use std::{
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use bytes::{Buf as _, Bytes};
 use http_body::Frame;
+use parking_lot::Mutex;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::MessageDescriptor;
 use tonic::{Status, body::Body};
@@ -32,6 +34,9 @@ const HARMLESS_BYTES: usize = 2 * MAX_ITEMS;
 /// Shorter messages are not charged to the node's pool, so those of sessions and locks are never refused for it.
 const UNCHARGED_BYTES: usize = 32 << 10;
 
+/// A call's charge in the node's pool. The call shares it with its body, which is dropped as soon as it is decoded.
+pub(super) type CallCharge = Arc<Mutex<BufferCharge>>;
+
 /// A call's body.
 pub(super) struct Bounded {
     inner: Body,
@@ -42,7 +47,7 @@ pub(super) struct Bounded {
     /// Of the message that is arriving.
     charge: Option<Charge>,
     /// The same in the node's pool. A message cannot wait for room, because it would hold up its whole connection.
-    room: BufferCharge,
+    room: CallCharge,
     has_begun: bool,
     state: State,
 }
@@ -76,7 +81,7 @@ impl Bounded {
         kind: MessageDescriptor,
         declaration: &'static Declaration,
         payer: Option<Caller>,
-        room: BufferCharge,
+        room: CallCharge,
     ) -> Self {
         Self {
             inner,
@@ -128,7 +133,10 @@ impl Bounded {
 
     fn end(&mut self) {
         (self.state, self.charge) = (State::START, None);
-        self.room.set(0);
+        // The only request of a call takes memory until it is answered. Services charge those of streams.
+        if self.declaration.shape.streams_requests || self.declaration.is_waiting {
+            self.room.lock().set(0);
+        }
     }
 
     fn begin(&mut self, flag: u8, length: usize) -> Result<State, Fault> {
@@ -152,7 +160,11 @@ impl Bounded {
             Some(_) | None => {}
         }
         if length > UNCHARGED_BYTES && self.declaration.is_paced {
-            self.room.grow_now(REQUEST_COPIES * length)?;
+            let (mut room, bytes) = (self.room.lock(), REQUEST_COPIES * length);
+            match self.declaration.shape.streams_requests {
+                true => room.cover(bytes)?,
+                false => room.grow_in_transit(bytes)?,
+            }
         }
         if length <= HARMLESS_BYTES {
             return Ok(State::Passing { left: length });
@@ -217,8 +229,6 @@ impl http_body::Body for Bounded {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use lockstep_proto::queue::v1::{Message, PublishRequest};
     use prost::Message as _;
 
@@ -243,6 +253,7 @@ mod tests {
         };
         let kind = PUBLISH.descriptor().unwrap().input();
         let room = Arc::new(Memory::new(None)).buffers().passive_charge();
+        let room = Arc::new(Mutex::new(room));
         let mut body = Bounded::new(Body::empty(), kind, &PUBLISH, None, room);
         wire.chunks(part).all(|part| body.take(part).is_ok())
     }
@@ -268,5 +279,22 @@ mod tests {
             assert!(!passes(&of(vec![headers.clone()]), part));
             assert!(!passes(&of(vec![Message::default(); MAX_ITEMS + 1]), part));
         }
+    }
+
+    #[test]
+    fn only_the_request_of_a_call_stays_charged_once_it_has_arrived() {
+        let charge_after = |declaration: &'static Declaration| {
+            let buffers = Arc::new(Memory::new(None)).buffers();
+            let room = Arc::new(Mutex::new(buffers.passive_charge()));
+            let kind = declaration.descriptor().unwrap().input();
+            let mut body = Bounded::new(Body::empty(), kind, declaration, None, Arc::clone(&room));
+            let mut wire = vec![0; HEAD_BYTES + 100_000];
+            wire[1..HEAD_BYTES].copy_from_slice(&100_000_u32.to_be_bytes());
+            body.take(&wire).unwrap();
+            drop(body);
+            room.lock().bytes()
+        };
+        assert_eq!(charge_after(&Queues::Publish.declaration), 300_000);
+        assert_eq!(charge_after(&Queues::PublishStream.declaration), 0);
     }
 }

@@ -15,6 +15,7 @@ use std::{
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Limited};
 use lockstep_proto::API_VERSION;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body, service::Routes};
 use tower::{Service, ServiceExt as _};
@@ -143,14 +144,16 @@ impl Shared {
         let consumer = (declaration.method == CONSUME).then(|| self.buffers.admit_consumer());
         let consumer = consumer.transpose()?;
         let payer = authorizer.authenticates().then(|| caller.clone());
-        let (kind, room) = (method.request.clone(), self.buffers.passive_charge());
-        let body = Bounded::new(body, kind, declaration, payer.clone(), room);
+        let kind = method.request.clone();
+        let room = Arc::new(Mutex::new(self.buffers.passive_charge()));
+        let body = Bounded::new(body, kind, declaration, payer.clone(), Arc::clone(&room));
         let (began, span) = (
             Instant::now(),
             Span::of_call(declaration.path, &head.headers),
         );
         let request = http::Request::from_parts(head, Body::new(body));
         let response = blame_the_caller(span.around((method.handler)(caller, request)).await);
+        drop(room);
         let code = count(declaration.path, &response, began);
         if code != Code::Ok {
             span.fail(code.description());

@@ -7,13 +7,19 @@ use std::{collections::HashMap, sync::Arc};
 use futures::future::BoxFuture;
 use lockstep_proto::raft::v1::peer_service_server::SERVICE_NAME as PEERS;
 use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
-use tonic::{Request, Response, Status, body::Body, server::Grpc};
+use tonic::{
+    Request, Response, Status, Streaming,
+    body::Body,
+    metadata::{GRPC_CONTENT_TYPE, MetadataValue},
+    server::Grpc,
+};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
 use crate::{
-    auth::{Caller, DESCRIPTORS, Declaration, Shape, Verb},
-    net::transport::MAX_PEER_MESSAGE_BYTES,
+    auth::{AuthorizedStream, Caller, DESCRIPTORS, Declaration, Shape, Verb},
+    error::fault::Fault,
+    net::framing,
     service::{
         Services,
         operation::{self, Bidirectional, ClientStream, Payload, Registry, ServerStream, Unary},
@@ -101,12 +107,10 @@ fn check(declaration: &Declaration, method: &MethodDescriptor) -> Result<(), &'s
 }
 
 fn grpc<M: Payload, R: Payload>(declaration: &Declaration) -> Grpc<ProstCodec<R, M>> {
-    Grpc::new(ProstCodec::default())
-        .max_decoding_message_size(declaration.max_request_bytes)
-        .max_encoding_message_size(MAX_PEER_MESSAGE_BYTES)
+    Grpc::new(ProstCodec::default()).max_decoding_message_size(declaration.max_request_bytes)
 }
 
-/// Implements a method of [`Registry`]: `$serve` is tonic's name for the same shape.
+/// Implements a method of [`Registry`] that has one response: `$serve` is tonic's name for the same shape.
 macro_rules! register {
     ($shape:ident, $operation:ident, $serve:ident, $input:ty) => {
         fn $shape<S: Send + Sync + 'static, M: Payload, R: Payload>(
@@ -123,7 +127,9 @@ macro_rules! register {
                     async move {
                         let (server, caller) = once.ok_or_else(called_twice)?;
                         let result = operation::$shape(operation, &*server, &caller, input).await;
-                        result.map(Response::new).map_err(Into::<Status>::into)
+                        let answer = result.map_err(Into::<Status>::into)?;
+                        framing::checked_length(&answer)?;
+                        Ok::<_, Status>(Response::new(answer))
                     }
                 });
                 Box::pin(async move { grpc::<M, R>(declaration).$serve(service, request).await })
@@ -135,14 +141,84 @@ macro_rules! register {
 
 impl Registry for Handlers {
     register!(unary, Unary, unary, M);
-    register!(server_stream, ServerStream, server_streaming, M);
-    register!(
-        client_stream,
-        ClientStream,
-        client_streaming,
-        tonic::Streaming<M>
-    );
-    register!(bidirectional, Bidirectional, streaming, tonic::Streaming<M>);
+    register!(client_stream, ClientStream, client_streaming, Streaming<M>);
+
+    fn server_stream<S: Send + Sync + 'static, M: Payload, R: Payload>(
+        &mut self,
+        server: &Arc<S>,
+        operation: &'static ServerStream<S, M, R>,
+    ) {
+        let (server, declaration) = (Arc::clone(server), &operation.declaration);
+        let handler: Handler = Box::new(move |caller, request| {
+            let (server, requests) = (Arc::clone(&server), decode::<M>(declaration, request));
+            Box::pin(async move {
+                let request = match only_request(requests).await {
+                    Ok(request) => request,
+                    Err(status) => return status.into_http::<Body>(),
+                };
+                respond(operation::server_stream(operation, &*server, &caller, request).await)
+            })
+        });
+        self.0.insert(declaration.path, (declaration, handler));
+    }
+
+    fn bidirectional<S: Send + Sync + 'static, M: Payload, R: Payload>(
+        &mut self,
+        server: &Arc<S>,
+        operation: &'static Bidirectional<S, M, R>,
+    ) {
+        let (server, declaration) = (Arc::clone(server), &operation.declaration);
+        let handler: Handler = Box::new(move |caller, request| {
+            let (server, requests) = (Arc::clone(&server), decode::<M>(declaration, request));
+            Box::pin(async move {
+                let requests = match requests {
+                    Ok(requests) => requests,
+                    Err(status) => return status.into_http::<Body>(),
+                };
+                respond(operation::bidirectional(operation, &*server, &caller, requests).await)
+            })
+        });
+        self.0.insert(declaration.path, (declaration, handler));
+    }
+}
+
+/// The requests of a call that answers with a stream.
+fn decode<M: Payload>(
+    declaration: &Declaration,
+    request: http::Request<Body>,
+) -> Result<Streaming<M>, Status> {
+    let encoding = request.headers().get("grpc-encoding");
+    if encoding.is_some_and(|encoding| encoding.as_bytes() != b"identity") {
+        let words = "compressed messages are not supported: send them as they are";
+        let mut refusal = Status::unimplemented(words);
+        let accepted = MetadataValue::from_static("identity");
+        refusal
+            .metadata_mut()
+            .insert("grpc-accept-encoding", accepted);
+        return Err(refusal);
+    }
+    let most = declaration.max_request_bytes;
+    Ok(framing::decode_requests(request.into_body(), most))
+}
+
+/// Reads a call to its end, and returns its first message.
+async fn only_request<M: Payload>(requests: Result<Streaming<M>, Status>) -> Result<M, Status> {
+    let mut requests = requests?;
+    let first = requests.message().await?;
+    let first = first.ok_or_else(|| Status::internal("the call has no message"))?;
+    requests.trailers().await?;
+    Ok(first)
+}
+
+fn respond<R: Payload>(served: Result<AuthorizedStream<R>, Fault>) -> http::Response<Body> {
+    let messages = match served {
+        Ok(messages) => messages,
+        Err(fault) => return Status::from(fault).into_http(),
+    };
+    let mut response = http::Response::new(framing::encode(messages));
+    let headers = response.headers_mut();
+    headers.insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
+    response
 }
 
 fn called_twice() -> Status {

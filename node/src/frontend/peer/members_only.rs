@@ -28,9 +28,12 @@ use crate::{
         formation::{Lobby, joining},
         router::Router,
     },
-    net::transport::{
-        origin::{Origin, Remote},
-        tls::Tls,
+    net::{
+        framing,
+        transport::{
+            origin::{Origin, Remote},
+            tls::Tls,
+        },
     },
     telemetry::throttle::Throttle,
 };
@@ -124,7 +127,7 @@ where
             let remote = Remote::of(request.extensions());
             let (_, method) = request.uri().path().rsplit_once('/').unwrap_or_default();
             match check.admit(&remote.origin, method).await {
-                Ok(()) => inner.call(request).await,
+                Ok(()) => inner.call(request).await.map(framing::restore_body),
                 Err(refusal) => {
                     check.record(&remote, method, refusal.message());
                     Ok(refusal.into_http())

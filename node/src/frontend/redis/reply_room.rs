@@ -47,6 +47,18 @@ impl<'a> ReplyRoom<'a> {
         }
     }
 
+    /// An empty charge in the same pool, for what else the program needs.
+    pub(super) fn passive_charge(&self) -> Option<BufferCharge> {
+        let charge = self.charge.as_ref()?;
+        Some(charge.buffers().passive_charge())
+    }
+
+    /// That charge has found no room, so the run is discarded and repeated as for a reply.
+    pub(super) const fn refuse(&mut self) -> Error {
+        self.has_refused = true;
+        NO_ROOM
+    }
+
     /// The reply that is being built is about to take so many bytes.
     pub(super) fn build(&mut self, bytes: usize) -> Result<(), Error> {
         self.built = bytes;

@@ -6,6 +6,7 @@
 mod convert;
 mod deadline;
 mod dialect;
+mod heap;
 mod json;
 mod msgpack;
 mod sandbox;
@@ -32,6 +33,8 @@ const MAX_SCRIPT_BYTES: usize = 128 << 10;
 const MAX_CACHED_BYTES: usize = 16 << 20;
 /// What a cached script costs beside its bytecode.
 const ENTRY_BYTES: usize = 256;
+/// The least that it counts for. So at most 4,096 are kept, and a program that generates scripts soon reaches that bound.
+const MIN_WEIGHT: usize = 4 << 10;
 
 pub(super) const NO_SCRIPT: Error = Error::fixed("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -144,11 +147,8 @@ impl Scripts {
             return Ok(known);
         }
         let script = Arc::new(Script::compile(source)?);
-        self.0.lock().insert(
-            key,
-            Arc::clone(&script),
-            script.bytecode.len() + ENTRY_BYTES,
-        );
+        let weight = MIN_WEIGHT.max(script.bytecode.len() + ENTRY_BYTES);
+        self.0.lock().insert(key, Arc::clone(&script), weight);
         Ok(script)
     }
 

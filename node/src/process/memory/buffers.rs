@@ -8,6 +8,7 @@
 mod charge;
 #[cfg(test)]
 mod tests;
+mod transit;
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +22,8 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
-pub use self::charge::BufferCharge;
+use self::transit::Transit;
+pub use self::{charge::BufferCharge, transit::ReceivedCharge};
 use super::Memory;
 
 /// The size of the pool, in percent of the limit. State may take 75 %.
@@ -34,7 +36,7 @@ const SMALL_BYTES: usize = 256 << 10;
 const SPARE: usize = 60;
 /// Below this share it is still lent if the alternative is to drop an answer, in percent.
 const LAST_RESORT: usize = 85;
-/// Above this share a listener takes only the connections that [`CONNECTIONS`] guarantees, in percent.
+/// Above this share what lasts long is held to its own share, such as [`CONNECTIONS`], in percent.
 const CROWDED: usize = 80;
 /// The share that each listener's connections may always take, in percent.
 const CONNECTIONS: usize = 2;
@@ -59,6 +61,7 @@ pub(super) struct Pool {
     /// Outside the ledger, because they change with every published message.
     mailboxes: Arc<AtomicUsize>,
     consumers: AtomicUsize,
+    transit: Transit,
 }
 
 /// Charges that wait, by when they are due. The number breaks ties.
@@ -141,7 +144,7 @@ impl Buffers {
     #[must_use]
     pub fn waiting(&self) -> usize {
         let ledger = self.ledger();
-        ledger.small_line.len() + ledger.large_line.len()
+        ledger.small_line.len() + ledger.large_line.len() + self.pool().transit.waiting()
     }
 
     /// The bytes in subscribers' mailboxes, which the broker keeps up to date.
@@ -154,6 +157,13 @@ impl Buffers {
     #[must_use]
     pub fn admits_connection(&self, open: usize) -> bool {
         self.fits_below(CROWDED, 0) || self.share(CONNECTIONS) > Some(open * CONNECTION_BYTES)
+    }
+
+    /// True if something outside the pool that holds so many bytes may take `more`. It may while the node has memory left,
+    /// and always within its own share of the limit, in percent.
+    #[must_use]
+    pub fn admits(&self, held: usize, more: usize, percent: usize) -> bool {
+        self.fits_below(CROWDED, more) || self.share(percent) >= Some(held + more)
     }
 
     /// Counts one more consumer.

@@ -2,6 +2,16 @@ use lockstep_model::{cache::id::NamespaceId, queue::id::QueueId};
 
 use super::*;
 
+impl Memory {
+    /// Of a process that uses so many percent of its 100 MiB.
+    pub(crate) fn using(percent: u64) -> Arc<Self> {
+        let memory = Self::default();
+        memory.limit.store(100 << 20, Ordering::Relaxed);
+        memory.learn(percent << 20, 0);
+        Arc::new(memory)
+    }
+}
+
 fn of_a_thousand_bytes() -> Memory {
     let memory = Memory::default();
     memory.limit.store(1_000, Ordering::Relaxed);

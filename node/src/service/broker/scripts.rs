@@ -3,7 +3,10 @@
 //! Invariant: scripts that only `EVAL` brought are evicted first, so a program that generates them displaces none of
 //! `SCRIPT LOAD`.
 
-use std::{collections::HashMap, time::Instant};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use lockstep_proto::raft::v1 as pb;
@@ -14,6 +17,12 @@ use super::{Databases, TenantId};
 pub const MAX_SOURCE_BYTES: usize = 16 << 20;
 /// What a script costs beside its source.
 const FIXED_BYTES: usize = 256;
+/// So many scripts that only `EVAL` brought stay although nobody uses them: twice as many as in Redis 7.4.
+const KEPT_UNUSED: usize = 1_000;
+/// The others go after so long without use, or generated scripts would pile up for hours.
+const IDLE: Duration = Duration::from_secs(600);
+/// How often those are looked for, while new scripts come.
+const SWEEP: Duration = Duration::from_secs(60);
 
 /// The SHA-1 of a source, by which clients name it.
 pub type Sha = [u8; 20];
@@ -30,6 +39,7 @@ struct Script {
 pub(super) struct Scripts {
     by_sha: HashMap<(TenantId, Sha), Script>,
     bytes: usize,
+    next_sweep: Option<Instant>,
     pub(super) flushes: u64,
 }
 
@@ -47,6 +57,7 @@ impl Scripts {
         let key = (TenantId::decode(&new.tenant), sha);
         let bytes = new.source.len() + FIXED_BYTES;
         if !self.by_sha.contains_key(&key) {
+            self.forget_unused(at);
             if self.bytes + bytes > MAX_SOURCE_BYTES {
                 self.evict();
             }
@@ -65,19 +76,43 @@ impl Scripts {
         script.used = script.used.max(at);
     }
 
-    /// Frees an eighth of the room, because it has to sort all.
-    fn evict(&mut self) {
+    /// Whether each is pinned, when it was used, and its key. Those that go first come first.
+    fn eviction_order(&self) -> Vec<(bool, Instant, (TenantId, Sha))> {
         let mut order: Vec<_> = self
             .by_sha
             .iter()
             .map(|(key, it)| (it.is_pinned, it.used, *key))
             .collect();
         order.sort_unstable();
-        for (_, _, key) in order {
-            if self.bytes > MAX_SOURCE_BYTES / 8 * 7
-                && let Some(script) = self.by_sha.remove(&key)
-            {
-                self.bytes -= script.source.len() + FIXED_BYTES;
+        order
+    }
+
+    fn remove(&mut self, key: &(TenantId, Sha)) {
+        if let Some(script) = self.by_sha.remove(key) {
+            self.bytes -= script.source.len() + FIXED_BYTES;
+        }
+    }
+
+    /// Frees an eighth of the room, because it has to sort all.
+    fn evict(&mut self) {
+        for (_, _, key) in self.eviction_order() {
+            if self.bytes > MAX_SOURCE_BYTES / 8 * 7 {
+                self.remove(&key);
+            }
+        }
+    }
+
+    fn forget_unused(&mut self, now: Instant) {
+        if self.by_sha.len() <= KEPT_UNUSED || self.next_sweep > Some(now) {
+            return;
+        }
+        self.next_sweep = Some(now + SWEEP);
+        let mut order = self.eviction_order();
+        order.retain(|(is_pinned, ..)| !is_pinned);
+        order.truncate(order.len().saturating_sub(KEPT_UNUSED));
+        for (_, used, key) in order {
+            if used + IDLE < now {
+                self.remove(&key);
             }
         }
     }
@@ -111,5 +146,34 @@ impl Scripts {
                 tenant: tenant.encode(),
             });
         all.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sha(nth: u64) -> Sha {
+        let mut sha = Sha::default();
+        sha[..8].copy_from_slice(&nth.to_be_bytes());
+        sha
+    }
+
+    #[test]
+    fn generated_scripts_do_not_pile_up_and_loaded_ones_stay() {
+        let (mut scripts, began) = (Scripts::default(), Instant::now());
+        for second in 0..3_600 {
+            let script = pb::BrokerScript {
+                sha: Bytes::copy_from_slice(&sha(second)),
+                source: Bytes::from_static(b"return 1"),
+                databases: 1,
+                is_pinned: second == 0,
+                tenant: TenantId::SHARED.encode(),
+            };
+            scripts.load(&script, began + Duration::from_secs(second));
+            assert!(scripts.by_sha.len() < KEPT_UNUSED + 100);
+        }
+        let mut has = |nth| scripts.get(TenantId::SHARED, &sha(nth)).is_some();
+        assert_eq!([has(0), has(1), has(2_600)], [true, false, true]);
     }
 }

@@ -14,6 +14,9 @@ use super::{
 };
 use crate::{process::memory::Buffers, telemetry::metrics};
 
+/// The share of the node's memory that the backlog may always take for peers that are late, in percent.
+const BACKLOG_SHARE: usize = 3;
+
 /// What has come from one run of a peer's process.
 #[derive(Default)]
 struct Received {
@@ -61,6 +64,7 @@ pub(super) struct State {
     pub(super) backlog: Backlog,
     pub(super) subscriptions: Subscriptions,
     pub(super) scripts: Scripts,
+    buffers: Buffers,
 }
 
 impl State {
@@ -76,8 +80,9 @@ impl State {
             serial: 0,
             peers: others.map(|node| (node, Peer::default())).collect(),
             backlog: Backlog::default(),
-            subscriptions: Subscriptions::new(buffers),
+            subscriptions: Subscriptions::new(buffers.clone()),
             scripts: Scripts::default(),
+            buffers,
         }
     }
 
@@ -110,9 +115,16 @@ impl State {
         self.trim();
     }
 
+    /// The number of the oldest event that is still needed. A node that is short of memory keeps little for late peers.
+    fn needed(&self) -> u64 {
+        let has_room = self.buffers.admits(self.backlog.bytes, 0, BACKLOG_SHARE);
+        let peers = self.peers.values().filter(|peer| has_room || !peer.is_late);
+        let acknowledged = peers.map(|peer| peer.acknowledged).min();
+        acknowledged.unwrap_or(u64::MAX)
+    }
+
     fn trim(&mut self) {
-        let acknowledged = self.peers.values().map(|peer| peer.acknowledged).min();
-        while let Some((at, event)) = self.backlog.pop(acknowledged.unwrap_or(u64::MAX)) {
+        while let Some((at, event)) = self.backlog.pop(self.needed()) {
             for peer in self.peers.values_mut() {
                 if peer.acknowledged < self.backlog.start && matches!(event, Event::Message(_)) {
                     peer.lose(at);
@@ -313,7 +325,7 @@ impl Sent {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{collections::BTreeSet, sync::Arc};
 
     use bytes::Bytes;
 
@@ -375,5 +387,44 @@ mod tests {
             exchange(&mut receiver, &mut witness);
             assert_eq!(mailbox.is_closed(), was_answered);
         }
+    }
+
+    /// A node that uses so many percent of its 100 MiB, and has one peer.
+    fn using(percent: u64) -> State {
+        let ids = [1, 2].map(NodeId);
+        State::new(NodeId(1), ids, Memory::using(percent).buffers())
+    }
+
+    #[test]
+    fn a_full_node_keeps_only_its_share_for_a_late_peer() {
+        let kept = |percent, is_late| {
+            let mut state = using(percent);
+            state.peer(NodeId(2)).is_late = is_late;
+            for _ in 0..10 {
+                state.append(Event::Message(pb::BrokerMessage {
+                    topic: None,
+                    payload: vec![0_u8; 1_000_000].into(),
+                }));
+            }
+            let events = state.backlog.end() - state.backlog.start;
+            (events, state.peer(NodeId(2)).losses)
+        };
+        let all = [kept(70, true), kept(81, false), kept(81, true)];
+        assert_eq!(all, [(10, 0), (10, 0), (3, 7)]);
+    }
+
+    #[test]
+    fn a_full_node_takes_only_its_share_of_subscriptions() {
+        let topic = |nth: u32| Topic::new(Kind::Channel, &nth.to_be_bytes());
+        let has_room = |percent, count: u32| {
+            let topics: BTreeSet<_> = (0..count).map(topic).collect();
+            using(percent).subscriptions.has_room_for(&topics)
+        };
+        let all = [
+            has_room(70, 9_000),
+            has_room(81, 7_000),
+            has_room(81, 9_000),
+        ];
+        assert_eq!(all, [true, true, false]);
     }
 }

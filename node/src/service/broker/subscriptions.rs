@@ -19,6 +19,10 @@ use crate::{process::memory::Buffers, telemetry::metrics};
 pub const MAX_SUBSCRIPTION_BYTES: usize = 32 << 20;
 /// What a subscription weighs beside its name.
 const FIXED_BYTES: usize = 64;
+/// About what a subscription takes in the maps of its node and its connection.
+const MEMORY_BYTES: usize = 400;
+/// The share of the node's memory that subscriptions may always take, in percent.
+const SHARE: usize = 3;
 /// What each byte after a pattern's first star weighs. It may be compared with every byte of every published channel.
 const BACKTRACKING_BYTES: usize = 512;
 
@@ -181,6 +185,7 @@ pub(super) struct Subscriptions {
     topics: BTreeMap<Topic, Vec<Subscription>>,
     pub(super) counts: Counts,
     weight: usize,
+    count: usize,
     buffers: Buffers,
 }
 
@@ -190,6 +195,7 @@ impl Subscriptions {
             topics: BTreeMap::new(),
             counts: Counts::default(),
             weight: 0,
+            count: 0,
             buffers,
         }
     }
@@ -204,7 +210,9 @@ impl Subscriptions {
     }
 
     pub(super) fn has_room_for(&self, topics: &BTreeSet<Topic>) -> bool {
-        self.weight + topics.iter().map(Topic::weight).sum::<usize>() <= MAX_SUBSCRIPTION_BYTES
+        let weight = self.weight + topics.iter().map(Topic::weight).sum::<usize>();
+        let (held, more) = (self.count * MEMORY_BYTES, topics.len() * MEMORY_BYTES);
+        weight <= MAX_SUBSCRIPTION_BYTES && (more == 0 || self.buffers.admits(held, more, SHARE))
     }
 
     pub(super) fn add(&mut self, topic: &Topic, mailbox: &Arc<Mailbox>) -> pb::BrokerSubscribers {
@@ -221,6 +229,7 @@ impl Subscriptions {
             },
         );
         self.weight += topic.weight();
+        self.count += 1;
         metrics::get().redis.subscriptions.inc();
         self.counts.update(topic, mailbox.scope, |count| count + 1)
     }
@@ -239,6 +248,7 @@ impl Subscriptions {
             self.topics.remove(topic);
         }
         self.weight -= topic.weight();
+        self.count -= 1;
         metrics::get().redis.subscriptions.dec();
         Some(
             self.counts

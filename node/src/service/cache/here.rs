@@ -23,6 +23,7 @@ use super::{
     direct::{self, RemoteRead},
 };
 use crate::{
+    auth::charged,
     error::fault::Fault,
     process::memory::MemoryUser,
     replica::room::Room,
@@ -68,7 +69,14 @@ impl Begun {
     pub(super) async fn result(self) -> Result<Outcome, Fault> {
         match self {
             Self::Done(result) => result,
-            Self::Waiting(pending, asked) => convert::reply(asked, pending.wait().await?),
+            Self::Waiting(pending, asked) => {
+                let (reply, counted) = pending.wait_counted().await?;
+                let mut outcome = convert::reply(asked, reply)?;
+                if let (Outcome::Get(got), Some(counted)) = (&mut outcome, counted) {
+                    got.value = got.value.take().map(|value| charged(value, counted));
+                }
+                Ok(outcome)
+            }
             Self::Remote(read) => convert::reply(Asked::Get, read.await?),
         }
     }

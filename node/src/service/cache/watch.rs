@@ -55,6 +55,8 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 const MAX_WATCHES: usize = 1_024;
 /// Messages that wait for the connection: few, because they hold values.
 const MESSAGES_AHEAD: usize = 2;
+/// About the most bytes of values that a watch holds for a shard: those being read, the next message, and those that wait.
+const MAX_HELD_BYTES: usize = (2 + MESSAGES_AHEAD) * MAX_PAGE_BYTES;
 /// How often a shard is asked for its position: the second time it has one, unless its leader changes again.
 const MAX_TRIES: usize = 3;
 
@@ -234,6 +236,10 @@ impl Watch {
             ..pb::WatchResponse::default()
         };
         let rows = rows.unwrap_or_default();
+        let bodies = rows.iter().filter_map(|((_, view), _)| view.body.as_ref());
+        let values: usize = bodies.map(|body| body.length as usize).sum();
+        let buffers = self.context.memory.buffers();
+        let _room = buffers.reserve(values.min(MAX_HELD_BYTES)).await;
         let reads = rows
             .iter()
             .map(|row| entry(&self.context, row, false).boxed());

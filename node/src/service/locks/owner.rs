@@ -6,6 +6,7 @@
 use std::{
     collections::{HashMap, hash_map::Entry},
     sync::Arc,
+    time::Duration,
 };
 
 use lockstep_model::{SessionId, session::MAX_LABELS};
@@ -13,19 +14,29 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use super::{legacy::Api, look};
-use crate::{auth::Access, cluster::router::Router, error::fault::Fault};
+use crate::{
+    auth::Access, cluster::router::Router, error::fault::Fault, service::recent_map::RecentMap,
+};
 
 /// The label that names it. Clients cannot choose it.
 pub const OWNER: &str = "lockstep.dev/owner";
 /// Twice an id, so that guessing the secret is no easier than finding another with the same hash.
 const SECRET_BYTES: usize = 16;
 
-/// Most sessions whose owners a node remembers, some 100 bytes each; beyond, it forgets all and asks anew.
+/// Most sessions whose owners a node remembers, some 100 bytes each; beyond, it forgets some and asks anew.
 const MAX_REMEMBERED: usize = 100_000;
+/// For how long it remembers at least the owner of a session that is not used. Most are used far more often.
+const IDLE: Duration = Duration::from_secs(300);
 
 /// The owners of the sessions that are used here.
-#[derive(Clone, Default)]
-pub struct Owners(Arc<Mutex<HashMap<SessionId, Opener>>>);
+#[derive(Clone)]
+pub struct Owners(Arc<Mutex<RecentMap<SessionId, Opener>>>);
+
+impl Default for Owners {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(RecentMap::new(MAX_REMEMBERED, IDLE))))
+    }
+}
 
 /// None: it was opened while nobody asked who calls, and is everybody's.
 type Owner = Option<Arc<str>>;
@@ -112,8 +123,9 @@ impl Owners {
     }
 
     async fn of(&self, router: &Router, session: SessionId) -> Result<Opener, Fault> {
-        if let Some(opener) = self.0.lock().get(&session) {
-            return Ok(opener.clone());
+        let known = self.0.lock().get(&session);
+        if let Some(opener) = known {
+            return Ok(opener);
         }
         let Some(mut found) = look::at_home(router, session).await? else {
             return Ok(Opener::default());
@@ -122,11 +134,7 @@ impl Owners {
             owner: found.labels.remove(OWNER).map(Into::into),
             api: Api::of(&found.labels),
         };
-        let mut known = self.0.lock();
-        if known.len() >= MAX_REMEMBERED {
-            known.clear();
-        }
-        known.insert(session, opener.clone());
+        self.0.lock().insert(session, opener.clone());
         Ok(opener)
     }
 }

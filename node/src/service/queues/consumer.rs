@@ -39,6 +39,7 @@ use super::{
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    process::memory::Buffers,
 };
 
 mod leave;
@@ -132,6 +133,7 @@ impl Consumer {
     #[must_use]
     pub fn open(
         router: &Arc<Router>,
+        buffers: &Buffers,
         queue: Arc<Queue>,
         id: ConsumerId,
         window: u32,
@@ -149,6 +151,7 @@ impl Consumer {
             let (epoch, last) = received.get(&partition).copied().unwrap_or_default();
             let link = Link {
                 router: Arc::clone(router),
+                buffers: buffers.clone(),
                 queue: Arc::clone(&queue),
                 partition,
                 place,
@@ -194,9 +197,9 @@ impl Consumer {
 
     /// The same consumer of another queue, of which it has nothing yet.
     #[must_use]
-    pub fn turn_to(&self, router: &Arc<Router>, queue: Arc<Queue>) -> Self {
-        let window = self.credit.window();
-        Self::open(router, queue, self.id, window, ResumeState::default(), None)
+    pub fn turn_to(&self, router: &Arc<Router>, buffers: &Buffers, queue: Arc<Queue>) -> Self {
+        let (window, resumed) = (self.credit.window(), ResumeState::default());
+        Self::open(router, buffers, queue, self.id, window, resumed, None)
     }
 
     /// How many deliveries it takes at a time.

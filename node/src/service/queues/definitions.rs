@@ -4,9 +4,9 @@
 //! is looked up anew.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, AtomicUsize},
     },
     time::{Duration, Instant},
@@ -26,12 +26,15 @@ use parking_lot::Mutex;
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    service::recent_map::RecentMap,
 };
 
 /// How long a queue is remembered before the meta shard is asked again.
 const LIFE: Duration = Duration::from_secs(10);
-/// Most queues that a node remembers; beyond, it forgets all and asks anew.
+/// Most queues that a node remembers; beyond, it forgets some and asks anew.
 const MAX_REMEMBERED: usize = 10_000;
+/// For how long it keeps at least a queue that is not used, for [`Queue::next_partition`].
+const IDLE: Duration = Duration::from_secs(300);
 
 /// A queue, and what follows from its definition.
 #[derive(Debug)]
@@ -39,7 +42,7 @@ pub struct Queue {
     /// As the meta shard has it.
     pub record: QueueRecord,
     /// Where each key belongs.
-    pub ring: PartitionRing,
+    pub ring: Arc<PartitionRing>,
     shards: QueueShards,
     /// Producers that this node has told where to go, since it looked the queue up.
     pub(super) located_producers: AtomicU64,
@@ -49,10 +52,21 @@ pub struct Queue {
     pub(super) next_partition: Arc<AtomicUsize>,
 }
 
+/// A ring takes 2.4 kB for each partition, and depends only on their number, so queues share it.
+fn ring_of(partitions: u32) -> Arc<PartitionRing> {
+    static RINGS: Mutex<BTreeMap<u32, Weak<PartitionRing>>> = Mutex::new(BTreeMap::new());
+    let known = RINGS.lock().get(&partitions).and_then(Weak::upgrade);
+    known.unwrap_or_else(|| {
+        let ring = Arc::new(PartitionRing::new(partitions));
+        RINGS.lock().insert(partitions, Arc::downgrade(&ring));
+        ring
+    })
+}
+
 impl Queue {
     pub(super) fn new(record: QueueRecord, shards: QueueShards) -> Self {
         Self {
-            ring: PartitionRing::new(record.definition.partitions),
+            ring: ring_of(record.definition.partitions),
             record,
             shards,
             located_producers: AtomicU64::new(0),
@@ -75,10 +89,18 @@ impl Queue {
 }
 
 /// The queues that a node has met lately.
-#[derive(Default)]
 pub struct Definitions {
-    known: Mutex<HashMap<QueueName, (Instant, Arc<Queue>)>>,
+    known: Mutex<RecentMap<QueueName, (Instant, Arc<Queue>)>>,
     pinned: Option<Arc<Queue>>,
+}
+
+impl Default for Definitions {
+    fn default() -> Self {
+        Self {
+            known: Mutex::new(RecentMap::new(MAX_REMEMBERED, IDLE)),
+            pinned: None,
+        }
+    }
 }
 
 impl Definitions {
@@ -113,10 +135,11 @@ impl Definitions {
         if let Some(queue) = self.pinned.as_ref().filter(|it| it.record.name == *name) {
             return Ok(Arc::clone(queue));
         }
-        if let Some((since, queue)) = self.known.lock().get(name)
+        let known = self.known.lock().get(name);
+        if let Some((since, queue)) = known
             && since.elapsed() < LIFE
         {
-            return Ok(Arc::clone(queue));
+            return Ok(queue);
         }
         let record = look_up(router, name).await?;
         Ok(self.remember(router, record))
@@ -131,9 +154,6 @@ impl Definitions {
             queue.next_partition = Arc::clone(&before.next_partition);
         }
         let queue = Arc::new(queue);
-        if known.len() >= MAX_REMEMBERED {
-            known.clear();
-        }
         known.insert(name, (Instant::now(), Arc::clone(&queue)));
         queue
     }
@@ -148,7 +168,7 @@ impl Definitions {
         gone: &Queue,
     ) -> Result<Option<Arc<Queue>>, Fault> {
         let name = &gone.record.name;
-        let is_it = |(_, known): &(Instant, Arc<Queue>)| known.record.queue == gone.record.queue;
+        let is_it = |(_, known): (Instant, Arc<Queue>)| known.record.queue == gone.record.queue;
         if self.known.lock().get(name).is_some_and(is_it) {
             self.forget(name);
         }

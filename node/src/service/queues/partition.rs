@@ -26,8 +26,10 @@ use tokio::{sync::mpsc, time::sleep};
 use tonic::Status;
 
 use crate::{
+    auth::charged,
     error::{fault::Fault, reason::Reason},
     net::request::RequestError,
+    process::memory::BufferCharge,
     replica::{
         Replica,
         consumers::{ConsumerEvent, Registration},
@@ -249,39 +251,61 @@ impl Session<'_> {
     /// again once it is repaired or another replica leads.
     async fn deliver(&self, epoch: ConsumerEpoch, all: Vec<Delivery>) -> Result<(), Status> {
         let (mut entry, mut unreadable) = (LastEntry::default(), Vec::new());
-        let (mut ready, mut bytes, mut left_out) = (Vec::with_capacity(all.len()), 0, 0);
-        for delivery in all {
-            let body = self
-                .replica
-                .bodies
-                .body_of_many(&delivery.body, &mut entry)
-                .await;
-            let Ok(Some(body)) = body else {
-                if self.is_to_be_given_back(epoch, &delivery) {
-                    unreadable.push(delivery.number);
-                }
-                left_out += 1;
-                continue;
+        let (mut rest, mut left_out) = (all.into_iter(), 0);
+        while let Some((count, bytes)) = next_message(rest.as_slice()) {
+            let Some(room) = self.room_for(bytes, &mut entry).await else {
+                return Ok(());
             };
-            bytes += body.len();
-            ready.push(self.delivery(delivery, body));
-            if bytes >= MESSAGE_BYTES {
-                self.give_back(epoch, &mut unreadable).await?;
-                self.send(std::mem::take(&mut ready)).await?;
-                bytes = 0;
+            let mut ready = Vec::with_capacity(count);
+            for delivery in rest.by_ref().take(count) {
+                let bodies = &self.replica.bodies;
+                let body = bodies.body_of_many(&delivery.body, &mut entry).await;
+                let Ok(Some(body)) = body else {
+                    if self.is_to_be_given_back(epoch, &delivery) {
+                        unreadable.push(delivery.number);
+                    }
+                    left_out += 1;
+                    continue;
+                };
+                ready.push(self.delivery(delivery, body));
             }
+            self.give_back(epoch, &mut unreadable).await?;
+            self.send(ready, room).await?;
         }
-        self.give_back(epoch, &mut unreadable).await?;
-        self.send(ready).await?;
         if left_out > 0 {
             self.answer(Response::Returned(left_out)).await?;
         }
         Ok(())
     }
 
-    async fn send(&self, deliveries: Vec<pb::PartitionDelivery>) -> Result<(), Status> {
-        if deliveries.is_empty() {
+    /// Waits for room in the node's pool for so many bytes of bodies. None if the consumer is gone.
+    async fn room_for(&self, bytes: usize, entry: &mut LastEntry) -> Option<BufferCharge> {
+        if self.answers.is_closed() {
+            return None;
+        }
+        let buffers = self.replica.node_memory().buffers();
+        if let Ok(room) = buffers.try_reserve(bytes) {
+            return Some(room);
+        }
+        // Hundreds of streams may wait, and an entry may have a mebibyte.
+        *entry = LastEntry::default();
+        tokio::select! {
+            room = buffers.reserve(bytes) => Some(room),
+            () = self.answers.closed() => None,
+        }
+    }
+
+    /// The `room` is held for as long as the last of the bodies lives.
+    async fn send(
+        &self,
+        mut deliveries: Vec<pb::PartitionDelivery>,
+        room: BufferCharge,
+    ) -> Result<(), Status> {
+        let Some(last) = deliveries.last_mut() else {
             return Ok(());
+        };
+        if room.bytes() > 0 {
+            last.body = charged(std::mem::take(&mut last.body), room);
         }
         let deliveries = pb::PartitionDeliveries { deliveries };
         self.answer(Response::Deliveries(deliveries)).await
@@ -361,6 +385,19 @@ impl Session<'_> {
         let _ = self.answers.send(Ok(response)).await;
         Ok(())
     }
+}
+
+/// How many of these deliveries the next message to a consumer has, and the bytes of their bodies.
+fn next_message(deliveries: &[Delivery]) -> Option<(usize, usize)> {
+    let (mut count, mut bytes) = (0, 0);
+    for delivery in deliveries {
+        count += 1;
+        bytes += delivery.body.length as usize;
+        if bytes >= MESSAGE_BYTES {
+            break;
+        }
+    }
+    (count > 0).then_some((count, bytes))
 }
 
 /// What has happened by the time a consumer is attached: all deliveries that it has not received, and the rest.
@@ -507,5 +544,13 @@ mod tests {
         }
         let (missed, _) = sort(&mut events, DeliveryNumber(4));
         assert_eq!(missed, [delivery(5)]);
+    }
+
+    #[test]
+    fn a_message_ends_with_the_body_that_fills_it() {
+        let mut all = [1, 2, 3].map(delivery);
+        all[1].body.length = 1 << 20;
+        let messages = [0, 2, 3].map(|sent| next_message(&all[sent..]));
+        assert_eq!(messages, [Some((2, 1 + (1 << 20))), Some((1, 1)), None]);
     }
 }

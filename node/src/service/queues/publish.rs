@@ -8,8 +8,9 @@ mod pipeline;
 mod results;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -46,7 +47,10 @@ use super::{
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    service::queues::propagate::{self, is_unknown, queue_reply},
+    service::{
+        queues::propagate::{self, is_unknown, queue_reply},
+        recent_map::RecentMap,
+    },
     telemetry::{
         metrics,
         traces::{Span, TRACEPARENT},
@@ -55,18 +59,28 @@ use crate::{
 
 /// Most bytes of data in one request: a log entry holds all that goes to one partition.
 pub const MAX_PUBLISH_BYTES: usize = 1 << 20;
-/// Most producers whose numbering a node remembers; beyond, it forgets all and asks anew.
+/// Most producers whose numbering a node remembers; beyond, it forgets some and asks anew.
 const MAX_PRODUCERS: usize = 65_536;
+/// For how long it remembers at least that of a silent producer. Asking anew takes a log entry.
+const IDLE: Duration = Duration::from_secs(300);
 /// How often a shard is asked that does not know the queue, or the producer, and is told.
 const MAX_TRIES: usize = 3;
 
 /// Publishes for the clients of a node.
-#[derive(Default)]
 pub struct Publisher {
     /// The numbering of a producer in each partition.
-    producers: Mutex<HashMap<(PartitionId, ProducerId), ProducerEpoch>>,
+    producers: Mutex<RecentMap<(PartitionId, ProducerId), ProducerEpoch>>,
     /// Where the next messages go that may go anywhere.
     turn: AtomicU32,
+}
+
+impl Default for Publisher {
+    fn default() -> Self {
+        Self {
+            producers: Mutex::new(RecentMap::new(MAX_PRODUCERS, IDLE)),
+            turn: AtomicU32::new(0),
+        }
+    }
 }
 
 /// A message that is to be stored.
@@ -427,7 +441,7 @@ impl Publisher {
         producer: Producer<'_>,
     ) -> Result<Numbering, Fault> {
         let key = (partition, producer.id);
-        let known = self.producers.lock().get(&key).copied();
+        let known = self.producers.lock().get(&key);
         let epoch = match known {
             Some(epoch) => epoch,
             None => {
@@ -439,11 +453,7 @@ impl Publisher {
                 let QueueReply::Producer { producer } = queue_reply(reply)? else {
                     return Err(Fault::unavailable(Reason::QueueNotReady, "try again"));
                 };
-                let mut producers = self.producers.lock();
-                if producers.len() >= MAX_PRODUCERS {
-                    producers.clear();
-                }
-                producers.insert(key, producer);
+                self.producers.lock().insert(key, producer);
                 producer
             }
         };

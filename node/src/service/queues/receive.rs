@@ -38,6 +38,7 @@ use super::{
 use crate::{
     cluster::router::Router,
     error::fault::Fault,
+    process::memory::Buffers,
     service::{
         connected::{Client, Listed},
         drain::{Drain, stopping},
@@ -73,9 +74,9 @@ pub struct ReceiveOptions {
 }
 
 /// Consumers that wait for their next call.
-#[derive(Default)]
 pub struct Receivers {
     idle: Mutex<Idle>,
+    buffers: Buffers,
 }
 
 /// Calls with the same key can share a consumer.
@@ -120,6 +121,13 @@ impl Drop for Unclaimed {
 }
 
 impl Receivers {
+    /// None yet. Their deliveries are charged to this pool.
+    #[must_use]
+    pub fn new(buffers: Buffers) -> Self {
+        let idle = Mutex::default();
+        Self { idle, buffers }
+    }
+
     /// Waits for messages.
     ///
     /// # Errors
@@ -182,8 +190,9 @@ impl Receivers {
             return all.swap_remove(at).1;
         }
         let id = ConsumerId(rand::random::<u64>().max(1));
+        let resumed = ResumeState::default();
         Receiver {
-            consumer: Consumer::open(router, queue, id, 0, ResumeState::default(), sqs),
+            consumer: Consumer::open(router, &self.buffers, queue, id, 0, resumed, sqs),
             sqs,
             opened: Instant::now(),
             leased: 0,

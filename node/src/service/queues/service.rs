@@ -75,6 +75,7 @@ impl QueueServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
     pub fn new(entry: EntryPoint, config: &Config, stop: CancellationToken) -> Self {
+        let receivers = Arc::new(Receivers::new(entry.memory().buffers()));
         Self {
             entry,
             defaults: config.queue_defaults,
@@ -82,7 +83,7 @@ impl QueueServer {
             stop,
             queues: Arc::default(),
             publisher: Arc::default(),
-            receivers: Arc::default(),
+            receivers,
         }
     }
 
@@ -452,7 +453,8 @@ impl QueueServer {
         let (queues, stop) = (Arc::clone(&self.queues), self.stop.child_token());
         let client = self.entry.connected().client(call.caller());
         let stop = (stop, self.entry.drain().clone());
-        let answers = stream::serve(router, (access, client), queues, request, stop);
+        let buffers = self.entry.memory().buffers();
+        let answers = stream::serve(router, buffers, (access, client), queues, request, stop);
         Ok(answers)
     }
 

@@ -29,7 +29,7 @@ use crate::{
     auth::{Access, Right, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    process::repoll::Repoll,
+    process::{memory::Buffers, repoll::Repoll},
     service::{
         connected::{Client, Listed},
         drain::{Drain, stopping},
@@ -69,6 +69,7 @@ struct Done {
 #[must_use]
 pub fn serve(
     router: Arc<Router>,
+    buffers: Buffers,
     (access, client): (Access, Client),
     queues: Arc<Definitions>,
     mut requests: Streaming<pb::ConsumeRequest>,
@@ -78,9 +79,10 @@ pub fn serve(
     tokio::spawn(async move {
         let served = async {
             let (consumer, can_return, right) =
-                open(&router, &access, &queues, &mut requests).await?;
+                open(&router, &buffers, &access, &queues, &mut requests).await?;
             let session = Session {
                 router: &router,
+                buffers: &buffers,
                 queues: &queues,
                 access: &access,
                 answers: &answers,
@@ -109,6 +111,7 @@ fn list(client: &Client, consumer: &Consumer) -> Listed {
 /// The consumer; whether its client has named it, so as to come back on another stream; and the right to its queue.
 async fn open(
     router: &Arc<Router>,
+    buffers: &Buffers,
     access: &Access,
     queues: &Definitions,
     requests: &mut Streaming<pb::ConsumeRequest>,
@@ -139,7 +142,15 @@ async fn open(
         0 => rand::random::<u64>().max(1),
         id => id,
     };
-    let consumer = Consumer::open(router, queue, ConsumerId(id), credit, resumed, None);
+    let consumer = Consumer::open(
+        router,
+        buffers,
+        queue,
+        ConsumerId(id),
+        credit,
+        resumed,
+        None,
+    );
     Ok((consumer, open.consumer_id != 0, right))
 }
 
@@ -182,6 +193,7 @@ fn credit(field: &str, credit: u32) -> Result<u32, Fault> {
 
 struct Session<'a> {
     router: &'a Arc<Router>,
+    buffers: &'a Buffers,
     queues: &'a Definitions,
     access: &'a Access,
     answers: &'a Answer,
@@ -329,7 +341,7 @@ impl Session<'_> {
         }
         let queue = self.queues.successor(self.router, &self.consumer.queue);
         let queue = queue.await?.ok_or(fault)?;
-        self.consumer = self.consumer.turn_to(self.router, queue);
+        self.consumer = self.consumer.turn_to(self.router, self.buffers, queue);
         self.listed = list(self.client, &self.consumer);
         answer(self.answers, self.opened()).await;
         Ok(())

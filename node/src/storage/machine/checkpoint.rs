@@ -98,6 +98,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (core, planning) = (&self.core, Arc::clone(&self.core));
+        let turn = core.shared.capturing.lock().await;
+        let capture = core.captures.begin();
         let planned = spawn_blocking(move || planning.plan())
             .await
             .map_err(io::Error::other)?;
@@ -111,6 +113,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         } else {
             core.snapshots.save(meta.clone(), planned.content).await
         };
+        drop((turn, capture));
         let counted = &metrics::get().snapshots;
         match saved {
             Ok(Kept::Yes) => {

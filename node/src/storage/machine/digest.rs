@@ -5,11 +5,14 @@
 //! CockroachDB's consistency checks. The hash is XXH3 with 128 bits over the snapshot's canonical encoding: it finds
 //! mistakes, not forgery.
 //!
-//! Invariant: applying never waits for a hash, and the encoding is never in memory.
+//! Invariant: the encoding is never in memory. Applying waits for a hash only for lack of memory: see [`super::captures`].
 
 use std::{
     io,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -41,6 +44,8 @@ pub(super) struct Digests {
     /// The state at the last marker.
     frozen: Mutex<Option<Dated<Point>>>,
     last: Mutex<Option<Dated<Digest>>>,
+    /// Markers up to this index freeze nothing.
+    replayed: AtomicU64,
 }
 
 struct Dated<T> {
@@ -61,25 +66,32 @@ pub(super) const fn is_marker(batch: &Batch) -> bool {
 }
 
 impl Digests {
-    /// An entry was applied to this machine.
+    /// Nobody asks about the markers of a replayed log, and a replay would copy much of a frozen state in seconds.
+    pub(super) fn ignore_markers_up_to(&self, index: u64) {
+        self.replayed.store(index, Ordering::Relaxed);
+    }
+
+    /// An entry was applied to this machine. Unless it `may_freeze`, it keeps no earlier state, and misses a comparison.
     pub(super) fn applied(
         &self,
         shard: ShardId,
         machine: &mut Machine,
         index: LogIndex,
         is_marker: bool,
+        may_freeze: bool,
     ) {
         if crash::diverges(shard) {
             diverge(machine, index);
         }
         let mut frozen = self.frozen.lock();
+        let is_over = is_marker || !may_freeze;
         // It alone holds the rows that were replaced since, and the shard should not wait while they are freed.
-        if let Some(old) = frozen.take_if(|it| is_marker || it.at.elapsed() > FROZEN_TIMEOUT)
+        if let Some(old) = frozen.take_if(|it| is_over || it.at.elapsed() > FROZEN_TIMEOUT)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             runtime.spawn_blocking(move || drop(old));
         }
-        if is_marker {
+        if is_marker && may_freeze && index.0 > self.replayed.load(Ordering::Relaxed) {
             *frozen = Some(Dated::now(index.0, machine.point()));
         }
     }
@@ -148,6 +160,7 @@ impl MachineHandle {
         {
             return Ok(Some(last.value));
         }
+        let capture = self.0.captures.begin();
         let Some(point) = self.state_at(index) else {
             return Ok(None);
         };
@@ -157,7 +170,7 @@ impl MachineHandle {
         drop(self);
         let turn = hashing.lock_owned().await;
         let hash = move || {
-            let _turn = turn;
+            let _held = (turn, capture);
             let mut hasher = Hasher(Xxh3::new());
             point.encode_into(&mut hasher);
             hasher.0.digest128()

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::{SHARD, batch, blank, id, membership, open};
 use crate::{
-    process::boot_time::BootTime,
+    process::{boot_time::BootTime, memory::Memory},
     raft::{
         snapshot_content::SnapshotContent,
         types::{Entry, Payload, SnapshotMeta, StoredMembership},
@@ -284,4 +284,23 @@ async fn a_snapshot_that_an_orderly_stop_cuts_short_logs_no_error() {
     storage.shutdown().await.unwrap();
     let (built, errors) = logged_errors(Box::pin(build(&mut machine))).await;
     assert_eq!((built.last_log_id, errors.as_str()), (None, ""));
+}
+
+#[tokio::test]
+async fn a_marker_freezes_no_state_during_a_replay_or_without_memory() {
+    let marker = Batch {
+        at: ShardTime(0),
+        wall: Timestamp(0),
+        commands: Vec::new(),
+    };
+    for (percent, replayed, is_frozen) in [(50, 0, true), (50, 1, false), (87, 0, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = open(dir.path());
+        let (mut store, _) = machine(&storage, SHARD).await;
+        store.within(Memory::using(percent), Some(id(1, replayed)));
+        let entries = [blank(1, 0), batch(1, 1, &marker.encode()), session(1, 2)];
+        apply(&mut store, entries).await.unwrap();
+        let digest = storage.machine(SHARD).unwrap().digest(1).await.unwrap();
+        assert_eq!(digest.is_some(), is_frozen, "{percent} %, {replayed}");
+    }
 }

@@ -38,8 +38,9 @@ const WRITTEN: SerializeOptions = SerializeOptions::new().skip_default_fields(fa
 pub struct Audited;
 
 /// Calls an operation. JSON is mapped by descriptors, so the typed request and response come and go in protobuf.
+/// A response beyond [`MAX_ANSWER_BYTES`] is not encoded.
 type Handler =
-    Box<dyn Fn(Caller, Bytes) -> BoxFuture<'static, Result<Vec<u8>, Fault>> + Send + Sync>;
+    Box<dyn Fn(Caller, Bytes) -> BoxFuture<'static, Result<Option<Vec<u8>>, Fault>> + Send + Sync>;
 
 /// The operations that need no stream, by `package.Service/Method`.
 #[derive(Default)]
@@ -68,7 +69,8 @@ impl Registry for Methods {
                 let request = M::decode(request);
                 let request = request.map_err(|error| Fault::invalid("body", error.to_string()))?;
                 let response = operation::call(operation, &*server, &caller, request).await?;
-                Ok(response.encode_to_vec())
+                let fits = response.encoded_len() <= MAX_ANSWER_BYTES;
+                Ok(fits.then(|| response.encode_to_vec()))
             })
         });
         let method = Method {
@@ -135,10 +137,10 @@ impl Calls {
         let code = response.as_ref().err().map_or(Code::Ok, |fault| fault.code);
         metrics::get().call(&path, code, began.elapsed().as_secs_f64());
         let response = response.inspect_err(|_| span.fail(code.description()))?;
-        if response.len() > MAX_ANSWER_BYTES {
+        let Some(response) = response else {
             let words = format!("the answer has more than {MAX_ANSWER_BYTES} bytes: ask for less");
             return Err(Status::out_of_range(words).into());
-        }
+        };
         let response = DynamicMessage::decode(method.types.output(), Bytes::from(response));
         written(&response.map_err(|error| Refusal::internal(&error))?)
     }

@@ -14,7 +14,9 @@ use mlua::{
 use super::{
     Script, convert,
     deadline::{Deadline, MAX_TIME},
-    dialect, json, msgpack, sha1,
+    dialect,
+    heap::HeapCharge,
+    json, msgpack, sha1,
 };
 use crate::frontend::redis::{
     commands,
@@ -54,6 +56,7 @@ struct Vm {
     /// What the prelude returned.
     runner: Function,
     deadline: Rc<Deadline>,
+    heap: Rc<HeapCharge>,
     lua: Lua,
 }
 
@@ -93,8 +96,12 @@ pub(super) fn run(
         .map_or_else(Vm::new, Ok)
         .map_err(Stopped::because)?;
     vm.deadline.restart();
+    vm.heap.begin(store.room.passive_charge());
     let reply = vm.run(script, store, keys, values, may_write);
     // A VM that stopped a script is dropped, and its memory with it.
+    if vm.heap.end() {
+        return Err(Stopped(store.room.refuse()));
+    }
     if let Some(error) = &store.overflow {
         return Err(Stopped(error.clone()));
     }
@@ -137,11 +144,18 @@ impl Vm {
         // The sandbox leaves a writable table in front of the globals.
         lua.globals().set_readonly(true);
         lua.set_memory_limit(MAX_MEMORY_BYTES)?;
-        let shared = Rc::clone(&deadline);
-        lua.set_interrupt(move |_| shared.step().map(|()| VmState::Continue));
+        let heap = Rc::<HeapCharge>::default();
+        let (shared, charge) = (Rc::clone(&deadline), Rc::clone(&heap));
+        lua.set_interrupt(move |lua: &Lua| {
+            if !charge.follow(lua.used_memory()) {
+                shared.expire();
+            }
+            shared.step().map(|()| VmState::Continue)
+        });
         Ok(Self {
             runner,
             deadline,
+            heap,
             lua,
         })
     }

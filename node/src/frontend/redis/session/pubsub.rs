@@ -168,8 +168,8 @@ impl Session {
         };
         if weight > MAX_CONNECTION_BYTES || !broker.subscribe(&mailbox, &new) {
             return Err(Error::new(format_args!(
-                "a connection may have {MAX_CONNECTION_BYTES} bytes of subscriptions, and a node {MAX_SUBSCRIPTION_BYTES}: \
-                 unsubscribe from some"
+                "a connection may have {MAX_CONNECTION_BYTES} bytes of subscriptions, and a node {MAX_SUBSCRIPTION_BYTES}, \
+                 or less while its memory is low: unsubscribe from some"
             )));
         }
         let inbox = (Arc::clone(broker), mailbox);

@@ -62,6 +62,12 @@ impl BufferCharge {
         self.bytes
     }
 
+    /// Its pool.
+    #[must_use]
+    pub const fn buffers(&self) -> &Buffers {
+        &self.buffers
+    }
+
     /// A size to wait for after [`Self::try_grow`] has failed. Doubling keeps the number of attempts small.
     #[must_use]
     pub fn next_attempt(&self) -> usize {
@@ -107,6 +113,24 @@ impl BufferCharge {
     /// If neither the pool nor spare memory has room.
     pub fn grow_now(&mut self, bytes: usize) -> Result<(), BuffersFull> {
         self.borrow(bytes, SPARE)
+    }
+
+    /// Grows to this size for messages on their way through the node. It leaves a quarter of the pool to what only
+    /// [`Self::cover`] can charge, because a refusal there loses an answer or ends a stream.
+    ///
+    /// # Errors
+    /// If that has no room, even with a loan.
+    pub fn grow_in_transit(&mut self, bytes: usize) -> Result<(), BuffersFull> {
+        self.grow_if(bytes, |charge, ledger| {
+            let buffers = &charge.buffers;
+            let total = charge.total(ledger, bytes);
+            let may = buffers.holds(total.saturating_add(buffers.capacity() / 4), LAST_RESORT)
+                || charge.may_overdraw(ledger, bytes);
+            if !may {
+                ledger.refused = Some(Instant::now());
+            }
+            may
+        })
     }
 
     /// Changes the size to that of a buffer which exists already.
@@ -227,12 +251,16 @@ impl BufferCharge {
     }
 
     fn may_borrow(&self, ledger: &Ledger, bytes: usize, percent: usize) -> bool {
+        self.fits_small_reserve(ledger, bytes)
+            || self.buffers.holds(self.total(ledger, bytes), percent)
+            || self.may_overdraw(ledger, bytes)
+    }
+
+    fn may_overdraw(&self, ledger: &Ledger, bytes: usize) -> bool {
         // The other one may be the request that this charge answers.
         let is_alone =
             bytes > SMALL_BYTES && ledger.running + ledger.passive <= self.own_count() + 1;
-        self.fits_small_reserve(ledger, bytes)
-            || self.buffers.holds(self.total(ledger, bytes), percent)
-            || (is_alone && self.buffers.can_overdraw(bytes - self.bytes))
+        is_alone && self.buffers.can_overdraw(bytes - self.bytes)
     }
 
     /// A refusal makes slow clients give way, as a wait in line does.

@@ -82,3 +82,53 @@ fn only_a_full_node_bounds_connections_and_consumers() {
     let counts = [50 * MIB, 70 * MIB, 81 * MIB].map(admitted);
     assert_eq!(counts, [(1_000, 1_000), (1_000, 103), (64, 103)]);
 }
+
+/// As many messages of 1 MiB as get room at once.
+fn reserve_all(buffers: &Buffers) -> Vec<BufferCharge> {
+    std::iter::from_fn(|| buffers.try_reserve(MIB).ok()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_borrow_spare_memory_and_leave_room_for_answers() {
+    assert_eq!(reserve_all(&pool(100 * MIB, 20 * MIB)).len(), 74);
+    let buffers = pool(100 * MIB, 86 * MIB);
+    let held = reserve_all(&buffers);
+    assert_eq!(held.len(), 9);
+    assert_eq!(buffers.passive_charge().cover(3 * MIB), Ok(()));
+    assert_eq!(buffers.try_reserve(1_000).unwrap().bytes(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_wait_in_order_but_not_for_ever() {
+    let buffers = pool(100 * MIB, 86 * MIB);
+    let mut held = reserve_all(&buffers);
+    let mut waiting = Box::pin(buffers.reserve(MIB));
+    assert!((&mut waiting).now_or_never().is_none());
+    held.pop();
+    assert!(buffers.try_reserve(MIB).is_err(), "it would overtake");
+    held.push(waiting.await);
+    held.push(buffers.reserve(MIB).await);
+    assert_eq!((buffers.used(), buffers.waiting()), (10 * MIB, 0));
+    buffers.0.learn(91 * MIB as u64, 0);
+    assert!(timeout(LONG / 60, buffers.reserve(MIB)).await.is_err());
+    assert_eq!(buffers.waiting(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_what_came_from_peers_stops_the_reading_from_them() {
+    let buffers = pool(100 * MIB, 86 * MIB);
+    let _unsent = reserve_all(&buffers);
+    let may_read = |bytes| buffers.room_to_receive(bytes).now_or_never().is_some();
+    assert!(may_read(16 << 10));
+    let received = buffers.received(4 * MIB);
+    assert_eq!([may_read(16 << 10), may_read(100)], [false, true]);
+    drop(received);
+    assert!(may_read(16 << 10));
+}
+
+#[test]
+fn only_a_full_node_holds_what_is_outside_the_pool_to_its_share() {
+    let admits = |used, held| pool(100 * MIB, used * MIB).admits(held * MIB, MIB, 3);
+    let admitted = [admits(79, 30), admits(80, 2), admits(80, 3)];
+    assert_eq!(admitted, [true, true, false]);
+}

@@ -7,6 +7,7 @@ mod calls;
 mod eviction;
 mod lending;
 mod limits;
+mod unread;
 mod write_back;
 
 use std::{
@@ -37,7 +38,11 @@ use lockstep_model::{
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
-pub use self::calls::Pending;
+use self::unread::Unread;
+pub use self::{
+    calls::Pending,
+    unread::{Answer, UnreadValue},
+};
 use super::{
     children::Children,
     counts::{Counts, Holding},
@@ -84,6 +89,7 @@ pub struct Agent {
     waiting: Arc<AtomicUsize>,
     /// The most of these.
     max_waiting: AtomicUsize,
+    unread: Unread,
     /// True once nothing is acknowledged before it is committed.
     is_stopping: AtomicBool,
     calls: AtomicU64,
@@ -167,6 +173,7 @@ impl Agent {
             hand: AtomicUsize::new(0),
             waiting: Arc::default(),
             max_waiting: AtomicUsize::new(MAX_WAITING_BYTES),
+            unread: Unread::new(),
             is_stopping: AtomicBool::new(false),
             calls: AtomicU64::new(1),
             client: ClientId(rand::random()),
@@ -368,7 +375,7 @@ impl Agent {
         let running = slot.as_ref().filter(|_| !is_stopping);
         let policy = running.map_or(Policy::Durable, |slot| slot.policy);
         let was_local = slot.as_ref().is_some_and(|slot| slot.was_local);
-        let mut requests = lease.next_request();
+        let (mut requests, mut counted) = (lease.next_request(), None);
         let mut access = Access {
             now: now(),
             link: &present.link,
@@ -397,7 +404,7 @@ impl Agent {
             match effect {
                 LineEffect::Answer(call, reply) => {
                     if let Some((_, answer)) = segment.waiting.remove(&call.id) {
-                        let _ = answer.send(reply);
+                        let _ = answer.send(self.unread.answer(reply, &mut counted));
                     }
                 }
                 LineEffect::Lost => Counts::count(&self.counts.lost_writes),

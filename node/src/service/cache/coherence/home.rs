@@ -349,7 +349,7 @@ impl ShardHome {
                 true => self.load(term, &key, granted.grant).await,
                 false => Some(Loaded::Here),
             };
-            let turn = out.turn().await;
+            let turn = out.turn(self.replica.value_bytes(&key)).await;
             match found {
                 Some(Loaded::Here) => match self.read(term, &key, &granted).await {
                     Ok(content) => break (content, turn),

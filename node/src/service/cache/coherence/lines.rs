@@ -22,13 +22,13 @@ use lockstep_model::{
     cache::{
         id::{CacheKey, CallId, NamespaceId},
         line::Acknowledge,
-        operation::CallReply,
     },
 };
 use tokio::sync::oneshot;
 
 pub use self::slot::{OpenLine, Slot};
 use self::{purge::Purge, slots::Slots};
+use super::agent::Answer;
 
 /// Lines that are looked at to make room for one: more than come with it, so that the bound is reached again.
 const LOOKS: usize = 32;
@@ -70,7 +70,7 @@ pub struct Segment {
     /// Lines that wait for something.
     pub busy: HashSet<CacheKey>,
     /// Who waits for the answer to a call, and in which namespace.
-    pub waiting: HashMap<CallId, (NamespaceId, oneshot::Sender<CallReply>)>,
+    pub waiting: HashMap<CallId, (NamespaceId, oneshot::Sender<Answer>)>,
     /// What was found here.
     pub hits: Hits,
 }

@@ -18,10 +18,12 @@ use crate::service::cache::coherence::message::{Content, Letter};
 /// Most bytes of letters that wait: some of the largest values, or a million letters without one. More means that the
 /// other side does not read.
 const MAX_BYTES: usize = 256 << 20;
-/// Above this, values that are not urgent wait until others have gone.
-const AMPLE_BYTES: usize = 32 << 20;
-/// Values that are read for it at once: even if all are of the largest size, they do not fill it together.
-const TURNS: usize = (MAX_BYTES - AMPLE_BYTES) / MAX_VALUE_BYTES - 1;
+/// Above this, values wait on the disk until others have gone. Twice the stream's window keeps the connection busy.
+const AMPLE_BYTES: usize = 8 << 20;
+/// A value takes a turn for each so many bytes, or a part of them.
+const TURN_BYTES: usize = 1 << 20;
+/// The turns of the values that are read for it at once: those of the largest value.
+const TURNS: usize = MAX_VALUE_BYTES / TURN_BYTES;
 /// Bytes of letters in one message, unless one alone is larger.
 const MESSAGE_BYTES: usize = 256 << 10;
 
@@ -87,10 +89,11 @@ impl<M: Content> Outbox<M> {
         self.fill.given_up.cancel();
     }
 
-    /// The right to read a value and send it. Given when there is room for a large one, or none will be needed; to be
+    /// The right to read a value of so many bytes and send it. Given when there is room, or none will be needed; to be
     /// kept until it is sent.
-    pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        let turn = self.fill.turns.acquire().await.ok();
+    pub async fn turn(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let turns = u32::try_from(bytes.div_ceil(TURN_BYTES).clamp(1, TURNS)).unwrap_or(1);
+        let turn = self.fill.turns.acquire_many(turns).await.ok();
         loop {
             let fell = self.fill.fell.notified();
             if self.fill.bytes.load(Ordering::Relaxed) < AMPLE_BYTES || self.letters.is_closed() {
@@ -173,10 +176,11 @@ mod tests {
         };
         let (out, letter) = (&out, &letter);
         let sent = join_all((0..VALUES).map(|_| async move {
-            let _turn = out.turn().await;
+            let _turn = out.turn(MAX_VALUE_BYTES).await;
             // It is read meanwhile.
             yield_now().await;
             out.send(letter.clone());
+            assert!(out.fill.bytes.load(Ordering::Relaxed) < AMPLE_BYTES + letter.bytes());
         }));
         let taken = async {
             let mut count = 0;

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
+use http_body_util::{BodyStream, StreamBody};
 use lockstep_model::{
     NodeId, ShardId,
     queue::{
@@ -17,12 +18,15 @@ use lockstep_proto::raft::v1::{
 use rand::Rng as _;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
-use tonic::{Code, Status};
+use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
 
 use crate::{
+    auth::charged,
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    net::framing,
+    process::memory::Buffers,
     service::queues::{definitions::Queue, partition, propagate},
 };
 
@@ -32,6 +36,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const REQUESTS_AHEAD: usize = 64;
 /// Answers that wait for the consumer.
 const ANSWERS_AHEAD: usize = 4;
+/// The method that serves a partition to another node.
+const PATH: &str = "/lockstep.raft.v1.PeerService/ConsumePartition";
 
 /// What a consumer tells a partition.
 pub(super) struct Order {
@@ -67,6 +73,7 @@ pub(super) enum LinkEvent {
 /// See the module.
 pub(super) struct Link {
     pub(super) router: Arc<Router>,
+    pub(super) buffers: Buffers,
     pub(super) queue: Arc<Queue>,
     pub(super) partition: PartitionNumber,
     /// The partition's place among the queue's.
@@ -192,21 +199,15 @@ impl Link {
         }
         let node = directory.node(leader).ok_or_else(unknown)?;
         let peer = self.router.peers().get(leader, &node.peer_address);
-        let mut client = peer
+        let channel = peer
             .map_err(|error| Status::internal(error.to_string()))?
-            .client();
+            .consumers();
         let first = wire::ConsumePartitionRequest {
             request: Some(Request::Attach(attach)),
         };
-        let outgoing = tokio_stream::once(first).chain(outgoing);
-        let mut stream = client.consume_partition(outgoing).await?.into_inner();
-        tokio::spawn(async move {
-            while let Some(answer) = stream.next().await {
-                if answers.send(answer).await.is_err() {
-                    return;
-                }
-            }
-        });
+        let request = framing::request(PATH, tokio_stream::once(first).chain(outgoing));
+        let body = framing::call(channel, request).await?;
+        tokio::spawn(forward(body, self.buffers.clone(), answers));
         Ok((requests, ReceiverStream::new(incoming)))
     }
 
@@ -270,6 +271,39 @@ impl Link {
             self.last = DeliveryNumber(0);
         }
     }
+}
+
+/// Hands on the answers of a partition on another node, and charges their bodies for as long as the last of them lives.
+async fn forward(body: Body, buffers: Buffers, answers: partition::Answers) {
+    let body = paced(body, buffers.clone());
+    let mut stream = framing::decode_responses::<wire::ConsumePartitionResponse>(body);
+    while let Some(mut answer) = stream.next().await {
+        if let Ok(answer) = &mut answer
+            && let Some(Response::Deliveries(all)) = &mut answer.response
+        {
+            let bytes: usize = all.deliveries.iter().map(|one| one.body.len()).sum();
+            if let Some((last, charge)) = all.deliveries.last_mut().zip(buffers.received(bytes)) {
+                last.body = charged(std::mem::take(&mut last.body), charge);
+            }
+        }
+        if answers.send(answer).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reads on only while the node has room. Flow control then slows the partition's leader down.
+fn paced(body: Body, buffers: Buffers) -> Body {
+    let frames = BodyStream::new(body).then(move |frame| {
+        let buffers = buffers.clone();
+        let data = frame.as_ref().ok().and_then(|frame| frame.data_ref());
+        let bytes = data.map_or(0, bytes::Bytes::len);
+        async move {
+            buffers.room_to_receive(bytes).await;
+            frame
+        }
+    });
+    Body::new(StreamBody::new(frames))
 }
 
 /// Drops the deliveries up to `last`, and moves it on. False if nothing is left to tell.

@@ -1,25 +1,31 @@
 //! Serves `PublishStream`.
 //!
 //! Invariant: at most [`MAX_PUBLISHING`] requests of a stream are under way; the next ones wait in its flow control.
+//! A request without room in the node's pool is refused instead, because waiting would hold up its connection's keep-alives.
 
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::ClusterVersion;
 use lockstep_proto::queue::v1::{self as pb, publish_stream_response::Outcome};
+use prost::Message as _;
 use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::{MAX_PUBLISHING, QueueServer};
 use crate::{
     auth::{Access, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    process::memory::{BufferCharge, Buffers},
     service::queues::{
         publish::{Pipeline, failure},
         sqs,
     },
 };
+
+/// A request that is under way exists here, and on its shard's leader.
+const REQUEST_COPIES: usize = 2;
 
 /// Serves a publish stream to its end: requests are carried out side by side, and answered as they are done.
 pub(super) async fn publish_all(
@@ -29,7 +35,7 @@ pub(super) async fn publish_all(
     mut requests: Streaming<pb::PublishStreamRequest>,
     answers: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
 ) {
-    let pipeline = Pipeline::default();
+    let (pipeline, buffers) = (Pipeline::default(), server.entry.memory().buffers());
     let mut under_way = FuturesUnordered::new();
     let (mut open, mut unreadable) = (true, None);
     while open || !under_way.is_empty() {
@@ -46,10 +52,11 @@ pub(super) async fn publish_all(
                 let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
                 let can_pipeline = router.directory().version() >= ClusterVersion::V3;
                 let allowed = check_follows(request.follows, &publish, can_pipeline).and(allowed);
+                let allowed = allowed.and_then(|charge| admit(&buffers, &publish, under_way.is_empty()).map(|room| (charge, room)));
                 let place = pipeline.place(request.follows, publish.messages.last().map_or(0, |last| last.number));
                 under_way.push(async move {
                     let published = match allowed {
-                        Ok(_charge) => server.publisher.publish_at(router, &server.queues, publish, Some(place)).await,
+                        Ok(_charges) => server.publisher.publish_at(router, &server.queues, publish, Some(place)).await,
                         Err(fault) => Err(fault),
                     };
                     let outcome = match published {
@@ -78,6 +85,26 @@ pub(super) async fn publish_all(
     if let Some(fault) = unreadable {
         let _ = answers.send(Err(fault.into())).await;
     }
+}
+
+/// Charges a request until it is answered. One that `is_alone` on its stream always gets room, so every producer goes on.
+fn admit(
+    buffers: &Buffers,
+    publish: &pb::PublishRequest,
+    is_alone: bool,
+) -> Result<Option<BufferCharge>, Fault> {
+    let bytes = REQUEST_COPIES * publish.encoded_len();
+    if is_alone {
+        return Ok(buffers.in_transit(bytes));
+    }
+    buffers.try_reserve(bytes).map(Some).map_err(|full| {
+        Fault::new(
+            Code::ResourceExhausted,
+            Reason::Overloaded,
+            full.to_string(),
+        )
+        .retriable()
+    })
 }
 
 fn check_follows(

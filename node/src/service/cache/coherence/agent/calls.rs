@@ -22,7 +22,8 @@ use lockstep_model::{
 use tokio::{sync::oneshot, time::timeout};
 
 use super::{
-    Agent, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity, PATIENCE,
+    Agent, Answer, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity, PATIENCE,
+    UnreadValue,
 };
 use crate::service::cache::coherence::{counts::Counts, lines::Segment, now};
 
@@ -32,7 +33,7 @@ pub struct Pending {
     id: CallId,
     key: CacheKey,
     shard: ShardId,
-    answer: oneshot::Receiver<CallReply>,
+    answer: oneshot::Receiver<Answer>,
     /// True if it was answered or given up.
     is_over: bool,
     _bytes: Held,
@@ -63,8 +64,18 @@ impl Pending {
     /// Waits for the answer.
     ///
     /// # Errors
-    /// If there is none in time.
-    pub async fn wait(mut self) -> Result<CallReply, CallError> {
+    /// If there is none in time, or the node has no room for the value that was read.
+    pub async fn wait(self) -> Result<CallReply, CallError> {
+        self.wait_counted().await.map(|(reply, _)| reply)
+    }
+
+    /// As [`Self::wait`], for a caller that keeps a large value for long. The value counts until its guard is dropped.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn wait_counted(
+        mut self,
+    ) -> Result<(CallReply, Option<Arc<UnreadValue>>), CallError> {
         let mut answer = timeout(CUT_OFF_TIMEOUT, &mut self.answer).await;
         if answer.is_err() && !self.agent.is_cut_off(self.shard, &self.key) {
             let left = CALL_TIMEOUT.saturating_sub(CUT_OFF_TIMEOUT);
@@ -73,7 +84,7 @@ impl Pending {
         let is_cut_off = answer.is_err() && self.agent.is_cut_off(self.shard, &self.key);
         self.is_over = true;
         match answer {
-            Ok(Ok(reply)) => Ok(reply),
+            Ok(Ok(answer)) => answer.ok_or(CallError::Busy),
             Ok(Err(_)) => Err(CallError::NamespaceGone(self.key.namespace())),
             Err(_) if self.agent.give_up(&self.key, self.id) => Err(match is_cut_off {
                 true => CallError::NoRedis,

@@ -52,6 +52,7 @@ impl Agent {
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let max_waiting = bytes(memory.limit() / WAITING_PART).min(MAX_WAITING_BYTES);
         self.max_waiting.store(max_waiting, Ordering::Relaxed);
+        self.unread.fit(memory);
         let used = self.room.used();
         let capacity = bytes(share.capacity(memory.limit(), memory.used(), used as u64));
         let least = used.saturating_sub((used / lines.max(1)).saturating_mul(MAX_SHRUNK));

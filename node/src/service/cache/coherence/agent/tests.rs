@@ -449,3 +449,21 @@ async fn a_local_write_that_gets_its_line_after_the_stop_waits_for_its_commit() 
         assert_eq!(agent.claims(SHARD, 1), []);
     }
 }
+
+/// A node that is full lets unread values take a sixteenth of its 100 MiB.
+#[tokio::test]
+async fn values_that_nobody_has_read_are_bounded_and_count_once() {
+    let (agent, _outgoing) = agent(1 << 20);
+    agent.unread.fit(&crate::process::memory::Memory::using(85));
+    let reply = CallReply::Value {
+        value: CacheValue::new(&vec![7; 1 << 20]).ok(),
+        version: Version::NONE,
+    };
+    let read = |counted: &mut Option<Arc<UnreadValue>>| agent.unread.answer(reply.clone(), counted);
+    let mut shared = None;
+    let of_one_line: Vec<_> = (0..100).filter_map(|_| read(&mut shared)).collect();
+    let of_others: Vec<_> = (0..100).filter_map(|_| read(&mut None)).collect();
+    assert_eq!((of_one_line.len(), of_others.len()), (100, 6));
+    drop(of_others);
+    assert!(read(&mut None).is_some());
+}

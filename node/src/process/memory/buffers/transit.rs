@@ -1,0 +1,126 @@
+//! Room for the messages that streams carry through the node: publishes, deliveries and the events of watches.
+//!
+//! Their charges are passive, because flow control can hold them for long.
+//!
+//! Invariants: they leave a quarter of the pool to everything else. A node stops reading from a peer only for what it has
+//! received, never for what it has yet to send, so two nodes cannot wait for each other.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
+
+use super::{BufferCharge, Buffers, BuffersFull};
+
+/// Smaller messages are not charged and never wait, so a flood of large ones does not delay them.
+const FREE_BYTES: usize = 8 << 10;
+/// How often the first in line checks for room.
+const RECHECK: Duration = Duration::from_millis(5);
+/// The same for each stream from a peer. Hundreds may wait.
+const RECHECK_RECEIVING: Duration = Duration::from_millis(20);
+/// After so long the first in line overdraws the pool. Queues must drain even if those who fill the pool never give way.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+/// A part of the pool's state.
+#[derive(Debug, Default)]
+pub(super) struct Transit {
+    /// Held by the first in line.
+    line: Mutex<()>,
+    /// Each one in line holds a clone.
+    waiters: Arc<()>,
+    /// Bytes that came from peers, and wait for this node's clients.
+    received: AtomicUsize,
+}
+
+impl Transit {
+    pub(super) fn waiting(&self) -> usize {
+        Arc::strong_count(&self.waiters) - 1
+    }
+}
+
+/// Charges messages from a peer until it is dropped.
+#[derive(Debug)]
+pub struct ReceivedCharge(BufferCharge);
+
+impl Drop for ReceivedCharge {
+    fn drop(&mut self) {
+        let transit = &self.0.buffers().pool().transit;
+        transit.received.fetch_sub(self.0.bytes(), Relaxed);
+    }
+}
+
+impl Buffers {
+    /// Room for messages, if that needs no wait and overtakes nobody.
+    ///
+    /// # Errors
+    /// Otherwise.
+    pub fn try_reserve(&self, bytes: usize) -> Result<BufferCharge, BuffersFull> {
+        let mut charge = self.passive_charge();
+        if bytes >= FREE_BYTES {
+            if self.pool().transit.waiting() > 0 {
+                return Err(BuffersFull);
+            }
+            charge.grow_in_transit(bytes)?;
+        }
+        Ok(charge)
+    }
+
+    /// Waits its turn for room for messages that are yet to be read from the disk. Cancel safe.
+    pub async fn reserve(&self, bytes: usize) -> BufferCharge {
+        match self.try_reserve(bytes) {
+            Ok(charge) => charge,
+            Err(BuffersFull) => Box::pin(self.wait_in_line(bytes)).await,
+        }
+    }
+
+    async fn wait_in_line(&self, bytes: usize) -> BufferCharge {
+        let transit = &self.pool().transit;
+        let _waiter = Arc::clone(&transit.waiters);
+        let _first = transit.line.lock().await;
+        let (mut charge, since) = (self.passive_charge(), Instant::now());
+        while charge.grow_in_transit(bytes).is_err() {
+            if since.elapsed() >= PATIENCE && self.can_overdraw(bytes) {
+                charge.set(bytes);
+                break;
+            }
+            sleep(RECHECK).await;
+        }
+        charge
+    }
+
+    /// Waits until the node may take so many more bytes of messages from a peer. Cancel safe.
+    pub async fn room_to_receive(&self, bytes: usize) {
+        while bytes >= FREE_BYTES
+            && self.pool().transit.received.load(Relaxed) > self.capacity() / 4
+            && self.passive_charge().grow_in_transit(bytes).is_err()
+        {
+            sleep(RECHECK_RECEIVING).await;
+        }
+    }
+
+    /// Charges messages that have come from a peer; none if they are small.
+    #[must_use]
+    pub fn received(&self, bytes: usize) -> Option<ReceivedCharge> {
+        let charge = self.in_transit(bytes)?;
+        self.pool().transit.received.fetch_add(bytes, Relaxed);
+        Some(ReceivedCharge(charge))
+    }
+
+    /// Charges messages that are in memory already, whether or not there is room; none if they are small.
+    #[must_use]
+    pub fn in_transit(&self, bytes: usize) -> Option<BufferCharge> {
+        (bytes >= FREE_BYTES).then(|| {
+            let mut charge = self.passive_charge();
+            charge.set(bytes);
+            charge
+        })
+    }
+}
