@@ -735,6 +735,10 @@ pub struct CacheLease {
     /// With a new lease: keys whose writes the agent has acknowledged and not committed. It gets them before anybody else.
     #[prost(message, repeated, tag = "170")]
     pub claims: ::prost::alloc::vec::Vec<CacheUsedKey>,
+    /// The home answers without waiting for a majority. The agent keeps its lines by that, but answers nothing from them.
+    /// From cluster version 5 on.
+    #[prost(bool, tag = "171")]
+    pub keep_alive: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewCacheLeasesResponse {
@@ -1341,7 +1345,7 @@ pub struct Replica {
     /// The log index of the members above.
     #[prost(uint64, tag = "11")]
     pub members_index: u64,
-    /// True while it leads, a quorum has confirmed that within the lease, and the members are committed.
+    /// True while it leads, a quorum's answers keep arriving, and the members are committed.
     #[prost(bool, tag = "12")]
     pub authoritative: bool,
 }
