@@ -6,6 +6,7 @@ from unittest import mock
 
 import pytest
 from botocore.exceptions import ClientError
+from cluster import until
 from deployment import Deployment, User
 from kombu import Connection
 
@@ -55,3 +56,26 @@ def test_celerys_transport_finds_a_managed_queue(
         assert sdk.counts(sqs, native) == [1, 0, 0]
         queue.get(timeout=60).ack()
     assert sdk.counts(sqs, native) == [0, 0, 0]
+
+
+def test_a_tenant_over_its_quota_receives_and_sends_nothing(cluster: Deployment) -> None:
+    own = sdk.connect(cluster, cluster.user("team-q.web", "queue use team-q.*"))
+    for name in ["jobs", "later"]:
+        own.create_queue(QueueName=name)
+    own.send_message(QueueUrl="jobs", MessageBody="first")
+    later = [{"key": f"{nth:0250}", "delayMs": 86_400_000} for nth in range(3_000)]
+    sdk.native(cluster, "Publish", queue="team-q.later", messages=later)
+    cluster.ctl("quota", "set", "team-q", "--memory", "1Mi")
+
+    def refusal() -> ClientError | None:
+        try:
+            own.send_message(QueueUrl="jobs", MessageBody="more")
+        except ClientError as error:
+            return error
+        return None
+
+    error = until("a message is refused", refusal).response["Error"]
+    assert (error["Code"], "tenant team-q has used up its memory quota" in error["Message"]) == ("OverLimit", True)
+    [message] = own.receive_message(QueueUrl="jobs", WaitTimeSeconds=20)["Messages"]
+    own.delete_message(QueueUrl="jobs", ReceiptHandle=message["ReceiptHandle"])
+    cluster.ctl("quota", "rm", "team-q")

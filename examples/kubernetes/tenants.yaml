@@ -1,4 +1,4 @@
-# One cluster for two teams. Each gets only the names that begin with its namespace and a dot.
+# One cluster for two teams. Each gets only the names that begin with its namespace and a dot, and a share of the memory.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -15,6 +15,9 @@ spec:
   allowedNamespaces:
     matchExpressions:
       - {key: kubernetes.io/metadata.name, operator: In, values: [shop, search]}
+  quotas:
+    - {tenant: shop, memory: 256Mi}
+    - {tenant: search, memory: 256Mi}
 ---
 apiVersion: v1
 kind: Namespace

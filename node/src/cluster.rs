@@ -23,5 +23,6 @@ pub mod replication;
 pub mod router;
 pub mod shard_state;
 pub mod status;
+pub mod tenants;
 mod wall_clocks;
 pub mod wall_time;

@@ -1,5 +1,6 @@
 //! Why a request is refused, or got no answer.
 
 pub mod fault;
+pub mod over_quota;
 pub mod reason;
 pub mod route_error;

@@ -34,6 +34,7 @@ use crate::{
     storage::{Beat, BodyStore, DecodedBatches, MachineStore, Space},
 };
 
+mod admission;
 pub mod cache_values;
 pub mod clock;
 pub mod closed;
@@ -346,14 +347,14 @@ impl Replica {
                 Box::pin(self.admit_without_lease(&request)).await?;
             }
             let growing = match &request {
-                Request::Command(command) => command.grows().then_some(command),
-                Request::Store { command, .. } => Some(command),
+                Request::Command(command) => command.grows().then_some((command, None)),
+                Request::Store { command, queue, .. } => Some((command, queue.as_ref())),
                 Request::Body(_)
                 | Request::Query(_)
                 | Request::KeepAlive(_)
                 | Request::AwaitEnd(_) => None,
             };
-            if let Some(refusal) = growing.and_then(|command| self.refuses(command)) {
+            if let Some(refusal) = growing.and_then(|(it, queue)| self.refuses(it, queue)) {
                 return Err(refusal);
             }
             match request {
@@ -366,7 +367,9 @@ impl Replica {
                     }
                     self.proposer.propose(command).await.map(Response::Reply)
                 }
-                Request::Store { command, bodies } => {
+                Request::Store {
+                    command, bodies, ..
+                } => {
                     let stored = Box::pin(self.proposer.store(command, bodies)).await;
                     stored.map(Response::Reply)
                 }

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     cluster::{
         comparison, follow, formation::Lobby, health_monitor, leadership, placement, repair,
-        router::Router,
+        router::Router, tenants,
     },
     frontend::{
         grpc, http,
@@ -245,6 +245,9 @@ async fn open_listeners(
     ));
     let serving = serve_peers(peers, peer_server.clone(), stop.clone());
     tasks.spawn(listener("the listener for peers", serving));
+    if !security.authorizer.authenticates() {
+        entry.memory().make_names_public();
+    }
     let services = Services::new(config, entry, &security.authorizer, stop);
     let serving = grpc::serve(clients, services.clone(), stop.clone());
     tasks.spawn(listener("the listener for clients", serving));
@@ -411,6 +414,9 @@ async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
         }
     };
     let mut meter = UserMeter::default();
-    let measure = || meter.measure(&node.replicas());
-    memory::watch(Arc::clone(&node.memory), fit, forget_old, measure, stop).await;
+    let measure = || meter.measure(&node.replicas(), &node.memory);
+    let memory = Arc::clone(&node.memory);
+    let following = tenants::follow(Arc::clone(&node.router), Arc::clone(&memory), stop.clone());
+    let watching = memory::watch(memory, fit, forget_old, measure, stop);
+    tokio::join!(watching, following);
 }

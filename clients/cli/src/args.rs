@@ -7,6 +7,7 @@ mod cache;
 mod certs;
 mod lock;
 mod queue;
+mod quota;
 mod run;
 mod topic;
 mod upgrade;
@@ -28,6 +29,7 @@ pub(crate) use self::{
     queue::{
         ConsumeOptions, MessageAt, OverflowOption, PublishOptions, QueueAction, SettingOptions,
     },
+    quota::QuotaAction,
     run::{ElectRun, JobOptions, JobSchedule, LockRun, RunTerms, SemaphoreRun, Supervised},
     topic::TopicAction,
     upgrade::UpgradeAction,
@@ -210,6 +212,12 @@ pub(crate) enum Action {
         /// What to do with them
         #[command(subcommand)]
         action: TokenAction,
+    },
+    /// Limit the memory of tenants, and show what they use
+    Quota {
+        /// What to do with them
+        #[command(subcommand)]
+        action: QuotaAction,
     },
     /// Show your identity and permissions
     Whoami,

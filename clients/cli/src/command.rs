@@ -15,6 +15,7 @@ pub(crate) mod leader;
 pub(crate) mod lock;
 pub(crate) mod node;
 pub(crate) mod queue;
+pub(crate) mod quota;
 pub(crate) mod recover;
 pub(crate) mod run;
 pub(crate) mod session;

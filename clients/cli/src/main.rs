@@ -154,6 +154,7 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::User { .. }
         | Action::Role { .. }
         | Action::Token { .. }
+        | Action::Quota { .. }
         | Action::Whoami
         | Action::Encryption { .. }
         | Action::Session { .. }
@@ -235,6 +236,7 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::User { action } => command::accounts::user(&client, action, output).await?,
         Action::Role { action } => command::accounts::role(&client, action, output).await?,
         Action::Token { action } => command::token::act(&client, action, output).await?,
+        Action::Quota { action } => command::quota::act(&client, action, output).await?,
         Action::Whoami => command::accounts::who_am_i(&client, output).await?,
         Action::Encryption { .. } => command::encryption::status(&client, output).await?,
         Action::Node { action } => command::node::act(&client, action, output).await?,

@@ -11,6 +11,7 @@ from proxy import DENIED, LOST, NO_LEADER, Proxy, Refusal
 
 from lockstep import RefusedError, Transaction, UnknownOutcomeError, UnreachableError, aio
 from lockstep.connection.wire import queue as wire
+from lockstep.errors import given_up
 from lockstep.queues.leases import Leases
 
 NEVER = 3_600
@@ -124,3 +125,11 @@ async def test_a_full_cluster_is_called_full(proxy: Proxy, name: str, reason: st
             proxy.rules[method] = lambda _: Refusal(reason, grpc.StatusCode.RESOURCE_EXHAUSTED)
             with pytest.raises(UnreachableError, match=rf"^the cluster is full: refused \({reason}\)"):
                 await call(client)
+
+
+def test_a_refused_message_or_key_says_that_the_cluster_is_full() -> None:
+    full = given_up(RefusedError("no memory", reason="MEMORY_LOW", metadata={"shard": "1"}))
+    assert str(full) == "the cluster is full: no memory (MEMORY_LOW)"
+    assert (full.reason, full.metadata) == ("MEMORY_LOW", {"shard": "1"})
+    over_quota = RefusedError("over its quota", reason="QUEUE_FULL")
+    assert given_up(over_quota) is over_quota

@@ -2,15 +2,18 @@
 //!
 //! Invariant: a token is made here, and the cluster gets only its hash.
 
+mod quotas;
+
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use lockstep_model::{accounts::TokenHash, rule::Rule};
 use lockstep_proto::auth::v1::{self as wire, auth_service_client::AuthServiceClient};
 use ring::digest::{SHA256, digest};
 
+pub use self::quotas::Quota;
 use crate::{client::Client, error::RequestError, millis::millis};
 
-/// The users and roles of a cluster. Changing them takes the rule `cluster admin *`.
+/// The users, roles and quotas of a cluster. Changing them takes the rule `cluster admin *`.
 #[derive(Clone, Debug)]
 pub struct Accounts {
     pub(crate) client: Client,

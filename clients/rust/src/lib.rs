@@ -90,7 +90,7 @@ pub use lockstep_model::{
 };
 
 pub use self::{
-    accounts::{Accounts, Caller, Token, User},
+    accounts::{Accounts, Caller, Quota, Token, User},
     address::AddressError,
     backup::{
         Backup, BackupContents, BackupOrder, BackupPart, BackupPartKind, BackupSummary,

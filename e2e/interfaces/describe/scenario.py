@@ -213,6 +213,10 @@ def _administration(shell: "_Shell") -> None:
     if "upgrade" in commands.subcommands("lockstepctl"):
         shell.run("upgrade status")
         shell.run("upgrade finalize")
+    if "quota" in commands.subcommands("lockstepctl"):
+        shell.run("quota set", "shop --memory 64Mi")
+        until("the quota is measured", lambda: shell.run("quota ls")["quotas"][0]["used_memory_bytes"] is not None)
+        shell.run("quota rm", "shop")
     shell.run("backup save", "backup")
     if "verify" in commands.subcommands("lockstepctl", "backup"):
         shell.run("backup verify", "backup")

@@ -15,6 +15,7 @@ pub(crate) mod namespaces;
 pub mod placement;
 pub(crate) mod query;
 pub(crate) mod queues;
+pub mod quotas;
 pub(crate) mod record;
 mod recovered;
 mod register;
@@ -26,7 +27,7 @@ use std::collections::BTreeMap;
 pub use command::MetaCommand;
 pub use declared::Declared;
 pub use namespaces::{MAX_NAMESPACES, NamespaceRecord, UntoldNamespace};
-pub use query::{ClusterView, MetaAnswer, MetaQuery};
+pub use query::{ClusterView, MAX_NAMES, MetaAnswer, MetaQuery, Names};
 pub use queues::{MAX_QUEUES, QueueRecord, Untold};
 pub use record::{
     DEFAULT_SHARDS, Layout, Lifecycle, MAX_ADDRESS_BYTES, MAX_NODE_NAME_BYTES, MAX_NODES,
@@ -40,6 +41,7 @@ pub use reply::{MetaRefusal, MetaReply};
 use move_tasks::{MoveTaskChange, MoveTasks};
 use namespaces::NamespaceTable;
 use queues::QueueTable;
+use quotas::{QuotaChange, Quotas};
 
 use crate::{
     cache::id::NamespaceId,
@@ -54,6 +56,7 @@ use crate::{
     types::{
         cluster_version::ClusterVersion,
         id::{ClusterId, NodeId, ShardId},
+        name::Name,
     },
 };
 
@@ -89,6 +92,7 @@ struct Founded {
     /// The restore that is about to replace the tables. They take no change meanwhile.
     fence: Option<BackupId>,
     declared: Declared,
+    quotas: Quotas,
 }
 
 impl Meta {
@@ -117,11 +121,7 @@ impl Meta {
             MetaQuery::Cluster => MetaAnswer::Cluster(self.cluster()),
             MetaQuery::Accounts { known } => {
                 let accounts = self.founded.as_ref().map(|founded| &founded.accounts);
-                MetaAnswer::Accounts(
-                    accounts
-                        .filter(|accounts| accounts.revision != *known)
-                        .cloned(),
-                )
+                MetaAnswer::Accounts(accounts.filter(|it| it.revision != *known).cloned())
             }
             MetaQuery::Topic { name } => {
                 MetaAnswer::Topic(shown.and_then(|it| it.topics.get(name)).cloned())
@@ -172,6 +172,24 @@ impl Meta {
             MetaQuery::Declared => {
                 MetaAnswer::Declared(shown.map(|it| it.declared.clone()).unwrap_or_default())
             }
+            MetaQuery::Quotas => MetaAnswer::Quotas(self.quotas()),
+            MetaQuery::Names { queues, namespaces } => {
+                MetaAnswer::Names(self.names(queues, namespaces))
+            }
+        }
+    }
+
+    fn quotas(&self) -> Quotas {
+        let founded = self.founded.as_ref();
+        founded.map(|it| it.quotas.clone()).unwrap_or_default()
+    }
+
+    fn names(&self, queues: &[QueueId], namespaces: &[NamespaceId]) -> Names {
+        let queue = |id: &QueueId| Some((*id, self.queue_name(*id)?.clone()));
+        let namespace = |id: &NamespaceId| Some((*id, self.namespace_name(*id)?.clone()));
+        Names {
+            queues: queues.iter().filter_map(queue).collect(),
+            namespaces: namespaces.iter().filter_map(namespace).collect(),
         }
     }
 
@@ -198,16 +216,16 @@ impl Meta {
 
     /// The name of a queue that exists.
     #[must_use]
-    pub fn queue_name(&self, queue: QueueId) -> Option<&str> {
+    pub fn queue_name(&self, queue: QueueId) -> Option<&Name> {
         let record = self.founded.as_ref()?.queues.by_id(queue)?;
-        Some(record.name.as_str())
+        Some(&record.name)
     }
 
     /// The name of a namespace that exists.
     #[must_use]
-    pub fn namespace_name(&self, namespace: NamespaceId) -> Option<&str> {
+    pub fn namespace_name(&self, namespace: NamespaceId) -> Option<&Name> {
         let record = self.founded.as_ref()?.namespaces.by_id(namespace)?;
-        Some(record.name.as_str())
+        Some(&record.name)
     }
 
     /// Applies a command, unless a restore is in its way.
@@ -247,9 +265,7 @@ impl Meta {
                 self.change(|founded| founded.raise_version(version, &prepared))
             }
             MetaCommand::DescribeNode { node } => self.change(|founded| founded.describe(node)),
-            MetaCommand::JoinNode { node, nonce } => {
-                self.change(|founded| founded.join(node, nonce))
-            }
+            MetaCommand::JoinNode { node, nonce } => self.change(|it| it.join(node, nonce)),
             MetaCommand::SetLifecycle {
                 node,
                 lifecycle,
@@ -268,6 +284,7 @@ impl Meta {
             MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
             MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
             MetaCommand::MoveTasks(change) => self.change(|it| Ok(it.change_move_tasks(change))),
+            MetaCommand::SetQuota(change) => self.change(|founded| founded.set_quota(change)),
             MetaCommand::DefineQueue {
                 name,
                 manager,
@@ -396,6 +413,7 @@ impl Founded {
             restore: None,
             fence: None,
             declared: Declared::default(),
+            quotas: Quotas::default(),
         };
         founded.check()?;
         Ok(founded)
@@ -420,6 +438,15 @@ impl Founded {
             self.move_tasks.apply(change, exists);
         }
         Reply::Done
+    }
+
+    fn set_quota(&mut self, change: QuotaChange) -> Result<Reply, Refusal> {
+        if self.version < ClusterVersion::V5 {
+            let what = "before cluster version 5, there is no place for a quota".to_owned();
+            return Err(Refusal::Malformed { what });
+        }
+        self.quotas.apply(change).map_err(MetaRefusal::Quotas)?;
+        Ok(Reply::Done)
     }
 
     fn set_layout(&mut self, layout: Layout) -> Reply {

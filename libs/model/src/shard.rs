@@ -14,6 +14,7 @@ mod replace;
 pub mod reply;
 mod restore;
 pub mod snapshot;
+mod tenants;
 mod view;
 mod work;
 

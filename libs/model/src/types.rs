@@ -12,5 +12,6 @@ pub mod request;
 pub mod ring;
 pub mod rule;
 pub mod subject;
+pub mod tenant;
 pub mod text;
 pub mod value;

@@ -5,6 +5,7 @@ import { Act, Actions } from './act.js';
 import { cluster, isSignedIn } from './calls.js';
 import { Command, Nothing, Table } from './elements.js';
 import { moves, nameOf, operand, shardName } from './health.js';
+import { Quotas } from './quotas.js';
 import { Certificates, Users } from './security.js';
 import { count, several } from './words.js';
 
@@ -97,6 +98,7 @@ export const Cluster = ({ status }) => html`
   <${Moves} status=${status} />
   <${Changes} status=${status} />
   <${Actions}>${status.nodes.map((node) => html`<${Act} key=${node.nodeId} act=${transfer(node)} />`)}<//>
+  <${Quotas} />
   <${Certificates} status=${status} />
   ${isSignedIn() && html`<${Users} />`}
 `;

@@ -367,6 +367,12 @@ function cluster({ locks = LOCKS, records = RECORDS, queues = QUEUES, sessions =
     [`${AUTH}/WhoAmI`]: { name: '' },
     [`${AUTH}/ListUsers`]: { users: USERS },
     [`${AUTH}/ListRoles`]: { roles: [{ name: 'shop', rules: [rule('lock', 'use', 'orders/*'), rule('queue', 'use', 'mails')] }] },
+    [`${AUTH}/ListQuotas`]: {
+      quotas: [
+        { tenant: 'search', memoryBytes: String(64 << 20), manager: '' },
+        { tenant: 'shop', memoryBytes: String(256 << 20), usedMemoryBytes: String(100 << 20), manager: 'SyncCluster' },
+      ],
+    },
     [`${LOCK}/ListLocks`]: (asked) => {
       const { rows, next } = page(locks, asked);
       return { locks: rows, nextPageToken: next };
@@ -488,6 +494,7 @@ function hostile() {
   const rules = [rule(name, name, name)];
   of[`${AUTH}/ListUsers`] = { users: HOSTILE.map((one) => ({ name: one, roles: HOSTILE, rules, tokens: [{ id: name, expiresAtMs: '0' }], manager: name })) };
   of[`${AUTH}/ListRoles`] = { roles: [{ name, rules }] };
+  of[`${AUTH}/ListQuotas`] = { quotas: HOSTILE.map((tenant) => ({ tenant, memoryBytes: '1048576', usedMemoryBytes: '0', manager: name })) };
   return signedIn(of, name);
 }
 

@@ -106,6 +106,13 @@ test('without a majority every page loads and says what is missing', async () =>
   }
 });
 
+test('a quota is shown with its use, once that is measured', async () => {
+  await on(fixtures.healthy, 'cluster', async (page) => {
+    await page.getByRole('row', { name: /^shop 100 MiB of 256 MiB SyncCluster/ }).waitFor();
+    await page.getByRole('row', { name: /^search – of 64 MiB/ }).waitFor();
+  });
+});
+
 const RECORDS = 'lockstep.lock.v1.LockService/ListLockRecords';
 
 /** The texts of the table of jobs. */

@@ -185,11 +185,7 @@ impl Caller {
     #[must_use]
     pub fn tenant(&self, service: Service) -> Option<&str> {
         let known = self.known()?;
-        let name = &*known.identity.name;
-        let (tenant, _) = match name.strip_prefix("system:serviceaccount:") {
-            Some(account) => account.split_once(':')?,
-            None => name.split_once('.')?,
-        };
+        let tenant = lockstep_model::tenant::of_user(&known.identity.name)?;
         let rules = known.gate.rules.borrow();
         let has_rule = rules.of(known.identity.names()).any(|rule| {
             let [.., names] = rule.words();

@@ -18,7 +18,7 @@ use std::{
 use bytes::Bytes;
 use lockstep_model::{
     ClusterVersion, Command, Millis, NodeId, Query, Refusal, Reply, SessionCommand, SessionId,
-    SessionRefusal, SessionReply, ShardId, VersionRange, body::BodyRef,
+    SessionRefusal, SessionReply, ShardId, VersionRange, body::BodyRef, name::Name,
 };
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng as _, seq::IndexedRandom as _};
@@ -269,10 +269,26 @@ impl Router {
         command: Command,
         bodies: Vec<Bytes>,
     ) -> Result<Reply, RouteError> {
-        match self
-            .execute(shard, &Request::Store { command, bodies })
-            .await?
-        {
+        self.publish(shard, None, command, bodies).await
+    }
+
+    /// As [`Router::store`], for the messages of a `queue`.
+    ///
+    /// # Errors
+    /// As [`Router::execute`].
+    pub async fn publish(
+        &self,
+        shard: ShardId,
+        queue: Option<Name>,
+        command: Command,
+        bodies: Vec<Bytes>,
+    ) -> Result<Reply, RouteError> {
+        let request = Request::Store {
+            command,
+            bodies,
+            queue,
+        };
+        match self.execute(shard, &request).await? {
             Response::Reply(reply) => Ok(reply),
             other => Err(mismatch(&other)),
         }

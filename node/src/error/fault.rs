@@ -8,8 +8,8 @@ use std::{collections::HashMap, time::Duration};
 
 use lockstep_model::{
     LockRefusal, MetaRefusal, NodeId, QueueRefusal, Refusal, SessionId, SessionRefusal,
-    accounts::AccountRefusal, cache::id::NamespaceName, queue::id::QueueName, session::EndReason,
-    text, topic::TopicRefusal,
+    accounts::AccountRefusal, cache::id::NamespaceName, meta::quotas::QuotaRefusal,
+    queue::id::QueueName, session::EndReason, text, topic::TopicRefusal,
 };
 use lockstep_proto::lock::v1 as pb;
 use tonic::{Code, Status};
@@ -198,11 +198,12 @@ impl From<RouteError> for Fault {
                     .with("shard", shard)
                     .retriable()
             }
-            RouteError::MemoryLow { shard } => {
+            RouteError::MemoryLow { shard, .. } => {
                 Self::new(Code::ResourceExhausted, Reason::MemoryLow, words)
                     .with("shard", shard)
                     .retriable()
             }
+            RouteError::OverQuota(refusal) => refusal.fault(),
             RouteError::NoSession => Self::new(Code::NotFound, Reason::SessionNotFound, words),
             RouteError::VersionTooLow { needed, .. } => {
                 Self::failed(Reason::ClusterVersionTooLow, words).with("needed", needed)
@@ -340,19 +341,18 @@ impl From<MetaRefusal> for Fault {
         let words = refusal.to_string();
         let failed = |reason: Reason| Self::new(Code::FailedPrecondition, reason, &words);
         let exists = |reason: Reason| Self::new(Code::AlreadyExists, reason, &words);
-        let too_many = |reason: Reason| Self::new(Code::ResourceExhausted, reason, &words);
+        let full = |reason: Reason| Self::new(Code::ResourceExhausted, reason, &words);
         match refusal {
             MetaRefusal::Accounts(refusal) => refusal.into(),
             MetaRefusal::Topics(refusal) => refusal.into(),
+            MetaRefusal::Quotas(refusal) => refusal.into(),
             MetaRefusal::NoSuchNode { node } => {
                 Self::new(Code::NotFound, Reason::NodeNotFound, words).with("node", node)
             }
             MetaRefusal::OtherRevision { actual, .. } => {
                 failed(Reason::OtherRevision).with("revision", actual)
             }
-            MetaRefusal::TooManyNodes { limit } => {
-                too_many(Reason::TooManyNodes).with("limit", limit)
-            }
+            MetaRefusal::TooManyNodes { limit } => full(Reason::TooManyNodes).with("limit", limit),
             MetaRefusal::TooFewNodes { node, .. } => failed(Reason::TooFewNodes).with("node", node),
             MetaRefusal::NoMajorityWithout { node, shard } => failed(Reason::NoMajorityWithout)
                 .with("node", node)
@@ -373,7 +373,7 @@ impl From<MetaRefusal> for Fault {
             }
             MetaRefusal::QueueExists { name } => exists(Reason::QueueExists).with("queue", name),
             MetaRefusal::TooManyQueues { limit } => {
-                too_many(Reason::TooManyQueues).with("limit", limit)
+                full(Reason::TooManyQueues).with("limit", limit)
             }
             MetaRefusal::QueueLeaving { name } => {
                 Self::unavailable(Reason::QueueBeingDeleted, words).with("queue", name)
@@ -396,7 +396,7 @@ impl From<MetaRefusal> for Fault {
                 exists(Reason::NamespaceExists).with("namespace", name)
             }
             MetaRefusal::TooManyNamespaces { limit } => {
-                too_many(Reason::TooManyNamespaces).with("limit", limit)
+                full(Reason::TooManyNamespaces).with("limit", limit)
             }
             MetaRefusal::NamespaceLeaving { name } => {
                 Self::unavailable(Reason::NamespaceBeingDeleted, words).with("namespace", name)
@@ -423,6 +423,18 @@ impl From<AccountRefusal> for Fault {
             AccountRefusal::TooManyTokens { .. } | AccountRefusal::Full => {
                 Self::new(Code::ResourceExhausted, Reason::AccountsFull, words)
             }
+        }
+    }
+}
+
+impl From<QuotaRefusal> for Fault {
+    fn from(refusal: QuotaRefusal) -> Self {
+        let words = refusal.to_string();
+        match refusal {
+            QuotaRefusal::Managed { by, .. } => {
+                Self::failed(Reason::Managed, words).with("manager", by)
+            }
+            QuotaRefusal::Full => Self::new(Code::ResourceExhausted, Reason::AccountsFull, words),
         }
     }
 }

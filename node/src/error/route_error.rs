@@ -4,6 +4,8 @@
 
 use lockstep_model::{ClusterVersion, ShardId};
 
+use super::over_quota::OverQuota;
+
 /// Why a request was not answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
@@ -37,12 +39,17 @@ pub enum RouteError {
     },
     /// The memory of the shard's leader, or of most of its voters, is nearly used up, and the request needs more. Nothing was done.
     #[error(
-        "the memory of the nodes that hold shard {shard} is nearly used up, and whatever takes the most is refused first. `lockstepctl status` names the largest queues and namespaces: consume or delete from them, or give the nodes more memory, then try again"
+        "the memory of the nodes that hold shard {shard} is nearly used up, and whatever takes the most is refused first. `lockstepctl status` names the largest queues and namespaces: consume or delete from them, or give the nodes more memory, then try again{users}"
     )]
     MemoryLow {
         /// The shard.
         shard: ShardId,
+        /// See [`Memory::explain`](crate::process::memory::Memory::explain).
+        users: String,
     },
+    /// The request would add to a tenant that has used up its quota. Nothing was done.
+    #[error("{0}")]
+    OverQuota(Box<OverQuota>),
     /// Keep-alive or resumption of a session that is not there, or is about to end.
     #[error("the session does not exist: it has ended, or was never opened; open another")]
     NoSession,

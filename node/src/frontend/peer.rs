@@ -29,13 +29,10 @@ use crate::{
         older_copy, repair,
         replication::{kept_entries, snapshot_receive},
         router::Router,
-        shard_state, status,
+        shard_state, status, tenants,
     },
     error::fault::Fault,
-    net::{
-        framing, peer::sender::Sender, request::RequestError, served::Served,
-        transport::origin::Remote,
-    },
+    net::{framing, peer::sender::Sender, served::Served, transport::origin::Remote},
     process::repoll::Repoll,
     raft::{together::together, wire},
     replica::members,
@@ -461,6 +458,15 @@ impl PeerService for PeerServer {
         Ok(Response::new(self.router()?.health.report().into()))
     }
 
+    async fn get_tenant_memory(
+        &self,
+        request: Request<pb::GetTenantMemoryRequest>,
+    ) -> Result<Response<pb::GetTenantMemoryResponse>, Status> {
+        let (memory, request) = (self.entry.memory(), request.into_inner());
+        self.addressed(request.to)?;
+        Ok(Response::new(tenants::report(memory, &request.shards)))
+    }
+
     async fn resume_leadership(
         &self,
         request: Request<pb::ResumeLeadershipRequest>,
@@ -531,17 +537,7 @@ impl PeerService for PeerServer {
         let replica = self.replica(request.into_inner().to)?;
         let router = self.router()?;
         let parts = shard_state::of_replica(&replica, &router.states).await;
-        let parts = parts.map_err(|error| match error {
-            RequestError::Busy => Status::resource_exhausted(error.to_string()),
-            RequestError::NotLeader { .. }
-            | RequestError::Unreachable { .. }
-            | RequestError::UnknownOutcome
-            | RequestError::DiskLow
-            | RequestError::MemoryLow
-            | RequestError::NoSession
-            | RequestError::Malformed { .. } => Status::unavailable(error.to_string()),
-        })?;
-        Ok(Response::new(parts))
+        Ok(Response::new(parts.map_err(execute::status_of)?))
     }
 
     async fn freeze_shard(

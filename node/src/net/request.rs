@@ -4,7 +4,11 @@
 //! retry is safe.
 
 use bytes::Bytes;
-use lockstep_model::{Answer, Command, Millis, NodeId, Query, Reply, SessionId, body::BodyRef};
+use lockstep_model::{
+    Answer, Command, Millis, NodeId, Query, Reply, SessionId, body::BodyRef, name::Name,
+};
+
+use crate::error::over_quota::OverQuota;
 
 /// A request to a shard's leader.
 #[derive(Clone, Debug)]
@@ -17,6 +21,8 @@ pub enum Request {
         command: Command,
         /// Its bodies, in its order.
         bodies: Vec<Bytes>,
+        /// The queue that it publishes to. The leader needs its tenant, and a shard knows only ids.
+        queue: Option<Name>,
     },
     /// Read it, linearizably.
     Query(Query),
@@ -67,7 +73,13 @@ pub enum RequestError {
     DiskLow,
     /// Nothing was done: the leader's memory is nearly used up, and the request needs more.
     #[error("the memory of the shard's leader is nearly used up")]
-    MemoryLow,
+    MemoryLow {
+        /// See [`Memory::explain`](crate::process::memory::Memory::explain).
+        users: String,
+    },
+    /// Nothing was done: the request would add to a tenant that has used up its quota.
+    #[error("{0}")]
+    OverQuota(Box<OverQuota>),
     /// Keep-alive or resumption: the session has ended or is about to, or never was.
     #[error("the session does not exist: it has ended, or was never opened; open another")]
     NoSession,

@@ -11,6 +11,7 @@ mod gaps;
 mod host;
 mod pages;
 mod share;
+mod tenants;
 mod users;
 
 use std::{
@@ -31,7 +32,8 @@ pub use self::{
     host::limit,
     pages::fit_pages_to,
     share::Share,
-    users::{MemoryUser, NamedUser, Users},
+    tenants::{QuotaUse, TenantBytes},
+    users::{MemoryUser, NamedUser, ShardSizes, Users},
 };
 
 /// How often it is looked at: little is taken on in that time beside what is left above the mark.
@@ -39,7 +41,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Every so many looks, the limit and the users' sizes are read again, and log entries that were there the last time leave
 /// memory. They would hold on to pages that are otherwise free, long after the last write.
 const AGING_LOOKS: u64 = 50;
-/// Above [`TARGET`], the users' sizes are read every so many looks.
+/// Above [`TARGET`], or if there are quotas, the users' sizes are read every so many looks.
 const USERS_LOOKS: u64 = 2;
 
 // Marks, in percent of the limit.
@@ -91,6 +93,7 @@ pub struct Memory {
     short: AtomicBool,
     tight: AtomicBool,
     users: RwLock<Users>,
+    tenants: tenants::Tenants,
     buffers: buffers::Pool,
 }
 
@@ -164,17 +167,24 @@ impl Memory {
     /// True if a user may grow although the voters of its shard are short of memory.
     #[must_use]
     pub fn admits(&self, user: MemoryUser) -> bool {
-        let bytes = self.users.read().bytes.get(&user).copied();
-        self.admits_size(user, bytes.unwrap_or(0))
+        self.admits_of(user, None)
+    }
+
+    /// The same for a caller that knows the user's tenant: a new queue or namespace is not measured yet, and locks are
+    /// judged by the tenant that asks.
+    #[must_use]
+    pub fn admits_of(&self, user: MemoryUser, tenant: Option<&str>) -> bool {
+        let bytes = self.users.read().judged_size(user, tenant);
+        self.admits_size(user, bytes)
     }
 
     /// The users that it does not [admit](Self::admits).
     #[must_use]
     pub fn refused(&self) -> Vec<MemoryUser> {
         let users = self.users.read();
-        let all = users.bytes.iter();
-        let refused = all.filter(|(user, bytes)| !self.admits_size(**user, **bytes));
-        refused.map(|(user, _)| *user).collect()
+        let all = users.bytes.keys().copied();
+        all.filter(|user| !self.admits_size(*user, users.judged_size(*user, None)))
+            .collect()
     }
 
     fn admits_size(&self, user: MemoryUser, bytes: u64) -> bool {
@@ -248,15 +258,7 @@ impl Memory {
         } else {
             return None;
         };
-        let largest: Vec<_> = self
-            .largest_users()
-            .iter()
-            .map(NamedUser::to_string)
-            .collect();
-        let largest = match largest.join(", ") {
-            names if names.is_empty() => names,
-            names => format!(". The largest users are {names}"),
-        };
+        let largest = tenants::listed("The largest users are", &self.largest_users());
         Some(format!(
             "memory is low, so it refuses {refused}: delete data, or add memory{largest}"
         ))
@@ -344,7 +346,8 @@ pub async fn watch(
         if is_aging || is_half_full {
             forget_old();
         }
-        if is_aging || (is_half_full && look.is_multiple_of(USERS_LOOKS)) {
+        let is_watched = is_half_full || memory.has_quotas();
+        if is_aging || (is_watched && look.is_multiple_of(USERS_LOOKS)) {
             let users = measure();
             *memory.users.write() = users;
         }

@@ -2,122 +2,102 @@
 //!
 //! Invariant: applying an entry never consults a node's memory. The leader does, and logs what it has decided.
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    Command, Machine, QueueCommand, ShardId,
+    Machine, QueueCommand, ShardId,
+    name::Name,
     queue::{MAX_LIMITED_QUEUES, RowLimits},
 };
 
 use super::{Replica, room::Room};
-use crate::process::memory::{MemoryUser, NamedUser, Users};
+use crate::process::memory::{Memory, MemoryUser, ShardSizes, Users};
 
-/// How many users are named in the status and the metrics.
-const NAMED: usize = 3;
-/// Smaller users are not worth naming.
-const MIN_NAMED_BYTES: u64 = 1 << 20;
 /// The measuring of memory must go on while a shard applies a huge entry, so it waits no longer for one.
 const LOCK_WAIT: Duration = Duration::from_millis(10);
+/// Dividing locks among tenants walks all of them, so it is done only once in so many measurements.
+const SAMPLE_ROUNDS: u64 = 25;
+/// It is also done when the locks have changed by one part in so many.
+const SAMPLE_PARTS: u64 = 64;
 
-/// The last sizes that each shard has given, which stand in while it is busy.
+/// Measures again and again.
 #[derive(Debug, Default)]
-pub struct UserMeter(BTreeMap<ShardId, Vec<(MemoryUser, u64)>>);
+pub struct UserMeter {
+    /// The last sizes that each shard has given, which stand in while it is busy.
+    shards: BTreeMap<ShardId, ShardSizes>,
+    /// What each shard's locks took when they were last divided among tenants.
+    sampled: BTreeMap<ShardId, u64>,
+    rounds: u64,
+}
 
 impl UserMeter {
     /// The users of these replicas.
-    pub fn measure(&mut self, replicas: &[Arc<Replica>]) -> Users {
-        let mut before = std::mem::take(&mut self.0);
-        let mut bytes = BTreeMap::new();
+    pub fn measure(&mut self, replicas: &[Arc<Replica>], memory: &Memory) -> Users {
+        if self.rounds.is_multiple_of(SAMPLE_ROUNDS) {
+            self.sampled.clear();
+        }
+        self.rounds += 1;
+        let mut before = std::mem::take(&mut self.shards);
         for replica in replicas {
-            let sizes = replica.user_sizes();
-            let sizes = sizes.or_else(|| before.remove(&replica.shard));
-            let sizes = sizes.unwrap_or_default();
-            for (user, size) in &sizes {
-                *bytes.entry(*user).or_default() += size;
-            }
-            self.0.insert(replica.shard, sizes);
+            let mut sizes = before.remove(&replica.shard).unwrap_or_default();
+            self.read(replica, &mut sizes);
+            self.shards.insert(replica.shard, sizes);
         }
         let meta = replicas.iter().find(|it| it.shard == ShardId::META);
-        let largest = name_largest(&bytes, meta.map(Arc::as_ref));
-        Users { bytes, largest }
+        memory.tally(&self.shards, |user| meta?.name_of(user))
     }
-}
 
-fn name_largest(bytes: &BTreeMap<MemoryUser, u64>, meta: Option<&Replica>) -> Vec<NamedUser> {
-    let large = bytes.iter().filter(|(_, size)| **size >= MIN_NAMED_BYTES);
-    let mut large: Vec<_> = large.map(|(user, size)| (*user, *size)).collect();
-    large.sort_unstable_by_key(|(user, size)| (Reverse(*size), *user));
-    let machine = meta.map(|meta| meta.machine.read());
-    let meta = match machine.as_deref() {
-        Some(Machine::Meta(meta)) => Some(meta),
-        Some(Machine::Data(_)) | None => None,
-    };
-    let named = large.into_iter().filter_map(|(user, bytes)| {
-        let name = match user {
-            MemoryUser::Locks => "",
-            MemoryUser::Queue(queue) => meta?.queue_name(queue)?,
-            MemoryUser::Namespace(namespace) => meta?.namespace_name(namespace)?,
+    fn read(&mut self, replica: &Replica, sizes: &mut ShardSizes) {
+        let machine = replica.machine.try_read_for(LOCK_WAIT);
+        let Some(Machine::Data(shard)) = machine.as_deref() else {
+            return;
         };
-        let name = name.to_owned();
-        Some(NamedUser { user, name, bytes })
-    });
-    named.take(NAMED).collect()
+        let locks = shard.lock_memory();
+        let sampled = self.sampled.get(&replica.shard).copied();
+        if sampled.is_none_or(|sampled| sampled.abs_diff(locks) > sampled / SAMPLE_PARTS) {
+            sizes.tenant_locks = shard.lock_memory_by_tenant();
+            self.sampled.insert(replica.shard, locks);
+        }
+        let users = &mut sizes.users;
+        *users = vec![(MemoryUser::Locks, locks)];
+        let queues = shard.queues().memory_by_queue();
+        users.extend(queues.map(|(queue, bytes)| (MemoryUser::Queue(queue), bytes)));
+        let namespaces = shard.cache().memory_by_namespace();
+        users.extend(namespaces.map(|(id, bytes)| (MemoryUser::Namespace(id), bytes)));
+    }
 }
 
 impl Replica {
-    fn user_sizes(&self) -> Option<Vec<(MemoryUser, u64)>> {
-        let machine = self.machine.try_read_for(LOCK_WAIT)?;
-        let Machine::Data(shard) = &*machine else {
+    /// The name of a queue or namespace, if this is the meta shard.
+    fn name_of(&self, user: MemoryUser) -> Option<Name> {
+        let machine = self.machine.read();
+        let Machine::Meta(meta) = &*machine else {
             return None;
         };
-        let mut sizes = vec![(MemoryUser::Locks, shard.lock_memory())];
-        let queues = shard.queues().memory_by_queue();
-        sizes.extend(queues.map(|(queue, bytes)| (MemoryUser::Queue(queue), bytes)));
-        let namespaces = shard.cache().memory_by_namespace();
-        sizes.extend(namespaces.map(|(id, bytes)| (MemoryUser::Namespace(id), bytes)));
-        Some(sizes)
-    }
-
-    /// True if a command that grows the state is taken on although memory is short.
-    pub(super) fn admits(&self, command: &Command) -> bool {
-        match command {
-            Command::Session(_) | Command::Lock(_) => self.memory.admits(MemoryUser::Locks),
-            Command::Queue(command) => {
-                if let QueueCommand::Publish { partition, .. }
-                | QueueCommand::ReceiveMoved { partition, .. } = command.unwrapped()
-                {
-                    return self.memory.admits(MemoryUser::Queue(partition.queue));
-                }
-                true
-            }
-            // Values go through their home, which admits them itself.
-            Command::Cache(_) | Command::Restore(_) => !self.memory.is_high(),
-            // The meta shard's tables have bounds of their own.
-            Command::Meta(_) | Command::Expire | Command::Clock(_) => true,
+        match user {
+            MemoryUser::Locks => None,
+            MemoryUser::Queue(queue) => meta.queue_name(queue).cloned(),
+            MemoryUser::Namespace(namespace) => meta.namespace_name(namespace).cloned(),
         }
     }
 
     /// Logs which queues get no new rows, if that has changed. Needs cluster version 5.
     pub async fn limit_rows(&self) {
         let mut limits = RowLimits::default();
+        let mut queues = self.memory.queues_without_reserve();
         match self.room() {
             Room::Ample | Room::Tight => {}
             Room::MemoryShort | Room::DiskLow => {
-                let queues = self
-                    .memory
-                    .refused()
-                    .into_iter()
-                    .filter_map(|user| match user {
-                        MemoryUser::Queue(queue) => Some(queue),
-                        MemoryUser::Locks | MemoryUser::Namespace(_) => None,
-                    });
-                limits.queues = queues.collect();
-                if limits.queues.len() > MAX_LIMITED_QUEUES {
-                    limits.all = true;
-                    limits.queues.clear();
-                }
+                let refused = self.memory.refused().into_iter();
+                queues.extend(refused.filter_map(|user| match user {
+                    MemoryUser::Queue(queue) => Some(queue),
+                    MemoryUser::Locks | MemoryUser::Namespace(_) => None,
+                }));
             }
             Room::MemoryLow => limits.all = true,
+        }
+        if !limits.all {
+            limits.queues = queues.into_iter().take(MAX_LIMITED_QUEUES).collect();
         }
         let is_needed = match &*self.machine.read() {
             Machine::Data(shard) => shard.queues().needs_row_limits(&limits),

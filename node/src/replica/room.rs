@@ -10,12 +10,11 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU8, Ordering},
 };
 
-use lockstep_model::{Command, ShardId};
+use lockstep_model::ShardId;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::Replica;
 use crate::{
-    net::request::RequestError,
     process::memory::Memory,
     raft::config::MAX_UNAPPLIED_ENTRIES,
     storage::{Level, Space},
@@ -136,16 +135,6 @@ impl Replica {
     #[must_use]
     pub const fn node_memory(&self) -> &Arc<Memory> {
         &self.memory
-    }
-
-    /// Why a command that needs more room is not taken on; none if it is.
-    pub(super) fn refuses(&self, command: &Command) -> Option<RequestError> {
-        match self.room() {
-            Room::Ample | Room::Tight => None,
-            Room::MemoryShort if self.admits(command) => None,
-            Room::MemoryShort | Room::MemoryLow => Some(RequestError::MemoryLow),
-            Room::DiskLow => Some(RequestError::DiskLow),
-        }
     }
 
     /// Why this follower takes no entries, if so. It falls behind instead of being killed for its memory.

@@ -1,10 +1,11 @@
-//! Users, roles and tokens, as administrators change them. [`crate::auth`] judges calls by them.
+//! Users, roles, tokens and quotas, as administrators change them. [`crate::auth`] judges calls by the first three.
 //!
-//! Invariant: a change is answered once the meta shard has committed it and every node that answers goes by it.
+//! Invariant: a change of those is answered once the meta shard has committed it and every node that answers goes by it.
 
 mod convert;
 pub mod entry;
 pub mod following;
+mod quotas;
 pub mod service;
 mod share;
 mod subscriptions;

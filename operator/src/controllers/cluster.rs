@@ -20,6 +20,7 @@ pub mod memory;
 pub mod observed;
 pub mod plan;
 pub mod ports;
+mod quotas;
 mod report;
 pub mod restore;
 pub mod stage;
@@ -196,11 +197,12 @@ async fn follow(
         &seen,
         done.missing.is_empty() && !is_paused,
     );
-    let done = done.with(certificates);
+    let mut done = done.with(certificates);
     if done.is_namespace_ending {
         // Kubernetes deletes one object after another, and the SyncCluster may be the last.
         return Ok(Requeue::requeue(WHILE_MISSING));
     }
+    let owes_quotas = !is_paused && Box::pin(quotas::apply(&valid, &seen, &mut done.missing)).await;
     let outcome = Outcome::Valid {
         valid: &valid,
         observed: &seen.observed,
@@ -226,7 +228,7 @@ async fn follow(
         return Err(ReconcileError::Failed(failure));
     }
     let again = context.memory.repeated(&this, plan.step.reason());
-    let at_most = done.at_most(&valid, &seen.observed, has_tenants);
+    let at_most = done.at_most(&valid, &seen.observed, has_tenants || owes_quotas);
     Ok(Requeue::requeue(pause(&plan.step, again).min(at_most)))
 }
 

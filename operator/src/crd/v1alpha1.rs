@@ -21,6 +21,7 @@ mod external;
 mod jobs;
 mod network;
 mod queue;
+mod quota;
 mod services;
 mod sqs;
 mod status;
@@ -53,6 +54,7 @@ pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRe
 pub use jobs::{JobResources, Jobs};
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
+pub use quota::TenantQuota;
 pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Services};
 pub use sqs::{DeduplicationScope, FifoThroughputLimit, SqsAttributes};
 pub use status::{
@@ -260,6 +262,11 @@ pub struct SyncClusterSpec {
     /// names that begin with its own name and a dot. Default none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allowed_namespaces: Option<LabelSelector>,
+    /// Memory quotas of tenants: at most 1,024, each tenant once. Beyond its quota, a tenant's new messages and keys are
+    /// refused. A change restarts no node. Needs cluster version 5. Default none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 1024))]
+    pub quotas: Vec<TenantQuota>,
     /// What a new cluster starts from. A cluster that has volumes already ignores it. Default: it starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,

@@ -15,6 +15,7 @@ mod member;
 mod objects;
 mod policies;
 mod queues;
+mod quotas;
 mod random;
 mod releases;
 mod remedies;

@@ -1,4 +1,4 @@
-//! Images of four releases: what their nodes report, what a check of them finds, and how clusters move between them.
+//! Images of five releases: what their nodes report, what a check of them finds, and how clusters move between them.
 
 use std::{net::Ipv4Addr, sync::Arc};
 
@@ -20,6 +20,7 @@ pub(crate) fn versions(image: &str) -> (u32, u32) {
         "first" => (1, 1),
         "second" => (2, 2),
         "fourth" => (3, 4),
+        "fifth" => (3, 5),
         _ => (2, 3),
     }
 }
@@ -36,6 +37,8 @@ pub(crate) fn checked(pod: &Value) -> Value {
             }
             ("fourth", "version") => json!({"terminated": {"exitCode": 0, "message":
                 r#"{"min_cluster_version":3,"max_cluster_version":4}"#}}),
+            ("fifth", "version") => json!({"terminated": {"exitCode": 0, "message":
+                r#"{"min_cluster_version":3,"max_cluster_version":5}"#}}),
             (_, "version") => json!({"terminated": {"exitCode": 0, "message":
                 r#"{"min_cluster_version":2,"max_cluster_version":3,"migrates_from_cluster_version":1}"#}}),
             _ => json!({"terminated": {"exitCode": 0}}),
@@ -45,7 +48,10 @@ pub(crate) fn checked(pod: &Value) -> Value {
     json!({"containerStatuses": statuses.collect::<Vec<_>>()})
 }
 
-async fn running(last: u8, spec: Value) -> (Shared, Client, tokio::task::JoinHandle<()>) {
+pub(crate) async fn running(
+    last: u8,
+    spec: Value,
+) -> (Shared, Client, tokio::task::JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 71, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
     let client = api::client(&world);

@@ -106,6 +106,44 @@ impl AuthService for Door {
         Ok(answer)
     }
 
+    async fn put_quota(
+        &self,
+        request: Request<pb::PutQuotaRequest>,
+    ) -> Answer<pb::PutQuotaResponse> {
+        let asked = request.into_inner();
+        let mut world = self.0.lock();
+        let quota = (asked.memory_bytes, asked.manager);
+        world.quotas.insert(asked.tenant, quota);
+        world.changed();
+        Ok(Response::new(pb::PutQuotaResponse {}))
+    }
+
+    async fn delete_quota(
+        &self,
+        request: Request<pb::DeleteQuotaRequest>,
+    ) -> Answer<pb::DeleteQuotaResponse> {
+        let mut world = self.0.lock();
+        world.quotas.remove(&request.get_ref().tenant);
+        world.changed();
+        Ok(Response::new(pb::DeleteQuotaResponse {}))
+    }
+
+    async fn list_quotas(
+        &self,
+        _: Request<pb::ListQuotasRequest>,
+    ) -> Answer<pb::ListQuotasResponse> {
+        let quotas = self.0.lock().quotas.clone().into_iter();
+        let quotas = quotas.map(|(tenant, (memory_bytes, manager))| pb::Quota {
+            tenant,
+            memory_bytes,
+            manager,
+            used_memory_bytes: None,
+        });
+        Ok(Response::new(pb::ListQuotasResponse {
+            quotas: quotas.collect(),
+        }))
+    }
+
     async fn who_am_i(&self, _: Request<pb::WhoAmIRequest>) -> Answer<pb::WhoAmIResponse> {
         Err(Status::unimplemented("unused"))
     }

@@ -127,6 +127,7 @@ pub(crate) struct World {
     pub(crate) topics: crate::topics::Topics,
     pub(crate) namespaces: Namespaces,
     pub(crate) users: Users,
+    pub(crate) quotas: crate::quotas::Quotas,
     /// A node says that its volume is nearly full while that has fewer bytes.
     pub(crate) needed_bytes: u64,
     /// What the nodes of pods report to be wrong with them.
@@ -178,6 +179,7 @@ impl World {
             topics: BTreeMap::new(),
             namespaces: Namespaces::new(),
             users: Users::new(),
+            quotas: BTreeMap::new(),
             needed_bytes: 0,
             problems: BTreeMap::new(),
             applications: 0,

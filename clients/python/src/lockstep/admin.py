@@ -18,7 +18,7 @@ from lockstep.connection.wire import AUTH, CLUSTER, Method
 from lockstep.errors import InvalidArgumentError
 from lockstep.locks.view import constant, moment
 
-__all__ = ["Admin", "ClusterStatus", "HealthProblem", "Identity", "NodeStatus", "ShardStatus", "Token", "User"]
+__all__ = ["Admin", "ClusterStatus", "HealthProblem", "Identity", "NodeStatus", "Quota", "ShardStatus", "Token", "User"]
 
 # How long a node may take to hand its shards over, in seconds.
 _TRANSFER_LIMIT = 60.0
@@ -171,6 +171,25 @@ class Token:
     """What its user passes to `connect`. The cluster keeps only its hash."""
 
 
+@dataclass(frozen=True)
+class Quota:
+    """How much memory a tenant may take. The tenant `shop` has all queues, namespaces and locks named `shop.*`."""
+
+    tenant: str
+    memory_bytes: int
+    """For one copy of its data, in all shards together."""
+    used_memory_bytes: int | None
+    """An estimate of what it takes; None until a new quota has been measured."""
+    manager: str
+    """What manages it, such as a Kubernetes object; empty if nothing does."""
+
+    @classmethod
+    def from_wire(cls, of: Any) -> Self:
+        """Take over a `Quota`."""
+        used = of.used_memory_bytes if of.HasField("used_memory_bytes") else None
+        return cls(of.tenant, of.memory_bytes, used, of.manager)
+
+
 class Admin:
     """What operators do. A rule is `SERVICE VERB NAMES`, such as `queue use orders/*`."""
 
@@ -260,6 +279,18 @@ class Admin:
     async def revoke_token(self, user: str, token_id: str) -> None:
         """Revoke a token, and end the streams that were opened with it."""
         await self._call(AUTH.RevokeToken, user=user, id=token_id)
+
+    async def quotas(self) -> list[Quota]:
+        """All quotas, by tenant."""
+        return list(map(Quota.from_wire, (await self._call(AUTH.ListQuotas)).quotas))
+
+    async def put_quota(self, tenant: str, *, memory_bytes: int) -> None:
+        """Give a tenant a quota of at least 1 MiB, or change it."""
+        await self._call(AUTH.PutQuota, tenant=tenant, memory_bytes=memory_bytes)
+
+    async def delete_quota(self, tenant: str) -> None:
+        """Delete a tenant's quota, if it has one."""
+        await self._call(AUTH.DeleteQuota, tenant=tenant)
 
     async def _change(self, method: Method, node: int, if_revision: int | None) -> None:
         await self._call(method, node_id=_node_id(node), expected_revision=if_revision)

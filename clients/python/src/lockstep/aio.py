@@ -1,6 +1,6 @@
 """Lockstep for asyncio: begin with `connect`."""
 
-from lockstep.admin import Admin, ClusterStatus, HealthProblem, Identity, NodeStatus, ShardStatus, Token, User
+from lockstep.admin import Admin, ClusterStatus, HealthProblem, Identity, NodeStatus, Quota, ShardStatus, Token, User
 from lockstep.cache import Cache, Entry, Version, Written
 from lockstep.caches.collection import CollectionPage, Element
 from lockstep.caches.entry import CacheActivity, CacheLine, KeyInfo, Row
@@ -82,6 +82,7 @@ __all__ = [
     "QueueDefinition",
     "QueueInfo",
     "QueueSettings",
+    "Quota",
     "RedisSettings",
     "RedisStatus",
     "Redriven",

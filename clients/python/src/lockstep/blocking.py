@@ -367,6 +367,9 @@ class Admin(Face[aio.Admin]):
     delete_role = blocking(aio.Admin.delete_role)
     add_token = blocking(aio.Admin.add_token)
     revoke_token = blocking(aio.Admin.revoke_token)
+    quotas = blocking(aio.Admin.quotas)
+    put_quota = blocking(aio.Admin.put_quota)
+    delete_quota = blocking(aio.Admin.delete_quota)
 
 
 class Client(Closable[aio.Client]):

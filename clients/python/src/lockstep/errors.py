@@ -178,6 +178,16 @@ def cluster_full(error: RefusedError) -> UnreachableError | None:
     return UnreachableError(f"the cluster is full: {error}") if error.reason in ("DISK_LOW", "MEMORY_LOW") else None
 
 
+def given_up(error: RefusedError) -> RefusedError:
+    """The same refusal, once its retries are given up. It says so if the cluster is full."""
+    if cluster_full(error) is None:
+        return error
+    full = RefusedError("")
+    vars(full).update(vars(error))
+    full.args = (f"the cluster is full: {error}",)
+    return full
+
+
 _KINDS: dict[str, type[RefusedError]] = {
     "DEADLOCK": DeadlockError,
     "LEASE_LOST": LeaseLostError,

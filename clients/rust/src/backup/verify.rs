@@ -182,7 +182,10 @@ impl Found {
             Piece::Accounts(accounts) => {
                 self.accounts = Some((accounts.users.len() as u64, accounts.roles.len() as u64));
             }
-            Piece::LastQueue(_) | Piece::LockRecords(_) | Piece::MoveTasks(_) => {}
+            Piece::LastQueue(_)
+            | Piece::LockRecords(_)
+            | Piece::MoveTasks(_)
+            | Piece::Quotas(_) => {}
         }
         Ok(())
     }

@@ -512,7 +512,7 @@ impl Pending {
                 after,
                 last: last.into_words(),
             },
-            (false, Trouble::Refused(error)) => CacheError::Refused(error),
+            (false, Trouble::Refused(error)) => CacheError::Refused(error.given_up()),
             (false, last @ (Trouble::Silence(_) | Trouble::Unsent)) => CacheError::Unreachable {
                 after,
                 last: last.into_words(),

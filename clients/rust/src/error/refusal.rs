@@ -59,6 +59,14 @@ impl ServerError {
         matches!(self.reason, Reason::MemoryLow | Reason::DiskLow)
     }
 
+    /// The same refusal, once its retries are given up. It says so if the cluster is full.
+    pub(crate) fn given_up(mut self) -> Self {
+        if self.is_full() {
+            self.message.insert_str(0, "the cluster is full: ");
+        }
+        self
+    }
+
     /// An answer that does not fit its question.
     pub(crate) fn protocol(message: impl Into<String>) -> Self {
         Self::new(Code::Internal, Reason::Unknown(String::new()), message)

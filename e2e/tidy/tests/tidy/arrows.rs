@@ -34,6 +34,7 @@ const MODEL: Crate = Crate {
             "meta/accounts",
             "meta/declared",
             "meta/move_tasks",
+            "meta/quotas",
             "meta/record",
         ],
         &["locks/record", "locks/deadlock", "meta/reply"],

@@ -15,7 +15,7 @@ use crate::{
     },
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, fields, tagged},
     locks::record::LockRecord,
-    meta::{accounts::Accounts, namespaces::NamespaceRecord, queues::QueueRecord},
+    meta::{accounts::Accounts, namespaces::NamespaceRecord, queues::QueueRecord, quotas::Quotas},
     queue::{
         export::{Cursor, Item},
         id::{PartitionId, QueueId},
@@ -77,6 +77,8 @@ pub enum Piece {
     LockRecords(Vec<(LockName, LockRecord)>),
     /// Move tasks, after their queues. Only backups from cluster version 4 on have them.
     MoveTasks(Vec<super::move_tasks::MoveTask>),
+    /// The tenants' quotas, if there are any. From cluster version 5 on.
+    Quotas(Quotas),
 }
 
 /// One moment by two clocks. It gives each deadline of a piece its Unix time.
@@ -110,6 +112,7 @@ impl Piece {
             | Self::LastQueue(_)
             | Self::Accounts(_)
             | Self::MoveTasks(_)
+            | Self::Quotas(_)
             | Self::Topics(_)
             | Self::LockRecords(_) => (&[], &[]),
         };
@@ -124,6 +127,7 @@ impl Piece {
             Self::Messages { items, .. } => items.iter().any(Item::needs_version_4),
             Self::Values { values, .. } => values.iter().any(has_long_key),
             Self::Collections { .. } | Self::LockRecords(_) => true,
+            Self::Quotas(_) => return ClusterVersion::V5,
             Self::Queues(_)
             | Self::Namespaces(_)
             | Self::LastQueue(_)
@@ -449,6 +453,7 @@ tagged!(Piece, "piece of a backup", {
     90 => Collections { taken, parts },
     100 => Topics(topics),
     110 => MoveTasks(tasks),
+    140 => Quotas(quotas),
 });
 
 tagged!(RestoreCommand, "restore command", {

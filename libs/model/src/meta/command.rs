@@ -10,7 +10,7 @@ use crate::{
         self,
         id::{NamespaceId, NamespaceName},
     },
-    meta::{accounts::AccountChange, move_tasks::MoveTaskChange},
+    meta::{accounts::AccountChange, move_tasks::MoveTaskChange, quotas::QuotaChange},
     queue::{
         Definition,
         id::{QueueId, QueueName},
@@ -100,6 +100,8 @@ pub enum MetaCommand {
     Topics(TopicChange),
     /// Starts, cancels or ends a move task.
     MoveTasks(MoveTaskChange),
+    /// Sets or deletes a tenant's quota. It must work on a full cluster, so it never counts as growth.
+    SetQuota(QuotaChange),
     /// Makes a queue, or changes one.
     DefineQueue {
         /// Its name.
@@ -186,6 +188,7 @@ properties!(MetaCommand, {
     Accounts(_)                        => V2,   false, true,      None, WEIGHT;
     Topics(change)                     => V3,   change.grows(), true,      None, WEIGHT;
     MoveTasks(_)                       => V4,   false, true,      None, WEIGHT;
+    SetQuota(_)                        => V5,   false, true,      None, DEFINITION_WEIGHT;
     DefineQueue { definition, .. }     => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
     DeleteQueue { .. }                 => V2,   false, true,      None, DEFINITION_WEIGHT;
     CloseQueue { .. }                  => V2,   false, true,      None, DEFINITION_WEIGHT;

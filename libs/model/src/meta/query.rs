@@ -7,11 +7,12 @@ use super::{
     move_tasks::MoveTask,
     namespaces::{NamespaceRecord, UntoldNamespace},
     queues::{QueueRecord, Untold},
+    quotas::Quotas,
     record::{Lifecycle, NodeRecord, Placement, Settings},
 };
 use crate::{
-    cache::id::NamespaceName,
-    codec::{Decode, DecodeError, Encode, Reader, Sink, put, tagged},
+    cache::id::{NamespaceId, NamespaceName},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, count_within, fields, put, tagged},
     meta::accounts::Accounts,
     queue::id::{QueueId, QueueName},
     topic::Topic,
@@ -22,6 +23,9 @@ use crate::{
         page::{Page, decode_limit},
     },
 };
+
+/// Most queues, and most namespaces, of one [`MetaQuery::Names`].
+pub const MAX_NAMES: usize = 2_048;
 
 /// A question to the meta shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +109,15 @@ pub enum MetaQuery {
     },
     /// What applications have declared. From cluster version 5 on.
     Declared,
+    /// The tenants' quotas. From cluster version 5 on.
+    Quotas,
+    /// The names of queues and namespaces, of which data shards know only the ids. From cluster version 5 on.
+    Names {
+        /// At most [`MAX_NAMES`].
+        queues: Vec<QueueId>,
+        /// Likewise.
+        namespaces: Vec<NamespaceId>,
+    },
 }
 
 /// An answer of the meta shard.
@@ -136,7 +149,22 @@ pub enum MetaAnswer {
     UntoldNamespaces(Vec<UntoldNamespace>),
     /// See [`MetaQuery::Declared`].
     Declared(Declared),
+    /// The tenants' quotas.
+    Quotas(Quotas),
+    /// See [`MetaQuery::Names`].
+    Names(Names),
 }
+
+/// The names of those queues and namespaces that exist.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Names {
+    /// In the order in which they were asked for.
+    pub queues: Vec<(QueueId, QueueName)>,
+    /// Likewise.
+    pub namespaces: Vec<(NamespaceId, NamespaceName)>,
+}
+
+fields!(Names { queues, namespaces });
 
 /// The meta shard's tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -187,6 +215,11 @@ tagged!(MetaQuery, "meta query", {
     110 => DeadLetterSources { name, after },
     111 => MoveTasks { source, active_only },
     130 => Declared,
+    140 => Quotas,
+    141 => Names {
+        queues: count_within("number of queues", 0..=MAX_NAMES),
+        namespaces: count_within("number of namespaces", 0..=MAX_NAMES),
+    },
 });
 
 impl Encode for MetaAnswer {
@@ -206,6 +239,8 @@ impl Encode for MetaAnswer {
             Self::Accounts(accounts) => put(out, 9, &[accounts]),
             Self::MoveTasks(tasks) => put(out, 110, &[tasks]),
             Self::Declared(declared) => put(out, 130, &[declared]),
+            Self::Quotas(quotas) => put(out, 140, &[quotas]),
+            Self::Names(names) => put(out, 141, &[names]),
             Self::Topic(topic) => put(out, 100, &[topic]),
             Self::Topics(page) => put(out, 101, &[page]),
         }
@@ -228,6 +263,8 @@ impl Decode for MetaAnswer {
             101 => Self::Topics(Decode::decode_from(input)?),
             110 => Self::MoveTasks(Decode::decode_from(input)?),
             130 => Self::Declared(Decode::decode_from(input)?),
+            140 => Self::Quotas(Decode::decode_from(input)?),
+            141 => Self::Names(Decode::decode_from(input)?),
             10 => {
                 let version = Decode::decode_from(input)?;
                 let Tables(view) = Decode::decode_from(input)?;

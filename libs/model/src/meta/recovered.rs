@@ -77,6 +77,7 @@ impl Meta {
             restore: old.restore,
             fence: None,
             declared: old.declared.clone(),
+            quotas: old.quotas.clone(),
         };
         founded.check()?;
         Ok(Self {

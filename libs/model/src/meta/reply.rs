@@ -5,7 +5,7 @@
 use crate::{
     cache::id::{NamespaceId, NamespaceName},
     codec::{Decode, DecodeError, Encode, Reader, tagged},
-    meta::accounts::AccountRefusal,
+    meta::{accounts::AccountRefusal, quotas::QuotaRefusal},
     queue::id::{QueueId, QueueName},
     topic::TopicRefusal,
     types::id::{NodeId, ShardId},
@@ -79,6 +79,9 @@ pub enum MetaRefusal {
     /// Topics were not changed.
     #[error(transparent)]
     Topics(TopicRefusal),
+    /// A quota was not changed.
+    #[error(transparent)]
+    Quotas(QuotaRefusal),
     /// The registry is full.
     #[error("the cluster has {limit} nodes, the maximum: remove lost ones first")]
     TooManyNodes {
@@ -285,4 +288,5 @@ tagged!(MetaRefusal, "meta refusal", {
     41 => RestoreUnfinished,
     100 => Topics(refusal),
     130 => HoldsData,
+    140 => Quotas(refusal),
 });

@@ -178,6 +178,9 @@ impl Founded {
                 };
                 true
             }
+            Piece::Quotas(quotas) => {
+                self.version >= ClusterVersion::V5 && self.quotas.import(quotas)
+            }
             Piece::Messages { .. }
             | Piece::Values { .. }
             | Piece::Collections { .. }

@@ -524,4 +524,5 @@ fn the_tables_of_survivors_name_nobody_else() {
 
 mod namespaces;
 mod queues;
+mod quotas;
 mod versions;

@@ -7,7 +7,7 @@
 use std::{ops::Bound, sync::Arc};
 
 use super::{
-    Definition, MAX_ROWS, Overflow, Published, QueueRefusal, QueueReply, Queues,
+    Definition, MAX_ROWS, Overflow, Published, QueueCommand, QueueRefusal, QueueReply, Queues,
     bodies::Arrival,
     command::{MoveCause, MovedMessage, NewMessage, Numbering},
     effect::Origin,
@@ -136,6 +136,26 @@ impl Queues {
                 .insert((id, message_id), RememberedId { until, sequence });
         }
         Ok(Published::Stored(sequence))
+    }
+
+    /// True if a command publishes only messages that are stored already, so that answering it needs no memory.
+    #[must_use]
+    pub fn is_repeat(&self, command: &QueueCommand) -> bool {
+        let QueueCommand::Publish {
+            partition,
+            producer,
+            messages,
+        } = command.unwrapped()
+        else {
+            return false;
+        };
+        let of = producer.map(|numbering| Numberer::Producer(numbering.producer));
+        messages.iter().all(|message| {
+            let numbered = of.zip(message.number);
+            let known = numbered.map(|(of, number)| self.look_up(*partition, of, number.0));
+            let has_id = |id: &MessageId| self.ids.contains_key(&(*partition, id.clone()));
+            known == Some(Known::Stored) || message.id.as_ref().is_some_and(has_id)
+        })
     }
 
     fn look_up(&self, id: PartitionId, of: Numberer, number: u64) -> Known {

@@ -17,8 +17,8 @@ use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fiel
 
 /// The tag of the [`RowLimits`] in a snapshot.
 const ROW_LIMITS_SECTION: u8 = 120;
-/// Most queues that [`RowLimits`] names. Where more have taken their share, it stops them all.
-pub const MAX_LIMITED_QUEUES: usize = 1_024;
+/// Most queues that [`RowLimits`] names: as many as a cluster can have, so that one tenant's queues never stop the others.
+pub const MAX_LIMITED_QUEUES: usize = 100_000;
 /// A partition of such a queue leases no message while it has so many leases: a quarter of a MiB, and enough to drain it.
 pub const MAX_LIMITED_LEASES: u64 = 1_024;
 

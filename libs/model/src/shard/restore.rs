@@ -220,6 +220,7 @@ impl Shard {
             | Piece::LastQueue(_)
             | Piece::Accounts(_)
             | Piece::MoveTasks(_)
+            | Piece::Quotas(_)
             | Piece::Topics(_) => {
                 return Err(Refusal::WrongShard);
             }

@@ -46,6 +46,8 @@ mod sessions;
 #[cfg(test)]
 mod succession;
 #[cfg(test)]
+mod tenants;
+#[cfg(test)]
 mod topics;
 #[cfg(test)]
 mod world;

@@ -58,7 +58,8 @@ impl Tries {
             }
             RequestError::Busy => RouteError::Overloaded { shard },
             RequestError::DiskLow => RouteError::DiskLow { shard },
-            RequestError::MemoryLow => RouteError::MemoryLow { shard },
+            RequestError::MemoryLow { users } => RouteError::MemoryLow { shard, users },
+            RequestError::OverQuota(refusal) => RouteError::OverQuota(refusal),
             RequestError::NoSession => RouteError::NoSession,
             RequestError::Malformed { what } => RouteError::Incompatible { what },
         };

@@ -7,7 +7,7 @@ use std::{future::Future, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use lockstep_model::{Command, LogIndex, Query, SessionId, ShardId, body::BodyRef};
+use lockstep_model::{Command, LogIndex, Query, SessionId, ShardId, body::BodyRef, name::Name};
 use lockstep_proto::raft::v1 as pb;
 use tonic::{Status, Streaming};
 
@@ -66,7 +66,7 @@ pub fn serve(
 async fn answer(router: Arc<Router>, message: pb::ExecuteRequest) -> pb::ExecuteResponse {
     use pb::execute_response::Response as Wire;
     let id = message.id;
-    let result = match decode(message.request, message.bodies) {
+    let result = match decode(message.request, message.bodies, &message.queue) {
         Ok(request) => match router.replica(ShardId(message.shard)) {
             Some(replica) => replica.execute(request).await,
             None => Err(RequestError::NotLeader { leader: None }),
@@ -89,6 +89,7 @@ async fn answer(router: Arc<Router>, message: pb::ExecuteRequest) -> pb::Execute
 fn decode(
     request: Option<pb::execute_request::Request>,
     bodies: Vec<Bytes>,
+    queue: &str,
 ) -> Result<Request, RequestError> {
     use pb::execute_request::Request as Wire;
     let malformed = |what: String| RequestError::Malformed { what };
@@ -99,7 +100,11 @@ fn decode(
             if bodies.is_empty() {
                 return Ok(Request::Command(command));
             }
-            Ok(Request::Store { command, bodies })
+            Ok(Request::Store {
+                command,
+                bodies,
+                queue: Name::new(queue).ok(),
+            })
         }
         Some(Wire::Query(bytes)) => Query::decode(&bytes)
             .map(Request::Query)
@@ -117,6 +122,7 @@ fn decode(
 
 fn encode_error(error: &RequestError) -> pb::ExecuteError {
     use pb::ExecuteErrorKind as Kind;
+    let (mut memory_users, mut quota) = (String::new(), None);
     let (kind, leader) = match error {
         RequestError::NotLeader { leader } => {
             (Kind::NotLeader, leader.map_or(0, |leader| leader.0))
@@ -125,7 +131,19 @@ fn encode_error(error: &RequestError) -> pb::ExecuteError {
         RequestError::UnknownOutcome => (Kind::UnknownOutcome, 0),
         RequestError::Busy => (Kind::Busy, 0),
         RequestError::DiskLow => (Kind::DiskLow, 0),
-        RequestError::MemoryLow => (Kind::MemoryLow, 0),
+        RequestError::MemoryLow { users } => {
+            memory_users.clone_from(users);
+            (Kind::MemoryLow, 0)
+        }
+        RequestError::OverQuota(refusal) => {
+            quota = Some(pb::OverQuota {
+                reason: refusal.reason.as_str().to_owned(),
+                tenant: refusal.tenant.clone(),
+                used_bytes: refusal.used_bytes,
+                quota_bytes: refusal.quota_bytes,
+            });
+            (Kind::OverQuota, 0)
+        }
         RequestError::NoSession => (Kind::NoSession, 0),
         RequestError::Malformed { .. } => (Kind::Malformed, 0),
     };
@@ -133,5 +151,22 @@ fn encode_error(error: &RequestError) -> pb::ExecuteError {
         kind: kind.into(),
         leader,
         message: error.to_string(),
+        memory_users,
+        quota,
+    }
+}
+
+/// The same error for a call of its own.
+pub(super) fn status_of(error: RequestError) -> Status {
+    match error {
+        RequestError::Busy => Status::resource_exhausted(error.to_string()),
+        RequestError::NotLeader { .. }
+        | RequestError::Unreachable { .. }
+        | RequestError::UnknownOutcome
+        | RequestError::DiskLow
+        | RequestError::MemoryLow { .. }
+        | RequestError::OverQuota(_)
+        | RequestError::NoSession
+        | RequestError::Malformed { .. } => Status::unavailable(error.to_string()),
     }
 }

@@ -7,7 +7,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use futures::{Stream, StreamExt as _};
-use lockstep_model::{Answer, Millis, NodeId, Reply, ShardId};
+use lockstep_model::{Answer, Millis, NodeId, Reply, ShardId, name::Name};
 use lockstep_proto::raft::v1 as pb;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -17,7 +17,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use super::PeerClient;
-use crate::net::request::{Request, RequestError, Response};
+use crate::{
+    error::{over_quota::OverQuota, reason::Reason},
+    net::request::{Request, RequestError, Response},
+};
 
 /// Requests that wait for the stream, or to be written to it: beyond that callers are told to
 /// come back, instead of memory filling up for a peer that does not keep up.
@@ -198,13 +201,15 @@ impl Worker {
 
 fn encode(id: u64, call: &Call) -> pb::ExecuteRequest {
     use pb::execute_request::Request as Wire;
-    let mut bodies = Vec::new();
+    let (mut bodies, mut queue) = (Vec::new(), String::new());
     let request = match &call.request {
         Request::Command(command) => Wire::Command(command.encode().into()),
         Request::Store {
             command,
             bodies: with,
+            queue: name,
         } => {
+            queue.extend(name.as_ref().map(Name::as_str));
             bodies.clone_from(with);
             Wire::Command(command.encode().into())
         }
@@ -222,6 +227,7 @@ fn encode(id: u64, call: &Call) -> pb::ExecuteRequest {
         shard: call.shard.0,
         request: Some(request),
         bodies,
+        queue,
         to: None,
     }
 }
@@ -252,7 +258,18 @@ fn decode_error(error: pb::ExecuteError) -> RequestError {
         Kind::UnknownOutcome => RequestError::UnknownOutcome,
         Kind::Busy => RequestError::Busy,
         Kind::DiskLow => RequestError::DiskLow,
-        Kind::MemoryLow => RequestError::MemoryLow,
+        Kind::MemoryLow => RequestError::MemoryLow {
+            users: error.memory_users,
+        },
+        Kind::OverQuota => {
+            let quota = error.quota.unwrap_or_default();
+            RequestError::OverQuota(Box::new(OverQuota {
+                reason: Reason::parse(&quota.reason).unwrap_or(Reason::LimitExceeded),
+                tenant: quota.tenant,
+                used_bytes: quota.used_bytes,
+                quota_bytes: quota.quota_bytes,
+            }))
+        }
         Kind::NoSession => RequestError::NoSession,
         Kind::Malformed | Kind::Unspecified => RequestError::Malformed {
             what: error.message,

@@ -30,6 +30,15 @@ pub(super) fn name(field: &str, text: &str) -> Result<Name, Fault> {
     })
 }
 
+pub(super) fn tenant(text: &str) -> Result<Name, Fault> {
+    let tenant = name("tenant", text)?;
+    if text.contains(['.', '*']) {
+        let remedy = "must have no dot and no *: for the names `shop.*`, write `shop`";
+        return Err(Fault::invalid("tenant", remedy));
+    }
+    Ok(tenant)
+}
+
 pub(super) fn manager(text: String) -> Result<String, Fault> {
     at_most("manager", text.len(), MAX_MANAGER_BYTES, "bytes")?;
     Ok(text)

@@ -1,4 +1,4 @@
-//! The operations on users, roles and tokens, and the rights that they need.
+//! The operations on users, roles, tokens and quotas, and the rights that they need.
 //!
 //! Invariant: only administrators get the hashes of tokens.
 
@@ -34,4 +34,10 @@ operations! {
         Admin, |_, need| need.all();
     unary ExportTokens export_tokens(pb::ExportTokensRequest) -> pb::ExportTokensResponse:
         Admin, |_, need| need.all();
+    unary PutQuota put_quota(pb::PutQuotaRequest) -> pb::PutQuotaResponse:
+        Admin, |_, need| need.all();
+    unary DeleteQuota delete_quota(pb::DeleteQuotaRequest) -> pb::DeleteQuotaResponse:
+        Admin, |_, need| need.all();
+    unary ListQuotas list_quotas(pb::ListQuotasRequest) -> pb::ListQuotasResponse:
+        Read, |_, need| need.all();
 }

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use lockstep_model::{
-    CacheRefusal, Millis, Serial, ShardTime,
+    CacheRefusal, Millis, Serial, ShardId, ShardTime,
     cache::{
         id::{
             BadSize, CacheKey, CacheValue, ClientId, GrantNumber, Kind, NamespaceId, Term, Version,
@@ -20,6 +20,7 @@ use lockstep_model::{
     },
     meta::NamespaceRecord,
     page::MAX_PAGE,
+    tenant,
 };
 use lockstep_proto::cache::v1 as pb;
 use tonic::Code;
@@ -27,6 +28,7 @@ use tonic::Code;
 use crate::{
     cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
+    process::memory::{Memory, MemoryUser},
     service::cache::coherence::{
         agent::{CallError, Identity, PATIENCE},
         lease::NoRoom,
@@ -511,6 +513,21 @@ pub fn left(expires: Option<ShardTime>, now: ShardTime) -> u64 {
     expires.map_or(0, |expires| expires.since(now).0.max(1))
 }
 
+/// The refusal of a write to a shard that lacks memory or disk space.
+#[must_use]
+pub fn no_room(memory: &Memory, record: &NamespaceRecord, shard: ShardId, why: NoRoom) -> Fault {
+    if why == NoRoom::Disk {
+        return RouteError::DiskLow { shard }.into();
+    }
+    let user = MemoryUser::Namespace(record.namespace);
+    let users = memory.explain(user, tenant::of_name(record.name.as_str()));
+    let words = format!(
+        "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on. `lockstepctl status` names the largest namespaces: delete keys from them, or give the nodes more memory, then try again{users}"
+    );
+    let fault = Fault::new(Code::ResourceExhausted, Reason::MemoryLow, words);
+    fault.with("shard", shard).retriable()
+}
+
 impl From<CallError> for Fault {
     fn from(error: CallError) -> Self {
         match error {
@@ -518,13 +535,6 @@ impl From<CallError> for Fault {
                 let words = "this node's cache has too much under way: try again later";
                 Self::new(Code::ResourceExhausted, Reason::Overloaded, words).retriable()
             }
-            CallError::NoRoom(shard, NoRoom::Disk) => RouteError::DiskLow { shard }.into(),
-            CallError::NoRoom(shard, NoRoom::Memory) => Self {
-                message: format!(
-                    "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on. `lockstepctl status` names the largest namespaces: delete keys from them, or give the nodes more memory, then try again"
-                ),
-                ..RouteError::MemoryLow { shard }.into()
-            },
             CallError::NamespaceGone(namespace) => CacheRefusal::NamespaceGone { namespace }.into(),
             CallError::NoHome(shard) => RouteError::NoLeader { shard }.into(),
             CallError::NoRedis => {

@@ -14,6 +14,7 @@ use lockstep_model::{
         id::{BootTime, CacheKey},
         operation::{CallReply, Operation},
     },
+    tenant,
 };
 use lockstep_proto::cache::v1::operation_result::Result as Outcome;
 use tokio::task::yield_now;
@@ -24,12 +25,12 @@ use super::{
 };
 use crate::{
     auth::charged,
-    error::fault::Fault,
+    error::{fault::Fault, over_quota::OverQuota},
     process::memory::MemoryUser,
     replica::room::Room,
     service::{
         cache::coherence::{
-            agent::{self, CallError, Pending},
+            agent::{self, Pending},
             lease::NoRoom,
             lines::Policy,
             namespaces::Namespace,
@@ -122,7 +123,7 @@ pub(super) async fn begin_here(
             }
             Ok(Placed::Hit(reply)) => Begun::Done(convert::reply(asked, reply)),
             Ok(Placed::Enqueued(pending)) => Begun::Waiting(pending, asked),
-            Err(error) => Begun::Done(Err(error.into())),
+            Err(fault) => Begun::Done(Err(fault)),
         }
     });
     let begun: Vec<_> = begun.collect();
@@ -142,7 +143,7 @@ pub(super) async fn fetch(
     context: &NodeContext,
     namespace: &Namespace,
     keys: &[CacheKey],
-) -> Result<(), CallError> {
+) -> Result<(), Fault> {
     let (sent, mut misses) = (now(), Vec::new());
     for key in keys {
         let get = Checked {
@@ -155,7 +156,8 @@ pub(super) async fn fetch(
             misses.push(pending.wait());
         }
     }
-    try_join_all(misses).await.map(drop)
+    try_join_all(misses).await?;
+    Ok(())
 }
 
 fn place(
@@ -164,7 +166,7 @@ fn place(
     checked: Checked,
     sent: BootTime,
     on_miss: OnMiss,
-) -> Result<Placed, CallError> {
+) -> Result<Placed, Fault> {
     let Checked {
         key,
         identity,
@@ -206,9 +208,7 @@ fn place(
         note_use();
         return Ok(Placed::Hit(CallReply::Value { value, version }));
     }
-    if let Some(no_room) = no_room(context, namespace, shard, &operation) {
-        return Err(CallError::NoRoom(shard, no_room));
-    }
+    admit(context, namespace, shard, &operation)?;
     let pending = agent.enqueue(agent::Asked {
         shard,
         key,
@@ -219,38 +219,53 @@ fn place(
         operation,
     });
     note_use();
-    pending.map(Placed::Enqueued)
+    Ok(Placed::Enqueued(pending?))
 }
 
-/// Why an operation is refused, by what its shard's home has last said.
-fn no_room(
+/// Refuses an operation that needs memory or disk space which its namespace cannot have.
+fn admit(
     context: &NodeContext,
     namespace: &Namespace,
     shard: ShardId,
     operation: &Operation,
-) -> Option<NoRoom> {
+) -> Result<(), Fault> {
     let stores = match operation {
-        Operation::Get | Operation::Delete { .. } => return None,
+        Operation::Get | Operation::Delete { .. } => return Ok(()),
         Operation::Touch { .. } => false,
         Operation::Put { .. } | Operation::Add { .. } | Operation::MarkLoading { .. } => true,
     };
-    let lease = context.cache.agent.lease(shard)?;
-    let no_room = lease.refuses_growth()?;
-    // Homes of earlier releases evict only at the namespace's limit.
-    let makes_room = namespace.evicts()
-        && context.directory().version() >= ClusterVersion::V5
-        && !lease.is_full(namespace.record.namespace);
-    // Only a node that holds the shard knows how large the namespace is there.
-    let is_small = || {
-        let user = MemoryUser::Namespace(namespace.record.namespace);
-        let replica = context.replica(shard);
-        replica.is_some_and(|it| it.room() <= Room::MemoryShort) && context.memory.admits(user)
+    let Some(lease) = context.cache.agent.lease(shard) else {
+        return Ok(());
+    };
+    let (memory, id) = (&context.memory, namespace.record.namespace);
+    let user = MemoryUser::Namespace(id);
+    let tenant = tenant::of_name(namespace.record.name.as_str());
+    // Homes of earlier releases evict only at the namespace's limit, and do not say whom they refuse.
+    let home_admits = || context.directory().version() >= ClusterVersion::V5 && !lease.is_full(id);
+    let makes_room = || namespace.evicts() && home_admits();
+    let is_reported = || context.cache.namespaces.is_reported(namespace);
+    if let Some(quota) = memory.quota_of(user, tenant).filter(|it| it.stops(user)) {
+        // A touch leaves an answer, and may add a TTL.
+        let fits_reserve = quota.has_reserve(0) && (!stores || makes_room());
+        if !(fits_reserve || (makes_room() && is_reported())) {
+            return Err(OverQuota::new(user, &quota).fault());
+        }
+    }
+    let Some(no_room) = lease.refuses_growth() else {
+        return Ok(());
+    };
+    // A node that does not hold the shard cannot tell how large the namespace is there, so it goes by the home.
+    let is_small = || match context.replica(shard) {
+        Some(replica) => replica.room() <= Room::MemoryShort && memory.admits_of(user, tenant),
+        None => home_admits() && is_reported(),
     };
     let is_refused = match no_room {
         NoRoom::Disk => stores,
         NoRoom::Memory if is_small() => false,
-        // A touch leaves an answer, and may add a TTL.
-        NoRoom::Memory => !makes_room && (stores || Reserve::Ttls.is_used_up(&context.memory)),
+        NoRoom::Memory => !makes_room() && (stores || Reserve::Ttls.is_used_up(memory)),
     };
-    is_refused.then_some(no_room)
+    if is_refused {
+        return Err(convert::no_room(memory, &namespace.record, shard, no_room));
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use lockstep_model::{SessionId, session::MAX_LABELS};
+use lockstep_model::{SessionId, session::MAX_LABELS, tenant::OWNER_LABEL as OWNER};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
@@ -18,8 +18,6 @@ use crate::{
     auth::Access, cluster::router::Router, error::fault::Fault, service::recent_map::RecentMap,
 };
 
-/// The label that names it. Clients cannot choose it.
-pub const OWNER: &str = "lockstep.dev/owner";
 /// Twice an id, so that guessing the secret is no easier than finding another with the same hash.
 const SECRET_BYTES: usize = 16;
 

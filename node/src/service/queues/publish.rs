@@ -408,7 +408,8 @@ impl Publisher {
                 command = QueueCommand::WithFormerIds(Box::new(command), ids.collect());
             }
             let bodies = group.iter().map(|one| one.body.clone()).collect();
-            let stored = router.store(shard, command.into(), bodies);
+            let name = Some(queue.record.name.clone());
+            let stored = router.publish(shard, name, command.into(), bodies);
             let reply = stored.await?;
             if is_unknown(&reply) {
                 propagate::tell_shard(router, &queue.record, shard).await?;

@@ -74,6 +74,9 @@ pub enum ApplyError {
         "spec.auth.adminSecretName: the token stays as it is until there is a Secret {0} whose entry `token` is `admin.` and 64 hexadecimal digits"
     )]
     Tokenless(String),
+    /// The nodes do not take a quota.
+    #[error("spec.quotas is not applied: {0}")]
+    Quotas(String),
 }
 
 /// A CA that ends soon still issues, and the client ports hold up no other certificate.
@@ -119,6 +122,7 @@ impl ApplyError {
             Self::Uncertified(CertificateError::ClientPortsUnsupported(_)) => "IncompatibleImage",
             Self::Uncertified(_) => "NoCertificates",
             Self::Tokenless(_) => "NoSecret",
+            Self::Quotas(_) => "QuotaRefused",
         }
     }
 }

@@ -16,7 +16,15 @@ from lockstep.caches.homes import Homes
 from lockstep.connection import backoff, clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, Method, cache
-from lockstep.errors import LockstepError, RefusedError, UnknownOutcomeError, UnreachableError, in_doubt, refusal
+from lockstep.errors import (
+    LockstepError,
+    RefusedError,
+    UnknownOutcomeError,
+    UnreachableError,
+    given_up,
+    in_doubt,
+    refusal,
+)
 
 __all__ = ["Caller"]
 
@@ -133,7 +141,7 @@ class Caller:
                 pending[at], pause = operation, max(pause, error.retry_after)
                 limit = deadline - clock.now() - pause
                 if not error.is_transient or limit <= 0:
-                    raise _outcome(error, [operation]) from None
+                    raise _outcome(given_up(error), [operation]) from None
             if not pending:
                 break
             await asyncio.sleep(pause)

@@ -13,7 +13,15 @@ from typing import Any, NamedTuple
 
 from lockstep.connection import clock
 from lockstep.connection.wire import QUEUES, TOPICS
-from lockstep.errors import LockstepError, RefusedError, UnknownOutcomeError, UnreachableError, in_doubt, refusal
+from lockstep.errors import (
+    LockstepError,
+    RefusedError,
+    UnknownOutcomeError,
+    UnreachableError,
+    given_up,
+    in_doubt,
+    refusal,
+)
 from lockstep.queues.send_log import SendLog
 
 __all__ = ["Outbox", "Published"]
@@ -187,7 +195,7 @@ class Outbox:
         if pending.in_doubt:
             self._conclude(pending, UnknownOutcomeError(f"no answer within {_LIMIT:g} s ({pending.last})"))
         elif isinstance(pending.last, RefusedError) and pending.last.reason:
-            self._conclude(pending, pending.last)
+            self._conclude(pending, given_up(pending.last))
         else:
             self._conclude(pending, UnreachableError(f"no node took the message within {_LIMIT:g} s ({pending.last})"))
 

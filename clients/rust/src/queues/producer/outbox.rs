@@ -321,7 +321,7 @@ impl Pending {
                 after,
                 last: last.map_or_else(String::new, Trouble::into_words),
             },
-            (false, Some(Trouble::Refused(error))) => PublishError::Refused(error),
+            (false, Some(Trouble::Refused(error))) => PublishError::Refused(error.given_up()),
             (false, Some(Trouble::Silence(last))) => PublishError::Unreachable { after, last },
             (false, None) => PublishError::Unreachable {
                 after,

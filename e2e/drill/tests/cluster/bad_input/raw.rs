@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 77] = [
+pub(crate) const CLIENT_METHODS: [&str; 79] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -18,6 +18,8 @@ pub(crate) const CLIENT_METHODS: [&str; 77] = [
     "/lockstep.auth.v1.AuthService/DeleteRole",
     "/lockstep.auth.v1.AuthService/AddToken",
     "/lockstep.auth.v1.AuthService/RevokeToken",
+    "/lockstep.auth.v1.AuthService/PutQuota",
+    "/lockstep.auth.v1.AuthService/DeleteQuota",
     "/lockstep.session.v1.SessionService/OpenSession",
     "/lockstep.session.v1.SessionService/KeepAlive",
     "/lockstep.session.v1.SessionService/CloseSession",
@@ -91,7 +93,7 @@ pub(crate) const CLIENT_METHODS: [&str; 77] = [
 ];
 
 /// What nodes say to each other.
-pub(crate) const PEER_METHODS: [&str; 19] = [
+pub(crate) const PEER_METHODS: [&str; 20] = [
     "/lockstep.raft.v1.PeerService/ExchangeAcknowledged",
     "/lockstep.raft.v1.PeerService/CompareShard",
     "/lockstep.raft.v1.PeerService/GetDigest",
@@ -111,6 +113,7 @@ pub(crate) const PEER_METHODS: [&str; 19] = [
     "/lockstep.raft.v1.PeerService/HandOver",
     "/lockstep.raft.v1.PeerService/ReadShard",
     "/lockstep.raft.v1.PeerService/WatchShard",
+    "/lockstep.raft.v1.PeerService/GetTenantMemory",
 ];
 
 /// Bytes that are no protobuf message.

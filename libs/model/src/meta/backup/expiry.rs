@@ -83,6 +83,7 @@ impl Piece {
             | Self::LastQueue(_)
             | Self::Accounts(_)
             | Self::MoveTasks(_)
+            | Self::Quotas(_)
             | Self::Topics(_)
             | Self::LockRecords(_) => {}
         }

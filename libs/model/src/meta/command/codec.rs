@@ -40,6 +40,7 @@ tagged!(MetaCommand, "meta command", {
     110 => MoveTasks(change),
     120 => SetLayout(layout),
     130 => Declare(command: decode_defining),
+    140 => SetQuota(change),
 });
 
 /// Only a definition, so that damaged input cannot nest commands without end.

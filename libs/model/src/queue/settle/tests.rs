@@ -2,7 +2,10 @@ use super::{
     super::{
         Entry, MAX_ROWS, QueueCommand, QueueEffect, RowLimits,
         command::{NewMessage, Offer},
-        id::{ConsumerId, DeliveryNumber, MessagePriority, OfferNumber, PartitionNumber, QueueId},
+        id::{
+            ConsumerId, DeliveryNumber, MessageId, MessagePriority, OfferNumber, PartitionNumber,
+            QueueId,
+        },
     },
     *,
 };
@@ -170,4 +173,32 @@ fn a_queue_counts_as_much_memory_as_it_still_holds() {
     assert_eq!(world.offer(100), 4);
     world.settle(9, 12, Settlement::Ack);
     assert_eq!(memory(&world), 0);
+}
+
+#[test]
+fn a_publish_is_a_repeat_only_if_all_its_messages_are_stored() {
+    let publish = |ids: &[Option<&str>]| {
+        let message = |id: &Option<&str>| NewMessage {
+            body: Body {
+                length: 1,
+                checksum: 0,
+            },
+            key: None,
+            priority: MessagePriority::default(),
+            delay: Millis(0),
+            ttl: None,
+            id: id.map(|id| MessageId::new(id).unwrap()),
+            number: None,
+        };
+        QueueCommand::Publish {
+            partition: HERE,
+            producer: None,
+            messages: ids.iter().map(message).collect(),
+        }
+    };
+    let mut world = with_leases(1);
+    world.apply(publish(&[Some("a"), Some("b")]));
+    assert!(world.queues.is_repeat(&publish(&[Some("b"), Some("a")])));
+    assert!(!world.queues.is_repeat(&publish(&[Some("a"), Some("c")])));
+    assert!(!world.queues.is_repeat(&publish(&[Some("a"), None])));
 }

@@ -57,6 +57,7 @@ const FILES: &[File] = files![
     "queue.js",
     "queue_actions.js",
     "queues.js",
+    "quotas.js",
     "route.js",
     "security.js",
     "sessions.js",

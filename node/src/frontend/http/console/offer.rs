@@ -22,7 +22,7 @@ type Methods = &'static [(&'static str, &'static [&'static str])];
 
 /// For everybody who reaches the console.
 const FOR_ALL: Methods = &[
-    (AUTH, &["ListRoles", "ListUsers", "WhoAmI"]),
+    (AUTH, &["ListQuotas", "ListRoles", "ListUsers", "WhoAmI"]),
     (CLUSTER, &["GetStatus"]),
     (
         LOCK,

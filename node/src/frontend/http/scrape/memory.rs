@@ -18,6 +18,8 @@ pub(super) struct Memory {
     live: Gauge<u64, AtomicU64>,
     limit: Gauge<u64, AtomicU64>,
     users: Family<[(&'static str, String); 2], Gauge<u64, AtomicU64>>,
+    quotas: Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>,
+    quotas_used: Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>,
     buffers_used: Gauge<u64, AtomicU64>,
     buffers_capacity: Gauge<u64, AtomicU64>,
     buffers_waiting: Gauge<u64, AtomicU64>,
@@ -45,9 +47,21 @@ impl Memory {
         );
         registry.register_with_unit(
             "memory_largest_user",
-            "Estimated memory of the largest queues and namespaces, and of locks",
+            "Estimated memory of the largest queues, namespaces and tenants, and of locks",
             Unit::Bytes,
             self.users.clone(),
+        );
+        registry.register_with_unit(
+            "tenant_memory_quota",
+            "Memory that a tenant may take",
+            Unit::Bytes,
+            self.quotas.clone(),
+        );
+        registry.register_with_unit(
+            "tenant_memory_used",
+            "Estimated memory of a tenant that has a quota, in all shards",
+            Unit::Bytes,
+            self.quotas_used.clone(),
         );
         registry.register_with_unit(
             "buffers_used",
@@ -75,8 +89,15 @@ impl Memory {
             self.live.set(node.memory.live());
             self.users.clear();
             for user in node.memory.largest_users() {
-                let labels = [("kind", user.user.kind().to_owned()), ("name", user.name)];
+                let labels = [("kind", user.kind.to_owned()), ("name", user.name)];
                 self.users.get_or_create(&labels).set(user.bytes);
+            }
+            self.quotas.clear();
+            self.quotas_used.clear();
+            for quota in node.memory.quotas() {
+                let labels = [("tenant", quota.tenant.to_string())];
+                self.quotas.get_or_create(&labels).set(quota.quota);
+                self.quotas_used.get_or_create(&labels).set(quota.used);
             }
             let buffers = node.memory.buffers();
             self.buffers_used.set(buffers.used() as u64);

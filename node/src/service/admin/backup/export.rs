@@ -53,6 +53,8 @@ pub(super) struct Export {
     shards: Vec<Summary>,
     is_encrypted: bool,
     is_consistent: bool,
+    /// The cluster's, when the backup began.
+    version: ClusterVersion,
     time: WallTime,
 }
 
@@ -65,7 +67,8 @@ impl Export {
         let mut source = Shards::Live(node);
         write_back(node, &namespaces(&mut source).await?).await?;
         let time = WallTime::read(node, Median::Later).await?;
-        let is_consistent = node.directory().version() >= ClusterVersion::V4;
+        let version = node.directory().version();
+        let is_consistent = version >= ClusterVersion::V4;
         if is_consistent {
             source = Shards::Frozen(Cut::take(node).await?);
         }
@@ -83,6 +86,7 @@ impl Export {
             shards,
             is_encrypted,
             is_consistent,
+            version,
             time,
         };
         if let Some(name) = export.requiring_encryption() {
@@ -195,6 +199,21 @@ impl Export {
         }
         let (_, meta, _) = summary(&mut source, ShardId::META).await?;
         out.write(&Piece::LastQueue(meta.last_queue), &[]).await?;
+        self.send_accounts(&mut source, &mut out).await?;
+        Ok(pb::BackupEnd {
+            shards,
+            piece_bytes: out.offset,
+            messages,
+            keys,
+        })
+    }
+
+    /// Sends users, roles and quotas.
+    async fn send_accounts(
+        &self,
+        source: &mut Shards<'_>,
+        out: &mut PieceWriter<'_>,
+    ) -> Result<(), Status> {
         let MetaAnswer::Accounts(accounts) = source.meta(MetaQuery::Accounts { known: 0 }).await?
         else {
             return Err(wrong_answer().into());
@@ -203,12 +222,17 @@ impl Export {
         // A manifest brings its user back, with the credential in its Secret.
         accounts.users.retain(|_, user| user.manager.is_empty());
         out.write(&Piece::Accounts(accounts), &[]).await?;
-        Ok(pb::BackupEnd {
-            shards,
-            piece_bytes: out.offset,
-            messages,
-            keys,
-        })
+        if self.version >= ClusterVersion::V5
+            && let MetaAnswer::Quotas(mut quotas) = source.meta(MetaQuery::Quotas).await?
+            && !quotas.0.is_empty()
+        {
+            // A manifest takes them over again.
+            for quota in quotas.0.values_mut() {
+                quota.manager.clear();
+            }
+            out.write(&Piece::Quotas(quotas), &[]).await?;
+        }
+        Ok(())
     }
 
     /// Sends what a shard has of a namespace; how many keys that is.

@@ -233,9 +233,11 @@ impl Claim {
             }
             // Older nodes could not read them. Their messages are restored all the same.
             Piece::MoveTasks(_) if directory.version() < ClusterVersion::V4 => {}
-            Piece::MoveTasks(_) | Piece::LastQueue(_) | Piece::Accounts(_) | Piece::Topics(_) => {
-                import(ShardId::META, piece, bodies).await?;
-            }
+            Piece::MoveTasks(_)
+            | Piece::LastQueue(_)
+            | Piece::Accounts(_)
+            | Piece::Quotas(_)
+            | Piece::Topics(_) => import(ShardId::META, piece, bodies).await?,
         }
         Ok(())
     }
@@ -289,6 +291,7 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
         | Piece::Topics(_)
         | Piece::LockRecords(_)
         | Piece::MoveTasks(_)
+        | Piece::Quotas(_)
         | Piece::Accounts(_) => true,
     }
 }

@@ -46,7 +46,7 @@ pub use self::{
 use super::{
     children::Children,
     counts::{Counts, Holding},
-    lease::{Lease, NoRoom},
+    lease::Lease,
     lines::{Policy, Room, Segment, Slot},
     now,
 };
@@ -135,8 +135,6 @@ pub struct Asked {
 pub enum CallError {
     /// Nothing was done: too much waits.
     Busy,
-    /// Nothing was done: the home's node has no room.
-    NoRoom(ShardId, NoRoom),
     /// Nothing was done: the key's home does not answer.
     NoHome(ShardId),
     /// Nothing was done: the key's home cannot ask the Redis behind it.

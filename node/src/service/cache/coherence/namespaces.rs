@@ -38,6 +38,8 @@ pub struct Namespace {
     /// As the meta shard has it.
     pub record: NamespaceRecord,
     since: Instant,
+    /// When this node first remembered it.
+    met: BootTime,
     /// True while it is looked at again.
     is_checked: AtomicBool,
     /// Set by near caches with each renewal, so it lapses with this record.
@@ -51,6 +53,7 @@ impl Namespace {
         Self {
             record,
             since: Instant::now(),
+            met: now(),
             is_checked: AtomicBool::new(false),
             is_borrowed: AtomicBool::new(false),
         }
@@ -127,6 +130,11 @@ impl Namespaces {
         self.heard.fetch_max(at.0, Ordering::Relaxed);
     }
 
+    /// True if a renewal has named it, so that a home could say whether it is full.
+    pub fn is_reported(&self, namespace: &Namespace) -> bool {
+        namespace.met.0 < self.heard.load(Ordering::Relaxed)
+    }
+
     /// True if it may have been deleted without this node hearing of it.
     pub fn may_be_gone(&self, namespace: &Namespace) -> bool {
         let heard = BootTime(self.heard.load(Ordering::Relaxed));
@@ -144,8 +152,14 @@ impl Namespaces {
     /// Remembers a namespace that was just read.
     pub fn remember(&self, record: NamespaceRecord) -> Arc<Namespace> {
         let name = record.name.as_str().to_owned();
-        let namespace = Arc::new(Namespace::new(record));
+        let mut namespace = Namespace::new(record);
         let mut known = self.known.write();
+        if let Some(before) = known.get(&name)
+            && before.record.namespace == namespace.record.namespace
+        {
+            namespace.met = before.met;
+        }
+        let namespace = Arc::new(namespace);
         if known.len() > MAX_NAMESPACES {
             known.clear();
         }

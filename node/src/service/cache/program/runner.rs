@@ -22,6 +22,7 @@ use lockstep_model::{
         },
         view::{Finished, Need, View},
     },
+    tenant,
 };
 use parking_lot::Mutex;
 use tokio::{sync::RwLock, time::Instant};
@@ -34,11 +35,13 @@ use super::{
     window::WindowPermit,
 };
 use crate::{
+    error::over_quota::OverQuota,
     net::request::RequestError,
     process::{
         blocking::{block_in_place, block_in_place_if},
         clock,
         long_lock::LongMutex,
+        memory::{MemoryUser, QuotaUse},
     },
     service::{
         cache::{
@@ -75,6 +78,8 @@ struct Batch {
     /// None in a namespace without a limit.
     budget: Option<Budget>,
     no_room: Option<NoRoom>,
+    /// Set if its tenant has used up its quota.
+    quota: Option<QuotaUse>,
     /// Written, or in replies.
     bytes: usize,
     ran: Vec<Ran>,
@@ -110,7 +115,10 @@ impl Runner {
         keys.sort_unstable();
         keys.dedup();
         let reserved = home.reserve(keys).await.ok_or(Failure::NotDone);
-        let (mut batch, mut view) = match reserved.and_then(|it| self.open(it)) {
+        let name = jobs.front().map(|job| &job.task.namespace.record.name);
+        let tenant = name.and_then(|name| tenant::of_name(name.as_str()));
+        let opened = reserved.and_then(|it| self.open(it, tenant));
+        let (mut batch, mut view) = match opened {
             Ok(opened) => opened,
             Err(failure) => {
                 for job in jobs {
@@ -155,7 +163,11 @@ impl Runner {
         jobs
     }
 
-    fn open(&self, reservation: Reservation) -> Result<(Batch, View), Failure> {
+    fn open(
+        &self,
+        reservation: Reservation,
+        tenant: Option<&str>,
+    ) -> Result<(Batch, View), Failure> {
         let (home, namespace) = (reservation.home(), self.namespace);
         let definition = home.memory(|memory| memory.definition(namespace).cloned());
         let definition = definition.ok_or(Failure::NotDone)?.map_err(refused)?;
@@ -178,7 +190,8 @@ impl Runner {
         }
         let batch = Batch {
             budget: (definition.max_bytes < MAX_BYTES).then(|| self.account.open(home)),
-            no_room: home.no_room_for(namespace),
+            no_room: home.no_room_for(namespace, tenant),
+            quota: home.quota_stopping(namespace, tenant),
             bytes: 0,
             ran: Vec::new(),
             receipts: BTreeMap::new(),
@@ -250,6 +263,15 @@ fn fits(home: &ShardHome, no_room: NoRoom, view: &View) -> bool {
     }
 }
 
+/// True if the present program is admitted although its tenant has used up its quota.
+fn drains(quota: &QuotaUse, view: &View) -> bool {
+    match view.memory_need() {
+        Need::Nothing | Need::Reserve(0) => true,
+        Need::Reserve(bytes) => quota.has_reserve(bytes),
+        Need::Room => false,
+    }
+}
+
 fn refused(refusal: CacheRefusal) -> Failure {
     match refusal {
         CacheRefusal::NamespaceGone { .. } => Failure::Refused(refusal.into()),
@@ -303,12 +325,16 @@ impl Batch {
         if !task.has_room_for(reply) {
             return Err(Failure::NotDone);
         }
-        let home = &self.execution.source.home;
-        if let Some(no_room) = self.no_room.filter(|it| !fits(home, *it, view)) {
-            return Err(refusal(CallError::NoRoom(home.shard(), no_room)));
+        let (home, record) = (&self.execution.source.home, &task.namespace.record);
+        if let Some(quota) = self.quota.as_ref().filter(|it| !drains(it, view)) {
+            let over = OverQuota::new(MemoryUser::Namespace(record.namespace), quota);
+            return Err(Failure::Refused(over.fault()));
         }
-        if !home.admit_copies(view.copied_bytes()) {
-            return Err(refusal(CallError::NoRoom(home.shard(), NoRoom::Memory)));
+        let no_room = self.no_room.filter(|it| !fits(home, *it, view));
+        let no_copies = || (!home.admit_copies(view.copied_bytes())).then_some(NoRoom::Memory);
+        if let Some(why) = no_room.or_else(no_copies) {
+            let fault = convert::no_room(home.node_memory(), record, home.shard(), why);
+            return Err(Failure::Refused(fault));
         }
         match self.budget.as_mut().map(|it| it.spend(view.growth())) {
             None | Some(Ok(())) => Ok(()),

@@ -2,10 +2,20 @@
 //!
 //! Invariant: a setting that would have no effect is refused, not ignored.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::{Checker, Stage, bytes, duration};
-use crate::crd::v1alpha1::{Rollout, ServiceKind, SyncClusterSpec};
+use crate::{
+    crd::v1alpha1::{Rollout, ServiceKind, SyncClusterSpec, TenantQuota},
+    secret::is_name,
+};
+
+/// Most quotas; the nodes have the same bound.
+const MAX_QUOTAS: usize = 1_024;
+/// The least quota; likewise.
+const MIN_QUOTA_BYTES: u64 = 1 << 20;
+/// Longest name of a Kubernetes namespace.
+const MAX_NAMESPACE_BYTES: usize = 63;
 
 impl Checker {
     fn require(&mut self, field: &'static str, is_good: bool, remedy: &str) {
@@ -98,6 +108,26 @@ impl Checker {
             .map(kube::core::Selector::try_from);
         if let Some(Err(error)) = selector {
             self.problem("spec.allowedNamespaces", error.to_string());
+        }
+        self.quotas(spec);
+    }
+
+    fn quotas(&mut self, spec: &SyncClusterSpec) {
+        const FIELD: &str = "spec.quotas";
+        let is_short = spec.quotas.len() <= MAX_QUOTAS;
+        self.require(FIELD, is_short, "must have at most 1,024 entries");
+        let mut tenants = BTreeSet::new();
+        for TenantQuota { tenant, memory } in &spec.quotas {
+            if !is_name(tenant) || tenant.contains('.') || tenant.len() > MAX_NAMESPACE_BYTES {
+                let remedy = format!("tenant {tenant:?} must be the name of a namespace");
+                self.problem(FIELD, remedy);
+            } else if !tenants.insert(tenant) {
+                self.problem(FIELD, format!("names tenant {tenant} twice: keep one"));
+            }
+            if bytes(memory).is_none_or(|size| size < MIN_QUOTA_BYTES) {
+                let remedy = format!("memory of {tenant} is {memory}; must be at least 1Mi");
+                self.problem(FIELD, remedy);
+            }
         }
     }
 

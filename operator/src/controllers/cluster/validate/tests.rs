@@ -281,3 +281,25 @@ proptest::proptest! {
         assert!(duration(&text).is_some());
     }
 }
+
+#[test]
+fn a_quota_names_one_namespace_and_a_size() {
+    let problems = |quotas: &[(&str, &str)]| {
+        let quota = |(tenant, memory): &(&str, &str)| serde_json::json!({"tenant": tenant, "memory": memory});
+        let quotas: Vec<_> = quotas.iter().map(quota).collect();
+        fields(serde_json::json!({"quotas": quotas}), None)
+    };
+    assert!(problems(&[("shop", "1Mi"), ("search", "2G")]).is_empty());
+    assert_eq!(
+        problems(&[("shop", "1Mi"), ("shop", "2Mi")]),
+        ["spec.quotas"]
+    );
+    for bad in [
+        ("shop.", "1Mi"),
+        ("", "1Mi"),
+        ("shop", "256"),
+        ("shop", "much"),
+    ] {
+        assert_eq!(problems(&[bad]), ["spec.quotas"], "{bad:?}");
+    }
+}

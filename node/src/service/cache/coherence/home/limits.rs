@@ -21,7 +21,10 @@ use lockstep_model::cache::{
 
 use super::ShardHome;
 use crate::{
-    process::{long_lock::LongMutex, memory::MemoryUser},
+    process::{
+        long_lock::LongMutex,
+        memory::{MemoryUser, QuotaUse},
+    },
     replica::room::Room,
     service::cache::coherence::{lease::NoRoom, now, reserve::Reserve},
 };
@@ -31,6 +34,11 @@ pub static EVICTED_KEYS: AtomicU64 = AtomicU64::new(0);
 
 /// Memory that an evicting namespace may take in a shard although memory is short, so that an empty one still works.
 const MIN_EVICTING_BYTES: u64 = 8 << 20;
+/// From this share of its tenant's quota, in percent, an evicting namespace grows no further. The rest is left to the
+/// tenant's other namespaces and queues, which would otherwise always find the quota used up.
+const QUOTA_SCARCE: u64 = 80;
+/// From this share it shrinks.
+const QUOTA_SHORT: u64 = 90;
 
 /// Of one home.
 #[derive(Default)]
@@ -131,6 +139,12 @@ impl ShardHome {
         bytes == 0 || self.replica.node_memory().claim(bytes)
     }
 
+    /// This node's memory.
+    #[must_use]
+    pub fn node_memory(&self) -> &crate::process::memory::Memory {
+        self.replica.node_memory()
+    }
+
     /// True if new hashes are to stay on disk.
     #[must_use]
     pub fn saves_memory(&self) -> bool {
@@ -138,33 +152,56 @@ impl ShardHome {
     }
 
     /// True if a namespace takes so little memory that it may grow while others may not.
-    fn is_small(&self, namespace: NamespaceId) -> bool {
-        let user = MemoryUser::Namespace(namespace);
-        self.replica.room() <= Room::MemoryShort && self.replica.node_memory().admits(user)
+    fn is_small(&self, namespace: NamespaceId, tenant: Option<&str>) -> bool {
+        let (memory, user) = (self.replica.node_memory(), MemoryUser::Namespace(namespace));
+        self.replica.room() <= Room::MemoryShort && memory.admits_of(user, tenant)
     }
 
     fn pressure(&self, namespace: NamespaceId) -> Pressure {
-        match self.no_room() {
-            _ if self.is_small(namespace) => Pressure::None,
+        let memory = self.replica.node_memory();
+        let of_node = match self.no_room() {
+            _ if self.is_small(namespace, None) => Pressure::None,
             Some(NoRoom::Memory) => Pressure::Short,
-            _ if self.replica.node_memory().demands_eviction() => Pressure::Scarce,
+            _ if memory.demands_eviction() => Pressure::Scarce,
             Some(NoRoom::Disk) | None => Pressure::None,
+        };
+        let quota = memory.quota_of(MemoryUser::Namespace(namespace), None);
+        let has_reached = |percent| quota.as_ref().is_some_and(|it| it.has_reached(percent));
+        if has_reached(QUOTA_SHORT) {
+            Pressure::Short
+        } else if has_reached(QUOTA_SCARCE) && of_node == Pressure::None {
+            Pressure::Scarce
+        } else {
+            of_node
         }
     }
 
     /// Why a namespace must not store more. One that makes up for its writes by evicting needs no memory.
     #[must_use]
-    pub fn no_room_for(&self, namespace: NamespaceId) -> Option<NoRoom> {
-        let has_memory = || self.is_small(namespace) || self.evicts_for_memory(namespace);
+    pub fn no_room_for(&self, namespace: NamespaceId, tenant: Option<&str>) -> Option<NoRoom> {
+        let has_memory = || {
+            let is_short = self.replica.room() == Room::MemoryShort;
+            self.is_small(namespace, tenant)
+                || (self.evicts_for_memory(namespace, is_short)
+                    && !self.replica.node_memory().is_exhausted())
+        };
         self.no_room()
             .filter(|why| *why != NoRoom::Memory || !has_memory())
     }
 
-    fn evicts_for_memory(&self, namespace: NamespaceId) -> bool {
-        let least = match self.replica.room() {
-            Room::MemoryShort => MIN_EVICTING_BYTES,
-            Room::Ample | Room::Tight | Room::MemoryLow | Room::DiskLow => 0,
-        };
+    /// The quota that stops a namespace, unless it makes up for its writes by evicting.
+    #[must_use]
+    pub fn quota_stopping(&self, namespace: NamespaceId, tenant: Option<&str>) -> Option<QuotaUse> {
+        let user = MemoryUser::Namespace(namespace);
+        let quota = self.replica.node_memory().quota_of(user, tenant)?;
+        let is_stopped =
+            quota.stops(user) && !self.evicts_for_memory(namespace, quota.has_reserve(0));
+        is_stopped.then_some(quota)
+    }
+
+    /// With a reserve, the namespace may grow to [`MIN_EVICTING_BYTES`] before it has to evict.
+    fn evicts_for_memory(&self, namespace: NamespaceId, has_reserve: bool) -> bool {
+        let least = if has_reserve { MIN_EVICTING_BYTES } else { 0 };
         let mut state = self.limits.0.lock();
         let makes_room = |memory: &Memory| {
             let lru = state.as_mut()?.lru(memory, namespace)?;
@@ -172,17 +209,18 @@ impl ShardHome {
             lru.set_pressure(memory, Pressure::Short);
             Some(lru.makes_room(memory, least))
         };
-        self.memory(makes_room) == Some(Some(true)) && !self.replica.node_memory().is_exhausted()
+        self.memory(makes_room) == Some(Some(true))
     }
 
-    /// Those of these namespaces whose agents are to store nothing: they are at their limit, or they evict and are
-    /// refused nevertheless.
+    /// Those of these namespaces whose agents are to store nothing: they are at their limit, or they are refused for
+    /// their memory. An agent can tell by itself whether a quota stops one that does not evict.
     pub(super) fn full(&self, namespaces: &[NamespaceId]) -> HashSet<NamespaceId> {
         let is_full = |namespace: &NamespaceId| {
             let read = |memory: &Memory| (memory.evicts(*namespace), memory.is_full(*namespace));
+            let no_room = self.no_room_for(*namespace, None);
             match self.memory(read).unwrap_or_default() {
-                (true, _) => self.no_room_for(*namespace).is_some(),
-                (false, is_full) => is_full,
+                (true, _) => no_room.is_some() || self.quota_stopping(*namespace, None).is_some(),
+                (false, is_full) => is_full || no_room == Some(NoRoom::Memory),
             }
         };
         namespaces.iter().copied().filter(is_full).collect()
