@@ -134,6 +134,15 @@ groups:
           summary: "The {{ $labels.kind }} {{ $labels.name }} takes {{ $value | humanizePercentage }} of the memory of {{ $labels.instance }}."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepmemoryuserlarge
 
+      # A namespace that evicts keeps its tenant between 80 and 90 %.
+      - alert: LockstepTenantNearQuota
+        expr: max by (namespace, job, tenant) (lockstep_tenant_memory_used_bytes / lockstep_tenant_memory_quota_bytes) > 0.95
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its memory quota."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#locksteptenantnearquota
+
       - alert: LockstepSnapshotsFailing
         expr: rate(lockstep_snapshot_builds_failed_total[5m]) > 0
         for: 10m

@@ -71,6 +71,13 @@ CASES = [
             "lockstep_memory_limit_bytes": ("100x60", "100x60"),
         },
     ),
+    (
+        "TenantNearQuota",
+        {
+            'lockstep_tenant_memory_used_bytes tenant="shop"': ("96x60", "90x60"),
+            'lockstep_tenant_memory_quota_bytes tenant="shop"': ("100x60", "100x60"),
+        },
+    ),
     ("SnapshotsFailing", {"lockstep_snapshot_builds_failed_total": ("0+1x60", "0x57 1x2")}),
     (
         "Overloaded",

@@ -52,6 +52,7 @@ def use(cluster: Cluster) -> None:
         client.cache("flags").put("a", "b")
         # Over 1 MiB of memory, from which a namespace is named as a large user.
         client.cache("flags").put_many({f"{nth:0500}": "b" for nth in range(2_000)})
+        client.admin().put_quota("shop", memory_bytes=64 << 20)
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +73,8 @@ def ask(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
     def has_scraped() -> bool:
         with contextlib.suppress(OSError):
-            return bool(ask("sum(up) == 3") and ask('lockstep_memory_largest_user_bytes{name="flags"}'))
+            measured = ('lockstep_memory_largest_user_bytes{name="flags"}', "lockstep_tenant_memory_used_bytes")
+            return all(map(ask, ("sum(up) == 3", *measured)))
         return False
 
     options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
