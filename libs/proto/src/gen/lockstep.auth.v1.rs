@@ -181,6 +181,53 @@ pub struct ExportTokensResponse {
     #[prost(message, repeated, tag = "1")]
     pub tokens: ::prost::alloc::vec::Vec<AddTokenRequest>,
 }
+/// How much memory a tenant may take. It counts with or without an `auth_dir`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quota {
+    /// The tenant `shop` has all queues, namespaces and locks whose names begin with `shop.`.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// For one copy of the tenant's data, in all shards together.
+    #[prost(uint64, tag = "2")]
+    pub memory_bytes: u64,
+    /// What manages the quota, such as `SyncCluster`. A change that names another manager is refused with reason
+    /// MANAGED. Empty: nothing does.
+    #[prost(string, tag = "3")]
+    pub manager: ::prost::alloc::string::String,
+    /// The estimate of the node that answers. Absent until it has measured a new quota.
+    #[prost(uint64, optional, tag = "4")]
+    pub used_memory_bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutQuotaRequest {
+    /// 1 to 253 bytes, without dots, spaces or `*`.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// At least 1 MiB.
+    #[prost(uint64, tag = "2")]
+    pub memory_bytes: u64,
+    /// See `Quota.manager`. A manager takes over a quota that has none.
+    #[prost(string, tag = "3")]
+    pub manager: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutQuotaResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQuotaRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub manager: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQuotaResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQuotasRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQuotasResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<Quota>,
+}
 /// Generated client implementations.
 pub mod auth_service_client {
     #![allow(
@@ -192,8 +239,8 @@ pub mod auth_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// AuthService keeps users and roles in the meta shard. Every node follows them: a change reaches a
-    /// connected node within a second. Every change may be repeated.
+    /// AuthService keeps users, roles and the quotas of tenants in the meta shard. Every node follows them: a change
+    /// reaches a connected node within a second. Every change may be repeated.
     ///
     /// Rules only allow. They count on nodes that have an `auth_dir`, beside the rules in that directory.
     #[derive(Debug, Clone)]
@@ -548,6 +595,81 @@ pub mod auth_service_client {
                 .insert(GrpcMethod::new("lockstep.auth.v1.AuthService", "ExportTokens"));
             self.inner.unary(req, path, codec).await
         }
+        /// Gives a tenant a memory quota, or changes it. Needs cluster version 5.
+        pub async fn put_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.auth.v1.AuthService/PutQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.auth.v1.AuthService", "PutQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a tenant's quota. Succeeds if it has none. Needs cluster version 5.
+        pub async fn delete_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.auth.v1.AuthService/DeleteQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.auth.v1.AuthService", "DeleteQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// All quotas by tenant, and how much of each is used. There are at most 1,024, so there are no pages.
+        pub async fn list_quotas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.auth.v1.AuthService/ListQuotas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.auth.v1.AuthService", "ListQuotas"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -639,9 +761,33 @@ pub mod auth_service_server {
             tonic::Response<super::ExportTokensResponse>,
             tonic::Status,
         >;
+        /// Gives a tenant a memory quota, or changes it. Needs cluster version 5.
+        async fn put_quota(
+            &self,
+            request: tonic::Request<super::PutQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutQuotaResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a tenant's quota. Succeeds if it has none. Needs cluster version 5.
+        async fn delete_quota(
+            &self,
+            request: tonic::Request<super::DeleteQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQuotaResponse>,
+            tonic::Status,
+        >;
+        /// All quotas by tenant, and how much of each is used. There are at most 1,024, so there are no pages.
+        async fn list_quotas(
+            &self,
+            request: tonic::Request<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        >;
     }
-    /// AuthService keeps users and roles in the meta shard. Every node follows them: a change reaches a
-    /// connected node within a second. Every change may be repeated.
+    /// AuthService keeps users, roles and the quotas of tenants in the meta shard. Every node follows them: a change
+    /// reaches a connected node within a second. Every change may be repeated.
     ///
     /// Rules only allow. They count on nodes that have an `auth_dir`, beside the rules in that directory.
     #[derive(Debug)]
@@ -1200,6 +1346,141 @@ pub mod auth_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExportTokensSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.auth.v1.AuthService/PutQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutQuotaSvc<T: AuthService>(pub Arc<T>);
+                    impl<
+                        T: AuthService,
+                    > tonic::server::UnaryService<super::PutQuotaRequest>
+                    for PutQuotaSvc<T> {
+                        type Response = super::PutQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuthService>::put_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutQuotaSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.auth.v1.AuthService/DeleteQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteQuotaSvc<T: AuthService>(pub Arc<T>);
+                    impl<
+                        T: AuthService,
+                    > tonic::server::UnaryService<super::DeleteQuotaRequest>
+                    for DeleteQuotaSvc<T> {
+                        type Response = super::DeleteQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuthService>::delete_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteQuotaSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.auth.v1.AuthService/ListQuotas" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQuotasSvc<T: AuthService>(pub Arc<T>);
+                    impl<
+                        T: AuthService,
+                    > tonic::server::UnaryService<super::ListQuotasRequest>
+                    for ListQuotasSvc<T> {
+                        type Response = super::ListQuotasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQuotasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuthService>::list_quotas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQuotasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -759,7 +759,8 @@ pub struct CacheLeaseAnswer {
     /// Why nothing may be written that needs more room; empty if it may: `DISK_LOW` or `MEMORY_LOW`.
     #[prost(string, tag = "3")]
     pub refuses_growth: ::prost::alloc::string::String,
-    /// Of the namespaces that were named, those that have all the bytes in this shard that they may have.
+    /// Of the namespaces that were named, those that have all the bytes in this shard that they may have, or that the home
+    /// refuses for lack of memory.
     #[prost(uint64, repeated, tag = "4")]
     pub full_namespaces: ::prost::alloc::vec::Vec<u64>,
     /// And those that were deleted.
@@ -948,6 +949,9 @@ pub struct ExecuteRequest {
     /// The bodies that come with a command, in its order.
     #[prost(bytes = "bytes", repeated, tag = "8")]
     pub bodies: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The name of the queue that a command publishes to; else empty.
+    #[prost(string, tag = "10")]
+    pub queue: ::prost::alloc::string::String,
     /// Set in the first message of a stream.
     #[prost(message, optional, tag = "6")]
     pub to: ::core::option::Option<Addressee>,
@@ -1027,6 +1031,24 @@ pub struct ExecuteError {
     pub leader: u64,
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
+    /// With MEMORY_LOW: sentences for the client that say who takes the memory.
+    #[prost(string, tag = "4")]
+    pub memory_users: ::prost::alloc::string::String,
+    /// With OVER_QUOTA.
+    #[prost(message, optional, tag = "5")]
+    pub quota: ::core::option::Option<OverQuota>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OverQuota {
+    /// The reason that the client gets.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub used_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub quota_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProbeRequest {
@@ -1280,6 +1302,27 @@ pub struct ResumeLeadershipRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResumeLeadershipResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTenantMemoryRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(uint32, repeated, tag = "2")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetTenantMemoryResponse {
+    /// Those that were asked for, and that the callee holds.
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<ShardTenantMemory>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardTenantMemory {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// By tenant. One that takes nothing is left out.
+    #[prost(map = "string, uint64", tag = "2")]
+    pub bytes: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetHealthRequest {
     #[prost(message, optional, tag = "1")]
@@ -1725,6 +1768,8 @@ pub enum ExecuteErrorKind {
     DiskLow = 6,
     /// Nothing was done: the leader's memory is nearly full, and the request needs room.
     MemoryLow = 7,
+    /// Nothing was done: the request would add to a tenant that has used up its quota. From cluster version 5 on.
+    OverQuota = 8,
 }
 impl ExecuteErrorKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1741,6 +1786,7 @@ impl ExecuteErrorKind {
             Self::NoSession => "EXECUTE_ERROR_KIND_NO_SESSION",
             Self::DiskLow => "EXECUTE_ERROR_KIND_DISK_LOW",
             Self::MemoryLow => "EXECUTE_ERROR_KIND_MEMORY_LOW",
+            Self::OverQuota => "EXECUTE_ERROR_KIND_OVER_QUOTA",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1754,6 +1800,7 @@ impl ExecuteErrorKind {
             "EXECUTE_ERROR_KIND_NO_SESSION" => Some(Self::NoSession),
             "EXECUTE_ERROR_KIND_DISK_LOW" => Some(Self::DiskLow),
             "EXECUTE_ERROR_KIND_MEMORY_LOW" => Some(Self::MemoryLow),
+            "EXECUTE_ERROR_KIND_OVER_QUOTA" => Some(Self::OverQuota),
             _ => None,
         }
     }
@@ -2899,6 +2946,34 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "GetHealth"));
             self.inner.unary(req, path, codec).await
         }
+        /// What the tenants that have a quota take in some of the callee's replicas. While there are quotas, a node asks the
+        /// leaders of the shards that it does not hold, five times a second. From cluster version 5 on.
+        pub async fn get_tenant_memory(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetTenantMemoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetTenantMemoryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/GetTenantMemory",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "GetTenantMemory"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// The state of a shard that the callee leads: a head, then chunks.
         pub async fn read_shard(
             &mut self,
@@ -3332,6 +3407,15 @@ pub mod peer_service_server {
             request: tonic::Request<super::GetHealthRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetHealthResponse>,
+            tonic::Status,
+        >;
+        /// What the tenants that have a quota take in some of the callee's replicas. While there are quotas, a node asks the
+        /// leaders of the shards that it does not hold, five times a second. From cluster version 5 on.
+        async fn get_tenant_memory(
+            &self,
+            request: tonic::Request<super::GetTenantMemoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetTenantMemoryResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ReadShard method.
@@ -5170,6 +5254,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetHealthSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/GetTenantMemory" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetTenantMemorySvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::GetTenantMemoryRequest>
+                    for GetTenantMemorySvc<T> {
+                        type Response = super::GetTenantMemoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetTenantMemoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::get_tenant_memory(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetTenantMemorySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
