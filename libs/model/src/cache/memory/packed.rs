@@ -32,6 +32,8 @@ use crate::{
 /// A longer name is not copied into its row, but shared with the indexes of answers and of eviction.
 const MAX_PACKED_NAME_BYTES: usize = 128;
 
+type SharedName = Arc<[u8]>;
+
 /// In place of the length of a tombstone's longer name, which follows as a varint.
 const LONG_NAME: u8 = u8::MAX;
 
@@ -212,7 +214,7 @@ impl PackedRow {
 
     /// Moves the row out, so that its trees and answers are changed without a copy. Also gives its inline value, and its
     /// name if that is shared. Drop `self` afterwards.
-    pub(super) fn take(&mut self) -> (Row, Option<&[u8]>, Option<Arc<[u8]>>) {
+    pub(super) fn take(&mut self) -> (Row, Option<&[u8]>, Option<SharedName>) {
         let (collection, remembered, name) = match &mut self.form {
             Form::Plain(_) => (None, None, None),
             Form::Extended(row) => {

@@ -66,7 +66,7 @@ fn rows_are_a_map_with_its_encoding_and_frozen_copies_stay() {
             }
         }
         let bytes = encoded(&map);
-        prop_assert_eq!(encoded(&rows), bytes.clone());
+        prop_assert!(encoded(&rows) == bytes);
         let restored = Rows::decode_from(&mut Reader::new(&bytes)).unwrap();
         prop_assert_eq!(encoded(&restored), bytes);
         prop_assert!(frozen.is_none_or(|(rows, bytes)| encoded(&rows) == bytes));
