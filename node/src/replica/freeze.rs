@@ -1,8 +1,8 @@
 //! A shard's part in a consistent cut: its leader pauses proposals, and freezes the state that those so far lead to.
 //!
 //! Invariants: a frozen state has every entry that was proposed before the pause ended, and no other. Only a marker
-//! entry's commit in the term of the pause proves that, so no clock has to be right. A pause ends after [`MAX_PAUSE`],
-//! whatever the caller does.
+//! entry's commit in the term of the pause proves that, so no clock has to be right. A pause ends after [`MAX_PAUSE`]
+//! at the latest, whatever the caller does.
 
 use std::{
     io,
@@ -30,8 +30,10 @@ use crate::{
     telemetry::metrics,
 };
 
-/// Longest pause of proposals. Writers are promised 200 ms, and a timer on a busy node fires late.
-pub const MAX_PAUSE: Duration = Duration::from_millis(150);
+/// Longest pause of proposals on a quick cluster. Writers are promised 200 ms, and a timer on a busy node fires late.
+pub const QUICK_PAUSE: Duration = Duration::from_millis(150);
+/// The same on a slow one. A pause takes a round trip, and a connection is given up when a ping takes longer than this.
+pub const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// How long a state stays frozen: 200 GB at the 10 MB a second of a slow compressor.
 const MAX_AGE: Duration = Duration::from_secs(6 * 3_600);
 /// Backups of a shard at once: a scheduled one and a manual one. Each holds memory for what changes meanwhile.
@@ -55,8 +57,8 @@ pub enum FreezeError {
     #[error("other backups are under way")]
     Busy,
     /// The pause timed out, or its caller went away.
-    #[error("not all shards paused within {} ms", MAX_PAUSE.as_millis())]
-    PauseTimeout,
+    #[error("not all shards paused within {} ms", .0.as_millis())]
+    PauseTimeout(Duration),
     /// The state was frozen for too long.
     #[error("the backup took more than {} hours", MAX_AGE.as_secs() / 3_600)]
     TooOld,
@@ -158,7 +160,7 @@ impl Replica {
 }
 
 impl<'a> Prepared<'a> {
-    /// Pauses proposals, and only then polls `all_paused`. If that gives true in time, proposes a marker and resumes.
+    /// Pauses proposals, and only then polls `all_paused`. If that gives true within `limit`, proposes a marker and resumes.
     /// The state is frozen when the marker is applied, so writers wait for no disk.
     ///
     /// # Errors
@@ -166,6 +168,7 @@ impl<'a> Prepared<'a> {
     pub async fn freeze(
         self,
         storage: Arc<Storage>,
+        limit: Duration,
         all_paused: impl Future<Output = bool>,
     ) -> Result<Frozen<'a>, FreezeError> {
         let Self {
@@ -173,6 +176,7 @@ impl<'a> Prepared<'a> {
             term,
             permit,
         } = self;
+        let limit = limit.clamp(QUICK_PAUSE, MAX_PAUSE);
         let (shard, machine) = (replica.shard, Arc::clone(&replica.machine));
         let (capture, captured) = oneshot::channel();
         // Raft calls this between the marker and the next entry.
@@ -190,7 +194,7 @@ impl<'a> Prepared<'a> {
             let _timer = PauseTimer(Instant::now());
             let _proposals = gate.pass().await;
             if !all_paused.await {
-                return Err(FreezeError::PauseTimeout);
+                return Err(FreezeError::PauseTimeout(limit));
             }
             let marker = Batch {
                 at: replica.shard_time.now(),
@@ -201,8 +205,8 @@ impl<'a> Prepared<'a> {
             let proposed = replica.raft.client_write_ff(marker, Some(on_applied)).await;
             proposed.map_err(|_| FreezeError::Closed)
         };
-        let paused = timeout(MAX_PAUSE, pause).await;
-        paused.map_err(|_| FreezeError::PauseTimeout)??;
+        let paused = timeout(limit, pause).await;
+        paused.map_err(|_| FreezeError::PauseTimeout(limit))??;
         let (point, pin, index) = captured.await.map_err(|_| FreezeError::NotLeader)?;
         metrics::get().backups.frozen.inc();
         Ok(Frozen {

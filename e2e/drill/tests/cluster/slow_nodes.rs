@@ -88,6 +88,25 @@ async fn slow_links_stop_neither_a_service_nor_a_failover() -> anyhow::Result<()
     .await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_links_stop_no_backup() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("slow-backup").with_shards(1);
+    with_cluster(options.with_links(), LIMIT, async |cluster| {
+        let application = Application::start(cluster).await?;
+        let leader = cluster.leader_of(SHARD).await.context("no leader")?;
+        let coordinator = connect_node(cluster, (leader + 1) % 3).await?;
+        set_round_trips(cluster, Duration::from_millis(300))?;
+        let mut backup = coordinator.backup_with_contents(false).await?;
+        // Every page takes a round trip, and the head already follows the cut.
+        backup.next().await?.context("no head")?;
+        ensure!(backup.contents().is_some_and(|it| it.is_consistent));
+        let state = application.session.state();
+        ensure!(matches!(state, SessionState::Alive { .. }), "{state:?}");
+        Ok(())
+    })
+    .await
+}
+
 async fn redis_port(cluster: &Cluster, at: usize) -> anyhow::Result<MultiplexedConnection> {
     let client = redis::Client::open(format!("redis://{}", cluster.addresses(at)?.redis))?;
     let config = AsyncConnectionConfig::new()

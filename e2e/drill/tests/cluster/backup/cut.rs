@@ -233,7 +233,7 @@ async fn a_shard_ends_a_pause_by_itself_and_freezes_only_under_one_leader() -> a
         shell(cluster, cluster.dir(), "lockstepctl queue create q").await?;
         let producer = connect(cluster).await?.queues().producer("q");
         producer.publish("before").await?;
-        let pause = Step::Pause(pb::PauseWriters {});
+        let pause = Step::Pause(pb::PauseWriters::default());
 
         let (mut silent, leader) = Coordinator::prepare(cluster).await?;
         silent.send(pause.clone()).await?;

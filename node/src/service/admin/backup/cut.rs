@@ -32,17 +32,37 @@ use crate::{
     cluster::shard_state::PROGRESS,
     error::{fault::Fault, reason::Reason},
     net::peer::PeerClient,
-    replica::freeze::MAX_PAUSE,
+    replica::freeze::{MAX_PAUSE, QUICK_PAUSE},
     service::context::NodeContext,
 };
 
 /// For how long attempts begin: several elections, and well within the minute that clients wait for the first part.
 const RETRY_LIMIT: Duration = Duration::from_secs(25);
-/// Least time between two attempts, so that writers run for longer than they pause. Up to as much again is random,
-/// which separates backups that compete.
-const BACKOFF: Duration = Duration::from_millis(300);
-/// How long a leader may take to confirm that it leads, or to commit the marker.
+/// Least time between two attempts, in limits of a pause, so that writers run for longer than they pause. Up to as much
+/// again is random, which separates backups that compete.
+const BACKOFF_PAUSES: u32 = 2;
+/// How long a leader of a quick cluster may take to confirm that it leads, or to commit the marker.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The commits or round trips that a slow one gets on top: a new connection, a quorum round, and the end of timers.
+const STEP_ROUNDS: u32 = 4;
+
+/// How long the shards may pause in the next attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct PauseLimit(Duration);
+
+impl PauseLimit {
+    /// Makes room for twice this round trip to a leader.
+    fn allow_for(&mut self, round_trip: Duration) {
+        self.0 = self.0.max(round_trip.saturating_mul(2)).min(MAX_PAUSE);
+    }
+
+    /// An attempt has failed so long after its pause began. Only a lack of time is a reason to give more.
+    fn failed(&mut self, reason: Reason, after: Duration) {
+        if reason == Reason::Overloaded && after >= self.0 {
+            self.0 = (self.0 * 2).min(MAX_PAUSE);
+        }
+    }
+}
 
 /// The frozen states of all shards.
 pub(super) struct Cut(BTreeMap<ShardId, Link>);
@@ -59,9 +79,9 @@ struct Link {
 impl Cut {
     /// Freezes all shards, and tries again if one of them does not.
     pub(super) async fn take(node: &Arc<NodeContext>) -> Result<Self, Fault> {
-        let since = Instant::now();
+        let (since, mut limit) = (Instant::now(), PauseLimit(QUICK_PAUSE));
         loop {
-            let mut fault = match Self::attempt(node).await {
+            let mut fault = match Self::attempt(node, &mut limit).await {
                 Ok(cut) => return Ok(cut),
                 Err(fault) => fault,
             };
@@ -75,22 +95,31 @@ impl Cut {
                 return Err(fault);
             }
             let jitter = rand::rng().random_range(1.0..2.0);
-            sleep(BACKOFF.mul_f64(jitter)).await;
+            sleep((limit.0 * BACKOFF_PAUSES).mul_f64(jitter)).await;
         }
     }
 
-    async fn attempt(node: &Arc<NodeContext>) -> Result<Self, Fault> {
+    async fn attempt(node: &Arc<NodeContext>, limit: &mut PauseLimit) -> Result<Self, Fault> {
         let (mut clients, mut links, mut prepare) = (HashMap::new(), Vec::new(), Vec::new());
         for shard in node.directory().shards() {
             let (link, to) = Link::open(node, shard, &mut clients)?;
             links.push(link);
             prepare.push(Step::Prepare(to));
         }
-        step_all(&mut links, prepare, STEP_TIMEOUT).await?;
-        let pause = vec![Step::Pause(pb::PauseWriters {}); links.len()];
-        step_all(&mut links, pause, MAX_PAUSE).await?;
+        let step_timeout = node.health.allow(STEP_TIMEOUT, STEP_ROUNDS);
+        step_all(&mut links, prepare, step_timeout).await?;
+        for leader in clients.keys() {
+            limit.allow_for(node.health.peer(*leader).unwrap_or_default().round_trip);
+        }
+        let limit_ms = u32::try_from(limit.0.as_millis()).unwrap_or(u32::MAX);
+        let pause = vec![Step::Pause(pb::PauseWriters { limit_ms }); links.len()];
         let freeze = vec![Step::Freeze(pb::FreezeState {}); links.len()];
-        step_all(&mut links, freeze, STEP_TIMEOUT).await?;
+        let began = Instant::now();
+        let mut stepped = step_all(&mut links, pause, limit.0).await;
+        if stepped.is_ok() {
+            stepped = step_all(&mut links, freeze, step_timeout).await;
+        }
+        stepped.inspect_err(|fault| limit.failed(fault.reason, began.elapsed()))?;
         Ok(Self(links.into_iter().map(|it| (it.shard, it)).collect()))
     }
 
@@ -203,4 +232,30 @@ fn call(
         }
     };
     stream::once(called).flatten().boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    #[test]
+    fn a_pause_may_last_longer_only_on_a_slow_cluster() {
+        let mut limit = PauseLimit(QUICK_PAUSE);
+        limit.allow_for(ms(75));
+        limit.failed(Reason::NoLeader, ms(1_000));
+        limit.failed(Reason::Overloaded, ms(1));
+        assert_eq!(limit.0, ms(150));
+        limit.failed(Reason::Overloaded, ms(150));
+        assert_eq!(limit.0, ms(300));
+        limit.allow_for(ms(600));
+        assert_eq!(limit.0, ms(1_200));
+        limit.failed(Reason::Overloaded, ms(1_200));
+        assert_eq!(limit.0, MAX_PAUSE);
+        limit.allow_for(Duration::MAX);
+        assert_eq!(limit.0, MAX_PAUSE);
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: all that the shard holds for a backup belongs to one task, which ends when the coordinator goes away.
 
-use std::{pin::Pin, sync::Arc};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use lockstep_model::{Query, ShardId};
@@ -80,12 +80,13 @@ async fn freeze(
     answers: &mpsc::Sender<Answer>,
 ) -> Result<(), FreezeError> {
     let prepared = replica.prepare_freeze().await?;
-    let Some(Step::Pause(_)) = steps.after(answers).await else {
+    let Some(Step::Pause(pause)) = steps.after(answers).await else {
         return Ok(());
     };
+    let limit = Duration::from_millis(pause.limit_ms.into());
     let all_paused = async { matches!(steps.after(answers).await, Some(Step::Freeze(_))) };
     let frozen = prepared
-        .freeze(Arc::clone(&node.storage), all_paused)
+        .freeze(Arc::clone(&node.storage), limit, all_paused)
         .await?;
     let ended = tokio::select! {
         ended = answer_queries(&frozen, steps, answers) => ended,
@@ -126,7 +127,9 @@ fn fault(shard: ShardId, error: &FreezeError) -> Fault {
         | FreezeError::Replaced => Reason::NoLeader,
         FreezeError::DiskLow => Reason::DiskLow,
         FreezeError::MemoryLow => Reason::MemoryLow,
-        FreezeError::Busy | FreezeError::PauseTimeout | FreezeError::TooOld => Reason::Overloaded,
+        FreezeError::Busy | FreezeError::PauseTimeout(_) | FreezeError::TooOld => {
+            Reason::Overloaded
+        }
     };
     Fault::unavailable(reason, error.to_string()).with("shard", shard)
 }
