@@ -89,7 +89,7 @@ impl PeerService for PeerServer {
     type AwaitCacheKeysStream = blocking::Notices;
     type ReadCacheKeysStream = Answers<pb::ReadCacheKeysResponse>;
     type ExecuteStream = Repoll<Served<pb::ExecuteResponse>>;
-    type FreezeShardStream = frozen::Answers;
+    type FreezeShardStream = framing::Bypassed<pb::FreezeShardResponse>;
     type ReadShardStream = shard_state::Parts;
     type WatchShardStream = ReceiverStream<Result<pb::WatchShardResponse, Status>>;
     type FollowStream = ReceiverStream<Result<pb::FollowResponse, Status>>;
@@ -543,10 +543,11 @@ impl PeerService for PeerServer {
     async fn freeze_shard(
         &self,
         request: Request<Streaming<pb::FreezeShardRequest>>,
-    ) -> Result<Response<frozen::Answers>, Status> {
+    ) -> Result<Response<Self::FreezeShardStream>, Status> {
         let (node, server, steps) = (self.context()?, self.clone(), request.into_inner());
         let replica = move |to| server.replica(Some(to));
-        Ok(Response::new(frozen::serve(node, replica, steps)))
+        let answers = frozen::serve(node, replica, steps);
+        Ok(framing::bypass(framing::encode(answers)))
     }
 
     async fn watch_shard(

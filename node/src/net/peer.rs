@@ -160,7 +160,11 @@ impl Peers {
         self.channel(node, address).map(client_of)
     }
 
-    fn channel(&self, node: NodeId, address: &str) -> Result<Channel, DialError> {
+    /// A connection of its own, for a caller that [frames](crate::net::framing) its messages itself.
+    ///
+    /// # Errors
+    /// If the address is malformed.
+    pub fn channel(&self, node: NodeId, address: &str) -> Result<Channel, DialError> {
         let directory = Arc::clone(&self.directory);
         // A node may get another name.
         let name = move || directory.node(node).map(|record| record.name);

@@ -230,6 +230,9 @@ impl Frozen<'_> {
             return Ok((answer, Vec::new()));
         };
         let wanted: Vec<BodyRef> = page.found.bodies().collect();
+        let bytes: usize = wanted.iter().map(|body| body.length as usize).sum();
+        let buffers = self.replica.memory.buffers();
+        let _charge = buffers.reserve(bytes).await;
         let mut reads = Vec::new();
         for run in wanted.chunk_by(|one, next| one.index == next.index) {
             let together = if is_most_of_entry(run) { run.len() } else { 1 };

@@ -159,7 +159,8 @@ async fn save_all(
         for (shard, last) in export.last_tokens() {
             put_last_token(parts, shard, last).await?;
         }
-        let end = export.send(source, directory.settings, parts).await?;
+        let (settings, buffers) = (directory.settings, router.memory.buffers());
+        let end = export.send(source, settings, parts, buffers).await?;
         return put(parts, Part::End(end)).await;
     }
     for shard in (1..=shards).map(ShardId) {

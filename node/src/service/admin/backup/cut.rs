@@ -24,18 +24,19 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Status, transport::Channel};
 use tonic_types::StatusExt as _;
 
 use super::{ask::wrong_answer, frozen};
 use crate::{
     cluster::shard_state::PROGRESS,
     error::{fault::Fault, reason::Reason},
-    net::peer::PeerClient,
+    net::framing,
     replica::freeze::{MAX_PAUSE, QUICK_PAUSE},
     service::context::NodeContext,
 };
 
+const PATH: &str = "/lockstep.raft.v1.PeerService/FreezeShard";
 /// For how long attempts begin: several elections, and well within the minute that clients wait for the first part.
 const RETRY_LIMIT: Duration = Duration::from_secs(25);
 /// Least time between two attempts, in limits of a pause, so that writers run for longer than they pause. Up to as much
@@ -100,15 +101,15 @@ impl Cut {
     }
 
     async fn attempt(node: &Arc<NodeContext>, limit: &mut PauseLimit) -> Result<Self, Fault> {
-        let (mut clients, mut links, mut prepare) = (HashMap::new(), Vec::new(), Vec::new());
+        let (mut channels, mut links, mut prepare) = (HashMap::new(), Vec::new(), Vec::new());
         for shard in node.directory().shards() {
-            let (link, to) = Link::open(node, shard, &mut clients)?;
+            let (link, to) = Link::open(node, shard, &mut channels)?;
             links.push(link);
             prepare.push(Step::Prepare(to));
         }
         let step_timeout = node.health.allow(STEP_TIMEOUT, STEP_ROUNDS);
         step_all(&mut links, prepare, step_timeout).await?;
-        for leader in clients.keys() {
+        for leader in channels.keys() {
             limit.allow_for(node.health.peer(*leader).unwrap_or_default().round_trip);
         }
         let limit_ms = u32::try_from(limit.0.as_millis()).unwrap_or(u32::MAX);
@@ -152,12 +153,12 @@ async fn step_all(links: &mut [Link], steps: Vec<Step>, limit: Duration) -> Resu
 }
 
 impl Link {
-    /// A link to the shard's leader, and whom to address there. `clients` has a connection of the backup's own to each
+    /// A link to the shard's leader, and whom to address there. `channels` has a connection of the backup's own to each
     /// node, so that a pause does not wait behind log entries, nor they behind pages.
     fn open(
         node: &Arc<NodeContext>,
         shard: ShardId,
-        clients: &mut HashMap<NodeId, PeerClient>,
+        channels: &mut HashMap<NodeId, Channel>,
     ) -> Result<(Self, pb::Addressee), Fault> {
         let no_leader = || {
             let words = format!("shard {shard} has no leader");
@@ -172,14 +173,14 @@ impl Link {
             let replica = node.replica(shard).ok_or_else(no_leader)?;
             frozen::serve(Arc::clone(node), move |_| Ok(replica), outgoing.map(Ok)).boxed()
         } else {
-            let client = match clients.entry(leader.node) {
-                Entry::Occupied(client) => client.into_mut(),
+            let channel = match channels.entry(leader.node) {
+                Entry::Occupied(channel) => channel.into_mut(),
                 Entry::Vacant(vacant) => {
-                    let client = node.peers().apart(leader.node, &leader.peer_address);
-                    vacant.insert(client.map_err(|_| no_leader())?)
+                    let channel = node.peers().channel(leader.node, &leader.peer_address);
+                    vacant.insert(channel.map_err(|_| no_leader())?)
                 }
             };
-            call(client.clone(), outgoing)
+            call(channel.clone(), outgoing)
         };
         let to = node.peers().addressee(leader.node, shard);
         let link = Self {
@@ -220,14 +221,16 @@ impl Link {
     }
 }
 
-/// The answers of a call that begins when they are first polled.
+/// The answers of a call that begins when they are first polled. With tonic's own framing, the stream of every shard
+/// would keep as much memory as its largest page until the backup ends.
 fn call(
-    mut client: PeerClient,
+    channel: Channel,
     requests: ReceiverStream<pb::FreezeShardRequest>,
 ) -> BoxStream<'static, Result<pb::FreezeShardResponse, Status>> {
+    let request = framing::request(PATH, requests);
     let called = async move {
-        match client.freeze_shard(requests).await {
-            Ok(answers) => answers.into_inner().boxed(),
+        match framing::call(channel, request).await {
+            Ok(body) => framing::decode_responses::<pb::FreezeShardResponse>(body).boxed(),
             Err(status) => stream::iter([Err(status)]).boxed(),
         }
     };

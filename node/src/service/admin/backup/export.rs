@@ -35,6 +35,7 @@ use super::{
 use crate::{
     cluster::wall_time::{Median, WallTime},
     error::{fault::Fault, reason::Reason},
+    process::memory::Buffers,
     service::{cache::scan, context::NodeContext},
 };
 
@@ -160,9 +161,14 @@ impl Export {
         mut source: Shards<'_>,
         settings: Settings,
         parts: &Sender,
+        buffers: Buffers,
     ) -> Result<pb::BackupEnd, Status> {
         let shards = settings.shards;
-        let mut out = PieceWriter { parts, offset: 0 };
+        let mut out = PieceWriter {
+            parts,
+            buffers,
+            offset: 0,
+        };
         for records in self.queues.chunks(QUEUES_PER_PIECE) {
             out.write(&Piece::Queues(records.to_vec()), &[]).await?;
         }

@@ -138,14 +138,18 @@ impl Claim {
     /// the caller's rights were checked against.
     pub(super) async fn load(
         &self,
-        router: &Router,
+        node: &NodeContext,
         contents: &pb::BackupContents,
         mut pieces: PieceReader,
         time: WallTime,
     ) -> Result<Expired, Status> {
         let (mut step, mut one_shard) = (self.base.get(), BTreeSet::new());
         let (mut retentions, mut expired) = (BTreeMap::new(), Expired::default());
+        let (buffers, mut read) = (node.memory.buffers(), pieces.offset);
         while let Some((mut piece, bodies)) = pieces.read().await? {
+            // The piece, and its copy in the log entry or in the request to a leader.
+            let _charge = buffers.reserve(2 * (pieces.offset - read) as usize).await;
+            read = pieces.offset;
             step += 1;
             piece.rebase(self.base);
             if !is_announced(&piece, contents) {
@@ -164,7 +168,7 @@ impl Claim {
             }
             expired += piece.age(time.now(), |queue| retentions.get(&queue).copied());
             if !self.was_finished {
-                self.load_piece(router, step, piece, bodies, &one_shard)
+                self.load_piece(node, step, piece, bodies, &one_shard)
                     .await?;
             }
         }

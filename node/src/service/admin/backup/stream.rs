@@ -4,7 +4,7 @@
 //!
 //! Invariant: no wait for the client is longer than [`PROGRESS`].
 
-use std::pin::Pin;
+use std::{collections::VecDeque, pin::Pin};
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, TryStreamExt as _};
@@ -20,6 +20,7 @@ use tonic::Status;
 use crate::{
     cluster::{replication::snapshot_send::CHUNK_BYTES, shard_state::PROGRESS},
     error::fault::Fault,
+    process::memory::Buffers,
 };
 
 /// Where the parts of a backup go.
@@ -54,28 +55,47 @@ pub(super) fn bad(what: impl Into<String>) -> Status {
 /// Sends pieces.
 pub(super) struct PieceWriter<'a> {
     pub(super) parts: &'a Sender,
+    pub(super) buffers: Buffers,
     /// The bytes that were sent so far.
     pub(super) offset: u64,
 }
 
 impl PieceWriter<'_> {
     pub(super) async fn write(&mut self, piece: &Piece, bodies: &[Bytes]) -> Result<(), Status> {
-        let mut bytes = encode_versioned(piece);
-        bodies.iter().for_each(|body| bytes.extend_from_slice(body));
-        let end = self.offset + bytes.len() as u64;
-        for data in bytes.chunks(CHUNK_BYTES) {
-            let offset = self.offset;
-            self.offset += data.len() as u64;
+        let mut rest = VecDeque::from([Bytes::from(encode_versioned(piece))]);
+        rest.extend(bodies.iter().cloned());
+        let mut left: usize = rest.iter().map(Bytes::len).sum();
+        let _charge = self.buffers.in_transit(left);
+        while left > 0 {
+            let length = left.min(CHUNK_BYTES);
+            let (offset, data) = (self.offset, take_front(&mut rest, length));
+            self.offset += length as u64;
+            left -= length;
             let chunk = pb::BackupPieceChunk {
                 offset,
-                data: data.to_vec(),
-                crc: crc32fast::hash(data),
-                ends_piece: self.offset == end,
+                crc: crc32fast::hash(&data),
+                data,
+                ends_piece: left == 0,
             };
             put(self.parts, Part::PieceChunk(chunk)).await?;
         }
         Ok(())
     }
+}
+
+/// Copies only so many bytes, because joining all of `rest` first would double a large value.
+fn take_front(rest: &mut VecDeque<Bytes>, length: usize) -> Vec<u8> {
+    let mut data = Vec::with_capacity(length);
+    while data.len() < length
+        && let Some(mut next) = rest.pop_front()
+    {
+        let count = next.len().min(length - data.len());
+        data.extend_from_slice(&next.split_to(count));
+        if !next.is_empty() {
+            rest.push_front(next);
+        }
+    }
+    data
 }
 
 /// Receives pieces.
@@ -121,4 +141,41 @@ fn decode(bytes: &Bytes) -> Result<(Piece, Vec<Bytes>), DecodeError> {
     let (piece, bodies) = Piece::decode_with_bodies(bytes)?;
     let bodies = bodies.into_iter().map(|body| bytes.slice_ref(body));
     Ok((piece, bodies.collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use lockstep_model::queue::id::QueueId;
+
+    use super::*;
+    use crate::process::memory::Memory;
+
+    #[tokio::test]
+    async fn a_piece_is_cut_across_its_bodies_and_charged_until_it_is_sent() {
+        let piece = Piece::LastQueue(QueueId(1));
+        let lengths = [3, 0, 2 * CHUNK_BYTES, 5, 0];
+        let bodies = lengths.map(|length| Bytes::from(vec![length as u8; length]));
+        let whole = [encode_versioned(&piece), bodies.concat()].concat();
+        let (buffers, (parts, mut sent)) = (Memory::using(10).buffers(), mpsc::channel(1));
+        let mut writer = PieceWriter {
+            parts: &parts,
+            buffers: buffers.clone(),
+            offset: 0,
+        };
+        let mut writing = Box::pin(writer.write(&piece, &bodies));
+        for (nth, data) in whole.chunks(CHUNK_BYTES).enumerate() {
+            let ends_piece = (&mut writing).now_or_never().is_some();
+            assert_eq!(ends_piece, nth == 2);
+            assert_eq!(buffers.used(), if ends_piece { 0 } else { whole.len() });
+            let expected = pb::BackupPieceChunk {
+                offset: (nth * CHUNK_BYTES) as u64,
+                data: data.to_vec(),
+                crc: crc32fast::hash(data),
+                ends_piece,
+            };
+            let part = sent.try_recv().unwrap().unwrap().part.unwrap().part;
+            assert_eq!(part, Some(Part::PieceChunk(expected)));
+        }
+    }
 }
