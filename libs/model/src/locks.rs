@@ -234,6 +234,11 @@ impl Locks {
         self.holdings.get(&session).map_or(0, BTreeMap::len)
     }
 
+    /// How many requests of a session wait.
+    pub(crate) fn wait_count(&self, session: SessionId) -> usize {
+        self.waits_of(session).count()
+    }
+
     /// Ends the waits that have timed out by the shard's time.
     pub(crate) fn expire(&mut self, kernel: &mut Kernel) {
         self.expire_waits(kernel);

@@ -56,6 +56,10 @@ const SHORT: u64 = 62;
 const SHORT_UNTIL: u64 = 58;
 /// Above this share large queues are refused, and so are locks if they are many.
 const HIGH: u64 = 75;
+/// Up to this share sessions open although locks are large.
+const NEW_SESSIONS: u64 = 78;
+/// Up to this share a session with few locks gets more although locks are large. Small queues keep what is left.
+const FEW_LOCKS: u64 = 81;
 /// A queue or a namespace is large if it takes more than is left below this share. So each further one that fills up
 /// takes only half of the rest.
 const SHARED: u64 = 82;
@@ -176,6 +180,18 @@ impl Memory {
     pub fn admits_of(&self, user: MemoryUser, tenant: Option<&str>) -> bool {
         let bytes = self.users.read().judged_size(user, tenant);
         self.admits_size(user, bytes)
+    }
+
+    /// True if a session may open although it does not [admit](Self::admits) locks.
+    #[must_use]
+    pub fn admits_new_sessions(&self) -> bool {
+        self.live() <= self.mark(NEW_SESSIONS)
+    }
+
+    /// True if a session with few locks may get more although it does not [admit](Self::admits) locks.
+    #[must_use]
+    pub fn admits_few_locks(&self) -> bool {
+        self.live() <= self.mark(FEW_LOCKS)
     }
 
     /// The users that it does not [admit](Self::admits).

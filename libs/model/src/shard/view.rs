@@ -235,6 +235,12 @@ impl Shard {
         (self.kernel.rows() + self.locks.rows()) as u64 * ROW_BYTES
     }
 
+    /// How many holds and waiting requests a session has here.
+    #[must_use]
+    pub fn locks_of_session(&self, session: SessionId) -> usize {
+        self.locks.hold_count(session) + self.locks.wait_count(session)
+    }
+
     /// What the cache's keys hold: for the home, which its leader is.
     #[must_use]
     pub const fn cache(&self) -> &Memory {

@@ -31,6 +31,8 @@ fn a_lock_counts_by_its_name_and_a_session_by_its_owner() {
     let row = world.shard.lock_memory() / 8;
     let expected = BTreeMap::from([("bank".to_owned(), row), ("shop".to_owned(), 3 * row)]);
     assert_eq!(world.shard.lock_memory_by_tenant(), expected);
+    let counts = [A, SessionId(1)].map(|it| world.shard.locks_of_session(it));
+    assert_eq!(counts, [4, 0]);
 }
 
 #[test]
