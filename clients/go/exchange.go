@@ -67,6 +67,9 @@ func (x *exchange) run(ctx context.Context) (isWaiting bool, err error) {
 		var refusal *Error
 		if a.err == nil || errors.As(a.err, &refusal) && !x.gateway.isRetried(refusal, x.call) {
 			x.accept(a)
+			if a.err == nil && x.call.overwrites {
+				x.awaitLatest(ctx, due)
+			}
 			return false, a.err
 		}
 		if x.call.waits && reasonOf(a.err) == "NO_ANSWER" && time.Since(a.began) >= x.gateway.longPoll/2 {
@@ -110,6 +113,22 @@ func (x *exchange) await(ctx context.Context, due time.Time) *attempt {
 			x.latest.cancel()
 			left = nil
 			x.lengthen()
+		}
+	}
+}
+
+// awaitLatest returns when the latest attempt has ended or is overdue. Until then the caller's next call could overtake it.
+func (x *exchange) awaitLatest(ctx context.Context, due time.Time) {
+	timer := time.NewTimer(time.Until(due))
+	defer timer.Stop()
+	for len(x.open) > 0 && x.open[len(x.open)-1] == x.latest {
+		select {
+		case a := <-x.ended:
+			x.settle(a)
+		case <-timer.C:
+			return
+		case <-ctx.Done():
+			return
 		}
 	}
 }

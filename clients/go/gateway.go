@@ -59,6 +59,8 @@ type call struct {
 	onlyReads bool
 	// isNumbered says that a node gives a repeated request the answer to the first.
 	isNumbered bool
+	// overwrites says that a late copy of it could undo the caller's next call.
+	overwrites bool
 	// onFailure, if set, hears of each attempt that failed.
 	onFailure func(error)
 }

@@ -47,6 +47,31 @@ func TestSlowAnswers(t *testing.T) {
 	}
 }
 
+func TestResizeLeavesNoFreshCopyBehind(t *testing.T) {
+	var calls atomic.Int32
+	var hasCopyEnded atomic.Bool
+	isRepeated := make(chan struct{})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch calls.Add(1) {
+		case 1:
+			select {
+			case <-isRepeated:
+			case <-time.After(stepLimit):
+			}
+		case 2:
+			close(isRepeated)
+			time.Sleep(200 * time.Millisecond) // It is slower than the first one's answer.
+			hasCopyEnded.Store(true)
+		}
+		_, _ = w.Write([]byte("{}"))
+	}))
+	defer server.Close()
+	client := must(NewClient(Config{Endpoints: []string{server.URL}, RequestTimeout: requestLimit / 2}))
+	if err := client.ResizeSemaphore(testContext(t), "pool", 2); err != nil || !hasCopyEnded.Load() {
+		t.Fatal(err, hasCopyEnded.Load())
+	}
+}
+
 func confirmedAt(session *Session) instant {
 	session.mu.Lock()
 	defer session.mu.Unlock()

@@ -11,7 +11,7 @@ from proxy import Proxy
 from lockstep import RefusedError, UnknownOutcomeError
 from lockstep.connection import clock
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import QUEUES, cache
+from lockstep.connection.wire import LOCKS, QUEUES, cache
 
 # Of a request timeout of 30 s a first attempt has 10 s. Tests shorten that, and leave the limit to a slow machine.
 LIMIT = 30
@@ -91,6 +91,24 @@ async def test_a_refused_retry_waits_for_the_attempt_before_it(
     assert len(asked) == 2
     assert isinstance(outcome, RefusedError if is_first_refused else str)
     assert not isinstance(outcome, UnknownOutcomeError)
+
+
+async def test_a_change_leaves_no_fresh_copy_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked, ended, is_retried, is_answered = [], [], asyncio.Event(), asyncio.Event()
+
+    async def ask(address: str, *_: Any) -> str:
+        asked.append(address)
+        if len(asked) == 1:
+            await is_retried.wait()
+            asyncio.get_running_loop().call_later(0.05, is_answered.set)
+        else:
+            is_retried.set()
+            await is_answered.wait()
+        ended.append(address)
+        return address
+
+    assert await scripted(monkeypatch, ask).call(LOCKS.ResizeSemaphore, None, patience=3) == asked[0]
+    assert ended == asked
 
 
 async def test_a_node_that_is_overtaken_is_asked_last(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,7 +2,8 @@
 //!
 //! Invariants: a call ends within its time limit, the request timeout unless it says otherwise, and only requests that are
 //! safe to repeat are made here. A slow node is not taken for a dead one: when an attempt is overdue, the next node is asked
-//! as well, and the first answer counts.
+//! as well, and the first answer counts. A change returns only when its last attempt has ended or is overdue, or the caller's
+//! next change could overtake that copy, and be undone by it.
 
 use std::time::Duration;
 
@@ -110,11 +111,17 @@ impl Client {
         let (mut round, mut rounds) = (None, 0);
         // The latest attempt, known by when it began; and when the next one is due. Both count from `started`.
         let (mut awaited, mut due) = (None::<(Address, Duration)>, Duration::ZERO);
+        let mut answer = None;
         loop {
             let now = started.elapsed();
             if let Some((address, _)) = awaited.take_if(|_| now >= due.min(limit)) {
                 silent.note(&address);
                 failures.silence(&address);
+            }
+            if (awaited.is_none() || effect == Effect::None)
+                && let Some(response) = answer.take()
+            {
+                return Ok(response);
             }
             // An attempt that is still open may be why a later one of the same change was refused.
             if now >= limit || failures.is_refused() && (open.is_empty() || effect == Effect::None)
@@ -134,17 +141,21 @@ impl Client {
                     (round, due) = (None, now + backoff::pause(rounds));
                 }
             }
-            let (address, began, status) = tokio::select! {
+            let (address, began, result) = tokio::select! {
                 biased;
-                Some((address, began, result)) = open.next() => match result {
-                    Ok(response) => return Ok(response),
-                    Err(status) => (address, began, status),
-                },
+                Some(ended) = open.next() => ended,
                 () = sleep(due.min(limit).saturating_sub(now)) => continue,
             };
             if awaited.take_if(|(_, since)| *since == began).is_some() {
                 due = Duration::ZERO;
             }
+            let status = match result {
+                Ok(response) => {
+                    answer.get_or_insert(response);
+                    continue;
+                }
+                Err(status) => status,
+            };
             let error = self.channels().error(&status);
             // Without a reason it is the connection that failed.
             if error.reason.as_str().is_empty() && error.disposition() == Disposition::Retry {
@@ -191,6 +202,27 @@ mod tests {
             Ok("first")
         });
         assert_eq!(answer.await, Ok("first"));
+    }
+
+    #[tokio::test]
+    async fn a_change_leaves_no_fresh_copy_behind() {
+        let fake = FakeCluster::start(2).await;
+        let client = fake.client().await.unwrap();
+        let (count, ended) = (&AtomicU32::new(0), &AtomicU32::new(0));
+        let (retried, answered) = (&Notify::new(), &Notify::new());
+        let limit = client.request_timeout() * 3;
+        let answer = client.call_for(limit, &Key::Any, Effect::Change, |_| async move {
+            if count.fetch_add(1, Relaxed) == 0 {
+                retried.notified().await;
+                answered.notify_one();
+            } else {
+                retried.notify_one();
+                answered.notified().await;
+            }
+            Ok::<_, Status>(ended.fetch_add(1, Relaxed))
+        });
+        assert_eq!(answer.await, Ok(0));
+        assert_eq!(ended.load(Relaxed), 2);
     }
 
     #[tokio::test]

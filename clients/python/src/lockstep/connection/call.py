@@ -72,6 +72,18 @@ class Call:
 
     async def run(self) -> Attempt:
         """Return the attempt that was answered."""
+        answered = await self._first_answer()
+        if self._method.is_administrative:
+            await self._await_copies(answered)
+        return answered
+
+    async def _await_copies(self, answered: Attempt) -> None:
+        """Wait until later attempts have ended or are overdue. The caller's next change could overtake them."""
+        while later := [attempt.sent for attempt in self._attempts.open if attempt.sent > answered.sent]:
+            if await self._attempts.next_ended(min(max(later) + self._patience, self._deadline) - clock.now()) is None:
+                return
+
+    async def _first_answer(self) -> Attempt:
         failures = 0
         while True:
             failures += 1

@@ -4,6 +4,7 @@ Invariant: they are what the .proto files say. `descriptors.bin` is generated fr
 are made of it when this module is imported, so there is no generated Python code that could be stale or too new.
 """
 
+import re
 from dataclasses import dataclass
 from importlib.resources import files
 from types import SimpleNamespace
@@ -39,9 +40,14 @@ class Method:
     """True if an attempt whose answer is lost leaves nothing in doubt."""
     has_steps: bool = False
     """True if a node may refuse it after a part is done, such as the purge of the first partitions."""
+    is_administrative: bool = False
+    """True for a change that nodes do not deduplicate, so that a late copy could undo the caller's next one."""
 
 
 _READS = ("Get", "Inspect", "KeepAlive", "List", "Locate", "Peek", "Scan", "Validate", "WhoAmI")
+_ADMINISTRATIVE = re.compile(
+    "(Activate|Add|Create|Declare|Delete|Drain|Put|Remove|Replace|Resize|Revoke|Update).+|Subscribe|Unsubscribe"
+)
 _SERVICES_WITH_STEPS = ("ClusterService", "QueueService", "TopicService")
 
 _pool = descriptor_pool.DescriptorPool()
@@ -68,6 +74,7 @@ def _service(name: str) -> SimpleNamespace:
                 response=message_factory.GetMessageClass(method.output_type),
                 only_reads=method.name.startswith(_READS),
                 has_steps=service.name in _SERVICES_WITH_STEPS or method.name.endswith("Namespace"),
+                is_administrative=_ADMINISTRATIVE.fullmatch(method.name) is not None,
             )
             for method in service.methods
         }
