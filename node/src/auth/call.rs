@@ -19,11 +19,11 @@ use tonic::{Code, Status};
 use super::{
     caller::{Access, AuditGuard, Caller},
     declaration::{Declaration, Need, Scope},
-    lapse::Right,
+    lapse::{Right, broken_off},
     limits::Charge,
     redaction::{MAX_SHOWN_BYTES, redacted},
 };
-use crate::error::{fault::Fault, reason::Reason};
+use crate::error::fault::Fault;
 
 /// A call that has its right. Only an operation that has one runs.
 pub struct Call {
@@ -33,7 +33,7 @@ pub struct Call {
     /// The request counts as in flight until the result, or the end of a stream of responses.
     bytes: Option<Charge>,
     audit: AuditGuard,
-    /// Watched only for a stream of responses, and for a call that waits.
+    /// Watched only for a stream, and for a call that waits.
     right: Right,
 }
 
@@ -68,7 +68,7 @@ impl Call {
             }
             call.bytes = caller.hold_request(declaration, length)?;
         }
-        if shape.streams_responses || declaration.is_waiting {
+        if shape.streams_requests || shape.streams_responses || declaration.is_waiting {
             let request = request.clone();
             let check = move |access: &Access| scope(&request, &Need { access, verb });
             call.right = Right::new(&call.access, check);
@@ -104,6 +104,14 @@ impl Call {
     /// Then, and if the body fails.
     pub async fn run<T>(&self, body: BoxFuture<'_, Result<T, Fault>>) -> Result<T, Fault> {
         self.right.clone().during(body).await
+    }
+
+    /// Runs the body that reads a stream of requests, and drops it as soon as its right lapses.
+    ///
+    /// # Errors
+    /// Then, and if the body fails.
+    pub async fn run_stream<T>(&self, body: BoxFuture<'_, Result<T, Status>>) -> Result<T, Status> {
+        self.right.clone().during_stream(body).await
     }
 
     /// Audits the body's result, and withholds it if the body has skipped its checks.
@@ -189,8 +197,6 @@ impl<T> Stream for AuthorizedStream<T> {
             self.next_check = Box::pin(self.right.next_check());
         };
         self.inner = None;
-        // Not a denial: what is withheld may be the response to something that was done.
-        let fault = Fault::unavailable(Reason::Reauthenticate, fault.message);
-        Poll::Ready(Some(Err(fault.into())))
+        Poll::Ready(Some(Err(broken_off(fault))))
     }
 }

@@ -6,12 +6,16 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use lockstep_model::rule::{Verb, What};
 use tokio::{sync::watch, time::sleep};
+use tonic::Status;
 
 use super::{
     caller::Access,
     rules::{NEVER, Rules},
 };
-use crate::{error::fault::Fault, process::clock};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    process::clock,
+};
 
 /// Tokens expire by the wall clock, which may step while a timer runs. So the clock is read at least this often.
 const LONGEST_SLEEP: Duration = Duration::from_secs(60);
@@ -75,6 +79,21 @@ impl Right {
         }
     }
 
+    /// The same for the work of a stream, which may have done a part by then.
+    ///
+    /// # Errors
+    /// As [`Self::during`].
+    pub async fn during_stream<T>(
+        mut self,
+        work: impl Future<Output = Result<T, Status>> + Unpin,
+    ) -> Result<T, Status> {
+        tokio::select! {
+            biased;
+            fault = Box::pin(self.lapsed()) => Err(broken_off(fault)),
+            result = work => result,
+        }
+    }
+
     /// Waits until the caller no longer has the right, and says why. Cancel safe.
     pub async fn lapsed(&mut self) -> Fault {
         loop {
@@ -126,6 +145,11 @@ impl Right {
             }
         }
     }
+}
+
+/// The end of a stream whose right has lapsed. It is no denial, because something may have been done.
+pub(super) fn broken_off(fault: Fault) -> Status {
+    Fault::unavailable(Reason::Reauthenticate, fault.message).into()
 }
 
 impl Access {

@@ -2,13 +2,14 @@
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use lockstep_model::rule::What;
-use lockstep_proto::{lock::v1 as lock, queue::v1 as queue};
+use lockstep_proto::{cluster::v1 as cluster, lock::v1 as lock, queue::v1 as queue};
 
 use super::{rights::Rights, tokens::Tokens, *};
 use crate::{
     error::reason::Reason,
     process::config::CallerLimits,
     service::{
+        admin::entry::Admin,
         locks::entry::Locks,
         operation::{Operation, Payload},
         queues::entry::Queues,
@@ -125,6 +126,20 @@ async fn what_waits_ends_with_its_right_although_nothing_else_happens() {
     );
     let last = heard.await.unwrap().unwrap().unwrap_err();
     assert_eq!(last.code(), tonic::Code::Unavailable);
+}
+
+#[tokio::test]
+async fn a_restore_ends_with_its_right() {
+    const HELD: &str = "ops cluster admin *";
+    let ops = caller("ops", HELD);
+    let current = ops.known().unwrap().gate.rules.clone();
+    let call = begin(&ops, Admin::Restore, &cluster::RestoreRequest::default()).unwrap();
+    let mut restoring = Box::pin(call.run_stream::<()>(Box::pin(std::future::pending())));
+    current.send_replace(rules(&format!("{HELD}\nothers * read *"), ""));
+    assert!((&mut restoring).now_or_never().is_none());
+    current.send_replace(rules("ops cluster read *", ""));
+    let ended = restoring.await.unwrap_err();
+    assert_eq!(ended.code(), tonic::Code::Unavailable);
 }
 
 #[tokio::test]

@@ -136,7 +136,8 @@ pub(crate) async fn client_stream<S, M: Payload, R>(
         operation.scope,
         &M::default(),
     )?;
-    let result = (operation.body)(server, &call, requests).await;
+    let body = (operation.body)(server, &call, requests);
+    let result = call.run_stream(body).await;
     call.finish(result)
 }
 

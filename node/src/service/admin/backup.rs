@@ -2,7 +2,8 @@
 //!
 //! Invariants: a backup stream finishes with its end marker or with an error. A restore changes
 //! nothing unless every shard would accept it, clients see nothing of it until the whole backup has
-//! arrived intact, and it is safe to repeat. Both stop when their client goes away or the node stops.
+//! arrived intact, and it is safe to repeat. Both stop when their client goes away or loses
+//! a right, or the node stops.
 
 mod ask;
 mod cut;
@@ -44,7 +45,7 @@ use self::{
     stream::{PieceReader, Sender, Source, bad, next, put},
 };
 use crate::{
-    auth::Access,
+    auth::{Access, Right},
     build_info,
     cluster::{
         router::Router,
@@ -112,14 +113,12 @@ pub fn save(
     turn: OwnedSemaphorePermit,
     stop: CancellationToken,
 ) -> Result<Parts, Fault> {
-    if request.with_contents {
-        access.may_with_all(Service::Queue, Verb::Read)?;
-        access.may_with_all(Service::Cache, Verb::Read)?;
-    }
+    let services = [Service::Queue, Service::Cache].map(|it| (it, request.with_contents));
+    let right = right_to_all(access, Verb::Read, services)?;
     let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
     tokio::spawn(async move {
         let _turn = turn;
-        let saving = Box::pin(save_all(&router, request, &parts));
+        let saving = right.during_stream(Box::pin(save_all(&router, request, &parts)));
         let saved = tokio::select! {
             saved = stop.run_until_cancelled(saving) => saved,
             // No writer is to pause for a client that has gone.
@@ -131,6 +130,21 @@ pub fn save(
         }
     });
     Ok(ReceiverStream::new(outgoing))
+}
+
+/// Checks the right to everything in each service that is marked, and watches it from then on.
+fn right_to_all(
+    access: &Access,
+    verb: Verb,
+    services: [(Service, bool); 2],
+) -> Result<Right, Fault> {
+    let check = move |access: &Access| {
+        let mut needed = services.into_iter().filter(|(_, is_needed)| *is_needed);
+        needed.try_for_each(|(service, _)| access.may_with_all(service, verb))
+    };
+    let right = Right::new(access, check);
+    check(access)?;
+    Ok(right)
 }
 
 async fn save_all(
@@ -249,7 +263,7 @@ pub async fn restore(
         ..pb::RestoreResponse::default()
     };
     if let Some(contents) = head.contents {
-        check_contents(entry, access, &contents).await?;
+        let right = check_contents(entry, access, &contents).await?;
         let begin = Begin {
             backup: BackupId(contents.backup_id),
             phase: Phase::Importing,
@@ -259,7 +273,8 @@ pub async fn restore(
         };
         let claim = import::claim(&router, begin, now).await?;
         let pieces = PieceReader { parts, offset: 0 };
-        let expired = Box::pin(claim.load(&router, &contents, pieces, time)).await?;
+        let loading = Box::pin(claim.load(&router, &contents, pieces, time));
+        let expired = right.during_stream(loading).await?;
         response.expired = Some(pb::RestoreExpired {
             messages: expired.messages,
             keys: expired.keys,
@@ -306,17 +321,16 @@ async fn check_contents(
     entry: &EntryPoint,
     access: &Access,
     contents: &pb::BackupContents,
-) -> Result<(), Fault> {
-    if contents.queues > 0 {
-        access.may_with_all(Service::Queue, Verb::Admin)?;
-    }
-    if contents.namespaces > 0 {
-        access.may_with_all(Service::Cache, Verb::Admin)?;
-    }
+) -> Result<Right, Fault> {
+    let services = [
+        (Service::Queue, contents.queues > 0),
+        (Service::Cache, contents.namespaces > 0),
+    ];
+    let right = right_to_all(access, Verb::Admin, services)?;
     if contents.requires_encryption {
         entry.demand_encryption().await?;
     }
-    Ok(())
+    Ok(right)
 }
 
 /// A restore before cluster version 3, where only its tokens show that a cluster was restored: they are `above` those of
