@@ -149,20 +149,20 @@ impl Client {
             if awaited.take_if(|(_, since)| *since == began).is_some() {
                 due = Duration::ZERO;
             }
-            let status = match result {
-                Ok(response) => {
-                    answer.get_or_insert(response);
-                    continue;
-                }
-                Err(status) => status,
-            };
-            let error = self.channels().error(&status);
-            // Without a reason it is the connection that failed.
-            if error.reason.as_str().is_empty() && error.disposition() == Disposition::Retry {
-                silent.note(&address);
+            match result {
+                Ok(response) => answer = answer.or(Some(response)),
+                Err(status) => self.note_failure(&mut failures, &address, &status),
             }
-            failures.add(&address, error, may_have_run(&status));
         }
+    }
+
+    fn note_failure(&self, failures: &mut Failures, address: &Address, status: &Status) {
+        let error = self.channels().error(status);
+        // Without a reason it is the connection that failed.
+        if error.reason.as_str().is_empty() && error.disposition() == Disposition::Retry {
+            self.inner.cluster.follower.silent.note(address);
+        }
+        failures.add(address, error, may_have_run(status));
     }
 }
 
