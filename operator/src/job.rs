@@ -3,6 +3,7 @@
 //! Invariant: a Job's name follows from the unique id of what it works for, so starting it twice starts it once.
 
 mod diagnosis;
+mod inputs;
 mod listing;
 mod manifest;
 

@@ -1,10 +1,10 @@
 //! Prometheus metrics of the operator.
 //!
-//! Invariant: labels have few values: reasons and outcomes, never names of clusters.
+//! Invariant: labels have few values: reasons and outcomes, and the names of clusters only for the age of their backups.
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, OnceLock, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, OnceLock, PoisonError, Weak, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
@@ -19,6 +19,9 @@ const BUCKETS: [f64; 15] = [
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0, 20.0,
 ];
 
+/// Clusters whose last backup is reported.
+const MAX_BACKED_UP: usize = 1_000;
+
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Outcome {
     outcome: &'static str,
@@ -27,6 +30,70 @@ struct Outcome {
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Reason {
     reason: String,
+}
+
+/// Prometheus has its own meanings for `namespace` and `cluster`.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct BackedUp {
+    synccluster: String,
+}
+
+/// How old the last backup of a cluster is.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct BackupAge {
+    /// As `NAMESPACE/NAME`.
+    pub(crate) cluster: String,
+    pub(crate) seconds: i64,
+    /// The age at which a schedule should have completed the next one; none without a schedule.
+    pub(crate) max_seconds: Option<i64>,
+}
+
+/// Tells the ages as they are now.
+pub(crate) type BackupAges = dyn Fn() -> Vec<BackupAge> + Send + Sync;
+
+/// Computed at each scrape, so that they grow between reconciles, and go with the objects.
+struct BackupGauges {
+    backup_age: Family<BackedUp, Gauge>,
+    backup_max_age: Family<BackedUp, Gauge>,
+    sources: Vec<Weak<BackupAges>>,
+}
+
+impl BackupGauges {
+    fn new(registry: &mut Registry) -> Self {
+        let (backup_age, backup_max_age) = (Family::default(), Family::default());
+        registry.register_with_unit(
+            "backup_age",
+            "Time since a cluster's last completed backup began",
+            Unit::Seconds,
+            backup_age.clone(),
+        );
+        registry.register_with_unit(
+            "backup_max_age",
+            "Age at which a schedule should have completed the next backup",
+            Unit::Seconds,
+            backup_max_age.clone(),
+        );
+        Self {
+            backup_age,
+            backup_max_age,
+            sources: Vec::new(),
+        }
+    }
+
+    fn refresh(&self) {
+        self.backup_age.clear();
+        self.backup_max_age.clear();
+        let sources = self.sources.iter().filter_map(Weak::upgrade);
+        for age in sources.flat_map(|ages| ages()).take(MAX_BACKED_UP) {
+            let labels = BackedUp {
+                synccluster: age.cluster,
+            };
+            self.backup_age.get_or_create(&labels).set(age.seconds);
+            if let Some(max) = age.max_seconds {
+                self.backup_max_age.get_or_create(&labels).set(max);
+            }
+        }
+    }
 }
 
 /// All metrics.
@@ -40,6 +107,7 @@ pub struct Metrics {
     schedules_failing: Gauge<u64, AtomicU64>,
     /// The schedules that it counts, by namespace and name, and until when.
     failing: Mutex<BTreeMap<(String, String), Instant>>,
+    backups: Mutex<BackupGauges>,
 }
 
 /// The process's metrics.
@@ -82,6 +150,7 @@ impl Metrics {
             schedules_failing.clone(),
         );
         Self {
+            backups: Mutex::new(BackupGauges::new(&mut registry)),
             registry,
             reconciles,
             durations,
@@ -126,6 +195,13 @@ impl Metrics {
         failing.retain(|_, until| *until > now);
     }
 
+    /// Reports these ages for as long as the caller keeps them.
+    pub(crate) fn report_backups(&self, ages: &Arc<BackupAges>) {
+        let mut backups = self.backups.lock().unwrap_or_else(PoisonError::into_inner);
+        backups.sources.retain(|source| source.strong_count() > 0);
+        backups.sources.push(Arc::downgrade(ages));
+    }
+
     /// The lease was taken or given up.
     pub fn leads(&self, leads: bool) {
         self.leads.set(u64::from(leads));
@@ -138,6 +214,9 @@ impl Metrics {
         let now = Instant::now();
         let count = failing.values().filter(|until| **until > now).count();
         self.schedules_failing.set(count as u64);
+        // Held to the end, or another scrape could clear the gauges meanwhile.
+        let backups = self.backups.lock().unwrap_or_else(PoisonError::into_inner);
+        backups.refresh();
         let mut out = String::new();
         // Writing to a text does not fail.
         let _ = text::encode(&mut out, &self.registry);
@@ -148,6 +227,24 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ages_of_backups_go_with_their_source() {
+        let metrics = Metrics::new();
+        let ages: Arc<BackupAges> = Arc::new(|| {
+            vec![BackupAge {
+                cluster: "shop/demo".to_owned(),
+                seconds: 7,
+                max_seconds: Some(9),
+            }]
+        });
+        metrics.report_backups(&ages);
+        let text = metrics.render();
+        assert!(text.contains("_backup_age_seconds{synccluster=\"shop/demo\"} 7\n"));
+        assert!(text.contains("_backup_max_age_seconds{synccluster=\"shop/demo\"} 9\n"));
+        drop(ages);
+        assert!(!metrics.render().contains("shop/demo"));
+    }
 
     #[test]
     fn a_failing_schedule_counts_once_until_it_recovers() {

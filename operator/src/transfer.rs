@@ -6,7 +6,7 @@
 mod list;
 mod store;
 
-use std::{path::PathBuf, process::Stdio};
+use std::{io::Write as _, path::PathBuf, process::Stdio};
 
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
@@ -20,14 +20,12 @@ use tokio::{
 
 use store::Location;
 
-/// Bytes of one part of an upload. S3 takes 10,000 parts, so a backup may have 156 GiB.
+/// Bytes of one part of an upload. S3 and Google take 10,000 parts, so a backup may have 156 GiB.
 const PART_BYTES: usize = 16 << 20;
 /// Parts on their way at a time: this bounds memory.
 const PARTS_IN_FLIGHT: usize = 2;
 /// Bytes read at a time: what a pipe holds.
 const READ_BYTES: usize = 64 << 10;
-/// Kubernetes copies this file into the status of the pod.
-const TERMINATION_LOG: &str = "/dev/termination-log";
 
 /// What a Job does.
 #[derive(Debug, clap::Subcommand)]
@@ -38,9 +36,23 @@ pub enum Command {
         to: PathBuf,
     },
     /// Stream a backup into a store.
-    Save(Options),
+    Save {
+        /// Which backup.
+        #[command(flatten)]
+        options: Options,
+        /// Gets the backup's size and checksum. Kubernetes copies the default file into the status of the pod.
+        #[arg(long, default_value = "/dev/termination-log")]
+        receipt: PathBuf,
+    },
     /// Restore a backup from a store.
-    Restore(Options),
+    Restore {
+        /// Which backup.
+        #[command(flatten)]
+        options: Options,
+        /// Take the latest backup in the folder that --file names, and do nothing if there is none.
+        #[arg(long)]
+        latest: bool,
+    },
     /// Delete a backup from a store.
     Delete(Options),
     /// List the backups in the folder that --file names.
@@ -78,17 +90,22 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
             std::fs::copy(std::env::current_exe()?, to)?;
             Ok(())
         }
-        Command::Save(options) => {
+        Command::Save { options, receipt } => {
             options.location.remove_partial_uploads()?;
             let (store, path) = options.location.open()?;
-            let receipt = save(&*store, &path, options.lockstepctl("save")).await?;
-            Ok(std::fs::write(
-                TERMINATION_LOG,
-                serde_json::to_vec(&receipt)?,
-            )?)
+            let saved = save(&*store, &path, options.lockstepctl("save")).await?;
+            Ok(std::fs::write(receipt, serde_json::to_vec(&saved)?)?)
         }
-        Command::Restore(options) => {
-            let (store, path) = options.location.open()?;
+        Command::Restore { options, latest } => {
+            let (store, mut path) = options.location.open()?;
+            if *latest {
+                let Some(found) = list::latest(&*store, &path).await? else {
+                    let words = format!("{path} holds no backup, so the cluster starts empty");
+                    return Ok(writeln!(std::io::stdout(), "{words}")?);
+                };
+                writeln!(std::io::stdout(), "the latest backup is {found}")?;
+                path = found;
+            }
             restore(
                 &*store,
                 &path,

@@ -307,3 +307,13 @@ groups:
         annotations:
           summary: "Scheduled backups fail, so the newest good one is getting old."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepbackupsfailing
+
+      - alert: LockstepBackupOld
+        expr: |-
+          max by (namespace, job, synccluster) (
+            lockstep_operator_backup_age_seconds > lockstep_operator_backup_max_age_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.synccluster }} has had no backup for {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepbackupold

@@ -88,6 +88,7 @@ scenario_backup_volume() {
     check 'volume: it will not be restored again' test -z "$(k get pvc data-restored-0 --output 'jsonpath={.metadata.annotations}' | grep restoring)"
     check 'volume: tokens grow' test "$(token restored)" -gt "$before"
     check 'volume: the value is there' test "$(cli restored cache get saved key)" = remembered
+    restore_latest
     k patch syncbackup first --type merge --patch '{"spec":{"deletionPolicy":"Delete"}}' >/dev/null
     becomes syncbackup/first Completed
     check 'volume: the backup is deleted' k delete syncbackup first --cascade=foreground --timeout 120s
@@ -95,6 +96,18 @@ scenario_backup_volume() {
     k delete jobs --all >/dev/null
     k delete pvc backups --wait=false >/dev/null
     cli demo cache ns rm saved
+}
+
+# From the volume on which `backup_volume` has saved demo.
+restore_latest() {
+    local store='"store":{"volume":{"claimName":"backups"}}'
+    apply_single latest '"bootstrap":{"recovery":{"latest":{'"$store"',"cluster":"'"$namespace"'/demo"}}}'
+    apply_single unsaved '"bootstrap":{"recovery":{"latest":{'"$store}}}"
+    becomes synccluster/latest AsWanted
+    check 'latest: the value is there' test "$(cli latest cache get saved key)" = remembered
+    becomes synccluster/unsaved AsWanted
+    check 'latest: a cluster without backups starts empty' grep --quiet 'starts empty' <(k logs --selector lockstep.dev/cluster=unsaved --container transfer)
+    k delete synccluster latest unsaved >/dev/null
 }
 
 scenario_recover() {

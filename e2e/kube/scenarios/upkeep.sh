@@ -82,7 +82,7 @@ scenario_manifests() {
         skip 'manifests: this Kubernetes checks neither CEL rules nor Pod Security'
         return
     fi
-    check 'manifests: a store is needed' refuses 'either s3 or volume' apply SyncBackup fixed '{"clusterRef":{"name":"none"},"store":{}}'
+    check 'manifests: a store is needed' refuses 'either s3, azure, gcs or volume' apply SyncBackup fixed '{"clusterRef":{"name":"none"},"store":{}}'
     apply SyncBackup fixed '{"clusterRef":{"name":"none"},"store":{"s3":{"bucket":"a"}}}'
     check 'manifests: and fixed' refuses 'store is fixed' apply SyncBackup fixed '{"clusterRef":{"name":"none"},"store":{"s3":{"bucket":"b"}}}'
     k delete syncbackup fixed >/dev/null

@@ -146,6 +146,14 @@ CASES = [
     ),
     ("RedisDown", {"lockstep_cache_redis_up": ("1x50 0x9", "1x57 0x2")}),
     ("BackupsFailing", {"lockstep_operator_schedules_failing": ("1x60", "0x40 1x19")}),
+    # The good cluster is backed up once a week.
+    (
+        "BackupOld",
+        {
+            "lockstep_operator_backup_age_seconds": ("90000+60x60", "90000+60x60"),
+            "lockstep_operator_backup_max_age_seconds": ("90000x60", "608400x60"),
+        },
+    ),
     ("OperatorDown", {"lockstep_operator_leads": ("1x50 stale", "1x60")}),
     (
         "OperatorDown",

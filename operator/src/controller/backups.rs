@@ -1,6 +1,6 @@
 //! When backups and their schedules are reconciled.
 //!
-//! Invariant: a watch only says which object has changed; each reconcile reads it anew.
+//! Invariant: a watch only says which object has changed; each reconcile reads it anew. Only metrics use its copies.
 
 use std::{sync::Arc, time::Instant};
 
@@ -12,10 +12,11 @@ use kube::{
     runtime::{
         Controller,
         controller::{self, Action as Requeue},
-        reflector::ObjectRef,
+        reflector::{ObjectRef, Store},
         watcher,
     },
 };
+use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -27,6 +28,7 @@ use crate::{
     controllers::{backup, schedule},
     crd::v1alpha1::{SyncBackup, SyncBackupSchedule},
     health::Health,
+    metrics::BackupAges,
 };
 
 /// Reconciles the object of a namespace and a name.
@@ -53,13 +55,30 @@ pub(super) async fn run(
             let name = backup.labels().get(SyncBackup::SCHEDULE_LABEL)?;
             Some(ObjectRef::new_with(name, schedule.clone()).within(&backup.namespace()?))
         });
-    let backups = drive(of(&backup), context, health, |namespace, name, context| {
+    let backups = of(&backup);
+    let ages = ages(schedules.store(), backups.store());
+    context.metrics.report_backups(&ages);
+    let backups = drive(backups, context, health, |namespace, name, context| {
         backup::reconcile(namespace, name, context).boxed()
     });
     let schedules = drive(schedules, context, health, |namespace, name, context| {
         schedule::reconcile(namespace, name, context, Timestamp::now()).boxed()
     });
     futures::future::join(backups, schedules).await;
+}
+
+/// Reads what the watches have seen, so a scrape costs the API server nothing.
+fn ages(schedules: Store<DynamicObject>, backups: Store<DynamicObject>) -> Arc<BackupAges> {
+    Arc::new(move || {
+        schedule::age::ages(&readable(&schedules), &readable(&backups), Timestamp::now())
+    })
+}
+
+fn readable<K: DeserializeOwned>(seen: &Store<DynamicObject>) -> Vec<K> {
+    let objects = seen.state().into_iter();
+    let typed =
+        objects.map(|object| serde_json::to_value(&*object).and_then(serde_json::from_value::<K>));
+    typed.flatten().collect()
 }
 
 async fn drive(

@@ -38,8 +38,6 @@ use restored::Original;
 const WHILE_RUNNING: Duration = Duration::from_secs(5);
 /// How often an obstacle is looked at.
 const WHILE_BLOCKED: Duration = Duration::from_secs(30);
-/// How long a Job may take unless the spec says, in seconds.
-const TIMEOUT_SECONDS: u32 = 3_600;
 /// The reason while a Job has no pod that runs.
 const JOB_BLOCKED: &str = "JobBlocked";
 
@@ -261,9 +259,10 @@ impl Run<'_> {
                 file: self.backup.file(),
                 sha256: None,
             },
+            is_latest: false,
             cluster: (&spec.cluster_ref.name, cluster.map(|cluster| &cluster.spec)),
             target,
-            timeout_seconds: Some(spec.timeout_seconds.unwrap_or(TIMEOUT_SECONDS)),
+            timeout_seconds: Some(spec.timeout_seconds.unwrap_or(SyncBackup::TIMEOUT_SECONDS)),
             images: &self.context.images,
             assigns_users: self.context.served().assigns_users,
         };

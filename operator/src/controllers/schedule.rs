@@ -3,6 +3,7 @@
 //! Invariant: only retention deletes a scheduled backup's file. Backups have no owner and are created with `Retain`, so
 //! deleting a schedule, a cluster or a namespace deletes none.
 
+pub(crate) mod age;
 pub mod plan;
 
 use std::time::Duration;

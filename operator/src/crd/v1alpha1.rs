@@ -61,7 +61,10 @@ pub use status::{
     Condition, ConditionKind, NodeProblem, NodeReport, ShardSummary, SyncClusterStatus,
 };
 pub use storage::{ReclaimPolicy, Storage};
-pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
+pub use store::{
+    AzureContainer, Bootstrap, Bucket, GcsBucket, Latest, Proxy, Recovery, Source, Store,
+    StoreVolume,
+};
 pub use tls::{ClientPorts, IssuerRef, MAX_HOSTS, Tls, TlsMode};
 pub use topic::{Subscription, SyncTopic, SyncTopicSpec};
 pub use tuning::{Log, LogFormat, Raft};

@@ -55,6 +55,7 @@ pub async fn list_backups(
             file: String::new(),
             sha256: None,
         },
+        is_latest: false,
         cluster: ("", None),
         target: None,
         timeout_seconds: Some(TIMEOUT_SECONDS),

@@ -11,9 +11,9 @@ use k8s_openapi::{
 };
 use serde_json::{Value, json};
 
-use super::{Images, Task};
+use super::{Images, Task, inputs::Inputs};
 use crate::{
-    crd::v1alpha1::{Bucket, Source, SyncClusterSpec},
+    crd::v1alpha1::{Source, SyncClusterSpec},
     limit_range::{DefaultAmount, LimitRanges, Resource, quantities},
 };
 
@@ -48,6 +48,8 @@ pub(crate) struct Order<'a> {
     pub(crate) object: &'a ObjectMeta,
     pub(crate) owner: Option<OwnerReference>,
     pub(crate) source: &'a Source,
+    /// The source of a restore names a folder, of which the latest backup is restored if there is one.
+    pub(crate) is_latest: bool,
     /// The cluster's name, and its spec if it still exists.
     pub(crate) cluster: (&'a str, Option<&'a SyncClusterSpec>),
     pub(crate) target: Option<Target>,
@@ -82,6 +84,14 @@ impl Order<'_> {
             .map(|spec| spec.inherited_labels.clone())
             .unwrap_or_default();
         let store = &self.source.store;
+        if store
+            .azure
+            .as_ref()
+            .is_some_and(|azure| azure.secret_name.is_none())
+        {
+            // Azure's webhook gives only pods with this label a token.
+            labels.insert("azure.workload.identity/use".to_owned(), true.to_string());
+        }
         labels.extend(store.pod_labels.clone());
         labels.extend(selector(cluster));
         // Restored, an unfinished Job would run again.
@@ -168,17 +178,14 @@ impl Order<'_> {
         let mut inputs = Inputs::default();
         inputs.mount("work", "emptyDir", &json!({}));
         inputs.variable("TMPDIR", "/work");
-        let prefix = store.s3.as_ref().and_then(|s3| s3.prefix.as_deref());
-        inputs.option(
-            "file",
-            &format!("{}/{file}", prefix.unwrap_or_default().trim_matches('/')),
-        );
+        inputs.option("file", &format!("{}/{file}", store.prefix()));
+        if self.is_latest {
+            inputs.args.push("--latest".to_owned());
+        }
         if let Some(sha256) = sha256 {
             inputs.option("sha256", sha256);
         }
-        if let Some(bucket) = &store.s3 {
-            inputs.bucket(bucket);
-        }
+        inputs.cloud(store);
         if let Some(volume) = &store.volume {
             let claim = json!({"claimName": volume.claim_name, "readOnly": matches!(self.task, Task::Restore | Task::List)});
             inputs.mount("store", "persistentVolumeClaim", &claim);
@@ -205,111 +212,5 @@ impl Order<'_> {
             inputs.option("encryption-key-file", "/encryption/keys");
         }
         inputs
-    }
-}
-
-/// What the container is given.
-#[derive(Default)]
-struct Inputs {
-    args: Vec<String>,
-    env: Vec<Value>,
-    volumes: Vec<Value>,
-    mounts: Vec<Value>,
-}
-
-/// Keeps Kubernetes from expanding `$(NAME)`, which could put a Secret into a file's name.
-fn literal(text: &str) -> String {
-    text.replace('$', "$$")
-}
-
-impl Inputs {
-    fn option(&mut self, name: &str, value: &str) {
-        self.args.push(format!("--{name}={}", literal(value)));
-    }
-
-    fn variable(&mut self, name: &str, value: &str) {
-        self.env
-            .push(json!({"name": name, "value": literal(value)}));
-    }
-
-    fn mount(&mut self, name: &str, kind: &str, source: &Value) {
-        self.volumes.push(json!({"name": name, kind: source}));
-        self.mounts
-            .push(json!({"name": name, "mountPath": format!("/{name}")}));
-    }
-
-    fn bucket(&mut self, bucket: &Bucket) {
-        self.option("bucket", &bucket.bucket);
-        let is_virtual_hosted = bucket.virtual_hosted == Some(true);
-        if is_virtual_hosted {
-            self.variable("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true");
-        }
-        if let Some(endpoint) = &bucket.endpoint {
-            // object_store takes such an endpoint as that of the bucket itself.
-            let host = if is_virtual_hosted {
-                format!("://{}.", bucket.bucket)
-            } else {
-                "://".to_owned()
-            };
-            self.variable(
-                "AWS_ENDPOINT",
-                endpoint.replacen("://", &host, 1).trim_end_matches('/'),
-            );
-        }
-        // Some compatible services refuse them.
-        if bucket.checksums.unwrap_or(bucket.endpoint.is_none()) {
-            self.variable("AWS_CHECKSUM_ALGORITHM", "sha256");
-        }
-        if let Some(region) = &bucket.region {
-            self.variable("AWS_REGION", region);
-        }
-        let Some(secret) = &bucket.secret_name else {
-            return;
-        };
-        for (name, key, optional) in [
-            ("AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY_ID", false),
-            ("AWS_SECRET_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY", false),
-            ("AWS_SESSION_TOKEN", "AWS_SESSION_TOKEN", true),
-            ("STORE_CA", "ca.crt", true),
-        ] {
-            let from = json!({"secretKeyRef": {"name": secret, "key": key, "optional": optional}});
-            self.env.push(json!({"name": name, "valueFrom": from}));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_bucket_is_addressed_and_checked_as_its_store_says() {
-        let variables = |bucket: Value| {
-            let mut inputs = Inputs::default();
-            inputs.bucket(&serde_json::from_value(bucket).unwrap());
-            let set = inputs
-                .env
-                .iter()
-                .map(|it| format!("{}={}", it["name"], it["value"]).replace('"', ""));
-            set.collect::<Vec<_>>()
-        };
-        assert_eq!(
-            variables(json!({"bucket": "b"})),
-            ["AWS_CHECKSUM_ALGORITHM=sha256"]
-        );
-        assert_eq!(
-            variables(json!({"bucket": "b", "endpoint": "https://s3.example.com/"})),
-            ["AWS_ENDPOINT=https://s3.example.com"]
-        );
-        assert_eq!(
-            variables(
-                json!({"bucket": "b", "endpoint": "https://s3.example.com", "virtualHosted": true, "checksums": true})
-            ),
-            [
-                "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true",
-                "AWS_ENDPOINT=https://b.s3.example.com",
-                "AWS_CHECKSUM_ALGORITHM=sha256"
-            ]
-        );
     }
 }

@@ -1,15 +1,47 @@
-//! Lists the backups in a store.
+//! Lists the backups in a store, and finds the latest.
 //!
-//! Invariant: each file is named as `spec.bootstrap.recovery.source.file` takes it.
+//! Invariants: each file is named as `spec.bootstrap.recovery.source.file` takes it. A store that cannot be read never
+//! counts as empty.
 
 use std::{collections::BTreeSet, io::Write};
 
-use object_store::{ObjectStore, path::Path};
+use anyhow::{Context as _, bail};
+use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _, path::Path};
 
 /// Backups that are listed: they have to fit into a pod's log.
 const MAX_LISTED: usize = 10_000;
 /// A backup is in `NAMESPACE/CLUSTER/`.
 const MAX_DEPTH: u32 = 2;
+
+fn is_backup(file: &ObjectMeta) -> bool {
+    file.location.extension() == Some("backup")
+}
+
+/// The backup that was saved last into a cluster's folder, by the store's clock.
+pub(super) async fn latest(store: &dyn ObjectStore, folder: &Path) -> anyhow::Result<Option<Path>> {
+    let found = store.list_with_delimiter(Some(folder)).await;
+    let found = found.with_context(|| format!("cannot list the backups in {folder}"))?;
+    let backups = found.objects.into_iter().filter(is_backup);
+    let last = backups
+        .map(|file| (file.last_modified, file.location))
+        .max();
+    if last.is_none() {
+        confirm_empty(store, folder).await?;
+    }
+    Ok(last.map(|(_, path)| path))
+}
+
+/// object_store reads any XML as an empty list of S3 or Google, even the page of a proxy or of a web console. Such a
+/// server has the same page for a file that does not exist.
+async fn confirm_empty(store: &dyn ObjectStore, folder: &Path) -> anyhow::Result<()> {
+    const DOUBT: &str = "the endpoint lists no backup, but does not answer like a store: check the endpoint and the proxy";
+    match store.head(&folder.clone().join("no-such-file")).await {
+        // S3 denies it where the right to list is limited to a prefix.
+        Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => Ok(()),
+        Err(error) => Err(error).context(DOUBT),
+        Ok(_) => bail!(DOUBT),
+    }
+}
 
 /// Prints a table, with the newest last.
 pub(super) async fn print(
@@ -28,7 +60,7 @@ pub(super) async fn print(
             .filter(|inner| depth < MAX_DEPTH && inner.filename() != Some("lost+found"));
         folders.extend(inner.map(|inner| (inner, depth + 1)));
         for file in found.objects {
-            if file.location.extension() == Some("backup") {
+            if is_backup(&file) {
                 newest.insert((file.last_modified, file.location, file.size));
             }
             if newest.len() > MAX_LISTED {
@@ -36,6 +68,9 @@ pub(super) async fn print(
                 omitted += 1;
             }
         }
+    }
+    if newest.is_empty() {
+        confirm_empty(store, root).await?;
     }
     writeln!(out, "{:20}  {:>12}  FILE", "SAVED", "BYTES")?;
     if omitted > 0 {
@@ -55,9 +90,35 @@ pub(super) async fn print(
 
 #[cfg(test)]
 mod tests {
-    use object_store::{ObjectStoreExt as _, memory::InMemory};
+    use std::time::{Duration, SystemTime};
+
+    use object_store::{local::LocalFileSystem, memory::InMemory};
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_latest_backup_is_the_last_saved_of_its_own_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        for (seconds, file) in [
+            (1, "shop/demo/z.backup"),
+            (2, "shop/demo/a.backup"),
+            (3, "shop/demo/b.backup#1"),
+            (3, "shop/demo/notes"),
+            (3, "shop/demo-2/c.backup"),
+        ] {
+            let path = directory.path().join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            let saved = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+            std::fs::File::create(path)
+                .unwrap()
+                .set_modified(saved)
+                .unwrap();
+        }
+        let store = LocalFileSystem::new_with_prefix(directory.path()).unwrap();
+        let found = latest(&store, &Path::from("shop/demo")).await.unwrap();
+        assert_eq!(found, Some(Path::from("shop/demo/a.backup")));
+        assert_eq!(latest(&store, &Path::from("shop/new")).await.unwrap(), None);
+    }
 
     #[tokio::test]
     async fn backups_are_named_within_their_prefix() {

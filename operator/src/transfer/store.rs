@@ -1,27 +1,39 @@
-//! Opens a bucket or a directory.
+//! Opens a bucket, a container or a directory.
 //!
 //! Invariant: credentials come from the environment, never from arguments; a file's name cannot leave its store.
 
 use std::{path::PathBuf, time::Duration};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use object_store::{
-    Certificate, ClientOptions, ObjectStore, aws::AmazonS3Builder, local::LocalFileSystem,
+    Certificate, ClientOptions, ObjectStore,
+    aws::AmazonS3Builder,
+    azure::{AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder},
+    gcp::GoogleCloudStorageBuilder,
+    local::LocalFileSystem,
     path::Path,
 };
 
 /// How long a store may be silent. A whole request has no limit, because a download may be large.
 const SILENCE: Duration = Duration::from_secs(300);
+/// Where a pod gets the tokens of its workload identity. A proxy would get those of its own machine there, or none.
+const NOT_PROXIED: &str = "localhost,metadata.google.internal,169.254.0.0/16,fd00:ec2::/32";
 
 /// Where a backup is.
 #[derive(Debug, clap::Args)]
 pub(super) struct Location {
     /// The store is this directory.
-    #[arg(long, conflicts_with = "bucket")]
+    #[arg(long, group = "store")]
     directory: Option<PathBuf>,
     /// The store is this bucket; the variables AWS_* say how to reach it.
-    #[arg(long)]
+    #[arg(long, group = "store")]
     bucket: Option<String>,
+    /// The store is this container of Azure Blob Storage; the variables AZURE_* say how to reach it.
+    #[arg(long, group = "store")]
+    azure_container: Option<String>,
+    /// The store is this bucket of Google Cloud Storage; the variables GOOGLE_* say how to reach it.
+    #[arg(long, group = "store")]
+    gcs_bucket: Option<String>,
     /// More certificate authorities to trust, in PEM.
     #[arg(long, env = "STORE_CA")]
     authorities: Option<String>,
@@ -37,15 +49,25 @@ impl Location {
             let store = LocalFileSystem::new_with_prefix(directory)?.with_fsync(true);
             return Ok((Box::new(store), path));
         }
+        // Fails only if there is one already.
+        let _installed = rustls::crypto::ring::default_provider().install_default();
+        if let Some(container) = &self.azure_container {
+            let options = self.client_options("AZURE_STORAGE_ENDPOINT")?;
+            return Ok((Box::new(azure(container, options)?), path));
+        }
+        if let Some(bucket) = &self.gcs_bucket {
+            let store = GoogleCloudStorageBuilder::from_env()
+                .with_bucket_name(bucket)
+                .with_client_options(self.client_options("GOOGLE_BASE_URL")?);
+            return Ok((Box::new(store.build()?), path));
+        }
         let bucket = self
             .bucket
             .as_ref()
-            .context("name a directory or a bucket")?;
-        // Fails only if there is one already.
-        let _installed = rustls::crypto::ring::default_provider().install_default();
+            .context("name a directory, a bucket or a container")?;
         let store = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
-            .with_client_options(self.client_options()?)
+            .with_client_options(self.client_options("AWS_ENDPOINT")?)
             // Not every compatible service has it.
             .with_disable_bulk_delete(true);
         Ok((Box::new(store.build()?), path))
@@ -67,22 +89,57 @@ impl Location {
         Ok(())
     }
 
-    fn client_options(&self) -> anyhow::Result<ClientOptions> {
+    /// `endpoint` is the variable with the store's URL.
+    fn client_options(&self, endpoint: &str) -> anyhow::Result<ClientOptions> {
         let private = self.authorities.as_deref().unwrap_or_default();
         let mut roots = Certificate::from_pem_bundle(private.as_bytes())?;
+        let of_proxy = std::env::var("PROXY_CA").unwrap_or_default();
+        roots.extend(Certificate::from_pem_bundle(of_proxy.as_bytes())?);
         for public in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
             roots.push(Certificate::from_der(public)?);
         }
-        let is_plain = std::env::var("AWS_ENDPOINT").is_ok_and(|url| url.starts_with("http://"));
-        let options = ClientOptions::new()
+        let is_plain = std::env::var(endpoint).is_ok_and(|url| url.starts_with("http://"));
+        let mut options = ClientOptions::new()
             .with_allow_http(is_plain)
             .with_no_system_certificates(true)
             .with_timeout_disabled()
             .with_read_timeout(SILENCE);
+        if let Ok(url) = std::env::var("PROXY_URL") {
+            let url = url.trim();
+            // reqwest would ignore another scheme, and connect directly. The URL may hold a password, so it is not shown.
+            ensure!(
+                url.starts_with("http://") || url.starts_with("https://"),
+                "the proxy's url must begin with http:// or https://"
+            );
+            options = options.with_proxy_url(url).with_proxy_excludes(NOT_PROXIED);
+        }
         Ok(roots
             .into_iter()
             .fold(options, ClientOptions::with_root_certificate))
     }
+}
+
+/// Names the kind of credential: left to choose, object_store would fall back to the identity of the machine.
+fn azure(container: &str, options: ClientOptions) -> anyhow::Result<MicrosoftAzure> {
+    let mut store = MicrosoftAzureBuilder::from_env()
+        .with_container_name(container)
+        .with_client_options(options);
+    if let Some(key) = store.get_config_value(&AzureConfigKey::AccessKey) {
+        // A Secret that was made from a file often ends with a newline.
+        let store = store.with_access_key(key.trim());
+        return Ok(store.with_credential_type("access_key").build()?);
+    }
+    ensure!(
+        store
+            .get_config_value(&AzureConfigKey::FederatedTokenFile)
+            .is_some(),
+        "the pod has no workload identity: set the store's azure.secretName, or turn on Microsoft Entra Workload ID and set serviceAccountName"
+    );
+    if let Some(host) = store.get_config_value(&AzureConfigKey::AuthorityHost) {
+        // Azure's webhook ends it with a slash, and object_store adds another.
+        store = store.with_authority_host(host.trim_end_matches('/'));
+    }
+    Ok(store.with_credential_type("workload_identity").build()?)
 }
 
 #[cfg(test)]
@@ -98,6 +155,8 @@ mod tests {
         let location = Location {
             directory: Some(directory.path().to_owned()),
             bucket: None,
+            azure_container: None,
+            gcs_bucket: None,
             authorities: None,
             file: "/a".to_owned(),
         };

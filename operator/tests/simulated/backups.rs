@@ -194,3 +194,37 @@ async fn a_job_has_its_stores_annotations_and_session_token() {
     );
     members.abort();
 }
+
+/// Only a Job that succeeds says that the store is empty.
+#[tokio::test]
+async fn a_cluster_waits_for_the_latest_backup_in_its_own_folder() {
+    let store = json!({"azure": {"account": "abc", "container": "c", "prefix": "p"}});
+    let latest = json!({"bootstrap": {"recovery": {"latest": {"store": store}}}});
+    let (world, client, members) = cluster(14, latest).await;
+    let job = world.lock().list("jobs").remove(0);
+    let pod = &job["spec"]["template"];
+    assert_eq!(
+        pod["spec"]["containers"][0]["args"],
+        json!(["--file=p/default/demo", "--latest", "--azure-container=c"])
+    );
+    assert_eq!(
+        pod["metadata"]["labels"]["azure.workload.identity/use"],
+        "true"
+    );
+    end_jobs(&world, "Failed");
+    settle(&world, &client, "a store that cannot be reached").await;
+    assert_eq!(degraded(&world.lock().cluster()), Some("NotRestored"));
+    assert_open(&world, false);
+
+    let other = json!({"store": store, "cluster": "shop/old"});
+    world
+        .lock()
+        .patch_spec(&json!({"bootstrap": {"recovery": {"latest": other}}}));
+    let name = job["metadata"]["name"].as_str().unwrap();
+    world.lock().uproot(&format!("jobs/{name}"));
+    settle(&world, &client, "another attempt").await;
+    assert_eq!(end_jobs(&world, "Complete"), ["restore --file=p/shop/old"]);
+    settle(&world, &client, "a store that answers").await;
+    assert_open(&world, true);
+    members.abort();
+}

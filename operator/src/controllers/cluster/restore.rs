@@ -29,11 +29,19 @@ type Volumes = BTreeMap<Ordinal, PersistentVolumeClaim>;
 #[derive(Debug)]
 pub enum Restore {
     /// It starts from here once the cluster is up.
-    Due(Box<Source>),
+    Due(Box<Origin>),
     /// Its Job runs.
     Running,
     /// It cannot go on; why, in words.
     Blocked(String),
+}
+
+/// What a restore reads.
+#[derive(Debug)]
+pub struct Origin {
+    source: Source,
+    /// The source names a folder, of which the latest backup is restored if there is one.
+    is_latest: bool,
 }
 
 impl Restore {
@@ -103,8 +111,8 @@ pub(super) async fn observe(
                 "correct the cause, then delete the Job {} to try again: {why}",
                 Task::Restore.job(&subject)
             ))),
-            Progress::Absent => Some(match source(client, cluster, &bootstrap.recovery).await? {
-                Some(source) => Restore::Due(Box::new(source)),
+            Progress::Absent => Some(match origin(client, cluster, &bootstrap.recovery).await? {
+                Some(origin) => Restore::Due(Box::new(origin)),
                 None => Restore::Blocked(
                     "spec.bootstrap.recovery.backupRef names no completed SyncBackup".to_owned(),
                 ),
@@ -113,23 +121,39 @@ pub(super) async fn observe(
     )
 }
 
-async fn source(
+async fn origin(
     client: &Client,
     cluster: &SyncCluster,
     recovery: &Recovery,
-) -> kube::Result<Option<Source>> {
-    let Some(named) = &recovery.backup_ref else {
-        return Ok(recovery.source.clone());
+) -> kube::Result<Option<Origin>> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    if let Some(latest) = &recovery.latest {
+        let own = format!("{namespace}/{}", cluster.name_any());
+        let source = Source {
+            store: latest.store.clone(),
+            file: latest.cluster.clone().unwrap_or(own),
+            sha256: None,
+        };
+        return Ok(Some(Origin {
+            source,
+            is_latest: true,
+        }));
+    }
+    let file = |source| Origin {
+        source,
+        is_latest: false,
     };
-    let backups: Api<SyncBackup> =
-        Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
+    let Some(named) = &recovery.backup_ref else {
+        return Ok(recovery.source.clone().map(file));
+    };
+    let backups: Api<SyncBackup> = Api::namespaced(client.clone(), &namespace);
     Ok(backups.get_opt(&named.name).await?.and_then(|backup| {
         let status = backup.status?;
-        Some(Source {
+        Some(file(Source {
             store: backup.spec.store,
             file: status.file?,
             sha256: status.sha256,
-        })
+        }))
     }))
 }
 
@@ -139,14 +163,15 @@ pub(super) async fn start(
     cluster: &SyncCluster,
     valid: &Valid,
     volumes: &Volumes,
-    source: &Source,
+    origin: &Origin,
 ) -> Result<(), ApplyError> {
     let host = pod_host(valid, &format!("{}-0", valid.name));
     let order = Order {
         task: Task::Restore,
         object: &subject(cluster, volumes),
         owner: Some(owner(&valid.name, &valid.uid)),
-        source,
+        source: &origin.source,
+        is_latest: origin.is_latest,
         cluster: (&valid.name, Some(&valid.spec)),
         target: Some(Target {
             endpoint: format!("{host}:{CLIENT_PORT}"),

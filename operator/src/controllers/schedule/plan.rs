@@ -109,7 +109,7 @@ fn undeleted(leaving: &[&SyncBackup]) -> Option<(&'static str, String)> {
 }
 
 /// The last time of a schedule up to now, and the first after it.
-fn occurrences(
+pub(super) fn occurrences(
     spec: &SyncBackupScheduleSpec,
     now: Timestamp,
 ) -> Result<(Timestamp, Timestamp), Problem> {

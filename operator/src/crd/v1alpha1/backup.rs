@@ -53,6 +53,9 @@ pub struct SyncBackupSpec {
 }
 
 impl SyncBackup {
+    /// How long its Job may take unless the spec says, in seconds.
+    pub(crate) const TIMEOUT_SECONDS: u32 = 3_600;
+
     /// How far it has come.
     #[must_use]
     pub fn phase(&self) -> BackupPhase {

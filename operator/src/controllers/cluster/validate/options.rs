@@ -79,18 +79,21 @@ impl Checker {
             );
         }
         if let Some(recovery) = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery) {
-            let is_one = recovery.backup_ref.is_some() != recovery.source.is_some();
+            let ways = [
+                recovery.backup_ref.is_some(),
+                recovery.source.is_some(),
+                recovery.latest.is_some(),
+            ];
             self.require(
                 "spec.bootstrap.recovery",
-                is_one,
-                "set either backupRef or source",
+                ways.into_iter().filter(|is_set| *is_set).count() == 1,
+                "set either backupRef, source or latest",
             );
-            if let Some(remedy) = recovery
-                .source
-                .as_ref()
-                .and_then(|source| source.store.problem())
-            {
+            if let Some(remedy) = recovery.source.as_ref().and_then(|it| it.store.problem()) {
                 self.problem("spec.bootstrap.recovery.source.store", remedy.to_owned());
+            }
+            if let Some(remedy) = recovery.latest.as_ref().and_then(|it| it.store.problem()) {
+                self.problem("spec.bootstrap.recovery.latest.store", remedy.to_owned());
             }
         }
         let is_free = spec

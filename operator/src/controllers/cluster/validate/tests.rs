@@ -249,6 +249,10 @@ fn options_that_cannot_work_are_refused() {
             "spec.bootstrap.recovery",
         ),
         (
+            json!({"bootstrap": {"recovery": {"latest": {"store": {}}}}}),
+            "spec.bootstrap.recovery.latest.store",
+        ),
+        (
             json!({"inheritedLabels": {"lockstep.dev/closed": "a"}}),
             "spec.inheritedLabels",
         ),
