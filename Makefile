@@ -141,7 +141,7 @@ test: rocksdb nextest python-environment
 	@$(WITH_REDIS) $(SUITES) $(if $(filter --doc,$(ARGS)),doctests $(filter-out --doc,$(ARGS)),workspace $(ARGS))
 endif
 
-test-all test-rest: test-tools python-client node-modules typescript-example port-clients test-programs
+test-all test-rest: test-tools python-client node-modules typescript-example port-clients azurite test-programs
 
 test-all: ## Run all test suites; installs Go, Chromium and more, and some tests need root
 	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
@@ -287,6 +287,14 @@ test-interfaces: build operator python-client go-tools ## Compare the interfaces
 
 record-interfaces: build operator python-client go-tools ## Record this commit's interfaces as a release's: NAME=<commit>
 	cd e2e/interfaces && $(WITH_NODES) record.py '$(NAME)'
+
+.PHONY: azurite test-stores
+azurite:
+	@.ci/setup.sh node
+	[ e2e/stores/node_modules/.package-lock.json -nt e2e/stores/package-lock.json ] || npm --prefix e2e/stores ci --ignore-scripts --no-audit --no-fund
+
+test-stores: build operator python-client azurite ## Test backups to Azurite and to an imitation of Google Cloud Storage, also through a proxy
+	@$(SUITES) stores $(ARGS)
 
 .PHONY: gen-dashboards test-monitoring
 gen-dashboards: ## Generate the Grafana dashboards from e2e/monitoring/dashboards.py

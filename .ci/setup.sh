@@ -120,7 +120,7 @@ done
 ((${#crates[@]} == 0)) || echo "setup: will compile into $tools: ${crates[*]}"
 if is_needed test-packages && [[ ! -d ${CARGO_TARGET_DIR:?run it through make}/python || ! -d node/console/node_modules ]]; then
     echo "setup: will download into $CARGO_TARGET_DIR: Python and npm packages, and Debian's Redis and Prometheus"
-    echo 'setup: will download npm packages into node/console, e2e/redis and examples/typescript'
+    echo 'setup: will download npm packages into node/console, e2e/redis, e2e/stores and examples/typescript'
 fi
 
 if ((${#packages[@]} > 0)); then

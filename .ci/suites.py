@@ -38,7 +38,7 @@ LANES = (
     # Some tests of the Redis port need a whole core for a second, so they come when the other lanes are done.
     ("workspace", "redis"),
     ("console", "python"),
-    ("go", "loadtest", "monitoring", "interfaces", "ci", "sqs"),
+    ("go", "loadtest", "monitoring", "interfaces", "ci", "sqs", "stores"),
     ("check", "operator", "doctests"),
 )
 REST_LANES = (("rest", "redis"), *LANES[1:-1], ("check",))
@@ -140,6 +140,7 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
         "interfaces": lambda: pytest("e2e/interfaces", report, [f"--timeout={3 * TEST_LIMIT}", *arguments]),
         "redis": lambda: pytest("e2e/redis", report, arguments),
         "sqs": lambda: pytest("e2e/sqs", report, arguments),
+        "stores": lambda: pytest("e2e/stores", report, arguments),
         "ci": lambda: pytest(".ci/tests", report, arguments),
         "console": lambda: console(report, arguments),
     }[name]()
