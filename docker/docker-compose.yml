@@ -2,7 +2,7 @@
 # .env.example for every variable.
 #
 #   docker compose up -d                     three nodes
-#   docker compose up -d --scale node=5      two more, which join by themselves
+#   docker compose up -d --scale node=5      two more, which join by themselves; LOCKSTEP_NODES in .env keeps the number
 #   docker compose run --rm cli status       what the cluster looks like
 #
 # How the replicas of one service get names: Compose numbers its containers, and Docker's DNS knows each by
@@ -86,6 +86,24 @@ services:
     mem_limit: ${LOCKSTEP_MEMORY:-1g}
     pids_limit: 256
 
+  # A plain `up` after `--scale` removes nodes before any service runs. If a shard has lost its majority that way, this
+  # fails, and its log has the remedy. `up -d` shows only the name of a service that has failed.
+  if-this-fails-scale-up-again:
+    <<: *hardened
+    # `init` builds it. Two services that build one image at the same time can fail with "already exists".
+    image: ${LOCKSTEP_CLI_IMAGE:-lockstep-cli:dev}
+    depends_on: [node]
+    command: status
+    environment:
+      # Not an argument, which an older image would refuse.
+      LOCKSTEP_COMPOSE_CHECK: "true"
+      LOCKSTEP_ENDPOINTS: node:7400
+      LOCKSTEP_ONLY_ENDPOINTS: "true"
+      LOCKSTEP_CA: /pki/admin/ca.crt
+      LOCKSTEP_TOKEN_FILE: /pki/admin/token
+    volumes:
+      - admin:/pki/admin:ro
+
   # The host's fixed addresses. Replicas cannot share a port, and Docker picks others from a range at every start.
   proxy:
     <<: *hardened
@@ -94,8 +112,11 @@ services:
       context: ..
       dockerfile: docker/proxy.Dockerfile
     command: [-W, -db, -f, /etc/haproxy.cfg]
-    # Nodes of release 0.2.0 hold these ports until they are recreated.
-    depends_on: [node]
+    depends_on:
+      # Nodes of release 0.2.0 hold these ports until they are recreated.
+      node: {condition: service_started}
+      # `up` notices a failure only of a service that another one waits for.
+      if-this-fails-scale-up-again: {condition: service_completed_successfully}
     restart: unless-stopped
     volumes:
       - ./haproxy.cfg:/etc/haproxy.cfg:ro

@@ -280,6 +280,9 @@ pub(crate) enum Action {
         /// Refresh every second until interrupted
         #[arg(long, short)]
         watch: bool,
+        /// Only check that Compose has not removed nodes that a shard needs
+        #[arg(long, hide = true, env = "LOCKSTEP_COMPOSE_CHECK", value_parser = clap::builder::FalseyValueParser::new())]
+        compose_check: bool,
     },
     /// Print a completion script for a shell
     Completions {

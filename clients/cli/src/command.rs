@@ -7,6 +7,7 @@ pub(crate) mod cache;
 pub(crate) mod certs;
 pub(crate) mod compare;
 pub(crate) mod completions;
+pub(crate) mod compose;
 pub(crate) mod deadlocks;
 pub(crate) mod elect;
 pub(crate) mod encryption;

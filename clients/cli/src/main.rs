@@ -200,6 +200,15 @@ fn config(args: &Args) -> ClientConfig {
 
 /// Runs what needs the cluster.
 async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
+    if matches!(
+        args.action,
+        Action::Status {
+            compose_check: true,
+            ..
+        }
+    ) {
+        return Box::pin(command::compose::check(config(&args), output)).await;
+    }
     let client = Client::connect(config(&args)).await?;
     match args.action {
         Action::Lock { action } => return lock(&client, action, output).await,
@@ -246,7 +255,7 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         } => command::leader::transfer(&client, &node, shard, to.as_deref(), output).await?,
         Action::Backup { action } => command::backup::act(&client, action, output).await?,
         Action::Upgrade { action } => command::upgrade::act(&client, action, output).await?,
-        Action::Status { watch } => command::status::show(&client, watch, output).await?,
+        Action::Status { watch, .. } => command::status::show(&client, watch, output).await?,
         // These need no cluster and were done before.
         Action::Completions { .. }
         | Action::Version
