@@ -46,6 +46,31 @@ example_ports() {
             --header 'Content-Type: application/x-amz-json-1.0' --data "{\"QueueUrl\":\"$sqs/000000000000/orders\",\"MessageBody\":\"43\"}")
 }
 
+# Helm takes over from install.yaml, and a cluster does not notice.
+scenario_takeover() {
+    can_follow_pages || return 0
+    if ! at_least 30 || [[ $(helm version --short) == v3.* ]]; then
+        skip 'takeover: it needs Kubernetes 1.30 and Helm 4'
+        return
+    fi
+    local here=default desk=$root/$logs/pages before
+    prepare_desk
+    kubectl apply --filename charts/install.yaml >/dev/null
+    kubectl wait --for condition=Established crd/syncclusters.lockstep.dev >/dev/null
+    apply_single kept
+    becomes synccluster/kept AsWanted
+    before=$(belongings kept)
+    follow 'Move from install.yaml to Helm'
+    check 'takeover: a value can be changed' quietly helm upgrade lockstep charts/lockstep -n lockstep --set log.filter=debug --wait
+    check 'takeover: the operator has it' grep --quiet 'LOCKSTEP_OPERATOR_LOG=debug' <(kubectl -n lockstep set env deployment/lockstep --list)
+    check 'takeover: the definitions can be upgraded' quietly helm upgrade lockstep-crds charts/lockstep-crds -n lockstep
+    # A new generation that concerns no node.
+    patch_cluster kept '{"jobs":{"nodeSelector":{"kubernetes.io/os":"linux"}}}'
+    check 'takeover: the new operator keeps the cluster' becomes synccluster/kept AsWanted
+    check 'takeover: nothing was made anew' unchanged kept "$before"
+    clean_up_pages
+}
+
 # A cluster with the operator's name, in its namespace. With two replicas, the chart has a budget of that name too.
 scenario_operator_name() {
     local here=$operator_namespace watched=()

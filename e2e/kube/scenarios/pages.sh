@@ -9,8 +9,8 @@ scenario_pages() {
     fi
     local here=default desk=$root/$logs/pages
     prepare_desk
-    # The scenario `example` follows these.
-    commands '(Install|Remove it)' >"$desk/followed"
+    # The scenarios `example` and `takeover` follow these.
+    commands '(Install|Remove it|Move from install.yaml to Helm)' >"$desk/followed"
     follow 'Install with Helm' 'Create a cluster' 'Queues and caches' 'Rotate a token' 'ServiceAccounts and OpenID Connect' 'Encryption at rest'
     follow 'Scale, upgrade, break' 'Backups on Kubernetes' Restore
     k delete synccluster restored >/dev/null
@@ -34,9 +34,9 @@ scenario_pages() {
 }
 
 # Whether the scenario installs where the manual says, which it does only on a Kubernetes of its own.
-follows_pages() { [[ ${scenario:-} == pages || ${scenario:-} == example ]] && is_disposable && [[ $OPERATOR_IMAGE == lockstep-operator:dev ]]; }
+follows_pages() { [[ ' pages example takeover ' == *" ${scenario:-} "* ]] && is_disposable && [[ $OPERATOR_IMAGE == lockstep-operator:dev ]]; }
 # e2e/kind.sh sets DISPOSABLE. `pages` also expands volumes, which kind cannot.
-is_disposable() { has_kube || [[ -n ${DISPOSABLE:-} && $scenario == example ]]; }
+is_disposable() { has_kube || [[ -n ${DISPOSABLE:-} && $scenario =~ ^(example|takeover)$ ]]; }
 clean_up_pages() {
     local here=default
     # Before the operator, or their finalizers would hold up the CRDs, and so every later scenario.
