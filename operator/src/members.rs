@@ -16,15 +16,17 @@ use std::{
 use futures::future::join_all;
 use lockstep_proto::cluster::v1::{
     ActivateNodeRequest, DrainNodeRequest, GetStatusRequest, GetStatusResponse, NodeLifecycle,
-    NodeStatus, RaiseClusterVersionRequest, RemoveNodeRequest, ReplaceNodeRequest, ShardStatus,
-    TransferLeadersRequest, cluster_service_client::ClusterServiceClient,
+    NodeStatus, RaiseClusterVersionRequest, RemoveNodeRequest, ReplaceNodeRequest, ReplicaStatus,
+    ShardStatus, TransferLeadersRequest, cluster_service_client::ClusterServiceClient,
 };
 use tonic::transport::Channel;
 
 pub use self::address::{Address, Credentials};
 use crate::controllers::cluster::{
     identity::{self, ClusterId, Electorate, Identity, Stranger},
-    observed::{ClusterVersion, Lifecycle, Member, Members, Ordinal, Replica, Shard},
+    observed::{
+        CAUGHT_UP_LAG, ClusterVersion, Lifecycle, Member, Members, Ordinal, Replica, Shard,
+    },
 };
 
 /// Metadata that names the cluster which a call is meant for: others refuse it.
@@ -439,17 +441,38 @@ fn shard(shard: &ShardStatus) -> Shard {
             .map(|replica| Replica {
                 node: replica.node_id,
                 is_voter: replica.voter,
-                lag: replica.lag,
+                lag: lag(replica),
             })
             .collect(),
     }
 }
 
+/// A voter that is being rebuilt has no entry yet, and its node is ready. It is not caught up, however short the log is.
+fn lag(replica: &ReplicaStatus) -> u64 {
+    if replica.voter && replica.matched_index == 0 && replica.lag > 0 {
+        replica.lag.max(CAUGHT_UP_LAG + 1)
+    } else {
+        replica.lag
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use lockstep_proto::cluster::v1::{GetStatusResponse, NodeSecurity, NodeStatus};
+    use lockstep_proto::cluster::v1::{GetStatusResponse, NodeSecurity, NodeStatus, ReplicaStatus};
 
-    use super::{agreed_version, is_disk_low, ordinal};
+    use super::{CAUGHT_UP_LAG, agreed_version, is_disk_low, lag, ordinal};
+
+    #[test]
+    fn an_empty_voter_is_not_caught_up_with_a_short_log() {
+        let voter = |matched_index| ReplicaStatus {
+            voter: true,
+            matched_index,
+            lag: 50,
+            ..ReplicaStatus::default()
+        };
+        assert!(lag(&voter(0)) > CAUGHT_UP_LAG);
+        assert_eq!(lag(&voter(1)), 50);
+    }
 
     #[test]
     fn the_version_is_known_although_old_nodes_report_none() {

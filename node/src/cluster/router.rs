@@ -58,6 +58,8 @@ pub struct Router {
     replicas: RwLock<Replicas>,
     /// False while those that the node starts with are being opened.
     opened: AtomicBool,
+    /// True once this process has reported that it is ready.
+    pub has_been_ready: AtomicBool,
     /// What the placement driver last saw, if it runs here.
     pub placement: Progress,
     /// The health of this node and of its peers.
@@ -81,6 +83,7 @@ impl Router {
             peers,
             replicas: RwLock::default(),
             opened: AtomicBool::new(false),
+            has_been_ready: AtomicBool::new(false),
             placement: Progress::default(),
             health: Health::default(),
             states: Turns::default(),

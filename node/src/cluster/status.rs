@@ -3,7 +3,11 @@
 //! Invariant: nothing here waits for a quorum; peers that do not answer in time are reported as
 //! unreachable.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use lockstep_model::{
@@ -27,8 +31,11 @@ const ANSWER: Duration = Duration::from_millis(700);
 /// Why a node is not ready, in words.
 pub type NotReady = String;
 
-/// Ready: part of a cluster that has its tables, and every local replica has caught up with what it
-/// knows to be committed, and the node can [serve clients](crate::cluster::health::Health::serves).
+/// Ready: part of a cluster that has its tables, its voters are open and have caught up since the start, and the node
+/// can [serve clients](crate::cluster::health::Health::serves).
+///
+/// Learners never count, and a node that has been ready waits for no replica that it receives or rebuilds. Requests go
+/// to each shard's leader, so the node serves meanwhile; and Kubernetes would evict all unready nodes at once.
 ///
 /// # Errors
 /// With what is missing.
@@ -37,14 +44,17 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
     if !router.is_opened() {
         return Err("this node's replicas are being opened".to_owned());
     }
-    let replicas = router.replicas();
+    let counts = |shard: ShardId| !router.directory().is_learner(shard);
+    let mut replicas = router.replicas();
+    replicas.retain(|replica| counts(replica.shard));
     if router.directory().node(router.directory().me).is_none() {
         return Err(
             "this node was removed from the cluster: stop it, or give it an empty directory"
                 .to_owned(),
         );
     }
-    if let Some(closed) = router.closed.first(|shard| !is_down_anyway(router, shard)) {
+    let matters = |shard: ShardId| counts(shard) && !is_down_anyway(router, shard);
+    if let Some(closed) = router.closed.first(matters) {
         return Err(closed);
     }
     let mut stopped = replicas.iter().filter_map(|replica| {
@@ -57,22 +67,26 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
     if let Some(stopped) = stopped.next() {
         return Err(stopped);
     }
-    match replicas.iter().find(|replica| !replica.caught_up()) {
-        Some(replica) => Err(format!(
+    if !router.has_been_ready.load(Ordering::Relaxed)
+        && let Some(replica) = replicas.iter().find(|replica| !replica.caught_up())
+    {
+        return Err(format!(
             "shard {} is catching up{}",
             replica.shard,
             unheard(router)
-        )),
-        // Until the plan is in the meta shard, nothing can be defined.
-        None if router.directory().revision() == PLANNED => Err(format!(
+        ));
+    }
+    // Until the plan is in the meta shard, nothing can be defined.
+    if router.directory().revision() == PLANNED {
+        return Err(format!(
             "the founding plan is being written into the meta shard{}",
             unheard(router)
-        )),
-        None => router
-            .health
-            .serves()
-            .map_err(|why| format!("{why}{}", unheard(router))),
+        ));
     }
+    let serves = router.health.serves();
+    serves.map_err(|why| format!("{why}{}", unheard(router)))?;
+    router.has_been_ready.store(true, Ordering::Relaxed);
+    Ok(())
 }
 
 /// True if a data shard whose replica is closed here has no majority without it and the other damaged ones. Clients

@@ -150,6 +150,14 @@ impl Directory {
         voters.cloned().unwrap_or_default()
     }
 
+    /// True if this node has a replica of the shard that does not vote yet.
+    #[must_use]
+    pub fn is_learner(&self, shard: ShardId) -> bool {
+        let tables = self.tables.read();
+        let learners = tables.view.placement.learners.get(&shard);
+        learners.is_some_and(|learners| learners.contains(&self.me))
+    }
+
     /// The node that should stand for election first in a new shard.
     #[must_use]
     pub fn preferred_leader(&self, shard: ShardId) -> Option<NodeId> {

@@ -1,7 +1,7 @@
 //! The replicas that should be open on this node and are not, with the reason.
 //!
-//! Invariant: while a replica is in this list its node is not ready, and says why, unless the shard is down on
-//! the other nodes too.
+//! Invariant: while a replica is in this list its node is not ready, and says why, unless the replica is a learner,
+//! or the shard is down on the other nodes too.
 
 use std::collections::BTreeMap;
 

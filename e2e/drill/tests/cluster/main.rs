@@ -32,6 +32,7 @@ mod parts;
 mod pipelining;
 mod protocols;
 mod queues;
+mod readiness;
 mod redis;
 mod restart;
 mod routing;

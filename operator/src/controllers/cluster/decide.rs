@@ -50,6 +50,7 @@ pub(super) fn decide(
     seen.pod_defaults.apply_to(&mut valid);
     autogrow::adjust(&mut valid, &seen.observed);
     valid.has_second_seed = plan::needs_second_seed(&valid.desired, &seen.observed);
+    valid.needs_unready_pods = seen.observed.needs_unready_pods();
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
     if plan.release.is_first() {
         valid.confine_to_first_release();

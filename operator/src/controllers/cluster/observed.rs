@@ -260,6 +260,28 @@ pub struct Replica {
     pub lag: u64,
 }
 
+impl Observed {
+    /// True if evicting all unready pods would take a majority that a shard has now. A pod is unready although its node
+    /// votes if a sidecar fails, or while a node of release 0.3.0 receives a replica.
+    #[must_use]
+    pub fn needs_unready_pods(&self) -> bool {
+        let Some(members) = &self.members else {
+            return false;
+        };
+        let is_protected = |replica: &&Replica| {
+            let member = members.nodes.get(&replica.node);
+            let pod = member.and_then(|member| self.pods.get(&member.ordinal?));
+            replica.is_voter
+                && member.is_some_and(Member::can_vote)
+                && pod.is_some_and(|pod| pod.phase == PodPhase::Ready)
+        };
+        members.shards.iter().any(|shard| {
+            let protected = shard.replicas.iter().filter(is_protected).count();
+            shard.voters() > 1 && members.can_commit(shard) && protected <= shard.voters() / 2
+        })
+    }
+}
+
 impl Members {
     /// How many nodes others may evict: one, while every shard keeps a majority of up-to-date replicas
     /// without any one of them; otherwise none, however ready the pods are. A pod on an empty volume is

@@ -59,6 +59,8 @@ pub struct Valid {
     pub requested_class: Option<String>,
     /// See [`super::plan::needs_second_seed`].
     pub has_second_seed: bool,
+    /// See [`super::observed::Observed::needs_unready_pods`].
+    pub needs_unready_pods: bool,
     /// What its namespace demands of resources.
     pub limit_ranges: LimitRanges,
     /// The operator's pull secrets, for pods that name none.
@@ -220,6 +222,7 @@ pub fn validate(
         template_class: storage.map_or(class, |storage| &storage.class).clone(),
         requested_class: storage.map_or(class, |it| &it.requested_class).clone(),
         has_second_seed: false,
+        needs_unready_pods: false,
         tls: tls(spec, founded),
         stage,
         is_changing_stage: progress.is_some_and(|progress| progress.current != goal),

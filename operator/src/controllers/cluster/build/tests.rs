@@ -596,3 +596,16 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn unready_pods_are_protected_while_a_majority_depends_on_them() {
+    let served = Served {
+        evicts_unhealthy_pods: true,
+        ..Served::default()
+    };
+    let mut valid = valid(json!({}));
+    valid.needs_unready_pods = true;
+    let budget = super::budget::budget(&valid, served, 1);
+    let expected = json!({"maxUnavailable": 1, "selector": super::label_selector("demo")});
+    assert_eq!(budget.data["spec"], expected);
+}

@@ -4,6 +4,7 @@ mod scenarios;
 mod storage_class;
 mod stuck;
 mod unhealthy;
+mod unready;
 mod upgrades;
 mod volumes;
 mod world;
