@@ -13,7 +13,7 @@ data:
           return {status = "Progressing", message = "the operator has not seen this spec yet"}
         end
         local suspended = {Paused = true, Stopped = true, Suspended = true}
-        local waiting = {Running = true, NoCluster = true, ClusterSilent = true, ClusterUnavailable = true, NoSecret = true}
+        local waiting = {Pending = true, Running = true, NoCluster = true, ClusterSilent = true, ClusterUnavailable = true, NoSecret = true}
         local health = "Degraded"
         if suspended[ready.reason] then
           health = "Suspended"

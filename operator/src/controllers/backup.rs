@@ -183,8 +183,18 @@ impl Run<'_> {
             .and_then(|cluster| cluster.annotations().get(CLUSTER_ID_ANNOTATION))
             .cloned();
         if cluster_id.is_some() && pending.cluster_id != cluster_id {
+            // Flux and Helm take a status that is up to date and has no `Ready` for success.
+            let unready = Condition::after(
+                &pending.conditions,
+                ConditionKind::Ready,
+                false,
+                "Pending",
+                "its Job is about to be created",
+                pending.observed_generation,
+            );
             self.write(BackupStatus {
                 cluster_id,
+                conditions: vec![unready],
                 ..pending
             })
             .await?;

@@ -19,6 +19,7 @@ mod machines;
 pub mod memory;
 pub mod observed;
 pub mod plan;
+mod planned;
 pub mod ports;
 mod quotas;
 mod report;
@@ -74,6 +75,8 @@ const WHILE_MISSING: Duration = Duration::from_secs(60);
 pub(crate) const WHILE_WELL: Duration = Duration::from_secs(3_600);
 /// After so many failures in a row to read a cluster, nothing is known about it any more.
 const UNREAD: u32 = 3;
+/// The nodes refuse a change while their tables or leaders change, so only so many failures in a row are a fault.
+const REFUSALS: u32 = 3;
 /// How often a spec that is not valid is looked at again: it changes by an event.
 const WHILE_INVALID: Duration = Duration::from_secs(600);
 
@@ -147,7 +150,7 @@ async fn steps(
         return Ok(Requeue::await_change());
     }
     let seen = Box::pin(dereference::dereference(context, cluster));
-    let seen = match seen.instrument(info_span!("dereference")).await {
+    let mut seen = match seen.instrument(info_span!("dereference")).await {
         Ok(seen) => seen,
         Err(DereferenceError::Gone) => return Ok(Requeue::await_change()),
         Err(DereferenceError::Superseded) => return Ok(Requeue::requeue(WHILE_REFUSED)),
@@ -164,13 +167,17 @@ async fn steps(
     if let Some(requeue) = Box::pin(adoption::advance(cluster, context, &seen)).await? {
         return Ok(requeue);
     }
-    let (decided, invalid) = match decide(cluster, &seen, context, unread) {
+    seen.observed.planned = planned::track(&context.memory, cluster, &seen.observed);
+    let (mut decided, invalid) = match decide(cluster, &seen, context, unread) {
         Ok(decided) => (decided, None),
         Err(why) => match decide_by_last(cluster, &seen, context) {
             Some(decided) => (decided, Some(why)),
             None => return report_invalid(cluster, context, &why).await,
         },
     };
+    planned::note(&context.memory, &this, &decided.plan, &seen.observed);
+    let (certificates, step) = (&mut decided.certificates, &mut decided.plan.step);
+    planned::await_issuer(&context.memory, &this, certificates, step);
     Box::pin(follow(cluster, context, seen, decided, invalid)).await
 }
 
@@ -207,7 +214,7 @@ async fn follow(
         valid: &valid,
         observed: &seen.observed,
         plan: &plan,
-        failure: done.failure.as_deref(),
+        failure: done.lasting_failure(context.failures(&this)),
         missing: &done.missing,
         invalid: invalid.as_deref(),
         trust: trust.as_deref(),
@@ -250,6 +257,8 @@ struct Done {
     missing: Vec<apply::ApplyError>,
     /// Why the action, or what it needs, was not carried out.
     failure: Option<String>,
+    /// That failure is the nodes' answer.
+    is_refused_by_nodes: bool,
     /// The namespace is being deleted.
     is_namespace_ending: bool,
     /// A new authority is being introduced, step by step.
@@ -275,6 +284,12 @@ impl Done {
             None => {}
         }
         self
+    }
+
+    /// The failure, unless the next attempt may well succeed. `before`: how many reconciles in a row have failed.
+    fn lasting_failure(&self, before: u32) -> Option<&str> {
+        let is_early = self.is_refused_by_nodes && before.saturating_add(1) < REFUSALS;
+        self.failure.as_deref().filter(|_| !is_early)
     }
 
     /// The longest until the cluster is looked at again.
@@ -322,12 +337,7 @@ async fn act(
     plan: &Plan,
 ) -> Done {
     if plan.step == Step::Refuse(plan::Refusal::Paused) {
-        let retained = apply::retain_volumes(&context.client, valid, seen).await;
-        let retained = retained.and(apply::retain_authority(&context.client, valid).await);
-        return Done {
-            missing: retained.err().into_iter().collect(),
-            ..Done::default()
-        };
+        return retain(context, valid, seen).await;
     }
     let served = context.served();
     let applied = apply::apply(
@@ -364,19 +374,37 @@ async fn act(
         tracing::warn!(cluster = %cluster.name_any(), namespace = %valid.namespace, %error, "an object is missing");
     }
     let unchanged_set = unchanged_set.map(|error| error.to_string());
+    let mut is_refused_by_nodes = false;
     let failure = match (&plan.step, &seen.restore) {
         (Step::Wait(plan::Waiting::Restoring), Some(Restore::Due(source))) => {
             let started = restore::start(context, cluster, valid, &seen.volumes, source).await;
             started.err().map(|error| error.to_string())
         }
         (Step::Act(action), _) if unchanged_set.is_none() || !action.needs_set() => {
-            carry_out(context, cluster, valid, seen, action).await
+            let error = carry_out(context, cluster, valid, seen, action).await;
+            is_refused_by_nodes = matches!(error, Some(apply::ActionError::Members(_)));
+            error.map(|error| error.to_string())
         }
         _ => None,
     };
     Done {
         missing,
         failure: failure.or(unchanged_set),
+        is_refused_by_nodes,
+        ..Done::default()
+    }
+}
+
+/// All that is done for a paused cluster.
+async fn retain(
+    context: &Context,
+    valid: &validate::Valid,
+    seen: &dereference::Dereferenced,
+) -> Done {
+    let retained = apply::retain_volumes(&context.client, valid, seen).await;
+    let retained = retained.and(apply::retain_authority(&context.client, valid).await);
+    Done {
+        missing: retained.err().into_iter().collect(),
         ..Done::default()
     }
 }
@@ -388,7 +416,7 @@ async fn carry_out(
     valid: &validate::Valid,
     seen: &dereference::Dereferenced,
     action: &plan::Action,
-) -> Option<String> {
+) -> Option<apply::ActionError> {
     tracing::info!(cluster = %cluster.name_any(), namespace = %valid.namespace, reason = action.reason(), %action, "acting");
     context.metrics.action(action.reason());
     let done = apply::carry_out(&context.client, valid, seen, context.served(), action);
@@ -404,10 +432,10 @@ async fn carry_out(
             tracing::info!(%error, "not yet");
             return None;
         }
-        Err(error) => error.to_string(),
+        Err(error) => error,
     };
     if let plan::Action::GrowVolumes { bytes, .. } = action {
-        let why = failure.clone();
+        let why = failure.to_string();
         let refused = RefusedGrowth { bytes: *bytes, why };
         let this = ObjectRef::from_obj(cluster);
         context.memory.growth_refused(&this, refused);

@@ -8,6 +8,7 @@ mod backups;
 mod caches;
 mod caution;
 mod client_ports;
+mod conditions;
 mod foreign;
 mod health;
 mod killed;

@@ -116,6 +116,8 @@ pub(crate) struct World {
     pub(crate) refused_evictions: u32,
     /// The most that the storage class provides.
     pub(crate) largest_volume: u64,
+    /// Its file systems grow only while no pod runs on them.
+    pub(crate) resizes_offline: bool,
     /// An admission webhook undoes every change of a claim's size.
     pub(crate) is_growth_undone: bool,
     /// A network policy keeps the operator from the nodes.
@@ -172,6 +174,7 @@ impl World {
             is_eviction_denied: false,
             refused_evictions: 0,
             largest_volume: u64::MAX,
+            resizes_offline: false,
             is_growth_undone: false,
             is_port_closed: false,
             mirrored: None,
@@ -990,7 +993,12 @@ impl World {
         let is_provided =
             bytes(asked.as_str().unwrap()).is_none_or(|asked| asked <= self.largest_volume);
         if is_provided && claimed["status"]["capacity"]["storage"] != asked {
-            claimed["status"] = json!({"capacity": {"storage": asked}});
+            if self.resizes_offline && self.objects.contains_key(&pod) {
+                claimed["status"]["conditions"] = json!([{"type": "FileSystemResizePending", "status": "True",
+                    "lastTransitionTime": "2999-01-01T00:00:00Z"}]);
+            } else {
+                claimed["status"] = json!({"capacity": {"storage": asked}});
+            }
             self.put(&claim, claimed.clone());
         }
         let Some(mut running) = self.objects.get(&pod).cloned() else {

@@ -105,6 +105,16 @@ pub const CLUSTER_LABEL: &str = "lockstep.dev/cluster";
 /// On the Service of one node: the name of its cluster.
 pub const NODE_SERVICE_LABEL: &str = "lockstep.dev/node-service";
 
+/// On the CA's Secret and the claims, which may have no owner. Argo CD 2 takes such an object for part of the Application
+/// that [`INSTANCE_LABEL`] names, and would prune it, or delete it with the Application.
+pub(super) const ARGO_CD_ANNOTATIONS: [(&str, &str); 2] = [
+    ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+    (
+        "argocd.argoproj.io/sync-options",
+        "Prune=false,Delete=false",
+    ),
+];
+
 /// Every object that a cluster owns.
 #[derive(Clone, Debug)]
 pub struct Objects {

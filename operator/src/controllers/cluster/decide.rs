@@ -12,6 +12,7 @@ use super::{
     dereference,
     observed::Members,
     plan::{self, Plan, Step},
+    planned,
     stage::Stage,
     validate,
 };
@@ -59,12 +60,10 @@ pub(super) fn decide(
     // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
     let last = seen.last_spec.as_ref();
     let is_new = valid.is_changing_stage || last.is_some_and(|last| *last != valid.spec);
-    if plan.step == Step::Done && is_new {
-        plan.step = Step::Wait(plan::Waiting::TemplateUnseen);
+    if plan.step == Step::Done {
+        plan.step = last_step(&valid, seen, is_new);
     }
-    if let (Step::Done, Some(restore)) = (&plan.step, &seen.restore) {
-        plan.step = restore.step();
-    }
+    plan.step = planned::explain(plan.step, &seen.observed);
     let served = context.served();
     let members = seen.observed.members.as_ref();
     let evictable = members.map_or(1, Members::evictable);
@@ -97,6 +96,17 @@ pub(super) fn decide(
         plan,
         certificates,
     })
+}
+
+/// What is left when the plan is done. `is_new`: the StatefulSet has yet to get this spec.
+fn last_step(valid: &validate::Valid, seen: &dereference::Dereferenced, is_new: bool) -> Step {
+    if is_new {
+        return Step::Wait(plan::Waiting::TemplateUnseen);
+    }
+    if let Some(restore) = &seen.restore {
+        return restore.step();
+    }
+    plan::unfinished_resize(&valid.desired, &seen.observed).unwrap_or(Step::Done)
 }
 
 /// What the last spec that was valid asks for, if there was one: a cluster whose spec was spoiled is still to

@@ -162,8 +162,7 @@ pub async fn dereference(
     let mut observed_pods = sight.pods(set, &by_ordinal, &volumes).await;
     let uncreated = sight.uncreated(set, &mut observed_pods).await;
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
-    let claims = volumes.values().map(|one| observe_claim(one, set));
-    let claims = volumes.keys().copied().zip(claims).collect();
+    let claims = observe_claims(&volumes, set, &by_ordinal);
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
     Ok(Dereferenced {
         pod_defaults: PodDefaults::read(context, cluster, set, &account_name).await?,
@@ -183,6 +182,7 @@ pub async fn dereference(
             steady: sight.steady(&observed_pods, &claims),
             pods: observed_pods,
             uncreated,
+            planned: BTreeMap::new(),
             claims,
             foreign_claims: own.foreign,
             refused_growth: memory.refused_growth(sight.cluster),
@@ -408,7 +408,34 @@ fn observe_set(set: &StatefulSet) -> Set {
     }
 }
 
-fn observe_claim(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> Claim {
+fn observe_claims(
+    volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
+    set: Option<&StatefulSet>,
+    pods: &BTreeMap<Ordinal, &KubePod>,
+) -> BTreeMap<Ordinal, Claim> {
+    let claims = volumes.iter().map(|(ordinal, claim)| {
+        let pod = pods.get(ordinal).copied();
+        (*ordinal, observe_claim(claim, set, pod))
+    });
+    claims.collect()
+}
+
+/// A pod that is newer than the condition has had its restart, and another would not help.
+fn awaits_restart(claim: &PersistentVolumeClaim, pod: &KubePod) -> bool {
+    let conditions = claim.status.iter().flat_map(|status| &status.conditions);
+    conditions.flatten().any(|condition| {
+        let since = &condition.last_transition_time;
+        condition.type_ == "FileSystemResizePending"
+            && condition.status == "True"
+            && (since.is_none() || pod.metadata.creation_timestamp <= *since)
+    })
+}
+
+fn observe_claim(
+    claim: &PersistentVolumeClaim,
+    set: Option<&StatefulSet>,
+    pod: Option<&KubePod>,
+) -> Claim {
     let capacity = capacity(claim);
     let has_source = claim.spec.as_ref().is_some_and(|spec| {
         spec.volume_name.is_some()
@@ -421,6 +448,7 @@ fn observe_claim(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> Cl
         uid: claim.metadata.uid.clone().unwrap_or_default(),
         // What cannot be read is beyond all sizes, and so is never enlarged.
         requested_bytes: requested(claim).unwrap_or(u64::MAX),
+        awaits_restart: pod.is_some_and(|pod| awaits_restart(claim, pod)),
         is_blank: capacity.is_none() && !has_source,
         capacity_bytes: capacity.unwrap_or(0),
         class: storage_class(claim),

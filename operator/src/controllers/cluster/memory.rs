@@ -29,6 +29,8 @@ struct Seen {
     absent: Absent,
     /// By pod: which one does not start, none if there is none, and since when.
     troubled: BTreeMap<Ordinal, (Option<String>, Instant)>,
+    /// By pod: when the operator took it down or added it. None until this operator has looked at the cluster.
+    planned: Option<BTreeMap<Ordinal, Instant>>,
     refused_growth: Option<(RefusedGrowth, Instant)>,
     /// By kind and name: the digest of what was last applied, and the object's version after that.
     applied: BTreeMap<(&'static str, String), (u64, String)>,
@@ -115,6 +117,40 @@ impl Memory {
         let times = before.iter();
         times
             .map(|(ordinal, (_, since))| (*ordinal, now.saturating_duration_since(*since)))
+            .collect()
+    }
+
+    /// The operator takes these pods down, or adds them, now.
+    pub fn plan_absence(
+        &self,
+        cluster: &ObjectRef<SyncCluster>,
+        pods: impl IntoIterator<Item = Ordinal>,
+    ) {
+        let now = (self.clock)();
+        let mut seen = self.seen.lock();
+        let planned = &mut seen.entry(cluster.clone()).or_default().planned;
+        let pods = pods.into_iter().map(|ordinal| (ordinal, now));
+        planned.get_or_insert_default().extend(pods);
+    }
+
+    /// For how long each of those pods has been under way; the others are forgotten. An operator that looks at the cluster
+    /// for the first time begins with the `inherited` ones.
+    pub fn count_planned(
+        &self,
+        cluster: &ObjectRef<SyncCluster>,
+        inherited: impl Iterator<Item = Ordinal>,
+        is_under_way: impl Fn(Ordinal, Duration) -> bool,
+    ) -> BTreeMap<Ordinal, Duration> {
+        let now = (self.clock)();
+        let mut seen = self.seen.lock();
+        let planned = &mut seen.entry(cluster.clone()).or_default().planned;
+        let planned =
+            planned.get_or_insert_with(|| inherited.map(|ordinal| (ordinal, now)).collect());
+        planned
+            .retain(|ordinal, since| is_under_way(*ordinal, now.saturating_duration_since(*since)));
+        let times = planned.iter();
+        times
+            .map(|(ordinal, since)| (*ordinal, now.saturating_duration_since(*since)))
             .collect()
     }
 

@@ -29,13 +29,15 @@ pub struct Observed {
     pub pods: BTreeMap<Ordinal, Pod>,
     /// The pods that it should have made and has not.
     pub uncreated: BTreeMap<Ordinal, Uncreated>,
+    /// The pods that the operator took down or added and that are still under way, and for how long.
+    pub planned: BTreeMap<Ordinal, Duration>,
     /// Their volumes.
     pub claims: BTreeMap<Ordinal, Claim>,
     /// Claims that have a pod's name and are another application's, and whose they are, in words.
     pub foreign_claims: BTreeMap<Ordinal, String>,
     /// That volumes should have been enlarged lately and could not.
     pub refused_growth: Option<RefusedGrowth>,
-    /// For how long this operator has seen the same pods serve, on volumes of the same sizes.
+    /// For how long this operator has seen the same pods serve, on volumes in the same state.
     pub steady: Duration,
     /// Which cluster it is.
     pub identity: Identity,
@@ -161,6 +163,8 @@ pub struct Claim {
     pub requested_bytes: u64,
     /// What it has, in bytes; 0 until it is bound.
     pub capacity_bytes: u64,
+    /// Its disk has grown while its pod ran, and its file system has not (`FileSystemResizePending`).
+    pub awaits_restart: bool,
     /// It has no volume yet, and names none, nor a snapshot: no data goes with it.
     pub is_blank: bool,
     /// Its storage class.

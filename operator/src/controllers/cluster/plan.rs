@@ -23,6 +23,7 @@ mod volumes;
 
 use std::time::Duration;
 
+pub use expand::unfinished_resize;
 pub use step::{Action, Plan, Refusal, Step, Waiting};
 pub use storage_class::needs_second_seed;
 pub use upgrade::{CheckOrder, Obstacle, Release};

@@ -13,10 +13,10 @@ use super::{ApplyError, VOLUME_MANAGER, claim_name, refused};
 use crate::{
     controllers::cluster::{
         build::{
-            CLUSTER_ID_ANNOTATION, CLUSTER_VERSION_ANNOTATION, ENCRYPTED_ANNOTATION,
-            IMAGE_ANNOTATION, LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION, ORIGIN_ANNOTATION,
-            REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION,
-            selector,
+            ARGO_CD_ANNOTATIONS, CLUSTER_ID_ANNOTATION, CLUSTER_VERSION_ANNOTATION,
+            ENCRYPTED_ANNOTATION, IMAGE_ANNOTATION, LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION,
+            ORIGIN_ANNOTATION, REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION,
+            SHARDS_ANNOTATION, TLS_ANNOTATION, selector,
         },
         dereference::Dereferenced,
         identity::{ClusterId, Identity},
@@ -114,6 +114,14 @@ fn notes(
     ]
 }
 
+/// Options that a claim has already stay, because Argo CD may really manage it.
+fn argo_cd_notes(found: Option<&PersistentVolumeClaim>) -> [(&'static str, Option<String>); 2] {
+    ARGO_CD_ANNOTATIONS.map(|(key, default)| {
+        let kept = found.and_then(|found| found.annotations().get(key));
+        (key, Some(kept.map_or(default, String::as_str).to_owned()))
+    })
+}
+
 /// Applies a patch, and removes the unwanted annotations that stay because the program that restored the claim owns them.
 async fn apply_claim(
     claims: &Api<PersistentVolumeClaim>,
@@ -158,14 +166,10 @@ pub(super) async fn own_volumes(
         let cluster = cluster_on(&seen.observed, *ordinal, claim);
         let has_served = cluster.is_some() && seen.observed.members.is_some();
         let origin = has_served.then(|| format!("{}/{}", valid.namespace, valid.name));
-        let notes = notes(
-            valid,
-            cluster,
-            origin,
-            record.as_ref(),
-            seen.volumes.get(ordinal),
-        );
-        let is_marked = seen.volumes.get(ordinal).is_some_and(|found| {
+        let found = seen.volumes.get(ordinal);
+        let mut notes = notes(valid, cluster, origin, record.as_ref(), found).to_vec();
+        notes.extend(argo_cd_notes(found));
+        let is_marked = found.is_some_and(|found| {
             labels
                 .iter()
                 .all(|(key, value)| found.labels().get(key) == Some(value))

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 use lockstep_authority::Pair;
 use serde_json::{Value, json};
 
-use super::{CONTAINER, Valid, defaults::variable, metadata};
+use super::{ARGO_CD_ANNOTATIONS, CONTAINER, Valid, defaults::variable, metadata};
 use crate::{
     controllers::cluster::{
         certificates::{ADMIN, CLIENTS, Held, OPERATOR, Renewed, internal_host, service_host},
@@ -129,6 +129,8 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
     let authority = made.authority.iter().map(|pair| {
         let name = authority_secret(&valid.name);
         let mut secret = secret(valid, name, TYPE, files(pair));
+        let notes = ARGO_CD_ANNOTATIONS.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        secret.metadata.annotations = Some(notes.into());
         // Clients trust it, so it stays with the volumes. The next cluster of this name knows it by its labels.
         if valid.spec.storage.reclaim_policy == ReclaimPolicy::Retain {
             secret.metadata.owner_references = Some(Vec::new());

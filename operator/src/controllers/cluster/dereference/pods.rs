@@ -34,7 +34,7 @@ pub(super) struct Sight<'a> {
 }
 
 impl Sight<'_> {
-    /// For how long the same pods have served, on volumes of the same sizes.
+    /// For how long the same pods have served, on volumes in the same state.
     pub(super) fn steady(
         &self,
         pods: &BTreeMap<Ordinal, Pod>,
@@ -47,7 +47,13 @@ impl Sight<'_> {
             .collect();
         let sizes: Vec<_> = claims
             .values()
-            .map(|claim| (claim.requested_bytes, claim.capacity_bytes))
+            .map(|claim| {
+                (
+                    claim.requested_bytes,
+                    claim.capacity_bytes,
+                    claim.awaits_restart,
+                )
+            })
             .collect();
         self.memory
             .count_settled(self.cluster, "pods", &(pods, sizes))

@@ -5,8 +5,40 @@
 //! without its pods; the spec and the existing claims contain everything to recreate it. A volume
 //! that cannot grow stops nothing else: it is reported, and retried later.
 
-use super::{Action, Desired, Refusal, STUCK_AFTER, Situation, Step};
+use std::time::Duration;
+
+use super::{Action, Desired, Refusal, STUCK_AFTER, Situation, Step, Waiting};
 use crate::controllers::cluster::observed::{Claim, Observed, Ordinal, Set};
+
+/// How long a claim says `FileSystemResizePending` before its pod is restarted. Drivers that resize a mounted volume say
+/// so too, until the kubelet next syncs the pod, which it does about once a minute.
+const RESTART_AFTER: Duration = Duration::from_secs(120);
+/// A resize that has made no progress for so long is reported as a fault. Clouds take some minutes.
+const RESIZE_OVERDUE: Duration = Duration::from_secs(900);
+
+/// True if a pod has to be recreated for its file system to grow.
+pub(super) fn needs_restart(observed: &Observed, ordinal: Ordinal) -> bool {
+    let claim = observed.claims.get(&ordinal);
+    claim.is_some_and(|claim| claim.awaits_restart) && observed.steady >= RESTART_AFTER
+}
+
+/// The step of a cluster that is otherwise as wanted, while a resize is unfinished. A claim that keeps asking for a
+/// mistyped size does not count if it has the wanted one, because Kubernetes may never let it ask for less.
+#[must_use]
+pub fn unfinished_resize(desired: &Desired, observed: &Observed) -> Option<Step> {
+    let claims = observed.claims.iter().filter(|(_, claim)| {
+        let goal = claim.requested_bytes.min(desired.storage_bytes);
+        !claim.is_terminating && (claim.awaits_restart || (1..goal).contains(&claim.capacity_bytes))
+    });
+    let claims: Vec<String> = claims.map(|(_, claim)| claim.name.clone()).collect();
+    if claims.is_empty() {
+        None
+    } else if observed.steady < RESIZE_OVERDUE {
+        Some(Step::Wait(Waiting::Resizing(claims)))
+    } else {
+        Some(Step::Refuse(Refusal::ResizeOverdue(claims)))
+    }
+}
 
 /// Claims that ask for less than is wanted: whether or not anybody answers, for a node whose disk is full
 /// does not.

@@ -1,4 +1,4 @@
-//! Rolls out new templates.
+//! Rolls out new templates, and restarts pods whose file systems grow only then.
 //!
 //! Invariant: serving pods are replaced one at a time, and only while every shard has all its
 //! healthy voters up to date, a majority without this pod, and voters that reach each other, because any
@@ -13,7 +13,9 @@
 
 use std::cmp::Reverse;
 
-use super::{Action, Admission, Refusal, STUCK_AFTER, Situation, Step, Waiting, impaired, volumes};
+use super::{
+    Action, Admission, Refusal, STUCK_AFTER, Situation, Step, Waiting, expand, impaired, volumes,
+};
 use crate::controllers::cluster::observed::{
     Member, Observed, Ordinal, Pod, PodPhase, ProblemKind, Set, Shard,
 };
@@ -22,13 +24,18 @@ fn is_outdated(set: &Set, pod: &Pod) -> bool {
     set.is_current && pod.revision != set.revision
 }
 
+/// True if a pod is to be recreated.
+fn is_due(set: &Set, observed: &Observed, ordinal: Ordinal, pod: &Pod) -> bool {
+    is_outdated(set, pod) || expand::needs_restart(observed, ordinal)
+}
+
 /// The outdated pods whose nodes do not serve, as far as Kubernetes can tell. Of a machine that is away it can tell
 /// nothing: nodes go on serving there, and stop when it comes back if their pods were deleted meanwhile.
 fn idle<'a>(set: &'a Set, observed: &'a Observed) -> impl Iterator<Item = (Ordinal, &'a Pod)> {
     let outdated = observed
         .pods
         .iter()
-        .filter(|(_, pod)| is_outdated(set, pod));
+        .filter(|(ordinal, pod)| is_due(set, observed, **ordinal, pod));
     let idle = outdated.filter(|(_, pod)| match pod.phase {
         PodPhase::Stuck(_) | PodPhase::Unschedulable(_) | PodPhase::NotReady => pod.away.is_none(),
         PodPhase::Ready | PodPhase::Impaired(_) | PodPhase::Terminating => false,
@@ -98,7 +105,8 @@ impl Situation<'_> {
     /// The next serving pod to be made anew; all nodes are known to serve.
     pub(super) fn roll_serving(&self) -> Option<Step> {
         let pods = self.observed.pods.iter();
-        let outdated = pods.filter(|(_, pod)| is_outdated(self.set, pod));
+        let outdated =
+            pods.filter(|(ordinal, pod)| is_due(self.set, self.observed, **ordinal, pod));
         let mut candidates: Vec<Candidate<'_>> = outdated
             .filter_map(|(ordinal, pod)| {
                 let (node, member) = self.members.of(*ordinal)?;

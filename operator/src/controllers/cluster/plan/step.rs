@@ -213,6 +213,10 @@ pub enum Waiting {
     TemplateUnseen,
     /// A restarted pod has not served for long enough.
     RolloutDelay,
+    /// The volumes of these claims grow.
+    Resizing(Vec<String>),
+    /// cert-manager issues the cluster's CA.
+    Issuing,
     /// A backup is being restored.
     Restoring,
     /// A pod finds out what this image supports.
@@ -290,6 +294,8 @@ pub enum Refusal {
         /// What Kubernetes says.
         why: String,
     },
+    /// The volumes of these claims were to grow long ago, and have not.
+    ResizeOverdue(Vec<String>),
     /// A shard would be left with unhealthy nodes alone while this healthy one restarts.
     LastHealthyNode {
         /// The healthy member.
@@ -341,6 +347,8 @@ impl Waiting {
             Self::Repairing(_) => "Repairing",
             Self::TemplateUnseen => "TemplateUnseen",
             Self::RolloutDelay => "RolloutDelay",
+            Self::Resizing(_) => "Resizing",
+            Self::Issuing => "Issuing",
             Self::Restoring => "Restoring",
             Self::CheckingImage(_) => "CheckingImage",
             Self::FullStop(_) => "FullStop",
@@ -372,6 +380,7 @@ impl Refusal {
             Self::ForeignVolume { .. } | Self::VolumeLeftOut { .. } => "ForeignVolume",
             Self::VolumeTerminating { .. } => "VolumeTerminating",
             Self::GrowthRefused { .. } => "GrowthRefused",
+            Self::ResizeOverdue(_) => "ResizeOverdue",
             Self::LastHealthyNode { .. } => "LastHealthyNode",
             Self::WouldLoseMajority { .. } => "WouldLoseMajority",
         }

@@ -4,8 +4,9 @@ use super::{AS_WANTED, Truth, Verdict, health};
 use crate::{
     controllers::cluster::{
         apply::ApplyError,
-        observed::{Observed, PodPhase},
+        observed::{Observed, PodPhase, ProblemKind},
         plan::{Plan, Refusal, Step},
+        planned,
         validate::Valid,
     },
     crd::v1alpha1::{ConditionKind, NodeReport},
@@ -157,24 +158,7 @@ fn degraded(
             message: refusal.to_string(),
         };
     }
-    let away = observed
-        .members
-        .iter()
-        .flat_map(|members| members.nodes.values());
-    let away: Vec<&str> = away
-        .filter(|member| !member.is_running())
-        .map(|member| member.name.as_str())
-        .collect();
-    if !away.is_empty() {
-        let message = format!("no answer from {}", away.join(", "));
-        return Verdict {
-            kind,
-            status: Truth::True,
-            reason: "NodesAway",
-            message,
-        };
-    }
-    if let Some(verdict) = health::degraded(nodes) {
+    if let Some(verdict) = away(observed).or_else(|| unhealthy(observed, nodes)) {
         return verdict;
     }
     if let Some(first) = missing.first() {
@@ -186,12 +170,63 @@ fn degraded(
             message: all.join("; "),
         };
     }
-    Verdict {
-        kind,
-        status: Truth::False,
-        reason: "AllWell",
-        message: "every node answers and is healthy".to_owned(),
+    overdue(observed).unwrap_or_else(|| {
+        let message = if observed.planned.is_empty() {
+            "every node answers and is healthy"
+        } else {
+            "pods stop or start as planned, and the other nodes are healthy"
+        };
+        Verdict {
+            kind,
+            status: Truth::False,
+            reason: "AllWell",
+            message: message.to_owned(),
+        }
+    })
+}
+
+fn away(observed: &Observed) -> Option<Verdict> {
+    let members = observed.members.as_ref()?;
+    let away: Vec<&str> = members
+        .nodes
+        .iter()
+        .filter(|(id, member)| {
+            !member.is_running() && !planned::is_excused(observed, members, **id)
+        })
+        .map(|(_, member)| member.name.as_str())
+        .collect();
+    (!away.is_empty()).then(|| Verdict {
+        kind: ConditionKind::Degraded,
+        status: Truth::True,
+        reason: "NodesAway",
+        message: format!("no answer from {}", away.join(", ")),
+    })
+}
+
+/// While pods stop and start as planned, it is no fault that nodes miss each other.
+fn unhealthy(observed: &Observed, nodes: &[NodeReport]) -> Option<Verdict> {
+    let mut nodes = nodes.to_vec();
+    if !planned::on_time(observed).is_empty() {
+        let cut = ProblemKind::PeerUnreachable.reason();
+        for node in &mut nodes {
+            node.problems.retain(|problem| problem.reason != cut);
+        }
     }
+    health::degraded(&nodes)
+}
+
+fn overdue(observed: &Observed) -> Option<Verdict> {
+    let mut pods = observed.planned.iter();
+    let (ordinal, _) = pods.find(|(_, time)| **time >= planned::OVERDUE)?;
+    let minutes = planned::OVERDUE.as_secs() / 60;
+    Some(Verdict {
+        kind: ConditionKind::Degraded,
+        status: Truth::True,
+        reason: "PodOverdue",
+        message: format!(
+            "pod {ordinal} has not finished stopping or starting within {minutes} minutes: see its events and its log"
+        ),
+    })
 }
 
 fn quorum(observed: &Observed) -> Verdict {

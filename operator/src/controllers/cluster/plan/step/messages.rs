@@ -67,6 +67,8 @@ impl fmt::Display for Waiting {
                 out,
                 "the next step of the roll waits for spec.rollout.delay, or for a restarted container to stay up"
             ),
+            Self::Resizing(claims) => write!(out, "the claims {} are growing", claims.join(", ")),
+            Self::Issuing => write!(out, "cert-manager is issuing the cluster's CA"),
             Self::Restoring => write!(out, "a Job restores the backup"),
             Self::CheckingImage(image) => write!(out, "a pod checks what {image} supports"),
             Self::FullStop(pods) if pods.is_empty() => write!(out, "all pods have stopped"),
@@ -135,6 +137,7 @@ impl fmt::Display for Refusal {
                 out,
                 "the volumes do not grow: {why}. Everything else continues; undo the change of spec.storage.size, or let the storage class allow it (allowVolumeExpansion)"
             ),
+            Self::ResizeOverdue(claims) => resize_overdue(out, claims),
             Self::LastHealthyNode {
                 name,
                 shard,
@@ -150,6 +153,14 @@ impl fmt::Display for Refusal {
             ),
         }
     }
+}
+
+fn resize_overdue(out: &mut fmt::Formatter<'_>, claims: &[String]) -> fmt::Result {
+    write!(
+        out,
+        "Kubernetes has accepted a larger size, but the volumes have not grown: see `kubectl describe pvc {}`, or undo the change of spec.storage.size",
+        claims.join(" ")
+    )
 }
 
 fn foreign_answer(
@@ -213,11 +224,11 @@ impl fmt::Display for Action {
             ),
             Self::ReleasePod { ordinal, .. } => write!(
                 out,
-                "pod {ordinal}, which did not serve, is being recreated from the new template"
+                "pod {ordinal}, which did not serve, is being recreated"
             ),
             Self::RestartPod { ordinal, .. } => write!(
                 out,
-                "pod {ordinal} handed its leadership over and is being recreated from the new template"
+                "pod {ordinal} handed its leadership over and is being recreated"
             ),
             Self::GrowVolumes { ordinals, bytes } => write!(
                 out,
