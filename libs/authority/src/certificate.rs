@@ -52,6 +52,21 @@ impl Certificate {
         PrivateKey::read_all(keys).find(|key| key.public() == own)
     }
 
+    /// The name of its subject in DER, to compare with an [issuer](Self::issuer).
+    #[must_use]
+    pub fn subject(&self) -> Option<Vec<u8>> {
+        // Unlike an end entity, a trust anchor may be of version 1.
+        let anchor = anchor_from_trusted_cert(&self.leaf).ok()?;
+        Some(anchor.subject.to_vec())
+    }
+
+    /// The name of its issuer in DER; none for a root, which has issued itself.
+    #[must_use]
+    pub fn issuer(&self) -> Option<Vec<u8>> {
+        let read = EndEntityCert::try_from(&self.leaf).ok()?;
+        (read.issuer() != read.subject()).then(|| read.issuer().to_vec())
+    }
+
     /// When it ends.
     #[must_use]
     pub fn expires(&self) -> Option<SystemTime> {

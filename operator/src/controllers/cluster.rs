@@ -204,6 +204,9 @@ async fn follow(
         &seen,
         done.missing.is_empty() && !is_paused,
     );
+    if let Some(Ok(made)) = certificates.as_ref().filter(|_| !is_paused) {
+        exposure::warn_of_missing_root(context, cluster, &made.held).await;
+    }
     let mut done = done.with(certificates);
     if done.is_namespace_ending {
         // Kubernetes deletes one object after another, and the SyncCluster may be the last.

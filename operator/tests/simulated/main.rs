@@ -11,6 +11,7 @@ mod client_ports;
 mod conditions;
 mod foreign;
 mod health;
+mod issuers;
 mod killed;
 mod member;
 mod objects;

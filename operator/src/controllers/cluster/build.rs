@@ -42,7 +42,7 @@ pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
 pub(super) use pod::has_second_seed;
 pub(crate) use pod::is_for_fourth;
-pub(crate) use tls::{AUTHORITIES, SEAL, TOKEN, requires_tls, stage_of};
+pub(crate) use tls::{AUTHORITIES, ISSUERS, SEAL, TOKEN, requires_tls, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
 /// The container that is a node.

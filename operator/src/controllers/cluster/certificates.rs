@@ -4,6 +4,7 @@
 //! authority is made known first; then it issues; and only then is the old one forgotten. Each step waits until the one
 //! before has reached every pod.
 
+mod chain;
 pub mod client_ports;
 mod given;
 mod held;
@@ -45,9 +46,11 @@ pub(super) const SPREAD: Duration = Duration::from_secs(300);
 pub(crate) const OPERATOR: &str = "operator";
 /// The name of people, and of backups.
 pub(crate) const ADMIN: &str = "admin";
+/// The name of programs.
+const CLIENT: &str = "client";
 /// Clients that have a certificate, and what each may do with everything.
 pub(super) const CLIENTS: [(&str, &str); 3] =
-    [(OPERATOR, "admin"), (ADMIN, "admin"), ("client", "use")];
+    [(OPERATOR, "admin"), (ADMIN, "admin"), (CLIENT, "use")];
 
 /// What there is.
 #[derive(Clone, Default)]
@@ -205,6 +208,7 @@ pub fn renew(
     let (client_ports, client_ports_error) = client_ports::renew(valid, seen, now);
     let held = Held {
         client_ports,
+        issuers: issuers(&valid.name, tls, seen, &believed, &own),
         believed,
         nodes,
         clients,
@@ -221,6 +225,19 @@ pub fn renew(
         warning: expiry(tls, &own, now),
         client_ports_error,
     })
+}
+
+/// See [`Held::issuers`]. Those of an old CA stay for as long as it is believed beside the cluster's `own`.
+fn issuers(cluster: &str, tls: &Tls, seen: &Seen, believed: &str, own: &str) -> String {
+    let prefixed = tls.secret_prefix.as_ref();
+    let source = prefixed.map(|prefix| format!("{prefix}{CLIENT}"));
+    let source = source.or_else(|| tls.given_authority(cluster));
+    let files = source.and_then(|name| seen.given.get(&name));
+    let mut candidates = files.map(chain::offered).unwrap_or_default();
+    if believed != own {
+        candidates.insert_str(0, &seen.held.issuers);
+    }
+    chain::issuers(believed, &candidates)
 }
 
 /// Nodes do not look at the end of a CA that they trust, but OpenSSL and Go do. So certificates are not cut short, which

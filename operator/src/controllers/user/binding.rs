@@ -23,7 +23,8 @@ use crate::{
     controllers::{
         cluster::{
             build::{
-                AUTHORITIES, MANAGED_BY_LABEL, MANAGER, TOKEN, authority_secret, client_secret,
+                AUTHORITIES, ISSUERS, MANAGED_BY_LABEL, MANAGER, TOKEN, authority_secret,
+                client_secret,
             },
             certificates::{self, OPERATOR, client_ports::ClientPortsState, service_host},
             ports::{CLIENT_PORT, REDIS_PORT, SQS_PORT},
@@ -166,6 +167,7 @@ async fn entries(
         .await?
         .unwrap_or_default();
     let ports = ClientPortsState::read(&operator);
+    let issuers = operator.get(ISSUERS).map_or("", String::as_str);
     let (Some(trusted), Some(operator)) =
         (operator.get(AUTHORITIES), secret::pair(&operator, "tls"))
     else {
@@ -186,7 +188,10 @@ async fn entries(
         ("port", CLIENT_PORT.to_string()),
         ("username", name.clone()),
         // SDKs also call single nodes, which show the cluster's own certificates.
-        (AUTHORITIES, format!("{trusted}{}", ports.authorities)),
+        (
+            AUTHORITIES,
+            format!("{trusted}{issuers}{}", ports.authorities),
+        ),
     ];
     files.extend((host != service).then(|| (SERVICE, service.clone())));
     if user.spec.authentication.kind == Proof::Tls {

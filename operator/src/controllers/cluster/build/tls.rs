@@ -27,6 +27,8 @@ const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
 /// The authorities that are believed.
 pub(crate) const AUTHORITIES: &str = "ca.crt";
+/// In the operator's Secret: the CAs above those, which it hands on to users.
+pub(crate) const ISSUERS: &str = "issuers.pem";
 /// Who may do what, beside the nodes' certificates.
 const RIGHTS: &str = "rights";
 /// The hashes of tokens, beside them too.
@@ -120,23 +122,14 @@ const fn mode(stage: Stage) -> Option<&'static str> {
 pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
     let Held {
         believed,
+        issuers,
         nodes,
         clients,
         admin_token,
         seal,
         client_ports,
     } = &made.held;
-    let authority = made.authority.iter().map(|pair| {
-        let name = authority_secret(&valid.name);
-        let mut secret = secret(valid, name, TYPE, files(pair));
-        let notes = ARGO_CD_ANNOTATIONS.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        secret.metadata.annotations = Some(notes.into());
-        // Clients trust it, so it stays with the volumes. The next cluster of this name knows it by its labels.
-        if valid.spec.storage.reclaim_policy == ReclaimPolicy::Retain {
-            secret.metadata.owner_references = Some(Vec::new());
-        }
-        secret
-    });
+    let authority = made.authority.iter().map(|pair| authority(valid, pair));
     let nodes = nodes.iter().flat_map(|(pod, node)| {
         let key = node
             .key
@@ -165,10 +158,12 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
     let clients = clients.iter().map(|(name, pair)| {
         let mut data = Files::from(files(pair));
         let mut believed = believed.clone();
-        // The operator trusts only the cluster's CA, and hands the other one on to users.
+        // The operator trusts only the cluster's CA, and hands the others on to users.
         if name == OPERATOR {
             data.extend(client_ports.public_entries());
+            data.extend((!issuers.is_empty()).then(|| (ISSUERS.to_owned(), issuers.clone())));
         } else {
+            believed.push_str(issuers);
             believed.push_str(&client_ports.authorities);
         }
         data.insert(AUTHORITIES.to_owned(), believed);
@@ -178,6 +173,17 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         secret(valid, client_secret(&valid.name, name), TYPE, data)
     });
     authority.chain([nodes]).chain(clients).collect()
+}
+
+fn authority(valid: &Valid, pair: &Pair) -> Secret {
+    let mut secret = secret(valid, authority_secret(&valid.name), TYPE, files(pair));
+    let notes = ARGO_CD_ANNOTATIONS.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    secret.metadata.annotations = Some(notes.into());
+    // Clients trust it, so it stays with the volumes. The next cluster of this name knows it by its labels.
+    if valid.spec.storage.reclaim_policy == ReclaimPolicy::Retain {
+        secret.metadata.owner_references = Some(Vec::new());
+    }
+    secret
 }
 
 fn files(pair: &Pair) -> [(String, String); 2] {

@@ -201,7 +201,7 @@ fn authorities(
     }
 }
 
-fn to_pem(certificate: &CertificateDer<'_>) -> String {
+pub(super) fn to_pem(certificate: &CertificateDer<'_>) -> String {
     let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
     pem::encode_config(&Pem::new("CERTIFICATE", certificate.to_vec()), config)
 }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt};
 use lockstep_authority::Pair;
 use ring::digest::{SHA256, digest};
 
-use super::{OPERATOR, client_ports::ClientPortsState};
+use super::{OPERATOR, chain, client_ports::ClientPortsState};
 use crate::token::Token;
 
 /// What the Secrets of nodes and clients hold.
@@ -15,6 +15,8 @@ use crate::token::Token;
 pub struct Held {
     /// Whom nodes and clients believe: certificates of authorities in PEM.
     pub believed: String,
+    /// The CAs above those, up to their roots, in PEM. Only clients trust them.
+    pub issuers: String,
     /// By pod.
     pub nodes: BTreeMap<String, NodeCertificate>,
     /// By name.
@@ -49,11 +51,14 @@ impl fmt::Debug for Key {
 impl Held {
     /// Changes when other authorities are trusted, another one issues, or users get other addresses.
     pub(in crate::controllers::cluster) fn trust_revision(&self) -> String {
-        self.revision(
-            self.clients
-                .get(OPERATOR)
-                .map_or("", |pair| &pair.certificate),
-        )
+        let operator = self.clients.get(OPERATOR);
+        let certificate = operator.map_or("", |pair| &pair.certificate);
+        self.revision(&format!("{certificate}{}", self.issuers))
+    }
+
+    /// True if clients get no root for one of the CAs, so that OpenSSL refuses the nodes.
+    pub(in crate::controllers::cluster) fn lacks_root(&self) -> bool {
+        chain::lacks_root(&format!("{}{}", self.believed, self.issuers))
     }
 
     /// Changes when a pod gets another certificate or other authorities.

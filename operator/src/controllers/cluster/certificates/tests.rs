@@ -359,3 +359,26 @@ fn a_ca_whose_name_repeats_an_attribute_issues_and_its_end_is_announced() {
         "{warning:?}"
     );
 }
+
+/// A certificate that names an issuer stands in for an intermediate CA.
+#[test]
+fn a_missing_root_is_noticed_and_taken_from_the_clients_secret() {
+    let given = finished(SystemTime::now());
+    let client = &given["my-client"];
+    let mut held = Held {
+        believed: given["my-operator"]["tls.crt"].clone(),
+        ..Held::default()
+    };
+    assert!(held.lacks_root());
+    let tls = Tls {
+        secret_prefix: Some("my-".to_owned()),
+        ..Tls::default()
+    };
+    let seen = Seen {
+        given: given.clone(),
+        ..Seen::default()
+    };
+    held.issuers = issuers("demo", &tls, &seen, &held.believed, &held.believed);
+    assert_eq!(held.issuers, client["ca.crt"]);
+    assert!(!held.lacks_root());
+}

@@ -12,8 +12,8 @@ use super::{DereferenceError, Sight, is_ours, unreadable};
 use crate::{
     controllers::cluster::{
         build::{
-            AUTHORITIES, SEAL, TOKEN, authority_secret, client_secret, nodes_secret, requires_tls,
-            speaks_tls,
+            AUTHORITIES, ISSUERS, SEAL, TOKEN, authority_secret, client_secret, nodes_secret,
+            requires_tls, speaks_tls,
         },
         certificates::{
             ADMIN, CLIENTS, Held, Key, NodeCertificate, OPERATOR, Seen,
@@ -118,13 +118,16 @@ impl Vault<'_> {
         let cluster = &self.cluster;
         let nodes = self.own(&nodes_secret(cluster)).await?.unwrap_or_default();
         let mut clients = BTreeMap::new();
-        let mut admin_token = None;
+        let (mut admin_token, mut issuers) = (None, None);
         for (name, _) in CLIENTS {
             let found = self.own(&client_secret(cluster, name)).await?;
             if name == ADMIN {
                 admin_token = found
                     .as_ref()
                     .and_then(|found| Token::parse(ADMIN, found.get(TOKEN)?));
+            }
+            if name == OPERATOR {
+                issuers = found.as_ref().and_then(|found| found.get(ISSUERS).cloned());
             }
             if let Some(pair) = found.and_then(|found| pair(&found, "tls")) {
                 clients.insert(name.to_owned(), pair);
@@ -138,6 +141,7 @@ impl Vault<'_> {
         });
         Ok(Held {
             believed: nodes.get(AUTHORITIES).cloned().unwrap_or_default(),
+            issuers: issuers.unwrap_or_default(),
             nodes: certificates.collect(),
             seal: nodes.get(SEAL).cloned().map(Key),
             clients,
