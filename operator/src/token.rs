@@ -12,7 +12,7 @@ use ring::{
 /// Random bytes in a token.
 const BYTES: usize = 32;
 /// Digits of the hash by which nodes name a token.
-const ID_DIGITS: usize = 16;
+pub(crate) const ID_DIGITS: usize = 16;
 
 /// Lengths of a given token. Nodes accept no shorter one, and it has to fit into a header.
 const GIVEN_BYTES: std::ops::RangeInclusive<usize> = 16..=1_024;

@@ -163,3 +163,27 @@ async fn a_given_token_is_followed_and_a_bad_one_replaces_nothing() {
     }
     nodes.stop().await;
 }
+
+#[tokio::test]
+async fn a_grace_period_survives_a_restore() {
+    let (world, client, nodes) = secured(173).await;
+    settle(&world, &client, "creation").await;
+    let mut tokens = Vec::new();
+    let spec = |rotation: u32, grace: &str| json!({"rotation": rotation, "gracePeriod": grace});
+    for rotation in 0..3 {
+        apply_token(&world, &client, spec(rotation, "1h")).await;
+        tokens.push(text(&world, "token"));
+    }
+    // A backup has no managed users.
+    world.lock().users.clear();
+    let reason = apply_token(&world, &client, spec(2, "1h")).await;
+    assert_eq!(reason, "AsWanted");
+    assert_valid(&world, &tokens);
+
+    // Revoked tokens stay revoked.
+    apply_token(&world, &client, spec(2, "0s")).await;
+    world.lock().users.clear();
+    apply_token(&world, &client, spec(2, "1h")).await;
+    assert_valid(&world, &tokens[2..]);
+    nodes.stop().await;
+}

@@ -14,7 +14,6 @@ use crate::{
     },
     crd::v1alpha1::{Permission, Proof, Service, SyncUser, Verb},
     secret::is_name,
-    token::Token,
 };
 
 /// Longest name of a user, in bytes.
@@ -31,8 +30,8 @@ pub struct Definition {
     pub(super) rules: BTreeSet<[String; 3]>,
     /// The ids of its tokens.
     pub(super) tokens: BTreeSet<String>,
-    /// The one of them that the cluster lacks.
-    pub(super) new_token: Option<Token>,
+    /// The SHA-256 hashes of those that the cluster lacks.
+    pub(super) new_hashes: Vec<Vec<u8>>,
 }
 
 impl plan::Definition for Definition {
@@ -109,7 +108,7 @@ pub(super) fn define(
     Ok(Definition {
         rules: permissions.iter().filter_map(rule).collect(),
         tokens: found.map(|found| found.tokens.clone()).unwrap_or_default(),
-        new_token: None,
+        new_hashes: Vec::new(),
     })
 }
 

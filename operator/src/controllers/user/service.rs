@@ -39,7 +39,7 @@ impl ExternalClient for SyncUser {
                     .map(|rule| [rule.service, rule.verb, rule.names])
                     .collect(),
                 tokens: user.tokens.into_iter().map(|token| token.id).collect(),
-                new_token: None,
+                new_hashes: Vec::new(),
             },
             // A user that was made by hand is never taken over: that would hand out its identity.
             manager: if user.manager.is_empty() {
@@ -85,10 +85,10 @@ impl ExternalClient for SyncUser {
             };
             client.revoke_token(member.request(revoke)).await?;
         }
-        if let Some(token) = &definition.new_token {
+        for hash in &definition.new_hashes {
             let add = AddTokenRequest {
                 user: name.to_owned(),
-                sha256: token.sha256(),
+                sha256: hash.clone(),
                 expires_at_ms: 0,
                 manager: this.to_owned(),
             };

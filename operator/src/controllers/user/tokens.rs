@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kube::ResourceExt as _;
+use ring::digest::SHA256_OUTPUT_LEN;
 use serde::{Deserialize, Serialize};
 
 use super::definition::{Definition, name};
@@ -16,7 +17,7 @@ use crate::{
     },
     crd::v1alpha1::{Proof, SyncUser},
     secret,
-    token::{NoRandomness, Token},
+    token::{ID_DIGITS, NoRandomness, Token},
 };
 
 /// On a user's Secret: its [`History`], as JSON.
@@ -36,6 +37,23 @@ pub(super) struct History {
     rotation: i64,
     /// Ids, and the Unix time in seconds when each was replaced; newest first.
     replaced: Vec<(String, i64)>,
+    /// The SHA-256 hashes of those in hexadecimal, because a restored cluster has no tokens. Each begins with its id.
+    /// Earlier operators noted none.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    hashes: BTreeSet<String>,
+}
+
+impl History {
+    /// The hash of a replaced token.
+    fn hash(&self, id: &str) -> Option<Vec<u8>> {
+        let found = self
+            .hashes
+            .iter()
+            .find(|hash| hash.get(..ID_DIGITS) == Some(id))?;
+        hex::decode(found)
+            .ok()
+            .filter(|hash| hash.len() == SHA256_OUTPUT_LEN)
+    }
 }
 
 /// All tokens that are to be valid.
@@ -150,6 +168,7 @@ impl Tokens {
         if let Some(next) = next {
             if let Some(old) = &self.current {
                 history.replaced.insert(0, (old.id(), now));
+                history.hashes.insert(hex::encode(old.sha256()));
             }
             history.replaced.retain(|(id, _)| *id != next.id());
             (history.is_given, history.rotation) = (!generates, rotation);
@@ -160,18 +179,27 @@ impl Tokens {
             .replaced
             .retain(|(_, at)| u64::try_from(now.saturating_sub(*at)).unwrap_or(0) < grace);
         history.replaced.truncate(MAX_REPLACED);
+        let replaced = &history.replaced;
+        history
+            .hashes
+            .retain(|hash| replaced.iter().any(|(id, _)| hash.starts_with(id.as_str())));
         Ok(())
     }
 
     /// Makes them the only tokens of a definition that has the cluster's.
     pub(super) fn apply_to(self, definition: &mut Definition) {
-        let replaced = self.history.replaced.into_iter().map(|(id, _)| id);
+        let replaced = self.history.replaced.iter().map(|(id, _)| id.clone());
         let kept: BTreeSet<String> = replaced.chain(self.current.iter().map(Token::id)).collect();
         definition.tokens.retain(|id| kept.contains(id));
-        if let Some(newest) = self.pending.or(self.current)
-            && definition.tokens.insert(newest.id())
-        {
-            definition.new_token = Some(newest);
+        // The one in the Secret comes first: if the cluster refuses a hash, the rest are not added.
+        let known = self.current.iter().chain(&self.pending);
+        let known = known.map(|token| (token.id(), token.sha256()));
+        let replaced = self.history.replaced.iter();
+        let replaced = replaced.filter_map(|(id, _)| Some((id.clone(), self.history.hash(id)?)));
+        for (id, hash) in known.chain(replaced) {
+            if definition.tokens.insert(id) {
+                definition.new_hashes.push(hash);
+            }
         }
     }
 }
