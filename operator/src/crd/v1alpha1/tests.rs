@@ -129,7 +129,14 @@ fn assert_valid(place: &str, manifest: &str) {
                     plan.err().map(|problem| vec![problem]),
                 )
             }
-            Some("ConfigMap" | "Job" | "Namespace" | "PersistentVolumeClaim" | "Pod") => continue,
+            Some(
+                "ConfigMap"
+                | "Job"
+                | "Namespace"
+                | "NetworkPolicy"
+                | "PersistentVolumeClaim"
+                | "Pod",
+            ) => continue,
             other => panic!("{place}: {other:?}"),
         };
         assert_eq!(problems, None, "{place}");

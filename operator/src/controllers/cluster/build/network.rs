@@ -114,3 +114,6 @@ pub(super) fn pod_monitor(valid: &Valid) -> DynamicObject {
     }});
     object
 }
+
+#[cfg(test)]
+mod tests;
