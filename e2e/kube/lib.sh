@@ -151,6 +151,20 @@ end_count() {
     sort --numeric-sort "$logs/ready" | head -n 1
 }
 
+# record NAME JSONPATH ARGUMENTS-OF-GET...: writes a line to $logs/NAME for each change, until `stop_servers`.
+record() {
+    rm -f "$logs/$1"
+    kubectl --namespace "${here:-$namespace}" get "${@:3}" --watch --output "jsonpath=$2{\"\n\"}" >"$logs/$1" &
+    servers+=($!)
+    await 30 "$1 is recorded" test -s "$logs/$1"
+}
+record_degraded() {
+    local of='.status.conditions[?(@.type=="Degraded")]'
+    record "degraded-$1" "{$of.status} {$of.reason} {$of.message}" synccluster "$1"
+}
+# never_degraded CLUSTER: since `record_degraded`.
+never_degraded() { ! grep '^True' "$logs/degraded-$1"; }
+
 # Only where the machines and the API server can be stopped from here.
 has_kube() { command -v kube >/dev/null; }
 # favour_pods: on a machine of its own, a pod does not share two cores with the control plane and three kubelets. Here it

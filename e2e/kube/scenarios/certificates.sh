@@ -54,8 +54,8 @@ scenario_issuer() {
     new_root
     kubectl get crd certificates.cert-manager.io &>/dev/null || define_certificates
     echo "admin.$(openssl rand -hex 32)" | quietly k create secret generic mine --from-file token=/dev/stdin --from-file "$logs/ca.crt"
-    apply_single issued '"tls":{"issuerRef":{"name":"corporate"}},"auth":{"adminSecretName":"mine"}'
-    check 'issuer: it is waited for' await 60 'that is said' unlike issued Degraded 'True NoCertificates *cert-manager*'
+    apply_single issued '"tls":{"issuerRef":{"name":"corporate"}},"auth":{"adminSecretName":"mine"},"protocols":{"sqs":true,"redis":true}'
+    check 'issuer: it is waited for' await 90 'that is said' unlike issued Degraded 'True NoCertificates *cert-manager*'
     if quietly kubectl get crd issuers.cert-manager.io; then
         quietly k create secret tls corporate --cert "$logs/ca.crt" --key "$logs/ca.key"
         k apply -f - <<<'{"apiVersion":"cert-manager.io/v1","kind":"Issuer","metadata":{"name":"corporate"},"spec":{"ca":{"secretName":"corporate"}}}'
@@ -66,10 +66,30 @@ scenario_issuer() {
     fi
     await "$create_limit" 'issued is as wanted' unsettled issued 1
     check 'issuer: its root and the given token are enough' client issued:7400 mine "$bearer" whoami
+    connect_with_openssl
     issue impostor "subjectAltName=$(uri issued client/admin)"
     check 'issuer: what else it issues is refused' refuses error client issued:7400 impostor "$shown" whoami
     check 'issuer: because the node does not trust the root' grep --quiet UnknownIssuer <(k logs issued-0)
     k delete synccluster/issued secret/{mine,impostor,issued-issued-ca} --timeout 60s >/dev/null
+}
+# With nothing but a user's Secret.
+connect_with_openssl() {
+    if ! has_kube; then
+        skip 'issuer: its Service cannot be reached from here'
+        return
+    fi
+    local address host port
+    quietly command -v redis-cli || quietly apt-get install --yes redis-tools
+    apply SyncUser issued-app '{"clusterRef":{"name":"issued"},"deletionPolicy":"Delete","permissions":[{"service":"cache","verbs":["use"]}]}'
+    becomes syncuser/issued-app AsWanted
+    address=$(k get service issued --output 'jsonpath={.spec.clusterIP}') host=$(entry issued-app host)
+    entry issued-app ca.crt >"$logs/vault-ca.crt"
+    check 'issuer: redis-cli is served' await 30 'it is' quietly redis_as issued-app ping
+    for port in 7400 7402 6379 9324; do
+        check "issuer: OpenSSL verifies port $port" quietly timeout 20 openssl s_client -connect "$address:$port" \
+            -CAfile "$logs/vault-ca.crt" -verify_hostname "$host" -verify_return_error </dev/null
+    done
+    k delete syncuser issued-app --timeout 60s >/dev/null
 }
 define_certificates() {
     kubectl apply -f - <<'CRD' >/dev/null

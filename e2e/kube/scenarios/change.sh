@@ -37,7 +37,9 @@ scenario_roll_image() {
 # roll WHAT PATCH: makes every pod of demo anew under load, which no session may notice.
 roll() {
     start_load demo --sessions-survive
+    record_degraded demo
     await_roll "$@"
+    check "roll of $1: never Degraded" never_degraded demo
     check "roll of $1: no violations" end_load
     figure "roll_$1_longest_gap" "$(gap)" s
 }

@@ -11,10 +11,12 @@ scenario_services() {
     await 60 'sessions is available' cache_unlike
     start_load_in load-queue demo --service queue --name orders "${how[@]}"
     start_load_in load-cache demo --service cache --name sessions "${how[@]}"
+    record_degraded demo
     for nodes in 5 3; do
         k scale synccluster demo --replicas "$nodes" >/dev/null
         await "$change_limit" "demo has $nodes nodes" unsettled demo "$nodes"
     done
+    check 'services: never Degraded while it is scaled' never_degraded demo
     kill_pod
     lose_volume
     roll_defaults

@@ -18,6 +18,7 @@ scenario_storage_class() {
     apply_single solo
 
     start_load trio --sessions-survive
+    record_degraded trio
     set_class trio "$default"
 
     await "$create_limit" 'solo starts in spite of its retained claim' unsettled solo 1
@@ -28,6 +29,7 @@ scenario_storage_class() {
 
     await "$change_limit" 'trio has moved' other_classes trio "$default" 3
     await "$change_limit" 'trio is as wanted' unsettled trio 3
+    check 'storage class: never Degraded' never_degraded trio
     check 'storage class: no violations, and no session is lost' end_load
     figure storage_class_longest_gap "$(gap)" s
     quietly k delete synccluster trio
