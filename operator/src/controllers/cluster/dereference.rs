@@ -154,11 +154,8 @@ pub async fn dereference(
     let answers = members::ask(&doors, &name, pinned.as_ref()).await;
     let heard = members::hear(answers, &name, pinned.as_ref(), electorate(cluster, set));
     let by_ordinal = by_ordinal(&pods, &name);
-    let sight = Sight {
-        client,
-        cluster: &ObjectRef::from_obj(cluster),
-        memory,
-    };
+    let this = ObjectRef::from_obj(cluster);
+    let sight = Sight::new(client, &this, memory);
     let mut observed_pods = sight.pods(set, &by_ordinal, &volumes).await;
     let uncreated = sight.uncreated(set, &mut observed_pods).await;
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));

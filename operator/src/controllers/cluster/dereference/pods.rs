@@ -33,7 +33,19 @@ pub(super) struct Sight<'a> {
     pub(super) memory: &'a Memory,
 }
 
-impl Sight<'_> {
+impl<'a> Sight<'a> {
+    pub(super) const fn new(
+        client: &'a Client,
+        cluster: &'a ObjectRef<SyncCluster>,
+        memory: &'a Memory,
+    ) -> Self {
+        Self {
+            client,
+            cluster,
+            memory,
+        }
+    }
+
     /// For how long the same pods have served, on volumes in the same state.
     pub(super) fn steady(
         &self,

@@ -11,6 +11,7 @@ use crate::controllers::cluster::{
 };
 
 const SILENT: &str = "all pods are ready, but none answers the operator on port 7400: check the pods' logs and network policies";
+const DELAYED: &str = "the next step of the roll waits for spec.rollout.delay, or for a restarted container to stay up";
 
 impl fmt::Display for Waiting {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -63,10 +64,7 @@ impl fmt::Display for Waiting {
                 out,
                 "the cluster version is raised once {name} has repaired its damage"
             ),
-            Self::RolloutDelay => write!(
-                out,
-                "the next step of the roll waits for spec.rollout.delay, or for a restarted container to stay up"
-            ),
+            Self::RolloutDelay => out.write_str(DELAYED),
             Self::Resizing(claims) => write!(out, "the claims {} are growing", claims.join(", ")),
             Self::Issuing => write!(out, "cert-manager is issuing the cluster's CA"),
             Self::Restoring => write!(out, "a Job restores the backup"),
@@ -133,10 +131,7 @@ impl fmt::Display for Refusal {
                 out,
                 "somebody has deleted the volume claim of pod {ordinal}: its data goes as soon as that pod stops, so the operator does not stop it. With spec.state Running and every other node ready, delete the pod, and its replicas are made anew. With spec.replicationFactor 1 nobody else has them: save them first (`lockstepctl backup save`), or move them to another node (raise spec.nodes, then `lockstepctl node drain`)"
             ),
-            Self::GrowthRefused { why } => write!(
-                out,
-                "the volumes do not grow: {why}. Everything else continues; undo the change of spec.storage.size, or let the storage class allow it (allowVolumeExpansion)"
-            ),
+            Self::GrowthRefused { why } => growth_refused(out, why),
             Self::ResizeOverdue(claims) => resize_overdue(out, claims),
             Self::LastHealthyNode {
                 name,
@@ -153,6 +148,13 @@ impl fmt::Display for Refusal {
             ),
         }
     }
+}
+
+fn growth_refused(out: &mut fmt::Formatter<'_>, why: &str) -> fmt::Result {
+    write!(
+        out,
+        "the volumes do not grow: {why}. Everything else continues; undo the change of spec.storage.size, or let the storage class allow it (allowVolumeExpansion)"
+    )
 }
 
 fn resize_overdue(out: &mut fmt::Formatter<'_>, claims: &[String]) -> fmt::Result {
