@@ -30,9 +30,9 @@ pub use namespaces::{MAX_NAMESPACES, NamespaceRecord, UntoldNamespace};
 pub use query::{ClusterView, MAX_NAMES, MetaAnswer, MetaQuery, Names};
 pub use queues::{MAX_QUEUES, QueueRecord, Untold};
 pub use record::{
-    DEFAULT_SHARDS, Layout, Lifecycle, MAX_ADDRESS_BYTES, MAX_NODE_NAME_BYTES, MAX_NODES,
-    MAX_SHARDS, MAX_VERSION_BYTES, MAX_VOTERS, MAX_ZONE_BYTES, MIN_SHARDS, NodeRecord, Placement,
-    Settings,
+    DEFAULT_SHARDS, Layout, Lifecycle, MAX_ADDRESS_BYTES, MAX_MACHINE_BYTES, MAX_NODE_NAME_BYTES,
+    MAX_NODES, MAX_SHARDS, MAX_VERSION_BYTES, MAX_VOTERS, MAX_ZONE_BYTES, MIN_SHARDS, NodeRecord,
+    Placement, Settings,
 };
 pub use recovered::RecoverError;
 pub use register::{ENDED, MAX_MANAGER_BYTES};
@@ -92,6 +92,8 @@ struct Founded {
     /// The restore that is about to replace the tables. They take no change meanwhile.
     fence: Option<BackupId>,
     declared: Declared,
+    /// The machines of the nodes that have named one.
+    machines: BTreeMap<NodeId, String>,
     quotas: Quotas,
 }
 
@@ -214,6 +216,12 @@ impl Meta {
         self.founded.as_ref().map(|founded| &founded.layout)
     }
 
+    /// The machines of the nodes that have named one; none before the founding.
+    #[must_use]
+    pub fn machines(&self) -> Option<&BTreeMap<NodeId, String>> {
+        self.founded.as_ref().map(|founded| &founded.machines)
+    }
+
     /// The name of a queue that exists.
     #[must_use]
     pub fn queue_name(&self, queue: QueueId) -> Option<&Name> {
@@ -281,6 +289,7 @@ impl Meta {
                 as_of,
             } => self.change(|founded| founded.set_replicas(shard, voters, learners, as_of)),
             MetaCommand::SetLayout(layout) => self.change(|it| Ok(it.set_layout(layout))),
+            MetaCommand::SetMachine { node, machine } => self.set_machine(node, machine),
             MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
             MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
             MetaCommand::MoveTasks(change) => self.change(|it| Ok(it.change_move_tasks(change))),
@@ -327,6 +336,10 @@ impl Meta {
             Some(founded) => change(founded).unwrap_or_else(Reply::Refused),
             None => malformed("there is no cluster yet".to_owned()),
         }
+    }
+
+    fn set_machine(&mut self, node: NodeId, machine: String) -> Reply {
+        self.change(|founded| founded.set_machine(node, machine))
     }
 
     fn change_queues(
@@ -413,6 +426,7 @@ impl Founded {
             restore: None,
             fence: None,
             declared: Declared::default(),
+            machines: BTreeMap::new(),
             quotas: Quotas::default(),
         };
         founded.check()?;
@@ -480,6 +494,9 @@ impl Founded {
                 });
             }
         }
+        for machine in self.machines.values() {
+            record::check_machine(machine)?;
+        }
         let placed = self.placement.shards.keys().copied();
         if !placed.eq((0..=self.settings.shards).map(ShardId)) {
             return Err(DecodeError::Inconsistent {
@@ -489,7 +506,7 @@ impl Founded {
         let placement = &self.placement;
         let named = placement.shards.values().chain(placement.learners.values());
         let named = named.flatten().chain(self.lifecycles.keys());
-        let mut named = named.chain(self.nonces.keys());
+        let mut named = named.chain(self.nonces.keys()).chain(self.machines.keys());
         if !named.all(|node| self.nodes.contains_key(node)) {
             return Err(DecodeError::Inconsistent {
                 what: "a node that is named is not in the registry",

@@ -81,6 +81,10 @@ pub struct Config {
     pub zone: String,
     /// The file with the failure domain, read if `zone` is empty.
     pub zone_file: Option<PathBuf>,
+    /// The machine that it runs on.
+    pub machine: String,
+    /// The file with the machine's name, read if `machine` is empty.
+    pub machine_file: Option<PathBuf>,
     /// Peer addresses to dial in place of advertised ones.
     pub dial: BTreeMap<String, String>,
     /// Data shards of a cluster that this node founds.
@@ -289,6 +293,8 @@ impl Checker {
             initial_nodes,
             zone: raw.zone,
             zone_file: raw.zone_file,
+            machine: raw.machine,
+            machine_file: raw.machine_file,
             dial,
             shards: raw.shards,
             lock_shards: Some(raw.lock_shards).filter(|count| *count != 0),
@@ -380,6 +386,7 @@ impl Checker {
         }
         self.length("name", &raw.name, 1, 253);
         self.length("zone", &raw.zone, 0, 64);
+        self.length("machine", &raw.machine, 0, 253);
     }
 
     fn queue_defaults(&mut self, raw: &Raw) -> QueueDefaults {

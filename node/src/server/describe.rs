@@ -1,13 +1,13 @@
 //! What a node says of itself, and of what keeps it from being heard.
 //!
-//! Invariant: it is repeated until the meta shard has it; nothing else waits for it. Only the zone can change while
-//! a node runs: on Kubernetes it may be written into the node's file after the start.
+//! Invariant: it is repeated until the meta shard has it; nothing else waits for it. Only the zone and the machine
+//! can change while a node runs: on Kubernetes they may be written into the node's files after the start.
 
-use std::{future::pending, io, sync::Arc, time::Duration};
+use std::{future::pending, io, path::Path, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    Command, MetaCommand, ShardId,
-    meta::{MAX_ZONE_BYTES, NodeRecord},
+    ClusterVersion, Command, MetaCommand, ShardId,
+    meta::{MAX_MACHINE_BYTES, MAX_ZONE_BYTES, NodeRecord},
 };
 use tokio::time::sleep;
 
@@ -21,8 +21,8 @@ use crate::{
 
 /// Pause before the meta shard is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How often the zone's file is read. Until the zone is known, replicas may be placed wrongly and then move again, so
-/// this is short.
+/// How often the files of zone and machine are read. Until both are known, replicas may be placed wrongly and then move
+/// again, so this is short.
 const READ_ZONE: Duration = Duration::from_secs(1);
 
 static UNREADABLE: Throttle = Throttle::new();
@@ -32,8 +32,10 @@ static UNREADABLE: Throttle = Throttle::new();
 pub(super) async fn describe_self(config: Config, identity: Identity, router: Arc<Router>) {
     tell(&router, founding_command(&identity.plan)).await;
     let mut told = None;
+    let mut told_machine = String::new();
     loop {
-        let zone = zone(&config).await;
+        let file = config.zone_file.as_deref();
+        let zone = setting("zone", &config.zone, file, MAX_ZONE_BYTES).await;
         if told.as_ref() != Some(&zone) {
             let node = NodeRecord {
                 node: identity.node,
@@ -46,30 +48,43 @@ pub(super) async fn describe_self(config: Config, identity: Identity, router: Ar
             tell(&router, Command::Meta(MetaCommand::DescribeNode { node })).await;
             told = Some(zone);
         }
-        if config.zone_file.is_none() {
+        let file = config.machine_file.as_deref();
+        let machine = setting("machine", &config.machine, file, MAX_MACHINE_BYTES).await;
+        // A new pod's file is empty at first. The last machine counts until then, so that a restart moves no replica.
+        let is_new = !machine.is_empty() && machine != told_machine;
+        if is_new && router.directory().version() >= ClusterVersion::V5 {
+            told_machine.clone_from(&machine);
+            let node = identity.node;
+            tell(
+                &router,
+                Command::Meta(MetaCommand::SetMachine { node, machine }),
+            )
+            .await;
+        }
+        if !is_new && config.zone_file.is_none() && config.machine_file.is_none() {
             return pending().await;
         }
         sleep(READ_ZONE).await;
     }
 }
 
-/// The node's failure domain, empty while it is not known.
-async fn zone(config: &Config) -> String {
-    let Some(file) = config.zone_file.as_ref().filter(|_| config.zone.is_empty()) else {
-        return config.zone.clone();
+/// The `given` value of the setting `key`, or else that in its file, of at most `most` bytes. Empty while it is not known.
+async fn setting(key: &str, given: &str, file: Option<&Path>, most: usize) -> String {
+    let Some(file) = file.filter(|_| given.is_empty()) else {
+        return given.to_owned();
     };
     let written = text_file::spawn(text_file::read, file).await;
     let written = written.unwrap_or_else(|error| {
         // The file may be written after the start.
         if error.kind() != io::ErrorKind::NotFound && UNREADABLE.happened().is_some() {
-            tracing::warn!(file = %file.display(), "zone_file cannot be read: {error}");
+            tracing::warn!(file = %file.display(), "{key}_file cannot be read: {error}");
         }
         String::new()
     });
     let mut lines = written.lines().map(lockstep_model::text::without_comment);
     let written = lines.find(|line| !line.is_empty()).unwrap_or_default();
-    if written.len() > MAX_ZONE_BYTES {
-        tracing::warn!(file = %file.display(), "the zone in this file is longer than {MAX_ZONE_BYTES} bytes, and is ignored");
+    if written.len() > most {
+        tracing::warn!(file = %file.display(), "the {key} in this file is longer than {most} bytes, and is ignored");
         return String::new();
     }
     written.to_owned()

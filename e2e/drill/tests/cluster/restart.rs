@@ -252,6 +252,37 @@ async fn a_copied_directory_does_not_start_beside_its_node() -> anyhow::Result<(
     .await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_on_one_machine_share_no_shard() -> anyhow::Result<()> {
+    const SHARDS: u32 = 4;
+    let options = ClusterOptions {
+        nodes: 4,
+        ..ClusterOptions::new("test-machines").with_shards(SHARDS)
+    };
+    let mut cluster = Cluster::prepare(options).await?;
+    for (at, machine) in ["a", "b", "c", "a"].into_iter().enumerate() {
+        cluster.spawn_with(at, &[("LOCKSTEP_MACHINE", machine)])?;
+    }
+    let cluster = &cluster;
+    until("the fourth node has its share", LIMIT, || async {
+        let mut all = Vec::new();
+        for shard in 0..=SHARDS {
+            let voters = cluster.voters(1, shard).await;
+            all.push(voters.map_err(|error| format!("{error:#}"))?);
+        }
+        let share = all.iter().filter(|voters| voters.contains(&3)).count();
+        let is_spread = all.iter().all(|it| it.contains(&1) && it.contains(&2));
+        // Without machines, the second and third node would give up replicas too.
+        if share >= 2 && is_spread && all.iter().all(|voters| voters.len() == 3) {
+            Ok(())
+        } else {
+            Err(format!("{all:?}"))
+        }
+    })
+    .await?;
+    Ok(())
+}
+
 /// On Kubernetes the zone of a node may be known only once the node runs.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_zone_that_is_written_after_the_start_is_reported() -> anyhow::Result<()> {

@@ -3,7 +3,7 @@
 //! Invariants: a node id is never reused; a node is in the registry as long as it may hold
 //! anything; repeated and refused changes change nothing.
 
-use super::{Founded, Lifecycle, MAX_NODES, NodeRecord};
+use super::{Founded, Lifecycle, MAX_NODES, NodeRecord, record::check_machine};
 use crate::{
     codec::DecodeError,
     meta::reply::{MetaRefusal, MetaReply, Refusal, Reply},
@@ -26,6 +26,17 @@ impl Founded {
         }
         if self.nodes.insert(node, record.clone()) != Some(record) {
             self.revision += 1;
+        }
+        Ok(Reply::Done)
+    }
+
+    /// The revision stays, because only the planner reads machines.
+    pub(super) fn set_machine(&mut self, node: NodeId, machine: String) -> Result<Reply, Refusal> {
+        check_machine(&machine).map_err(malformed)?;
+        self.lifecycle(node)?;
+        // The snapshot of an older version has no place for it.
+        if self.version >= ClusterVersion::V5 {
+            self.machines.insert(node, machine);
         }
         Ok(Reply::Done)
     }
@@ -104,6 +115,7 @@ impl Founded {
         self.nodes.remove(&node);
         self.lifecycles.remove(&node);
         self.nonces.remove(&node);
+        self.machines.remove(&node);
         self.revision += 1;
         Ok(self.changed())
     }

@@ -19,6 +19,7 @@ const MOVE_TASKS_SECTION: u8 = 40;
 const LAYOUT_SECTION: u8 = 45;
 const FENCE_SECTION: u8 = 50;
 const DECLARED_SECTION: u8 = 51;
+const MACHINES_SECTION: u8 = 52;
 const QUOTAS_SECTION: u8 = 60;
 
 impl Encode for Meta {
@@ -75,6 +76,7 @@ impl Encode for Founded {
         sections::encode(LAYOUT_SECTION, &self.layout, out);
         sections::encode(FENCE_SECTION, &self.fence, out);
         sections::encode(DECLARED_SECTION, &self.declared, out);
+        sections::encode(MACHINES_SECTION, &self.machines, out);
         sections::encode(QUOTAS_SECTION, &self.quotas, out);
     }
 }
@@ -101,6 +103,7 @@ impl Founded {
             layout: sections::decode(LAYOUT_SECTION, input)?,
             fence: sections::decode(FENCE_SECTION, input)?,
             declared: sections::decode(DECLARED_SECTION, input)?,
+            machines: sections::decode(MACHINES_SECTION, input)?,
             quotas: sections::decode(QUOTAS_SECTION, input)?,
         };
         founded.check()?;

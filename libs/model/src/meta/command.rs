@@ -94,6 +94,13 @@ pub enum MetaCommand {
     },
     /// Stores where the replicas belong. The planner ignores a layout that is not for the active nodes.
     SetLayout(Layout),
+    /// A node reports which machine it runs on.
+    SetMachine {
+        /// The node. Unknown ids are refused.
+        node: NodeId,
+        /// The machine's name, 1..=[`MAX_MACHINE_BYTES`](super::MAX_MACHINE_BYTES) bytes.
+        machine: String,
+    },
     /// Changes users or roles. A nearly full disk must not prevent a revocation, so it never counts as growth.
     Accounts(AccountChange),
     /// Changes topics or their subscriptions.
@@ -185,6 +192,7 @@ properties!(MetaCommand, {
     RemoveNode { .. }                  => V2,   false, true,      None, WEIGHT;
     SetReplicas { .. }                 => V2,   false, true,      None, WEIGHT;
     SetLayout(_)                       => V4,   false, true,      None, WEIGHT;
+    SetMachine { .. }                  => V5,   false, true,      None, WEIGHT;
     Accounts(_)                        => V2,   false, true,      None, WEIGHT;
     Topics(change)                     => V3,   change.grows(), true,      None, WEIGHT;
     MoveTasks(_)                       => V4,   false, true,      None, WEIGHT;

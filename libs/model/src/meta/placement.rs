@@ -45,7 +45,8 @@ pub enum PlacementError {
 /// # Errors
 /// If there are fewer nodes than replicas of a shard.
 pub fn place(settings: &Settings, nodes: &[NodeRecord]) -> Result<Placement, PlacementError> {
-    let members: BTreeMap<_, _> = nodes.iter().map(|it| (it.node, it.zone.clone())).collect();
+    let zones = Zones::new(nodes.iter().map(|it| (it.node, it.zone.as_str())));
+    let members = zones.nodes();
     if members.len() < settings.replication_factor as usize {
         return Err(PlacementError::TooFewNodes {
             nodes: members.len(),
@@ -53,7 +54,7 @@ pub fn place(settings: &Settings, nodes: &[NodeRecord]) -> Result<Placement, Pla
         });
     }
     let empty = (0..=settings.shards).map(|shard| (ShardId(shard), BTreeSet::new()));
-    let shards = Topology::new(*settings, &members)
+    let shards = Topology::new(*settings, zones)
         .grouped(&empty.collect())
         .into_iter()
         .map(|(shard, voters)| (shard, voters.into_iter().collect()))

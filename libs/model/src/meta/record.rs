@@ -23,6 +23,8 @@ pub const MAX_NODE_NAME_BYTES: usize = 253;
 pub const MAX_ADDRESS_BYTES: usize = 512;
 /// Longest zone name in bytes: that of a Kubernetes label value (63), rounded up.
 pub const MAX_ZONE_BYTES: usize = 64;
+/// Longest machine name in bytes: that of a DNS name, as Kubernetes allows for a Node.
+pub const MAX_MACHINE_BYTES: usize = 253;
 /// Longest version in bytes: a semantic version with a build's name fits.
 pub const MAX_VERSION_BYTES: usize = 64;
 
@@ -84,7 +86,7 @@ pub struct Placement {
 /// It is stored because the way to it leads through placements from which a new computation might choose another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
-    /// The nodes, each with its zone.
+    /// The nodes, each with its zone; or, if some share a machine, with numbers that stand for its zone and machine.
     pub nodes: BTreeMap<NodeId, String>,
     /// The voters of each shard, all among these nodes.
     pub shards: BTreeMap<ShardId, BTreeSet<NodeId>>,
@@ -243,6 +245,10 @@ impl Placement {
         }
         Ok(())
     }
+}
+
+pub(super) fn check_machine(machine: &str) -> Result<(), DecodeError> {
+    check_length("a machine's name", machine, 1, MAX_MACHINE_BYTES)
 }
 
 fn check_length(what: &'static str, text: &str, min: usize, max: usize) -> Result<(), DecodeError> {

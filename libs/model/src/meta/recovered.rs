@@ -51,6 +51,8 @@ impl Meta {
         let survives = |node: &NodeId| survivors.contains(node);
         let kept = old.nodes.iter().filter(|(node, _)| survives(node));
         let nonces = old.nonces.iter().filter(|(node, _)| survives(node));
+        let mut machines = old.machines.clone();
+        machines.retain(|node, _| survives(node));
         let founded = Founded {
             cluster,
             settings: old.settings,
@@ -77,6 +79,7 @@ impl Meta {
             restore: old.restore,
             fence: None,
             declared: old.declared.clone(),
+            machines,
             quotas: old.quotas.clone(),
         };
         founded.check()?;

@@ -74,6 +74,14 @@ fn own_layout(router: &Router) -> Option<Layout> {
     }
 }
 
+fn own_machines(router: &Router) -> Option<BTreeMap<NodeId, String>> {
+    let replica = router.replica(ShardId::META)?;
+    match &*replica.machine.read() {
+        Machine::Meta(meta) => meta.machines().cloned(),
+        Machine::Data(_) => None,
+    }
+}
+
 /// Remembers when each node answered last.
 #[derive(Default)]
 pub(super) struct Witness {
@@ -144,8 +152,10 @@ impl Witness {
     }
 
     fn nodes(&self, router: &Router, view: &ClusterView) -> BTreeMap<NodeId, NodeState> {
+        let machines = own_machines(router).unwrap_or_default();
         let state = |record: &NodeRecord| NodeState {
             zone: record.zone.clone(),
+            machine: machines.get(&record.node).cloned().unwrap_or_default(),
             lifecycle: view.lifecycle(record.node),
             reachable: self
                 .answered

@@ -81,6 +81,10 @@ keys! {
     zone["ZONE"]: String = String::new();
     /// A file to read the zone from if none is given. It may be written after the start.
     zone_file["FILE"]: Option<PathBuf> = None;
+    /// The machine that this node runs on, if several nodes may share one.
+    machine["NAME"]: String = String::new();
+    /// A file to read the machine from if none is given. It may be written after the start.
+    machine_file["FILE"]: Option<PathBuf> = None;
     /// Dial ACTUAL for a peer that advertises ADVERTISED, comma-separated: for address translation
     /// and for putting links under test.
     #[serde(deserialize_with = "list")]

@@ -6,7 +6,7 @@ use super::MetaCommand;
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, count_within, tagged},
     meta::{
-        record::{MAX_NODES, MAX_VOTERS, NodeRecord},
+        record::{MAX_NODES, MAX_VOTERS, NodeRecord, check_machine},
         register::MAX_MANAGER_BYTES,
     },
     queue::Definition,
@@ -41,6 +41,7 @@ tagged!(MetaCommand, "meta command", {
     120 => SetLayout(layout),
     130 => Declare(command: decode_defining),
     140 => SetQuota(change),
+    141 => SetMachine { node, machine: decode_machine },
 });
 
 /// Only a definition, so that damaged input cannot nest commands without end.
@@ -57,6 +58,12 @@ fn decode_defining(input: &mut Reader<'_>) -> Result<Box<MetaCommand>, DecodeErr
 /// A node that joins has no id yet.
 fn decode_joining(input: &mut Reader<'_>) -> Result<NodeRecord, DecodeError> {
     NodeRecord::decode_description_from(NodeId(0), input)
+}
+
+fn decode_machine(input: &mut Reader<'_>) -> Result<String, DecodeError> {
+    let machine = String::decode_from(input)?;
+    check_machine(&machine)?;
+    Ok(machine)
 }
 
 fn decode_manager(input: &mut Reader<'_>) -> Result<String, DecodeError> {

@@ -1,7 +1,7 @@
 //! Groups replicas into copysets: few sets of nodes, each of which holds whole shards. Two failures stop a shard of
 //! three replicas only if both nodes share one, so the aim is that few pairs of nodes do.
 //!
-//! Invariant: zones and equal loads come first. The result is a placement in which [`Spread`] finds nothing to move, so
+//! Invariant: zones, machines and equal loads come first. The result is a placement in which [`Spread`] finds nothing to move, so
 //! a planner that knows nothing of copysets leaves it alone.
 //!
 //! Source: Cidon et al., "Copysets: Reducing the Frequency of Data Loss in Cloud Storage", 2013.
@@ -47,12 +47,11 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    /// `nodes` has the zone of each.
-    pub(super) fn new(settings: Settings, nodes: &BTreeMap<NodeId, String>) -> Self {
+    pub(super) fn new(settings: Settings, zones: Zones) -> Self {
         Self {
             settings,
-            nodes: nodes.keys().copied().collect(),
-            zones: Zones::new(nodes.iter().map(|(node, zone)| (*node, zone.as_str()))),
+            nodes: zones.nodes(),
+            zones,
         }
     }
 

@@ -144,7 +144,7 @@ pub struct Plan {
     pub obstacles: Vec<Obstacle>,
 }
 
-/// The layout to store before the next plan, if the active nodes or their zones have changed.
+/// The layout to store before the next plan, if the active nodes, their zones or their machines have changed.
 ///
 /// A cluster gets its first one only when replicas have to move anyway, so an upgrade alone moves none. Health plays no
 /// part, so a node that keeps failing changes no layout.
@@ -153,8 +153,8 @@ pub fn next_layout(observed: &Observed) -> Option<Layout> {
     if !observed.lacks_layout() {
         return None;
     }
-    let nodes = observed.active_zones();
-    let topology = Topology::new(observed.settings, &nodes);
+    let nodes = observed.layout_nodes();
+    let topology = Topology::new(observed.settings, observed.active_zones());
     let views = observed.shards.iter();
     let present: Voters = views
         .map(|(shard, it)| (*shard, it.voters.clone()))

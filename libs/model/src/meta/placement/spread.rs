@@ -2,9 +2,9 @@
 //!
 //! Invariants: a pinned place is never taken away, and a place only goes to a node that may receive
 //! one. Afterwards no chain of changes would make the loads more equal within the limits of the
-//! zones: the sum of the squared loads is minimal.
+//! zones and machines: the sum of the squared loads is minimal.
 //!
-//! It is a flow from shards through their zones to nodes. A change is a path in the residual graph:
+//! It is a flow from shards through their zones and machines to nodes. A change is a path in the residual graph:
 //! a node gives a place up, the shard fills it in the same zone or in another, and the node that
 //! takes it may in turn give up a place of another shard.
 
@@ -16,7 +16,7 @@ use path::Vertex;
 
 use super::{
     node_ring::NodeRing,
-    zones::{Zone, Zones, most_per_zone},
+    zones::{Limits, Zone, Zones},
 };
 use crate::types::id::{NodeId, ShardId};
 
@@ -56,8 +56,8 @@ pub(super) struct Spread {
     /// The shards of each node whose load counts.
     holdings: BTreeMap<NodeId, BTreeSet<ShardId>>,
     items: BTreeMap<ShardId, Item>,
-    /// The most places that a zone may have in a shard, by how many the shard wants.
-    most_per_zone: BTreeMap<usize, usize>,
+    /// By how many places a shard wants.
+    limits: BTreeMap<usize, Limits>,
     /// See [`Settled::order`].
     order: Vec<ShardId>,
 }
@@ -82,8 +82,6 @@ impl Spread {
         receivers: &BTreeSet<NodeId>,
         items: BTreeMap<ShardId, Item>,
     ) -> Self {
-        let sizes = zones.group(members.iter().copied());
-        let sizes = sizes.values().map(Vec::len);
         let wants: BTreeSet<usize> = items.values().map(|item| item.want).collect();
         let mut spread = Self {
             ring: NodeRing::new(members),
@@ -92,9 +90,9 @@ impl Spread {
                 .iter()
                 .map(|node| (*node, BTreeSet::new()))
                 .collect(),
-            most_per_zone: wants
+            limits: wants
                 .into_iter()
-                .map(|want| (want, most_per_zone(sizes.clone(), want)))
+                .map(|want| (want, zones.limits(members, want)))
                 .collect(),
             items: BTreeMap::new(),
             order: Vec::new(),
@@ -142,17 +140,21 @@ impl Spread {
         }
     }
 
-    /// Removes a shard's surplus places, in one zone or in total, from the fullest nodes.
+    /// Removes a shard's surplus places, in one zone, on one machine or in total, from the fullest nodes.
     fn trim(&mut self, shard: ShardId) {
         while let Some(item) = self.items.get(&shard) {
             let loose = item.held.difference(&item.pinned).copied();
             let crowded = |node: &NodeId| {
                 let count = self.zones.of(*node).map(|zone| self.count(item, zone));
-                count > Some(self.most_per_zone(item))
+                let limits = self.limits(item);
+                (
+                    count > Some(limits.zone),
+                    self.count_on_machine(item, *node) > limits.machine,
+                )
             };
             let surplus = item.held.len() > item.want;
             let given_up = loose
-                .filter(|node| surplus || crowded(node))
+                .filter(|node| surplus || crowded(node) != (false, false))
                 .max_by_key(|node| {
                     let distance = self.ring.distance(shard, *node);
                     (crowded(node), self.load(*node), distance, *node)
@@ -184,12 +186,12 @@ impl Spread {
     }
 
     fn next_on_ring(&self, shard: ShardId, item: &Item, bound: usize) -> Option<NodeId> {
-        let most = self.most_per_zone(item);
+        let most = self.limits(item).zone;
         self.receivers
             .iter()
             .filter(|(zone, _)| self.count(item, **zone) < most)
             .flat_map(|(_, nodes)| nodes.iter().copied())
-            .filter(|node| self.load(*node) < bound && item.may_get(*node))
+            .filter(|node| self.load(*node) < bound && self.has_room(item, *node))
             .min_by_key(|node| (self.ring.distance(shard, *node), *node))
     }
 
@@ -221,9 +223,16 @@ impl Spread {
         let hops = path.iter().zip(path.iter().skip(1));
         for (from, to) in hops.rev() {
             match (*from, *to) {
-                (Vertex::Node(node), Vertex::Zone(shard, _)) => self.take(shard, node),
-                (Vertex::Zone(shard, _), Vertex::Node(node)) => self.give(shard, node),
-                (Vertex::Zone(..), Vertex::Shard(_) | Vertex::Zone(..))
+                (Vertex::Node(node), Vertex::Zone(shard, _) | Vertex::Machine(shard, _)) => {
+                    self.take(shard, node);
+                }
+                (Vertex::Zone(shard, _) | Vertex::Machine(shard, _), Vertex::Node(node)) => {
+                    self.give(shard, node);
+                }
+                (
+                    Vertex::Zone(..) | Vertex::Machine(..),
+                    Vertex::Shard(_) | Vertex::Zone(..) | Vertex::Machine(..),
+                )
                 | (Vertex::Shard(_) | Vertex::Node(_), _) => {}
             }
         }
@@ -257,10 +266,25 @@ impl Spread {
         zones.filter(|of| *of == Some(zone)).count()
     }
 
-    fn most_per_zone(&self, item: &Item) -> usize {
-        self.most_per_zone
-            .get(&item.want)
-            .copied()
-            .unwrap_or(item.want)
+    /// How many places a shard has on a node's machine; 0 if the node is alone there.
+    fn count_on_machine(&self, item: &Item, node: NodeId) -> usize {
+        let Some(machine) = self.zones.shared_machine(node) else {
+            return 0;
+        };
+        let machines = item.held.iter().map(|it| self.zones.shared_machine(*it));
+        machines.filter(|of| *of == Some(machine)).count()
+    }
+
+    /// True if a shard may get a place on this node in addition to those on its machine.
+    fn has_room(&self, item: &Item, node: NodeId) -> bool {
+        let count = self.count_on_machine(item, node);
+        item.may_get(node) && (count == 0 || count < self.limits(item).machine)
+    }
+
+    fn limits(&self, item: &Item) -> Limits {
+        self.limits.get(&item.want).copied().unwrap_or(Limits {
+            zone: item.want,
+            machine: item.want,
+        })
     }
 }

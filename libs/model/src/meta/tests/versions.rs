@@ -82,3 +82,28 @@ fn a_layout_is_kept_from_version_4_on() {
     layout.nodes.clear();
     assert!(decode_versioned::<Layout>(&encode_versioned(&layout)).is_err());
 }
+
+#[test]
+fn machines_are_kept_from_version_5_on() {
+    let set = |node: u64, machine: &str| MetaCommand::SetMachine {
+        node: NodeId(node),
+        machine: machine.to_owned(),
+    };
+    assert_eq!(
+        decode_versioned(&encode_versioned(&set(1, "a"))),
+        Ok(set(1, "a"))
+    );
+    assert!(decode_versioned::<MetaCommand>(&encode_versioned(&set(1, ""))).is_err());
+    let mut meta = founded();
+    run(&mut meta, raise(4, &[1, 2, 3]));
+    let before = meta.clone();
+    run(&mut meta, set(1, "a"));
+    assert_eq!(meta, before);
+    run(&mut meta, raise(5, &[1, 2, 3]));
+    for command in [set(1, "a"), set(1, "b"), set(2, ""), set(9, "a")] {
+        run(&mut meta, command);
+    }
+    let expected = [(NodeId(1), "b".to_owned())].into();
+    assert_eq!(meta.machines(), Some(&expected));
+    assert_eq!(decode_versioned(&encode_versioned(&meta)), Ok(meta));
+}

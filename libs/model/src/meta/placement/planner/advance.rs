@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Observed, Obstacle, ShardView, Step, observed::majority};
+use super::{NodeState, Observed, Obstacle, Penalty, ShardView, Step, observed::majority};
 use crate::{
     meta::record::Lifecycle,
     types::id::{NodeId, ShardId},
@@ -148,6 +148,7 @@ impl<'a> Advance<'a> {
                 *node,
             )
         });
+        let added = added.or_else(|| self.substitute(shard, view, target));
         let removed = self.removal(view, target, added);
         if let Some(node) = added {
             let step = Step::AddLearner { shard, node };
@@ -165,6 +166,32 @@ impl<'a> Advance<'a> {
         let step = Step::RemoveReplica { shard, node };
         let step = self.without_leading(shard, view, leader, node, step);
         self.begin_if_safe(shard, view, added, removed, step)
+    }
+
+    /// A node for a lost replica that the target has no place for, because the nodes of the right zone or machine do
+    /// not answer. They may be gone too, and a crowded replica is better than none.
+    fn substitute(
+        &self,
+        shard: ShardId,
+        view: &ShardView,
+        target: &BTreeSet<NodeId>,
+    ) -> Option<NodeId> {
+        let observed = self.observed;
+        let lost = self.removal(view, target, None)?;
+        if observed.lifecycle(lost) != Lifecycle::Lost
+            || view.voters.len() > observed.desired_voters(shard)
+        {
+            return None;
+        }
+        let nodes = observed.nodes.keys().copied();
+        let free = nodes.filter(|node| observed.may_receive(*node) && !view.voters.contains(node));
+        free.min_by_key(|node| {
+            let views = observed.shards.values();
+            let load = views.filter(|it| it.voters.contains(node)).count();
+            let has_fault = observed.penalty(*node) > Penalty::AVOIDS;
+            let company = self.company(view, *node, Some(lost));
+            (has_fault, company, load, *node)
+        })
     }
 
     fn begin_if_safe(
@@ -188,8 +215,8 @@ impl<'a> Advance<'a> {
         Next::Begin(urgency, step)
     }
 
-    /// The voter to remove next: a lost one, then a draining one, then one in the same zone as the
-    /// new node. The leader goes last, so that a shard that moves as a whole hands over once.
+    /// The voter to remove next: a lost one, then a draining one, then one in the zone or on the
+    /// machine of the new node. The leader goes last, so that a shard that moves as a whole hands over once.
     fn removal(
         &self,
         view: &ShardView,
@@ -203,18 +230,17 @@ impl<'a> Advance<'a> {
         })
     }
 
-    /// How many voters will share a zone with the new node, once the other one is removed.
-    fn company(&self, view: &ShardView, added: NodeId, removed: Option<NodeId>) -> usize {
-        let zone = |node: &NodeId| {
-            self.observed
-                .nodes
-                .get(node)
-                .map(|state| state.zone.as_str())
-        };
+    /// How many voters will share the new node's zone, and how many its machine, once the other one is removed.
+    fn company(&self, view: &ShardView, added: NodeId, removed: Option<NodeId>) -> (usize, usize) {
+        let nodes = &self.observed.nodes;
+        let (zone, machine) = nodes.get(&added).map_or(("", ""), NodeState::domains);
         let stay = view.voters.iter().filter(|node| Some(**node) != removed);
-        let named = zone(&added).filter(|name| !name.is_empty());
-        stay.filter(|node| named.is_some() && zone(node) == named)
-            .count()
+        let mut company = (0, 0);
+        for other in stay.filter_map(|node| nodes.get(node)) {
+            company.0 += usize::from(!zone.is_empty() && other.zone == zone);
+            company.1 += usize::from(!machine.is_empty() && other.machine == machine);
+        }
+        company
     }
 
     /// True if the shard can lose a minority of its voters after the change, or at least more of

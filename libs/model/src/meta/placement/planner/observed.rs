@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Obstacle;
 use crate::{
     meta::{
-        placement::{copysets::Topology, desired_voters},
+        placement::{copysets::Topology, desired_voters, zones::Zones},
         record::{Layout, Lifecycle, Settings},
     },
     types::id::{NodeId, ShardId},
@@ -33,8 +33,10 @@ pub struct Observed {
 /// A node as the planner sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
-    /// Its failure domain. Empty: a domain of its own.
+    /// Its zone. Empty: its machine is a zone of its own.
     pub zone: String,
+    /// Its machine. Empty: it shares that with no other node.
+    pub machine: String,
     /// What it should become.
     pub lifecycle: Lifecycle,
     /// Whether it answers. Should not change after a moment's silence, because learners on a silent
@@ -42,6 +44,13 @@ pub struct NodeState {
     pub reachable: bool,
     /// How unfit it is to lead.
     pub penalty: Penalty,
+}
+
+impl NodeState {
+    /// Its zone and its machine.
+    pub(super) fn domains(&self) -> (&str, &str) {
+        (&self.zone, &self.machine)
+    }
 }
 
 /// How unfit a node is to lead; less is better. Penalties are only compared with each other, so nodes that are all
@@ -107,17 +116,26 @@ impl Observed {
     /// True if the active nodes are enough for copysets, and no layout is stored for them.
     #[must_use]
     pub fn lacks_layout(&self) -> bool {
-        let nodes = self.active_zones();
-        self.layout.nodes != nodes && Topology::new(self.settings, &nodes).has_copysets()
+        self.layout.nodes != self.layout_nodes()
+            && Topology::new(self.settings, self.active_zones()).has_copysets()
     }
 
-    /// The zone of each active node.
-    pub(super) fn active_zones(&self) -> BTreeMap<NodeId, String> {
-        let active = self
-            .nodes
-            .iter()
-            .filter(|(_, it)| it.lifecycle == Lifecycle::Active);
-        active.map(|(node, it)| (*node, it.zone.clone())).collect()
+    fn active(&self) -> impl Iterator<Item = (NodeId, &NodeState)> {
+        let nodes = self.nodes.iter().map(|(node, it)| (*node, it));
+        nodes.filter(|(_, it)| it.lifecycle == Lifecycle::Active)
+    }
+
+    /// The failure domains of the active nodes.
+    pub(super) fn active_zones(&self) -> Zones {
+        Zones::with_machines(self.active().map(|(node, it)| (node, it.domains())))
+    }
+
+    /// The [`Layout::nodes`] of a layout for the active nodes. Machines count only if they are shared, so that a layout
+    /// outlasts their being named.
+    pub(super) fn layout_nodes(&self) -> BTreeMap<NodeId, String> {
+        let by_zone = || self.active().map(|(node, it)| (node, it.zone.clone()));
+        let numbered = self.active_zones().numbered();
+        numbered.unwrap_or_else(|| by_zone().collect())
     }
 
     /// What a node should become.

@@ -1,7 +1,7 @@
 //! Where the replicas should be, given where they are.
 //!
 //! Invariants: replicas that must not move now stay in the target, so every difference from the
-//! present placement is a permitted move. Among the placements that are as even as the zones allow,
+//! present placement is a permitted move. Among the placements that are as even as zones and machines allow,
 //! the target is the stored layout, or else one that takes few moves.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ pub(super) fn target(observed: &Observed) -> Settled {
         .map(|(shard, view)| (*shard, item(observed, *shard, view)))
         .collect();
     let is_sound = |node: NodeId| observed.penalty(node) <= Penalty::AVOIDS;
-    let has_layout = observed.layout.nodes == observed.active_zones();
+    let has_layout = observed.layout.nodes == observed.layout_nodes();
     if has_layout {
         for (shard, voters) in &observed.layout.shards {
             if let Some(item) = items.get_mut(shard) {
@@ -75,7 +75,7 @@ fn spread(
     receives: impl Fn(NodeId) -> bool,
 ) -> Spread {
     let nodes = observed.nodes.iter();
-    let zones = Zones::new(nodes.map(|(node, state)| (*node, state.zone.as_str())));
+    let zones = Zones::with_machines(nodes.map(|(node, state)| (*node, state.domains())));
     let active = |node: &NodeId| observed.lifecycle(*node) == Lifecycle::Active;
     let members: BTreeSet<_> = observed.nodes.keys().copied().filter(active).collect();
     let receivers = members.iter().copied();

@@ -6,6 +6,7 @@ use super::*;
 use crate::meta::record::{Lifecycle, MAX_VOTERS, Settings};
 
 mod copysets;
+mod machines;
 mod scenarios;
 mod world;
 

@@ -1,13 +1,13 @@
 //! Paths of changes: how a place can move from one node to another, if necessary through others.
 //!
-//! Invariant: a path passes each node, and each zone of a shard, at most once, so all its changes
+//! Invariant: a path passes each node, and each zone and machine of a shard, at most once, so all its changes
 //! can be made together.
 
 use std::collections::BTreeMap;
 
 use super::Spread;
 use crate::{
-    meta::placement::zones::Zone,
+    meta::placement::zones::{Machine, Zone},
     types::id::{NodeId, ShardId},
 };
 
@@ -17,6 +17,8 @@ pub(super) enum Vertex {
     Node(NodeId),
     Zone(ShardId, Zone),
     Shard(ShardId),
+    /// A place changes hands within a machine, which may be at its limit.
+    Machine(ShardId, Machine),
 }
 
 impl Spread {
@@ -43,7 +45,7 @@ impl Spread {
             parents.extend(found.into_iter().map(|(next, (_, parent))| (next, parent)));
             let nodes = frontier.iter().filter_map(|vertex| match vertex {
                 Vertex::Node(node) => Some(*node),
-                Vertex::Zone(..) | Vertex::Shard(_) => None,
+                Vertex::Zone(..) | Vertex::Shard(_) | Vertex::Machine(..) => None,
             });
             let best = nodes
                 .filter(|node| accept(*node))
@@ -65,8 +67,24 @@ impl Spread {
                     item.is_some_and(|item| !item.pinned.contains(&node))
                 });
                 let zone = self.zones.of(node);
-                loose
-                    .filter_map(|shard| Some((Vertex::Zone(*shard, zone?), 0)))
+                let machine = self.zones.shared_machine(node);
+                let next = loose.flat_map(|shard| {
+                    [
+                        zone.map(|zone| Vertex::Zone(*shard, zone)),
+                        machine.map(|machine| Vertex::Machine(*shard, machine)),
+                    ]
+                });
+                next.flatten().map(|vertex| (vertex, 0)).collect()
+            }
+            Vertex::Machine(shard, machine) => {
+                let Some(item) = self.items.get(&shard) else {
+                    return Vec::new();
+                };
+                let nodes = self.receivers.values().flatten().copied();
+                nodes
+                    .filter(|node| self.zones.shared_machine(*node) == Some(machine))
+                    .filter(|node| item.may_get(*node))
+                    .map(|node| (Vertex::Node(node), self.ring.distance(shard, node)))
                     .collect()
             }
             Vertex::Zone(shard, zone) => {
@@ -75,7 +93,7 @@ impl Spread {
                 };
                 let nodes = self.receivers.get(&zone).into_iter().flatten();
                 nodes
-                    .filter(|node| item.may_get(**node))
+                    .filter(|node| self.has_room(item, **node))
                     .map(|node| (Vertex::Node(*node), self.ring.distance(shard, *node)))
                     .chain([(Vertex::Shard(shard), 0)])
                     .collect()
@@ -84,7 +102,7 @@ impl Spread {
                 let Some(item) = self.items.get(&shard) else {
                     return Vec::new();
                 };
-                let most = self.most_per_zone(item);
+                let most = self.limits(item).zone;
                 let zones = self.receivers.keys();
                 zones
                     .filter(|zone| self.count(item, **zone) < most)

@@ -41,6 +41,7 @@ impl Random {
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) zone: String,
+    pub(super) machine: String,
     pub(super) lifecycle: Lifecycle,
     pub(super) fate: Fate,
     pub(super) penalty: Penalty,
@@ -133,6 +134,7 @@ impl World {
         self.last_node += 1;
         let node = Node {
             zone: zone.to_owned(),
+            machine: String::new(),
             lifecycle: Lifecycle::Active,
             fate: Fate::Up,
             penalty: Penalty::NONE,
@@ -253,6 +255,7 @@ impl World {
         let nodes = self.nodes.iter().map(|(id, node)| {
             let state = NodeState {
                 zone: node.zone.clone(),
+                machine: node.machine.clone(),
                 lifecycle: node.lifecycle,
                 reachable: node.fate == Fate::Up,
                 penalty: node.penalty,
