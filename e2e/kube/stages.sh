@@ -29,7 +29,7 @@ readonly with_own_operators=(
 readonly alone=idle
 # These need all of Kubernetes, or a quiet machine. The first seven begin without Lockstep installed.
 readonly first_stage='example takeover pages from_d300cc9 from_38f53c1 from_7f1a9c18 install create lock scale roll_image partition_gaps nearly_full isolated slow_links'
-readonly last_stage='partition zones releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
+readonly last_stage='partition zones spread releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
 
 run_stages() {
     is_staged=1

@@ -1,4 +1,4 @@
-# Five nodes over zones, each on a machine of its own, on fast volumes that stay. All connections use TLS.
+# Five nodes over three zones, each on a machine of its own, on fast volumes that stay. All connections use TLS.
 apiVersion: lockstep.dev/v1alpha1
 kind: SyncCluster
 metadata:
@@ -25,22 +25,7 @@ spec:
     maxMessageSize: 256Ki
   cache:
     capacity: 1Gi
-  affinity:
-    podAntiAffinity:
-      requiredDuringSchedulingIgnoredDuringExecution:
-        - topologyKey: kubernetes.io/hostname
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: lockstep
-              app.kubernetes.io/instance: locks
-  topologySpreadConstraints:
-    - maxSkew: 1
-      topologyKey: topology.kubernetes.io/zone
-      whenUnsatisfiable: DoNotSchedule
-      labelSelector:
-        matchLabels:
-          app.kubernetes.io/name: lockstep
-          app.kubernetes.io/instance: locks
+  separation: Zones
   replaceLostNodesAfter: 10m
   deletionProtection: true
   rollout:

@@ -211,6 +211,7 @@ async fn control(
                 let gone = ObjectRef::new(&gone.name).within(namespace);
                 context.sentinel.forget(&gone);
                 context.memory.forget(&gone);
+                context.metrics.forget(&gone);
                 context.succeeded(&gone);
             }
             async {}

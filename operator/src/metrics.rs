@@ -1,6 +1,6 @@
 //! Prometheus metrics of the operator.
 //!
-//! Invariant: labels have few values: reasons and outcomes, and the names of clusters only for the age of their backups.
+//! Invariant: labels have few values: reasons and outcomes. A series that names a cluster goes with that cluster.
 
 use std::{
     collections::BTreeMap,
@@ -8,11 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kube::runtime::reflector::ObjectRef;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::{Registry, Unit},
 };
+
+use crate::crd::v1alpha1::SyncCluster;
 
 /// Buckets in seconds: from a look at a quiet cluster to leads that are handed over slowly.
 const BUCKETS: [f64; 15] = [
@@ -96,6 +99,17 @@ impl BackupGauges {
     }
 }
 
+/// A machine or zone of a cluster.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct Domain {
+    synccluster: String,
+    kind: &'static str,
+    domain: String,
+}
+
+/// A kind of failure domain, its name, and of how many shards it holds the majority.
+type Majority = (&'static str, String, usize);
+
 /// All metrics.
 pub struct Metrics {
     registry: Registry,
@@ -108,6 +122,9 @@ pub struct Metrics {
     /// The schedules that it counts, by namespace and name, and until when.
     failing: Mutex<BTreeMap<(String, String), Instant>>,
     backups: Mutex<BackupGauges>,
+    majority_shards: Family<Domain, Gauge<u64, AtomicU64>>,
+    /// The series that it has.
+    domains: Mutex<Vec<Domain>>,
 }
 
 /// The process's metrics.
@@ -149,6 +166,12 @@ impl Metrics {
             "Backup schedules that are not ready",
             schedules_failing.clone(),
         );
+        let majority_shards = Family::default();
+        registry.register(
+            "majority_shards",
+            "Shards that the loss of this machine or zone would stop",
+            majority_shards.clone(),
+        );
         Self {
             backups: Mutex::new(BackupGauges::new(&mut registry)),
             registry,
@@ -159,6 +182,8 @@ impl Metrics {
             leads,
             schedules_failing,
             failing: Mutex::default(),
+            majority_shards,
+            domains: Mutex::default(),
         }
     }
 
@@ -202,6 +227,36 @@ impl Metrics {
         backups.sources.push(Arc::downgrade(ages));
     }
 
+    /// These machines and zones, and no others, hold majorities of a cluster's shards.
+    pub fn majorities(&self, cluster: &ObjectRef<SyncCluster>, majorities: Vec<Majority>) {
+        let namespace = cluster.namespace.as_deref().unwrap_or_default();
+        let synccluster = format!("{namespace}/{}", cluster.name);
+        let mut domains = self.domains.lock().unwrap_or_else(PoisonError::into_inner);
+        let before: Vec<Domain> = domains
+            .extract_if(.., |it| it.synccluster == synccluster)
+            .collect();
+        for (kind, domain, shards) in majorities {
+            let labels = Domain {
+                synccluster: synccluster.clone(),
+                kind,
+                domain,
+            };
+            self.majority_shards
+                .get_or_create(&labels)
+                .set(shards as u64);
+            domains.push(labels);
+        }
+        // Last, because a scrape that missed a series would restart its alert's wait.
+        for labels in before.iter().filter(|it| !domains.contains(it)) {
+            self.majority_shards.remove(labels);
+        }
+    }
+
+    /// A cluster is gone, or nothing is known about it.
+    pub fn forget(&self, cluster: &ObjectRef<SyncCluster>) {
+        self.majorities(cluster, Vec::new());
+    }
+
     /// The lease was taken or given up.
     pub fn leads(&self, leads: bool) {
         self.leads.set(u64::from(leads));
@@ -243,6 +298,18 @@ mod tests {
         assert!(text.contains("_backup_age_seconds{synccluster=\"shop/demo\"} 7\n"));
         assert!(text.contains("_backup_max_age_seconds{synccluster=\"shop/demo\"} 9\n"));
         drop(ages);
+    }
+
+    fn a_machine_is_named_only_while_it_holds_a_majority() {
+        let metrics = Metrics::new();
+        let cluster = ObjectRef::new("demo").within("shop");
+        for machine in ["first", "second", "second"] {
+            metrics.majorities(&cluster, vec![("machine", machine.to_owned(), 5)]);
+        }
+        let series = r#"majority_shards{synccluster="shop/demo",kind="machine",domain="second"} 5"#;
+        let text = metrics.render();
+        assert!(text.contains(series) && !text.contains("first"), "{text}");
+        metrics.forget(&cluster);
         assert!(!metrics.render().contains("shop/demo"));
     }
 

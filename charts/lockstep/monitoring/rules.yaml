@@ -317,3 +317,11 @@ groups:
         annotations:
           summary: "{{ $labels.synccluster }} has had no backup for {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepbackupold
+
+      - alert: LockstepNotFaultTolerant
+        expr: max by (namespace, job, synccluster, kind, domain) (lockstep_operator_majority_shards) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Losing {{ $labels.kind }} {{ $labels.domain }} would stop {{ $value }} shards of {{ $labels.synccluster }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepnotfaulttolerant

@@ -225,7 +225,7 @@ scenario_machine_back() {
     patch_cluster demo '{"replaceLostNodesAfter":"5m","maintenance":null}'
 }
 
-# A machine loses power, and never comes back.
+# A machine loses power, and comes back only after its node was rebuilt beside another.
 scenario_machine() {
     if ! has_kube; then
         skip 'machine: machines of this cluster cannot be stopped from here'
@@ -244,8 +244,20 @@ scenario_machine() {
     figure machine_lost_to_settled "$(since "$start")" s
     check 'machine lost: no violations' end_load
     figure machine_lost_longest_gap "$(gap)" s
+    local crowded
+    crowded=$(machines_of_demo | sort | uniq --repeated)
+    if [[ -n $crowded ]]; then
+        check 'machine lost: the crowded one is named' condition_is demo FaultTolerant "False MachineHoldsMajority *machine $crowded *"
+        check 'machine lost: an event says so' await 30 'there is an event' no_event MachineHoldsMajority
+        [[ ! -x $PLUGIN ]] || check 'machine lost: the plugin says so' grep "warning: .*machine $crowded " <(plugin status 2>&1)
+    fi
     kube node start "${machine##*-}"
     await "$change_limit" 'the machine is back' machine_away "$machine"
+    start=$(now)
+    await "$change_limit" 'a node has moved back' unlike demo FaultTolerant 'True *'
+    await "$change_limit" 'demo is as wanted' unsettled demo 3
+    figure machine_returned_to_spread "$(since "$start")" s
+    check 'machine returned: no shard depends on one machine' tolerates demo
 }
 machine_is() { kubectl get node "$1" --output json | jq --raw-output '.status.conditions[] | select(.type == "Ready") | .status'; }
 machine_away() { [[ $(machine_is "$1") == True ]] || echo 'not ready'; }

@@ -32,6 +32,9 @@ scenario_storage_class() {
     check 'storage class: never Degraded' never_degraded trio
     check 'storage class: no violations, and no session is lost' end_load
     figure storage_class_longest_gap "$(gap)" s
+    if (($(usable_machines | wc --lines) >= 3)); then
+        check 'storage class: the nodes are still apart' tolerates trio
+    fi
     quietly k delete synccluster trio
 
     await "$change_limit" 'solo has moved' other_classes solo "$second" 1

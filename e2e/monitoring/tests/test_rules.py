@@ -154,6 +154,7 @@ CASES = [
             "lockstep_operator_backup_max_age_seconds": ("90000x60", "608400x60"),
         },
     ),
+    ("NotFaultTolerant", {'lockstep_operator_majority_shards kind="machine"': ("5x60", "5x20 stale")}),
     ("OperatorDown", {"lockstep_operator_leads": ("1x50 stale", "1x60")}),
     (
         "OperatorDown",

@@ -99,7 +99,7 @@ def test_every_metric_exists(ask: Ask) -> None:
             "lockstep_operator_",
             ["leads", "reconciles_total", "actions_total", "refusals_total", "reconcile_duration_seconds_bucket"],
         ),
-        ("operator/src/metrics.rs", "lockstep_operator_", ["schedules_failing"]),
+        ("operator/src/metrics.rs", "lockstep_operator_", ["schedules_failing", "majority_shards"]),
         ("operator/src/metrics.rs", "lockstep_operator_", ["backup_age_seconds", "backup_max_age_seconds"]),
         ("node/src/telemetry/metrics/digests.rs", "lockstep_", ["replica_diverged"]),
         ("node/src/frontend/http/scrape/cache.rs", "lockstep_", ["cache_redis_up"]),

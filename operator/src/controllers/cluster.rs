@@ -21,12 +21,14 @@ pub mod observed;
 pub mod plan;
 mod planned;
 pub mod ports;
+mod relocation;
 mod quotas;
 mod report;
 pub mod restore;
 pub mod stage;
 pub mod status;
 pub(crate) mod tenants;
+mod tolerance;
 pub mod validate;
 
 use std::{sync::Arc, time::Duration};
@@ -147,6 +149,7 @@ async fn steps(
         // What it owns goes with it, by its owner references.
         context.memory.forget(&this);
         context.sentinel.forget(&this);
+        context.metrics.forget(&this);
         return Ok(Requeue::await_change());
     }
     let seen = Box::pin(dereference::dereference(context, cluster));
@@ -223,6 +226,7 @@ async fn follow(
         trust: trust.as_deref(),
     };
     write_status(cluster, context, &outcome).await?;
+    report::count_majorities(context, &this, &seen.observed);
     exposure::warn(context, cluster, &valid, &plan).await;
     let has_tenants = !is_paused && Box::pin(tenants::evict(&context.client, &valid, &seen)).await;
     context.sentinel.watch(
@@ -239,6 +243,7 @@ async fn follow(
     }
     let again = context.memory.repeated(&this, plan.step.reason());
     let at_most = done.at_most(&valid, &seen.observed, has_tenants || owes_quotas);
+    let at_most = at_most.min(relocation::recheck(&valid, &seen.observed));
     Ok(Requeue::requeue(pause(&plan.step, again).min(at_most)))
 }
 

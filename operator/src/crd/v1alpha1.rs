@@ -21,6 +21,7 @@ mod external;
 mod jobs;
 mod network;
 mod queue;
+mod separation;
 mod quota;
 mod services;
 mod sqs;
@@ -54,6 +55,7 @@ pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRe
 pub use jobs::{JobResources, Jobs};
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
+pub use separation::Separation;
 pub use quota::TenantQuota;
 pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Services};
 pub use sqs::{DeduplicationScope, FifoThroughputLimit, SqsAttributes};
@@ -206,10 +208,15 @@ pub struct SyncClusterSpec {
     /// The pods that save, restore and delete this cluster's backups. A change applies to new Jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<Jobs>,
-    /// Where pods may run. Default: if possible on different machines.
+    /// How strictly pods are kept apart. `Preferred` (default): they share a zone or a machine only if they have to.
+    /// `Machines`: a pod stays pending rather than share a machine. `Zones`: the same, and pods must also be spread evenly
+    /// over at least three zones. A change restarts the nodes.
+    #[serde(default)]
+    pub separation: Separation,
+    /// Where pods may run, in addition to what `separation` asks for. Default: anywhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
-    /// How pods are spread. Default: over zones as evenly as possible, but never at the cost of a start.
+    /// How pods are spread, in addition to what `separation` asks for. Default: over zones as evenly as possible, but never at the cost of a start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
     /// Taints that the pods tolerate. Default none.

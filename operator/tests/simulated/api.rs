@@ -87,6 +87,11 @@ fn handle(
     {
         return Ok(world.machine(name));
     }
+    if path == "/api/v1/nodes" {
+        let machines = (0..world.machines).map(|at| world.machine(&format!("machine-{at}")));
+        let items: Vec<Value> = machines.collect();
+        return Ok(json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}));
+    }
     // .../namespaces/NAMESPACE/PLURAL[/NAME[/PART]]
     let (_, inner) = path.split_once("/namespaces/").unwrap();
     if !inner.contains('/') {

@@ -15,6 +15,7 @@ mod issuers;
 mod killed;
 mod member;
 mod objects;
+mod placement;
 mod policies;
 mod queues;
 mod quotas;

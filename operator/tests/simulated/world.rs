@@ -138,6 +138,10 @@ pub(crate) struct World {
     pub(crate) applications: u32,
     /// How often leads were to be handed over.
     pub(crate) transfers: u32,
+    /// By pod: the machine that the scheduler picks, if not the one with the pod's number.
+    pub(crate) scheduled: BTreeMap<u32, u32>,
+    /// How many machines are listed.
+    pub(crate) machines: u32,
 }
 
 impl World {
@@ -187,6 +191,8 @@ impl World {
             problems: BTreeMap::new(),
             applications: 0,
             transfers: 0,
+            scheduled: BTreeMap::new(),
+            machines: 0,
         };
         let mut cluster = json!({
             "apiVersion": "lockstep.dev/v1alpha1", "kind": "SyncCluster",
@@ -1014,7 +1020,8 @@ impl World {
             made["metadata"]["uid"] = json!(self.number());
             made["metadata"]["creationTimestamp"] = json!(Timestamp::now().to_string());
             made["metadata"]["ownerReferences"] = json!([{"uid": uid(set), "controller": true}]);
-            made["spec"]["nodeName"] = json!(format!("machine-{ordinal}"));
+            let machine = self.scheduled.get(&ordinal).unwrap_or(&ordinal);
+            made["spec"]["nodeName"] = json!(format!("machine-{machine}"));
             made["metadata"]["labels"]["controller-revision-hash"] = json!(revision);
             self.put(&pod, made);
             return;

@@ -13,6 +13,7 @@ mod pass;
 mod program;
 mod recover;
 mod report;
+mod tolerance;
 mod tunnel;
 
 use std::{io::Write as _, process::ExitCode};
@@ -118,6 +119,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<u8> {
             .await?;
         }
         None => {
+            Box::pin(tolerance::warn(&clusters, &cluster, &arguments.command)).await;
             let tunnel = Tunnel::new(pods, cluster.clone(), CLIENT_PORT);
             let secrets = Api::namespaced(client, &namespace);
             return lockstepctl(&arguments, tunnel, &secrets, &cluster).await;

@@ -7,15 +7,13 @@
 mod action;
 mod certificates;
 mod image_check;
+mod placement;
 mod volumes;
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use k8s_openapi::{
-    api::{
-        core::v1::{Pod, Service},
-        networking::v1::NetworkPolicy,
-    },
+    api::{core::v1::Service, networking::v1::NetworkPolicy},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::{
@@ -27,10 +25,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
 use super::{
-    build::{MANAGER, NODE_SERVICE_LABEL, Objects, VOLUME, ZONE_ANNOTATION, pod_monitor_resource},
+    build::{MANAGER, NODE_SERVICE_LABEL, Objects, VOLUME, pod_monitor_resource},
     certificates::CertificateError,
     dereference::{Dereferenced, is_ours},
-    machines::Unzoned,
     memory::Memory,
     plan::Release,
     validate::Valid,
@@ -222,34 +219,11 @@ pub async fn apply(
         let record = release.record().filter(|_| unchanged_set.is_none());
         missing.extend(own_volumes(client, valid, seen, record).await.err());
     }
-    missing.extend(note_zones(client, valid, seen).await.err());
+    missing.extend(placement::note(client, valid, seen).await.err());
     Ok(Applied {
         missing,
         unchanged_set,
     })
-}
-
-/// Tells pods the zones of their machines.
-async fn note_zones(client: &Client, valid: &Valid, seen: &Dereferenced) -> Result<(), ApplyError> {
-    let pods: Api<Pod> = Api::namespaced(client.clone(), &valid.namespace);
-    for Unzoned { ordinal, uid, zone } in &seen.unzoned {
-        let patch = json!({"metadata": {"uid": uid, "annotations": {ZONE_ANNOTATION: zone}}});
-        let name = format!("{}-{ordinal}", valid.name);
-        let parameters = PatchParams {
-            field_manager: Some(MANAGER.to_owned()),
-            ..PatchParams::default()
-        };
-        match pods
-            .patch_metadata(&name, &parameters, &Patch::Merge(&patch))
-            .await
-        {
-            Ok(_) => {}
-            // It has gone, or another has its name.
-            Err(error) if is_gone(&error) || is_outdated(&error) => {}
-            Err(error) => return Err(refused("zone of a pod")(error)),
-        }
-    }
-    Ok(())
 }
 
 /// The name of a pod's volume claim.

@@ -17,6 +17,7 @@ mod network;
 mod oidc;
 mod overlay;
 mod pod;
+mod separation;
 mod service;
 mod stateful_set;
 mod tls;
@@ -41,7 +42,7 @@ pub(crate) use encryption::encrypts;
 pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
 pub(super) use pod::has_second_seed;
-pub(crate) use pod::is_for_fourth;
+pub(crate) use pod::{is_for_fifth, is_for_fourth};
 pub(crate) use tls::{AUTHORITIES, ISSUERS, SEAL, TOKEN, requires_tls, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
@@ -80,6 +81,12 @@ pub const RETIRING_ANNOTATION: &str = "lockstep.dev/retiring";
 pub const CLUSTER_ID_ANNOTATION: &str = "lockstep.dev/cluster-id";
 /// On a pod: the zone of its machine, empty if that names none. The node cannot read its machine's labels.
 pub const ZONE_ANNOTATION: &str = "lockstep.dev/zone";
+/// On a pod: the name of its machine, by which the nodes spread replicas.
+pub const MACHINE_ANNOTATION: &str = "lockstep.dev/machine";
+/// On a pod beyond `spec.nodes`. It is about to leave, so the scheduler does not count it when it spreads the others.
+pub const EXTRA_LABEL: &str = "lockstep.dev/extra";
+/// On a SyncCluster: see [`super::observed::Notes`].
+pub const PLACEMENT_ANNOTATION: &str = "lockstep.dev/placement";
 /// On a pod: changes with its certificates. A kubelet refreshes the files of a changed pod at once, not in a minute.
 pub const CERTIFICATES_ANNOTATION: &str = "lockstep.dev/certificates";
 /// On a claim: see [`super::observed::Claim::node_id`].

@@ -10,9 +10,9 @@ use super::{
     autogrow, build, caution,
     certificates::{self, CertificateError, Renewed},
     dereference,
-    observed::Members,
+    observed::{Members, Notes},
     plan::{self, Plan, Step},
-    planned,
+    planned, relocation,
     stage::Stage,
     validate,
 };
@@ -50,6 +50,7 @@ pub(super) fn decide(
     valid.is_restoring = seen.restore.is_some();
     seen.pod_defaults.apply_to(&mut valid);
     autogrow::adjust(&mut valid, &seen.observed);
+    valid.desired.moving = relocation::wanted(&valid, &seen.observed);
     valid.has_second_seed = plan::needs_second_seed(&valid.desired, &seen.observed);
     valid.needs_unready_pods = seen.observed.needs_unready_pods();
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
@@ -63,6 +64,7 @@ pub(super) fn decide(
     if plan.step == Step::Done {
         plan.step = last_step(&valid, seen, is_new);
     }
+    note_placement(&mut valid, seen, &mut plan);
     plan.step = planned::explain(plan.step, &seen.observed);
     let served = context.served();
     let members = seen.observed.members.as_ref();
@@ -107,6 +109,15 @@ fn last_step(valid: &validate::Valid, seen: &dereference::Dereferenced, is_new: 
         return restore.step();
     }
     plan::unfinished_resize(&valid.desired, &seen.observed).unwrap_or(Step::Done)
+}
+
+/// A cluster in which a node is about to move is not done.
+fn note_placement(valid: &mut validate::Valid, seen: &dereference::Dereferenced, plan: &mut Plan) {
+    valid.placement = relocation::notes(valid, &seen.observed, plan);
+    if plan.step == Step::Done && valid.placement.as_ref().is_some_and(Notes::is_moving) {
+        let why = "a node is moving, so that no machine or zone holds a majority".to_owned();
+        plan.step = Step::Wait(plan::Waiting::Balancing(vec![why]));
+    }
 }
 
 /// What the last spec that was valid asks for, if there was one: a cluster whose spec was spoiled is still to

@@ -6,6 +6,7 @@
 
 mod belongings;
 mod founded;
+mod placement;
 mod pod_defaults;
 mod pods;
 mod releases;
@@ -33,7 +34,7 @@ use super::{
     },
     certificates,
     identity::{ClusterId, Electorate},
-    machines::{self, Unzoned},
+    machines::Unzoned,
     observed::{Claim, Observed, Ordinal, Set},
     restore::{self, Restore},
     validate::{Founded, bytes},
@@ -161,6 +162,7 @@ pub async fn dereference(
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
     let claims = observe_claims(&volumes, set, &by_ordinal);
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
+    let (placement, unzoned) = placement::read(client, &live, cluster, set, &by_ordinal).await;
     Ok(Dereferenced {
         pod_defaults: PodDefaults::read(context, cluster, set, &account_name).await?,
         account_name,
@@ -171,7 +173,7 @@ pub async fn dereference(
         set_uid: set.and_then(|set| set.metadata.uid.clone()),
         owned_claims: owned.map(|(ordinal, _)| *ordinal).collect(),
         restore: restore.map_err(unreadable("the state of the restore"))?,
-        unzoned: machines::unzoned(client, &by_ordinal).await,
+        unzoned,
         keeper: set.and_then(|set| annotated(set, OPERATOR_ANNOTATION)),
         last_spec,
         observed: Observed {
@@ -187,6 +189,7 @@ pub async fn dereference(
             strangers: heard.strangers,
             members: heard.members,
             releases,
+            placement,
         },
         cluster_version: live.metadata.resource_version.unwrap_or_default(),
         volumes,
@@ -393,6 +396,7 @@ fn observe_set(set: &StatefulSet) -> Set {
             .unwrap_or_default(),
         image: releases::noted_image(set).unwrap_or_else(|| releases::node_image(pod)),
         is_for_fourth: spec.is_some_and(|spec| super::build::is_for_fourth(&spec.template)),
+        is_for_fifth: spec.is_some_and(|spec| super::build::is_for_fifth(&spec.template)),
         is_current: status.is_some_and(|status| {
             status.observed_generation == set.metadata.generation
                 && status.update_revision.is_some()

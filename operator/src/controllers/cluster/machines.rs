@@ -14,22 +14,17 @@ use kube::{Api, Client, ResourceExt as _, api::ListParams};
 
 use super::{build::ZONE_ANNOTATION, observed::Ordinal};
 
-/// Ends of the labels' names by which drivers of local volumes tell machines apart. A volume of a zone is
-/// reached from its other machines.
-const MACHINE_KEYS: [&str; 4] = ["/hostname", "/node", "/nodename", "/host"];
 /// A taint of machines that do not answer.
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
 /// The label of a machine's zone.
-const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+pub(super) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// A pod whose machine's zone is not noted at it yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unzoned {
     /// The pod's ordinal.
     pub ordinal: Ordinal,
-    /// It, and no other of its name.
-    pub uid: String,
     /// The zone, empty if the machine names none.
     pub zone: String,
 }
@@ -40,7 +35,7 @@ pub(super) async fn unzoned(client: &Client, pods: &BTreeMap<Ordinal, &KubePod>)
     let mut unzoned = Vec::new();
     for (ordinal, pod) in pods {
         let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-        let (Some(machine), Some(uid)) = (machine, &pod.metadata.uid) else {
+        let Some(machine) = machine else {
             continue;
         };
         if pod.annotations().contains_key(ZONE_ANNOTATION)
@@ -51,7 +46,6 @@ pub(super) async fn unzoned(client: &Client, pods: &BTreeMap<Ordinal, &KubePod>)
         match nodes.get_metadata_opt(machine).await {
             Ok(Some(node)) => unzoned.push(Unzoned {
                 ordinal: *ordinal,
-                uid: uid.clone(),
                 zone: node.labels().get(ZONE_LABEL).cloned().unwrap_or_default(),
             }),
             // It has gone since.
@@ -100,7 +94,7 @@ pub(super) async fn away(
     away
 }
 
-fn is_ready(pod: &KubePod) -> bool {
+pub(super) fn is_ready(pod: &KubePod) -> bool {
     let conditions = pod
         .status
         .as_ref()
@@ -140,12 +134,13 @@ async fn is_volume_away(client: &Client, name: &str) -> Result<bool, kube::Error
     Ok(!terms.is_empty())
 }
 
-/// The labels of the machines that a term means; none if it does not mean single machines.
+/// The labels of the machines that a term means: one machine for a local volume, or those of a zone. None if labels
+/// cannot express it.
 fn machine_selector(term: &NodeSelectorTerm) -> Option<String> {
     let expressions = term.match_expressions.as_deref().unwrap_or_default();
-    let names_machines = expressions.iter().any(|expression| {
-        expression.operator == "In" && MACHINE_KEYS.iter().any(|end| expression.key.ends_with(end))
-    });
+    let names_machines = expressions
+        .iter()
+        .any(|expression| expression.operator == "In");
     if !names_machines || term.match_fields.is_some() {
         return None;
     }
@@ -165,7 +160,7 @@ fn label_selector(expression: &NodeSelectorRequirement) -> Option<String> {
     }
 }
 
-fn is_away(node: &Node) -> bool {
+pub(super) fn is_away(node: &Node) -> bool {
     let status = node.status.as_ref();
     let conditions = status.and_then(|status| status.conditions.as_ref());
     let ready = conditions
@@ -205,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn only_volumes_of_single_machines_are_away_with_them() {
+    fn a_volume_is_away_with_the_machines_that_it_names() {
         let term = |key: &str, operator: &str| -> NodeSelectorTerm {
             serde_json::from_value(json!({
                 "matchExpressions": [{"key": key, "operator": operator, "values": ["a", "b"]}],
@@ -216,8 +211,8 @@ mod tests {
         assert_eq!(selector.as_deref(), Some("kubernetes.io/hostname in (a,b)"));
         assert!(machine_selector(&term("topology.topolvm.io/node", "In")).is_some());
         assert_eq!(
-            machine_selector(&term("topology.kubernetes.io/zone", "In")),
-            None
+            machine_selector(&term("topology.kubernetes.io/zone", "In")).as_deref(),
+            Some("topology.kubernetes.io/zone in (a,b)")
         );
         assert_eq!(
             machine_selector(&term("kubernetes.io/hostname", "NotIn")),

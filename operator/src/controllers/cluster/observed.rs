@@ -4,11 +4,13 @@
 //! What the nodes report is kept apart from what pods look like.
 
 mod health;
+mod placement;
 mod release;
 
 use std::{collections::BTreeMap, time::Duration};
 
 pub use health::{Problem, ProblemKind};
+pub use placement::{Attempt, Level, Notes, Placement, Progress, Site};
 pub use release::{CheckResult, ClusterVersion, ImageCheck, Record, Releases, Support};
 
 use super::identity::{ClusterId, Identity, Stranger};
@@ -47,6 +49,8 @@ pub struct Observed {
     pub members: Option<Members>,
     /// What is known about its release and the wanted one.
     pub releases: Releases,
+    /// Where the pods run, and where they could.
+    pub placement: Placement,
 }
 
 /// The StatefulSet.
@@ -63,6 +67,8 @@ pub struct Set {
     pub image: String,
     /// Its template was made for an image that supports cluster version 4.
     pub is_for_fourth: bool,
+    /// The same for cluster version 5.
+    pub is_for_fifth: bool,
     /// False while its controller has not seen its latest template: then `revision` is an old one.
     pub is_current: bool,
     /// The size of the volumes that it makes, in bytes.
@@ -89,7 +95,7 @@ pub struct Pod {
     pub revision: String,
     /// What it does.
     pub phase: PodPhase,
-    /// For how long this operator has seen its machine away: the one it runs on, or the only one that has
+    /// For how long this operator has seen its machine away: the one it runs on, or all that could mount
     /// its volume. None while that is there, or is not known.
     pub away: Option<Duration>,
     /// For how long this operator has seen that it does not start, for a reason that Kubernetes names.

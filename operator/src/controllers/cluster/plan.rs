@@ -66,6 +66,17 @@ pub struct Desired {
     pub allows_full_stop: bool,
     /// A field of the spec that the first release would ignore, to its owner's harm.
     pub beyond_first_release: Option<&'static str>,
+    /// What is to be done to move a node to another machine.
+    pub moving: Option<Move>,
+}
+
+/// A stage of moving a node to another machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Move {
+    /// There is an extra pod.
+    Probe,
+    /// There is an extra pod, and this pod's volume is replaced.
+    Node(Ordinal),
 }
 
 /// Whether a cluster runs.
@@ -87,7 +98,7 @@ struct Situation<'a> {
     members: &'a Members,
     /// Why no pod is rolled now.
     hold: Option<Step>,
-    /// The pods whose volumes move to another class. `desired` counts the extra node for that.
+    /// The pods whose volumes move to another class or machine. `desired` counts the extra node for that.
     outdated_volumes: Vec<Ordinal>,
 }
 
@@ -98,6 +109,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     let plan = decide(desired, observed, &admission);
     let plan = admission.limit(plan, desired, observed);
     let step = storage_class::explain(plan.step, desired, observed);
+    let step = repair::explain(step, desired, observed);
     Plan {
         step: volumes::check(step, observed),
         ..plan

@@ -4,7 +4,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{
     Api, Resource as _, ResourceExt as _,
     api::{ApiResource, DynamicObject, Patch, PatchParams},
-    runtime::events::EventType,
+    runtime::{events::EventType, reflector::ObjectRef},
 };
 use serde_json::{Value, json};
 use tracing::{Instrument as _, info_span};
@@ -12,11 +12,13 @@ use tracing::{Instrument as _, info_span};
 use super::{
     ReconcileError,
     build::MANAGER,
+    observed::Observed,
     status::{self, Outcome},
+    tolerance,
 };
 use crate::{
     context::Context,
-    crd::v1alpha1::{ConditionKind, SyncCluster, SyncClusterStatus},
+    crd::v1alpha1::{Condition, ConditionKind, SyncCluster, SyncClusterStatus},
     events,
 };
 
@@ -58,28 +60,27 @@ async fn put_status(
     context: &Context,
     outcome: &Outcome<'_>,
 ) -> Result<(), ReconcileError> {
-    let status = status::status(cluster, outcome, Timestamp::now());
+    let mut status = status::status(cluster, outcome, Timestamp::now());
     let before = cluster.status.clone().unwrap_or_default();
     if status == before {
         return Ok(());
     }
-    let namespace = cluster.namespace().unwrap_or_default();
     let status_written = json!(status);
-    let patch = status::patch(&status);
-    let parameters = PatchParams {
-        field_manager: Some(MANAGER.to_owned()),
-        ..PatchParams::default()
-    };
-    let written = loose(context, &namespace)
-        .patch_status(&cluster.name_any(), &parameters, &Patch::Merge(&patch))
-        .await;
+    let mut written = Box::pin(send(cluster, context, &status)).await;
+    // A definition before 0.4.0 refuses the whole status for a condition that it does not know.
+    let is_refused = matches!(&written, Err(kube::Error::Api(answer)) if answer.code == 422);
+    if is_refused {
+        let conditions = &mut status.conditions;
+        conditions.retain(|condition| condition.kind != ConditionKind::FaultTolerant);
+        written = Box::pin(send(cluster, context, &status)).await;
+    }
     match written {
         Ok(written) => {
             let is_kept = written
                 .data
                 .get("status")
                 .is_some_and(|found| has_all(&status_written, found));
-            if !is_kept && context.definition_is_stale() {
+            if (is_refused || !is_kept) && context.definition_is_stale() {
                 const WHY: &str = "the definition of SyncCluster in this API server lacks fields that this operator writes: upgrade the chart lockstep-crds";
                 tracing::warn!(WHY);
                 publish(context, cluster, EventType::Warning, "StaleDefinition", WHY).await;
@@ -89,6 +90,12 @@ async fn put_status(
         Err(kube::Error::Api(answer)) if answer.code == 404 => return Ok(()),
         Err(error) => return Err(ReconcileError::Status(Box::new(error))),
     }
+    if let Some(Condition {
+        reason, message, ..
+    }) = status::new_majorities(&before, &status)
+    {
+        publish(context, cluster, EventType::Warning, reason, message).await;
+    }
     if let Some((reason, message)) = newly_degraded(&before, &status) {
         context.metrics.refusal(&reason);
         publish(context, cluster, EventType::Warning, &reason, &message).await;
@@ -97,6 +104,37 @@ async fn put_status(
         publish(context, cluster, EventType::Warning, &reason, &note).await;
     }
     Ok(())
+}
+
+async fn send(
+    cluster: &SyncCluster,
+    context: &Context,
+    status: &SyncClusterStatus,
+) -> kube::Result<DynamicObject> {
+    let patch = Patch::Merge(status::patch(status));
+    let parameters = PatchParams {
+        field_manager: Some(MANAGER.to_owned()),
+        ..PatchParams::default()
+    };
+    let clusters = loose(context, &cluster.namespace().unwrap_or_default());
+    let name = cluster.name_any();
+    clusters.patch_status(&name, &parameters, &patch).await
+}
+
+/// Updates the metric of who holds majorities. Like the condition, it stays as it is while a pod is between machines.
+pub(super) fn count_majorities(
+    context: &Context,
+    cluster: &ObjectRef<SyncCluster>,
+    observed: &Observed,
+) {
+    if let Some(found) = tolerance::majorities(observed) {
+        let counts = found
+            .iter()
+            .map(|((level, name), shards)| (level.name(), (*name).to_owned(), shards.len()));
+        context.metrics.majorities(cluster, counts.collect());
+    } else if observed.members.is_none() {
+        context.metrics.forget(cluster);
+    }
 }
 
 /// What became wrong: the reason of `Degraded`, where it is not the one before.

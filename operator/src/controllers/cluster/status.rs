@@ -7,13 +7,14 @@
 mod conditions;
 mod health;
 mod ready;
+mod tolerance;
 mod versions;
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use serde_json::{Value, json};
 
 use self::conditions::judge;
-pub use self::health::new_problems;
+pub use self::{health::new_problems, tolerance::new_majorities};
 use super::{
     apply::ApplyError,
     build::{endpoint, selector},
@@ -120,6 +121,7 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
             }
             describe(&mut status, valid, observed, plan);
             let mut verdicts = judge(valid, observed, &status.nodes, plan, *failure, missing);
+            verdicts.push(tolerance::judge(valid, observed, &status.conditions));
             if let Some(why) = invalid {
                 verdicts.iter_mut().for_each(|verdict| spoil(verdict, why));
             }
@@ -142,7 +144,8 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
     }
     let has_limit = cluster.spec.resources.limits.contains_key("memory")
         || matches!(outcome, Outcome::Valid { valid, .. } if valid.limit_ranges.limit_memory());
-    verdicts.push(ready::ready(&verdicts, has_limit));
+    let ready = ready::ready(&verdicts, has_limit);
+    verdicts.push(tolerance::warn(ready, &verdicts));
     status.observed_generation = generation;
     let before = std::mem::take(&mut status.conditions);
     status.conditions = verdicts
@@ -219,6 +222,7 @@ fn unknown(reason: &'static str, why: &str) -> Vec<Verdict> {
         verdict(ConditionKind::QuorumHealthy, Truth::Unknown),
         verdict(ConditionKind::DataBalanced, Truth::Unknown),
         verdict(ConditionKind::StorageReady, Truth::Unknown),
+        verdict(ConditionKind::FaultTolerant, Truth::Unknown),
     ]
 }
 
@@ -243,6 +247,7 @@ fn spoil(verdict: &mut Verdict, why: &str) {
         | ConditionKind::Available
         | ConditionKind::QuorumHealthy
         | ConditionKind::DataBalanced
+        | ConditionKind::FaultTolerant
         | ConditionKind::StorageReady => {}
     }
 }

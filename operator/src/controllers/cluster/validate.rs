@@ -61,6 +61,8 @@ pub struct Valid {
     pub has_second_seed: bool,
     /// See [`super::observed::Observed::needs_unready_pods`].
     pub needs_unready_pods: bool,
+    /// What is to be noted about moving nodes.
+    pub placement: Option<super::observed::Notes>,
     /// What its namespace demands of resources.
     pub limit_ranges: LimitRanges,
     /// The operator's pull secrets, for pods that name none.
@@ -167,11 +169,7 @@ pub fn validate(
     let spec = &cluster.spec;
     let mut checker = Checker::default();
     checker.name(cluster.metadata.name.as_deref().unwrap_or_default());
-    checker.counts(spec);
-    checker.raft(spec);
-    checker.queue(&spec.queue);
-    checker.cache(spec);
-    checker.resources(spec);
+    checker.numbers(spec);
     let storage_bytes = checker.storage(spec);
     checker.service(&spec.service);
     let replace_after = checker.replace_after(spec);
@@ -213,6 +211,7 @@ pub fn validate(
             roll_delay,
             skips_checks: rollout.skip_checks,
             state: run_state(spec.state),
+            moving: None,
         },
         is_restoring: false,
         limit_ranges: LimitRanges::default(),
@@ -223,6 +222,7 @@ pub fn validate(
         requested_class: storage.map_or(class, |it| &it.requested_class).clone(),
         has_second_seed: false,
         needs_unready_pods: false,
+        placement: None,
         tls: tls(spec, founded),
         stage,
         is_changing_stage: progress.is_some_and(|progress| progress.current != goal),
@@ -309,6 +309,14 @@ impl Checker {
             );
         }
         image.to_owned()
+    }
+
+    fn numbers(&mut self, spec: &SyncClusterSpec) {
+        self.counts(spec);
+        self.raft(spec);
+        self.queue(&spec.queue);
+        self.cache(spec);
+        self.resources(spec);
     }
 
     fn counts(&mut self, spec: &SyncClusterSpec) {

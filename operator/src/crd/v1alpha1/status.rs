@@ -17,7 +17,7 @@ pub struct SyncClusterStatus {
     /// What the operator is doing, in one word: the reason of the condition `Progressing`, or `Running`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub phase: String,
-    /// `Ready`, `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced` and `StorageReady`.
+    /// `Ready`, `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced`, `StorageReady` and `FaultTolerant`.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -102,6 +102,14 @@ impl Condition {
 }
 
 impl SyncClusterStatus {
+    /// The condition `FaultTolerant`, if it is false.
+    #[must_use]
+    pub fn fault_warning(&self) -> Option<&Condition> {
+        let mut conditions = self.conditions.iter();
+        conditions
+            .find(|found| found.kind == ConditionKind::FaultTolerant && found.status == "False")
+    }
+
     /// Whether the condition `Available` is true.
     #[must_use]
     pub fn is_available(&self) -> bool {
@@ -129,6 +137,8 @@ pub enum ConditionKind {
     StorageReady,
     /// The cluster serves, is as its spec says, and nothing is wrong.
     Ready,
+    /// Every shard keeps its majority if any one machine or zone fails.
+    FaultTolerant,
 }
 
 /// A node of the cluster.

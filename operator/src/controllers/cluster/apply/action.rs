@@ -92,7 +92,7 @@ pub async fn carry_out(
             }
             hands.change(Change::Replace(*node)).await
         }
-        Action::RetireVolume { node, ordinal } => hands.retire_volume(*ordinal, *node).await,
+        Action::RetireVolume { node, ordinal, .. } => hands.retire_volume(*ordinal, *node).await,
         Action::KeepVolume { node, ordinal } => hands.keep_volume(*ordinal, *node).await,
         Action::Remove { node, .. } => hands.change(Change::Remove(*node)).await,
         Action::PinCluster(id) => hands.pin(id).await,

@@ -5,19 +5,18 @@
 
 use k8s_openapi::{
     api::core::v1::{
-        Affinity, Capabilities, Container, ContainerPort, DownwardAPIVolumeFile,
-        DownwardAPIVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, LocalObjectReference,
-        ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
-        PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecurityContext,
-        TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
+        Capabilities, Container, ContainerPort, DownwardAPIVolumeFile, DownwardAPIVolumeSource,
+        EnvVar, EnvVarSource, HTTPGetAction, LocalObjectReference, ObjectFieldSelector,
+        PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile,
+        SecurityContext, Volume, VolumeMount,
     },
     apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
 };
 
 use super::{
-    BuildError, CONTAINER, IMAGE_ANNOTATION, VOLUME, Valid, ZONE_ANNOTATION, allowed_hosts,
-    defaults, encryption, external_host, first_release, keygen, label_selector, labels, non_empty,
-    oidc, overlay, pod_host, tls,
+    BuildError, CONTAINER, IMAGE_ANNOTATION, MACHINE_ANNOTATION, VOLUME, Valid, ZONE_ANNOTATION,
+    allowed_hosts, defaults, encryption, external_host, first_release, keygen, labels, non_empty,
+    oidc, overlay, pod_host, separation, tls,
 };
 use crate::{
     controllers::cluster::{
@@ -41,6 +40,10 @@ const ZONE_MOUNT: &str = "/etc/lockstep-zone";
 /// The file with the machine's zone. Kubernetes writes it anew when the annotation comes, which may be after
 /// the node has started.
 const ZONE_FILE: &str = "zone";
+/// The same with the machine's name.
+const MACHINE_FILE: &str = "machine";
+/// The setting that names that file.
+const MACHINE_VARIABLE: &str = "LOCKSTEP_MACHINE_FILE";
 /// How long a node may take to hand its leads over and stop, in seconds.
 const GRACE_SECONDS: i64 = 60;
 /// How long a node may take to open its data, in probes of 2 s: ten minutes, after which it hangs.
@@ -76,6 +79,7 @@ pub(super) fn template(
                 valid.limit_ranges.fit_node(resources, has_sidecars);
             }
         }
+        separation::enforce(pod, valid, release);
         if valid.has_tls() {
             keygen::add(pod);
         }
@@ -97,6 +101,16 @@ pub(crate) fn is_for_fourth(template: &PodTemplateSpec) -> bool {
     annotations.any(|annotations| annotations.contains_key(IMAGE_ANNOTATION))
 }
 
+/// Whether a template was made with [`Release::supports_fifth`].
+pub(crate) fn is_for_fifth(template: &PodTemplateSpec) -> bool {
+    let volumes = template.spec.iter().flat_map(|pod| &pod.volumes).flatten();
+    volumes
+        .filter(|volume| volume.name == ZONE_VOLUME)
+        .filter_map(|volume| volume.downward_api.as_ref()?.items.as_ref())
+        .flatten()
+        .any(|file| file.path == MACHINE_FILE)
+}
+
 fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
     let user = (!served.assigns_users).then_some(USER);
     PodTemplateSpec {
@@ -112,13 +126,7 @@ fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
             ..ObjectMeta::default()
         }),
         spec: Some(PodSpec {
-            affinity: Some(
-                valid
-                    .spec
-                    .affinity
-                    .clone()
-                    .unwrap_or_else(|| affinity(&valid.name)),
-            ),
+            affinity: separation::affinity(valid, release),
             automount_service_account_token: Some(defaults::audience(valid).is_some()),
             containers: vec![container(valid, release, served)],
             enable_service_links: Some(false),
@@ -139,15 +147,9 @@ fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
             service_account_name: Some(valid.account_name.clone()),
             termination_grace_period_seconds: Some(GRACE_SECONDS),
             tolerations: non_empty(&valid.spec.tolerations),
-            topology_spread_constraints: Some(
-                valid
-                    .spec
-                    .topology_spread_constraints
-                    .clone()
-                    .unwrap_or_else(|| vec![spread(&valid.name)]),
-            ),
+            topology_spread_constraints: Some(separation::constraints(valid, release)),
             volumes: Some(
-                [zone_volume()]
+                [zone_volume(release)]
                     .into_iter()
                     .chain(tls::volume(valid))
                     .chain(oidc::volume(valid))
@@ -156,35 +158,6 @@ fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
             ),
             ..PodSpec::default()
         }),
-    }
-}
-
-fn affinity(cluster: &str) -> Affinity {
-    Affinity {
-        pod_anti_affinity: Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![
-                WeightedPodAffinityTerm {
-                    weight: 100,
-                    pod_affinity_term: PodAffinityTerm {
-                        label_selector: Some(label_selector(cluster)),
-                        topology_key: "kubernetes.io/hostname".to_owned(),
-                        ..PodAffinityTerm::default()
-                    },
-                },
-            ]),
-            required_during_scheduling_ignored_during_execution: None,
-        }),
-        ..Affinity::default()
-    }
-}
-
-fn spread(cluster: &str) -> TopologySpreadConstraint {
-    TopologySpreadConstraint {
-        max_skew: 1,
-        topology_key: "topology.kubernetes.io/zone".to_owned(),
-        when_unsatisfiable: "ScheduleAnyway".to_owned(),
-        label_selector: Some(label_selector(cluster)),
-        ..TopologySpreadConstraint::default()
     }
 }
 
@@ -248,22 +221,36 @@ fn mounts(valid: &Valid) -> Vec<VolumeMount> {
         .collect()
 }
 
-fn zone_volume() -> Volume {
+fn zone_volume(release: &Release) -> Volume {
+    let file = |path: &str, annotation: &str| DownwardAPIVolumeFile {
+        path: path.to_owned(),
+        field_ref: Some(ObjectFieldSelector {
+            api_version: Some("v1".to_owned()),
+            field_path: format!("metadata.annotations['{annotation}']"),
+        }),
+        ..DownwardAPIVolumeFile::default()
+    };
+    let mut items = vec![file(ZONE_FILE, ZONE_ANNOTATION)];
+    if release.supports_fifth {
+        items.push(file(MACHINE_FILE, MACHINE_ANNOTATION));
+    }
     Volume {
         name: ZONE_VOLUME.to_owned(),
         downward_api: Some(DownwardAPIVolumeSource {
-            items: Some(vec![DownwardAPIVolumeFile {
-                path: ZONE_FILE.to_owned(),
-                field_ref: Some(ObjectFieldSelector {
-                    api_version: Some("v1".to_owned()),
-                    field_path: format!("metadata.annotations['{ZONE_ANNOTATION}']"),
-                }),
-                ..DownwardAPIVolumeFile::default()
-            }]),
+            items: Some(items),
             default_mode: None,
         }),
         ..Volume::default()
     }
+}
+
+/// Where the node finds the name of its machine, if its image knows that setting.
+fn machine_file(release: &Release) -> Option<EnvVar> {
+    release.supports_fifth.then(|| EnvVar {
+        name: MACHINE_VARIABLE.to_owned(),
+        value: Some(format!("{ZONE_MOUNT}/{MACHINE_FILE}")),
+        value_from: None,
+    })
 }
 
 fn probe(valid: &Valid, path: &str, period: i32, failures: i32) -> Probe {
@@ -379,5 +366,6 @@ fn environment(valid: &Valid, release: &Release, served: Served) -> Vec<EnvVar> 
     environment.extend(oidc::environment(valid));
     environment.extend(defaults::environment(valid));
     environment.extend(allowed_hosts::environment(valid, release));
+    environment.extend(machine_file(release));
     environment
 }

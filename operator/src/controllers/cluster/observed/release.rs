@@ -16,6 +16,8 @@ impl ClusterVersion {
     pub const SECOND: Self = Self(2);
     /// Release 0.3.0, the first one with the setting `allowed_hosts`.
     pub const FOURTH: Self = Self(4);
+    /// Release 0.4.0, the first one that spreads replicas over machines.
+    pub const FIFTH: Self = Self(5);
 }
 
 impl fmt::Display for ClusterVersion {

@@ -11,7 +11,7 @@
 //! nothing. So a deletion that was begun, by an operator that died or by a person, is finished like any
 //! other: by taking the pod away.
 
-use super::{Action, Refusal, Situation, Step, Waiting, stuck};
+use super::{Action, Desired, Refusal, Situation, Step, Waiting, stuck};
 use crate::controllers::cluster::observed::{Lifecycle, Member, Observed, PodPhase};
 
 /// A pod that waits for a volume which does not exist: only a new pod gets a new one.
@@ -31,6 +31,48 @@ pub(super) fn release_without_volume(observed: &Observed) -> Option<Action> {
         }
         PodPhase::Ready | PodPhase::Impaired(_) | PodPhase::Terminating => None,
     })
+}
+
+/// Says what helps a pod that its volume keeps from being scheduled: no change of the spec may.
+pub(super) fn explain(step: Step, desired: &Desired, observed: &Observed) -> Step {
+    let Step::Refuse(Refusal::PodStuck { ordinal, why }) = &step else {
+        return step;
+    };
+    let (ordinal, why) = (*ordinal, why.trim_end_matches('.').to_owned());
+    let pod = observed.pods.get(&ordinal);
+    let pod = pod.filter(|pod| matches!(pod.phase, PodPhase::Unschedulable(_)));
+    let claim = observed.claims.get(&ordinal);
+    let Some((pod, claim)) = pod.zip(claim.filter(|claim| claim.capacity_bytes > 0)) else {
+        return step;
+    };
+    let members = observed.members.as_ref();
+    let is_spared = members.is_some_and(|members| !members.relies_on(ordinal));
+    // A pod without a machine does not hold its claim, and is then released for lack of one.
+    let by_hand = format!(
+        "run `kubectl delete pvc {} --wait=false`, and the node is rebuilt elsewhere",
+        claim.name
+    );
+    let remedy = match (pod.away, is_spared) {
+        (None, false) => return step,
+        (None, true) => {
+            let why = format!(
+                "{why}. If its volume ties it to a machine or zone that cannot take it, {by_hand}"
+            );
+            return Step::Refuse(Refusal::PodStuck { ordinal, why });
+        }
+        (Some(_), false) => {
+            "Bring that back: without this volume, a shard may have no majority".to_owned()
+        }
+        (Some(_), true) if desired.replace_after.is_some() => {
+            format!(
+                "The operator gives the volume up after spec.replaceLostNodesAfter. To do so now, {by_hand}"
+            )
+        }
+        (Some(_), true) => {
+            format!("The spec lets the operator give up no volume. Bring that back, or {by_hand}")
+        }
+    };
+    Step::Refuse(Refusal::VolumeAway { ordinal, remedy })
 }
 
 impl Situation<'_> {

@@ -37,7 +37,9 @@ fn idle<'a>(set: &'a Set, observed: &'a Observed) -> impl Iterator<Item = (Ordin
         .iter()
         .filter(|(ordinal, pod)| is_due(set, observed, **ordinal, pod));
     let idle = outdated.filter(|(_, pod)| match pod.phase {
-        PodPhase::Stuck(_) | PodPhase::Unschedulable(_) | PodPhase::NotReady => pod.away.is_none(),
+        // Where nothing runs, the template may be why an autoscaler adds no machine to the volume's zone.
+        PodPhase::Unschedulable(_) => pod.away.is_none() || observed.members.is_none(),
+        PodPhase::Stuck(_) | PodPhase::NotReady => pod.away.is_none(),
         PodPhase::Ready | PodPhase::Impaired(_) | PodPhase::Terminating => false,
     });
     idle.map(|(ordinal, pod)| (*ordinal, pod))

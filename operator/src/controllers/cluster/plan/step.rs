@@ -80,12 +80,14 @@ pub enum Action {
         /// Its name.
         name: String,
     },
-    /// Mark a volume of an outdated class, and have its member emptied.
+    /// Mark a volume that is to be replaced, and have its member emptied.
     RetireVolume {
         /// The node.
         node: u64,
         /// Its pod.
         ordinal: Ordinal,
+        /// It moves to another machine, and not to another class.
+        is_move: bool,
     },
     /// Undo [`Self::RetireVolume`].
     KeepVolume {
@@ -259,6 +261,13 @@ pub enum Refusal {
         /// What Kubernetes says.
         why: String,
     },
+    /// A pod has no machine, because all that could mount its volume are away.
+    VolumeAway {
+        /// The pod's ordinal.
+        ordinal: Ordinal,
+        /// What comes next, or what a person can do.
+        remedy: String,
+    },
     /// A pod is not made.
     PodNotCreated {
         /// The pod's ordinal.
@@ -375,7 +384,7 @@ impl Refusal {
             Self::MembersSilent => "MembersSilent",
             Self::ForeignAnswer { .. } => "ForeignAnswer",
             Self::QuorumLost { .. } => "QuorumLost",
-            Self::PodStuck { .. } => "PodStuck",
+            Self::PodStuck { .. } | Self::VolumeAway { .. } => "PodStuck",
             Self::PodNotCreated { .. } => "PodNotCreated",
             Self::ForeignVolume { .. } | Self::VolumeLeftOut { .. } => "ForeignVolume",
             Self::VolumeTerminating { .. } => "VolumeTerminating",
@@ -397,6 +406,7 @@ impl Action {
             Self::Resize { .. } => "ScaledDown",
             Self::UndoScale { .. } => "ScaleUndone",
             Self::Drain { .. } => "DrainStarted",
+            Self::RetireVolume { is_move: true, .. } => "MovingNode",
             Self::RetireVolume { .. } => "ChangingStorageClass",
             Self::Activate { .. } | Self::KeepVolume { .. } => "DrainCancelled",
             Self::Replace { .. } => "NodeDeclaredLost",

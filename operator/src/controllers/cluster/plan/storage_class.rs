@@ -1,4 +1,4 @@
-//! Moves a cluster to another storage class, node by node.
+//! Moves a cluster to another storage class, node by node. A node moves to another machine in the same way.
 //!
 //! The StatefulSet is recreated with the new class, and gets one extra pod. Each node on an old volume is then drained,
 //! loses its claim, and joins again on a new one. An ordinary scale-down removes the extra node.
@@ -6,7 +6,7 @@
 //! Invariant: a volume is deleted only when its node holds no replica, so no shard ever has fewer copies, and a class
 //! that provides no volumes only leaves a pod pending. All progress is read from the claims.
 
-use super::{Action, Desired, Refusal, STUCK_AFTER, Situation, Step, Waiting, impaired};
+use super::{Action, Desired, Move, Refusal, STUCK_AFTER, Situation, Step, Waiting, impaired};
 use crate::{
     controllers::cluster::observed::{Claim, Lifecycle, Observed, Ordinal, Set},
     crd::v1alpha1::MAX_NODES,
@@ -50,7 +50,9 @@ pub(super) fn outdated(desired: &Desired, observed: &Observed) -> Vec<Ordinal> {
     let is_in_template = wanted.is_some() && set.is_some_and(|set| set.storage_class == *wanted);
     let claims = observed.claims.iter().filter(|(ordinal, claim)| {
         let is_wrong = is_in_template && claim.class != *wanted && claim.predates_set;
-        (is_wrong && **ordinal < desired.nodes) || (claim.is_retiring && claim.is_terminating)
+        let is_moving = desired.moving == Some(Move::Node(**ordinal));
+        ((is_wrong || is_moving) && **ordinal < desired.nodes)
+            || (claim.is_retiring && claim.is_terminating)
     });
     claims.map(|(ordinal, _)| *ordinal).collect()
 }
@@ -64,7 +66,8 @@ pub(super) fn node_count(desired: &Desired, observed: &Observed) -> u32 {
         .and_then(|members| members.of(desired.nodes));
     let is_drained =
         spare.is_some_and(|(_, spare)| spare.lifecycle == Lifecycle::Draining && spare.placed == 0);
-    let extra = u32::from(!is_drained && !outdated(desired, observed).is_empty());
+    let is_needed = desired.moving.is_some() || !outdated(desired, observed).is_empty();
+    let extra = u32::from(!is_drained && is_needed);
     desired.nodes.saturating_add(extra).min(MAX_NODES)
 }
 
@@ -163,7 +166,11 @@ impl Situation<'_> {
             return Some(if self.observed.steady < self.desired.roll_delay {
                 Step::Wait(Waiting::RolloutDelay)
             } else {
-                Step::Act(Action::RetireVolume { node, ordinal })
+                Step::Act(Action::RetireVolume {
+                    node,
+                    ordinal,
+                    is_move: self.desired.moving == Some(Move::Node(ordinal)),
+                })
             });
         }
         let replicas = member.placed.max(member.held);

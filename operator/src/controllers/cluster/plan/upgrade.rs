@@ -18,7 +18,7 @@ use verdict::{Verdict, verdict};
 
 use super::{Action, Desired, Plan, Refusal, RunState, Situation, Step, Waiting};
 use crate::controllers::cluster::observed::{
-    CheckResult, ClusterVersion, Observed, Ordinal, Pod, ProblemKind, Record,
+    CheckResult, ClusterVersion, Observed, Ordinal, Pod, ProblemKind, Record, Set,
 };
 
 /// What the plan says about images and versions.
@@ -35,6 +35,8 @@ pub struct Release {
     /// The image is known to support cluster version 4. What that release adds to the template comes and goes with such an
     /// image, so that neither a new operator nor an old one rolls pods for it.
     pub supports_fourth: bool,
+    /// The same for cluster version 5.
+    pub supports_fifth: bool,
     /// What becomes of the pod that checks the wanted image.
     pub check: CheckOrder,
 }
@@ -98,6 +100,7 @@ pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
             migrating_from,
             is_proven: true,
             supports_fourth: false,
+            supports_fifth: false,
             check,
         },
         hold: None,
@@ -158,6 +161,7 @@ fn kept(observed: &Observed, version: Option<ClusterVersion>, unfit: Option<&Str
     Release {
         is_proven: proven.is_some(),
         supports_fourth: false,
+        supports_fifth: false,
         image: proven.or(of_pods).or(of_set),
         version,
         migrating_from: version::migrating_from(observed),
@@ -166,15 +170,20 @@ fn kept(observed: &Observed, version: Option<ClusterVersion>, unfit: Option<&Str
 }
 
 /// The image's check is discarded before the cluster version is raised. In between, the template has the answer.
-fn supports_fourth(release: &Release, observed: &Observed) -> bool {
-    if release.version >= Some(ClusterVersion::FOURTH) {
+fn supports(
+    release: &Release,
+    observed: &Observed,
+    version: ClusterVersion,
+    is_in_template: fn(&Set) -> bool,
+) -> bool {
+    if release.version >= Some(version) {
         return true;
     }
     let image = release.image.as_ref();
     match (&observed.set, &observed.releases.check) {
-        (Some(set), _) if Some(&set.image) == image => set.is_for_fourth,
+        (Some(set), _) if Some(&set.image) == image => is_in_template(set),
         (_, Some(check)) if Some(&check.image) == image => {
-            matches!(check.result, CheckResult::Found(support) if support.max >= ClusterVersion::FOURTH)
+            matches!(check.result, CheckResult::Found(support) if support.max >= version)
         }
         _ => false,
     }
@@ -237,7 +246,12 @@ impl Admission {
         if let Step::Act(Action::RaiseVersion { to, .. }) = plan.step {
             release.version = Some(to);
         }
-        release.supports_fourth = supports_fourth(&release, observed);
+        release.supports_fourth = supports(&release, observed, ClusterVersion::FOURTH, |set| {
+            set.is_for_fourth
+        });
+        release.supports_fifth = supports(&release, observed, ClusterVersion::FIFTH, |set| {
+            set.is_for_fifth
+        });
         Plan { release, ..plan }
     }
 

@@ -106,7 +106,7 @@ fn a_bad_spec_is_never_available() {
     assert_eq!(made.phase, "InvalidSpec");
     assert_eq!(condition(&made, ConditionKind::Available).0, "Unknown");
     assert_eq!(condition(&made, ConditionKind::Degraded).1, "InvalidSpec");
-    assert_eq!(made.conditions.len(), 7);
+    assert_eq!(made.conditions.len(), 8);
 }
 
 #[test]

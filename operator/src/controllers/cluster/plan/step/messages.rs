@@ -107,6 +107,10 @@ impl fmt::Display for Refusal {
                 out,
                 "pod {ordinal} does not start: {why}. Correct the spec, or undo the change"
             ),
+            Self::VolumeAway { ordinal, remedy } => write!(
+                out,
+                "pod {ordinal} does not start: the machine or zone that has its volume is away. {remedy}"
+            ),
             Self::PodNotCreated { ordinal, why } => write!(
                 out,
                 "pod {ordinal} is not created: {}. Check the namespace's quotas, pod security and admission webhooks, or correct the spec",

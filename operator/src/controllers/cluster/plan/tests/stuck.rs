@@ -286,3 +286,19 @@ fn pods_that_cannot_be_created_are_named() {
     world.settle(false);
     world.assert_as_wanted();
 }
+
+#[test]
+fn a_pod_whose_volume_is_away_is_not_blamed_on_the_spec() {
+    let mut world = World::running(3);
+    world.desired.replace_after = None;
+    world.happen(Event::LoseHost {
+        host: 1,
+        is_gone: true,
+    });
+    world.happen(Event::Ticks(10));
+    let last = world.last.as_ref().unwrap();
+    let text = last.step_text();
+    assert_eq!(last.step.reason(), "PodStuck", "{text}");
+    assert!(text.contains("`kubectl delete pvc data-demo-1 "), "{text}");
+    assert!(!text.contains("Correct the spec"), "{text}");
+}

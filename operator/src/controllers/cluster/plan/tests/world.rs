@@ -187,6 +187,7 @@ impl World {
                 holds_version: false,
                 allows_full_stop: false,
                 beyond_first_release: None,
+                moving: None,
             },
             set: None,
             template: 0,

@@ -7,6 +7,7 @@ use super::{
     Problem, ProblemKind, Replica, Set, Shard, Stranger, Template, Uncreated, World, WorldClaim,
     WorldPod,
 };
+use crate::controllers::cluster::observed::Placement;
 
 fn id(digit: char) -> ClusterId {
     ClusterId::parse(&digit.to_string().repeat(32)).unwrap()
@@ -72,6 +73,7 @@ impl World {
                 revision: format!("{} {}", set.revision, set.image),
                 image: set.image.clone(),
                 is_for_fourth: false,
+                is_for_fifth: false,
                 is_current: true,
                 storage_bytes: set.storage,
                 storage_class: set.class.clone(),
@@ -88,6 +90,7 @@ impl World {
             identity: self.identity(),
             strangers: self.strangers(),
             releases: self.releases(),
+            placement: Placement::default(),
             members: self
                 .pods
                 .values()

@@ -120,7 +120,7 @@ impl World {
                 );
                 self.members.get_mut(node).unwrap().lifecycle = Lifecycle::Active;
             }
-            &Action::RetireVolume { node, ordinal } => {
+            &Action::RetireVolume { node, ordinal, .. } => {
                 self.claims.get_mut(&ordinal).unwrap().is_retiring = true;
                 self.carry_out(&Action::Drain { node, ordinal });
             }

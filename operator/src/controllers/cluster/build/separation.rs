@@ -1,0 +1,115 @@
+//! The scheduling rules that keep a cluster's pods apart.
+//!
+//! Invariant: they are added to a user's rules, after the overlay, so no other setting removes them. With an image before
+//! 0.4.0 the preferences stay as they were, because a new operator must restart no pod.
+
+use k8s_openapi::{
+    api::core::v1::{
+        Affinity, PodAffinityTerm, PodAntiAffinity, PodSpec, TopologySpreadConstraint,
+        WeightedPodAffinityTerm,
+    },
+    apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement},
+};
+
+use super::{EXTRA_LABEL, Valid, label_selector};
+use crate::{controllers::cluster::plan::Release, crd::v1alpha1::Separation};
+
+const MACHINE: &str = "kubernetes.io/hostname";
+const ZONE: &str = "topology.kubernetes.io/zone";
+const MANDATORY: &str = "DoNotSchedule";
+/// With fewer zones, one of them holds a majority.
+const MIN_ZONES: i32 = 3;
+
+/// The affinity before the overlay.
+pub(super) fn affinity(valid: &Valid, release: &Release) -> Option<Affinity> {
+    let earlier = (!release.supports_fifth).then(|| Affinity {
+        pod_anti_affinity: Some(PodAntiAffinity {
+            preferred_during_scheduling_ignored_during_execution: Some(vec![preference(
+                MACHINE, valid, release,
+            )]),
+            required_during_scheduling_ignored_during_execution: None,
+        }),
+        ..Affinity::default()
+    });
+    valid.spec.affinity.clone().or(earlier)
+}
+
+/// The spread constraints before the overlay.
+pub(super) fn constraints(valid: &Valid, release: &Release) -> Vec<TopologySpreadConstraint> {
+    let given = valid.spec.topology_spread_constraints.clone();
+    given.unwrap_or_else(|| vec![over_zones("ScheduleAnyway", valid, release)])
+}
+
+/// Adds the rules that no setting may remove.
+pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, release: &Release) {
+    // Zones are preferred by anti-affinity too. Added to a user's constraints, ours would make the scheduler ignore them
+    // on machines without a zone.
+    if release.supports_fifth {
+        let preferred =
+            &mut anti_affinity(pod).preferred_during_scheduling_ignored_during_execution;
+        let terms = [MACHINE, ZONE].map(|key| preference(key, valid, release));
+        preferred.get_or_insert_default().extend(terms);
+    }
+    if valid.spec.separation != Separation::Preferred {
+        let required = &mut anti_affinity(pod).required_during_scheduling_ignored_during_execution;
+        required
+            .get_or_insert_default()
+            .push(term(MACHINE, label_selector(&valid.name)));
+    }
+    if valid.spec.separation == Separation::Zones {
+        let constraints = pod.topology_spread_constraints.get_or_insert_default();
+        // Kubernetes refuses two of a kind.
+        constraints.retain(|it| it.topology_key != ZONE || it.when_unsatisfiable != MANDATORY);
+        constraints.push(TopologySpreadConstraint {
+            min_domains: Some(MIN_ZONES),
+            ..over_zones(MANDATORY, valid, release)
+        });
+    }
+}
+
+fn anti_affinity(pod: &mut PodSpec) -> &mut PodAntiAffinity {
+    let affinity = pod.affinity.get_or_insert_default();
+    affinity.pod_anti_affinity.get_or_insert_default()
+}
+
+fn term(key: &str, pods: LabelSelector) -> PodAffinityTerm {
+    PodAffinityTerm {
+        label_selector: Some(pods),
+        topology_key: key.to_owned(),
+        ..PodAffinityTerm::default()
+    }
+}
+
+fn preference(key: &str, valid: &Valid, release: &Release) -> WeightedPodAffinityTerm {
+    WeightedPodAffinityTerm {
+        weight: 100,
+        pod_affinity_term: term(key, staying(valid, release)),
+    }
+}
+
+fn over_zones(
+    when_unsatisfiable: &str,
+    valid: &Valid,
+    release: &Release,
+) -> TopologySpreadConstraint {
+    TopologySpreadConstraint {
+        max_skew: 1,
+        topology_key: ZONE.to_owned(),
+        when_unsatisfiable: when_unsatisfiable.to_owned(),
+        label_selector: Some(staying(valid, release)),
+        ..TopologySpreadConstraint::default()
+    }
+}
+
+/// The cluster's pods without the extra one. If that counted, all machines would tie for a pod that gets a new volume.
+fn staying(valid: &Valid, release: &Release) -> LabelSelector {
+    let not_extra = LabelSelectorRequirement {
+        key: EXTRA_LABEL.to_owned(),
+        operator: "DoesNotExist".to_owned(),
+        values: None,
+    };
+    LabelSelector {
+        match_expressions: release.supports_fifth.then(|| vec![not_extra]),
+        ..label_selector(&valid.name)
+    }
+}
