@@ -21,8 +21,8 @@ mod external;
 mod jobs;
 mod network;
 mod queue;
-mod separation;
 mod quota;
+mod separation;
 mod services;
 mod sqs;
 mod status;
@@ -55,8 +55,8 @@ pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRe
 pub use jobs::{JobResources, Jobs};
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
-pub use separation::Separation;
 pub use quota::TenantQuota;
+pub use separation::Separation;
 pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Services};
 pub use sqs::{DeduplicationScope, FifoThroughputLimit, SqsAttributes};
 pub use status::{

@@ -1453,7 +1453,11 @@ pub mod freeze_shard_request {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PauseWriters {}
+pub struct PauseWriters {
+    /// How long the pause may last. The callee keeps that between 150 ms and 2 s; release 0.3.0 always takes 150 ms.
+    #[prost(uint32, tag = "1")]
+    pub limit_ms: u32,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FreezeState {}
 /// Empty, except for a query.
