@@ -298,8 +298,10 @@ mod tests {
         assert!(text.contains("_backup_age_seconds{synccluster=\"shop/demo\"} 7\n"));
         assert!(text.contains("_backup_max_age_seconds{synccluster=\"shop/demo\"} 9\n"));
         drop(ages);
+        assert!(!metrics.render().contains("shop/demo"));
     }
 
+    #[test]
     fn a_machine_is_named_only_while_it_holds_a_majority() {
         let metrics = Metrics::new();
         let cluster = ObjectRef::new("demo").within("shop");
