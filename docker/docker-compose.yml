@@ -93,9 +93,9 @@ services:
     # `init` builds it. Two services that build one image at the same time can fail with "already exists".
     image: ${LOCKSTEP_CLI_IMAGE:-lockstep-cli:dev}
     depends_on: [node]
-    command: status
+    # The variable makes this the check. An older image ignores it and succeeds, even while the nodes are starting.
+    command: version
     environment:
-      # Not an argument, which an older image would refuse.
       LOCKSTEP_COMPOSE_CHECK: "true"
       LOCKSTEP_ENDPOINTS: node:7400
       LOCKSTEP_ONLY_ENDPOINTS: "true"

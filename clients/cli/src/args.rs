@@ -280,9 +280,6 @@ pub(crate) enum Action {
         /// Refresh every second until interrupted
         #[arg(long, short)]
         watch: bool,
-        /// Only check that Compose has not removed nodes that a shard needs
-        #[arg(long, hide = true, env = "LOCKSTEP_COMPOSE_CHECK", value_parser = clap::builder::FalseyValueParser::new())]
-        compose_check: bool,
     },
     /// Print a completion script for a shell
     Completions {
@@ -290,7 +287,11 @@ pub(crate) enum Action {
         shell: Shell,
     },
     /// Print the version of this program
-    Version,
+    Version {
+        /// Only check that Compose has not removed nodes that a shard needs
+        #[arg(long, hide = true, env = "LOCKSTEP_COMPOSE_CHECK", value_parser = clap::builder::FalseyValueParser::new())]
+        compose_check: bool,
+    },
 }
 
 /// What to do with sessions.

@@ -105,7 +105,9 @@ fn wants_json() -> bool {
 fn run(args: Args, output: &Output) -> Result<u8, Failure> {
     match args.action {
         Action::Completions { shell } => command::completions::print(shell, output)?,
-        Action::Version => command::version::print(output)?,
+        Action::Version {
+            compose_check: false,
+        } => command::version::print(output)?,
         Action::Certs { action } => command::certs::act(action, output)?,
         Action::Token {
             action:
@@ -163,6 +165,7 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Leader { .. }
         | Action::Backup { .. }
         | Action::Upgrade { .. }
+        | Action::Version { .. }
         | Action::Status { .. } => return ask_in_runtime(args, output),
     }
     Ok(exit::OK)
@@ -200,13 +203,8 @@ fn config(args: &Args) -> ClientConfig {
 
 /// Runs what needs the cluster.
 async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
-    if matches!(
-        args.action,
-        Action::Status {
-            compose_check: true,
-            ..
-        }
-    ) {
+    // Only Compose's check gets here with `version`.
+    if matches!(args.action, Action::Version { .. }) {
         return Box::pin(command::compose::check(config(&args), output)).await;
     }
     let client = Client::connect(config(&args)).await?;
@@ -255,10 +253,10 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         } => command::leader::transfer(&client, &node, shard, to.as_deref(), output).await?,
         Action::Backup { action } => command::backup::act(&client, action, output).await?,
         Action::Upgrade { action } => command::upgrade::act(&client, action, output).await?,
-        Action::Status { watch, .. } => command::status::show(&client, watch, output).await?,
+        Action::Status { watch } => command::status::show(&client, watch, output).await?,
         // These need no cluster and were done before.
         Action::Completions { .. }
-        | Action::Version
+        | Action::Version { .. }
         | Action::Certs { .. }
         | Action::Recover { .. } => {}
     }

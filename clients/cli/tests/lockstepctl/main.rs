@@ -475,3 +475,15 @@ async fn what_needs_no_cluster_works_without() {
         serde_json::json!({ "version": env!("CARGO_PKG_VERSION"), "commit": env!("LOCKSTEP_COMMIT") })
     );
 }
+
+/// Compose runs `version`, because an older image has to succeed before any node answers.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_variable_turns_version_into_the_check_for_compose() {
+    let fake = FakeCluster::start(1).await;
+    let mut command = lockstepctl(&fake, &["version"]);
+    command.env("LOCKSTEP_COMPOSE_CHECK", "true");
+    let checked = tokio::task::spawn_blocking(move || command.output().unwrap());
+    let checked = checked.await.unwrap();
+    assert_eq!(checked.status.code(), Some(0), "{}", text(&checked.stderr));
+    assert!(!text(&checked.stdout).contains(env!("CARGO_PKG_VERSION")));
+}
