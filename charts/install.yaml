@@ -70,6 +70,44 @@ spec:
               store:
                 description: Where the backup is kept. Cannot be changed later.
                 properties:
+                  azure:
+                    description: A container of Azure Blob Storage.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]{3,24}$
+                        type: string
+                      container:
+                        description: The container's name. It must exist.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      endpoint:
+                        description: The account's URL. Default `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^https?://[^@]+$
+                        type: string
+                      prefix:
+                        description: A folder in it. Default none.
+                        maxLength: 512
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with `AZURE_STORAGE_ACCOUNT_KEY`, and with `ca.crt` if the endpoint has a private CA. Default: Microsoft
+                          Entra Workload ID, as `serviceAccountName`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
                   encryption:
                     description: "Encrypts backups before they leave their pod. Default: not encrypted."
                     nullable: true
@@ -84,6 +122,38 @@ spec:
                     required:
                     - secretName
                     type: object
+                  gcs:
+                    description: A bucket of Google Cloud Storage.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Its name. It must exist.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      endpoint:
+                        description: The service's XML API. Default `https://storage.googleapis.com`.
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^https?://[^@]+$
+                        type: string
+                      prefix:
+                        description: A folder in it. Default none.
+                        maxLength: 512
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with a service account's key in `key.json`, and with `ca.crt` if the endpoint has a private CA. Default:
+                          GKE's workload identity, as `serviceAccountName`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   podAnnotations:
                     additionalProperties:
                       type: string
@@ -95,6 +165,20 @@ spec:
                     additionalProperties:
                       type: string
                     description: More labels of these pods.
+                    type: object
+                  proxy:
+                    description: The HTTP proxy through which a bucket or container is reached. Default none.
+                    nullable: true
+                    properties:
+                      secretName:
+                        description: |-
+                          A Secret with the proxy's `url`, such as `http://USER:PASSWORD@proxy.example.com:3128`, and with `ca.crt` if the
+                          proxy presents certificates of a private CA.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
                     type: object
                   s3:
                     description: A bucket of S3, or of a compatible service.
@@ -164,8 +248,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: set either s3 or volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: set either s3, azure, gcs or volume
+                  rule: "[has(self.s3), has(self.azure), has(self.gcs), has(self.volume)].exists_one(it, it)"
                 - message: store is fixed when the backup is created
                   rule: self == oldSelf
               timeoutSeconds:
@@ -228,6 +312,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
@@ -353,6 +438,44 @@ spec:
               store:
                 description: Where the backups are kept.
                 properties:
+                  azure:
+                    description: A container of Azure Blob Storage.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]{3,24}$
+                        type: string
+                      container:
+                        description: The container's name. It must exist.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      endpoint:
+                        description: The account's URL. Default `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^https?://[^@]+$
+                        type: string
+                      prefix:
+                        description: A folder in it. Default none.
+                        maxLength: 512
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with `AZURE_STORAGE_ACCOUNT_KEY`, and with `ca.crt` if the endpoint has a private CA. Default: Microsoft
+                          Entra Workload ID, as `serviceAccountName`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
                   encryption:
                     description: "Encrypts backups before they leave their pod. Default: not encrypted."
                     nullable: true
@@ -367,6 +490,38 @@ spec:
                     required:
                     - secretName
                     type: object
+                  gcs:
+                    description: A bucket of Google Cloud Storage.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Its name. It must exist.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      endpoint:
+                        description: The service's XML API. Default `https://storage.googleapis.com`.
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^https?://[^@]+$
+                        type: string
+                      prefix:
+                        description: A folder in it. Default none.
+                        maxLength: 512
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with a service account's key in `key.json`, and with `ca.crt` if the endpoint has a private CA. Default:
+                          GKE's workload identity, as `serviceAccountName`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   podAnnotations:
                     additionalProperties:
                       type: string
@@ -378,6 +533,20 @@ spec:
                     additionalProperties:
                       type: string
                     description: More labels of these pods.
+                    type: object
+                  proxy:
+                    description: The HTTP proxy through which a bucket or container is reached. Default none.
+                    nullable: true
+                    properties:
+                      secretName:
+                        description: |-
+                          A Secret with the proxy's `url`, such as `http://USER:PASSWORD@proxy.example.com:3128`, and with `ca.crt` if the
+                          proxy presents certificates of a private CA.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
                     type: object
                   s3:
                     description: A bucket of S3, or of a compatible service.
@@ -447,8 +616,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: set either s3 or volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: set either s3, azure, gcs or volume
+                  rule: "[has(self.s3), has(self.azure), has(self.gcs), has(self.volume)].exists_one(it, it)"
               suspend:
                 default: false
                 description: While `true`, no backup is started or deleted. Default `false`.
@@ -511,6 +680,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
@@ -775,6 +945,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
@@ -865,7 +1036,7 @@ spec:
             description: "A Lockstep cluster: distributed locks that stay safe when machines fail."
             properties:
               affinity:
-                description: "Where pods may run. Default: if possible on different machines."
+                description: "Where pods may run, in addition to what `separation` asks for. Default: anywhere."
                 nullable: true
                 properties:
                   nodeAffinity:
@@ -1834,25 +2005,59 @@ spec:
                         required:
                         - name
                         type: object
-                      source:
-                        description: >-
-                          A file in a store, such as a backup from another namespace or another
-                          Kubernetes.
+                      latest:
+                        description: |-
+                          The latest backup in a store, if there is one; otherwise the cluster starts empty. A store that cannot be read
+                          never counts as empty.
                         nullable: true
                         properties:
-                          file:
-                            description: "The file in it: `status.file` of its `SyncBackup`."
-                            maxLength: 1024
-                            minLength: 1
-                            type: string
-                          sha256:
-                            description: "Its checksum: `status.sha256` of its `SyncBackup`. Default: only the checksums inside the file are verified."
+                          cluster:
+                            description: "The cluster whose backups count, as `NAMESPACE/NAME`. Default: this cluster's own namespace and name."
+                            maxLength: 317
                             nullable: true
-                            pattern: ^[0-9a-f]{64}$
+                            pattern: ^[a-z0-9][-a-z0-9]*/[a-z0-9][-.a-z0-9]*$
                             type: string
                           store:
                             description: The store.
                             properties:
+                              azure:
+                                description: A container of Azure Blob Storage.
+                                nullable: true
+                                properties:
+                                  account:
+                                    description: The storage account.
+                                    maxLength: 24
+                                    pattern: ^[a-z0-9]{3,24}$
+                                    type: string
+                                  container:
+                                    description: The container's name. It must exist.
+                                    maxLength: 63
+                                    minLength: 1
+                                    type: string
+                                  endpoint:
+                                    description: The account's URL. Default `https://ACCOUNT.blob.core.windows.net`.
+                                    maxLength: 2048
+                                    nullable: true
+                                    pattern: ^https?://[^@]+$
+                                    type: string
+                                  prefix:
+                                    description: A folder in it. Default none.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  secretName:
+                                    description: |-
+                                      A Secret with `AZURE_STORAGE_ACCOUNT_KEY`, and with `ca.crt` if the endpoint has a private CA. Default: Microsoft
+                                      Entra Workload ID, as `serviceAccountName`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                required:
+                                - account
+                                - container
+                                type: object
                               encryption:
                                 description: "Encrypts backups before they leave their pod. Default: not encrypted."
                                 nullable: true
@@ -1867,6 +2072,38 @@ spec:
                                 required:
                                 - secretName
                                 type: object
+                              gcs:
+                                description: A bucket of Google Cloud Storage.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Its name. It must exist.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  endpoint:
+                                    description: The service's XML API. Default `https://storage.googleapis.com`.
+                                    maxLength: 2048
+                                    nullable: true
+                                    pattern: ^https?://[^@]+$
+                                    type: string
+                                  prefix:
+                                    description: A folder in it. Default none.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  secretName:
+                                    description: |-
+                                      A Secret with a service account's key in `key.json`, and with `ca.crt` if the endpoint has a private CA. Default:
+                                      GKE's workload identity, as `serviceAccountName`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                required:
+                                - bucket
+                                type: object
                               podAnnotations:
                                 additionalProperties:
                                   type: string
@@ -1878,6 +2115,20 @@ spec:
                                 additionalProperties:
                                   type: string
                                 description: More labels of these pods.
+                                type: object
+                              proxy:
+                                description: The HTTP proxy through which a bucket or container is reached. Default none.
+                                nullable: true
+                                properties:
+                                  secretName:
+                                    description: |-
+                                      A Secret with the proxy's `url`, such as `http://USER:PASSWORD@proxy.example.com:3128`, and with `ca.crt` if the
+                                      proxy presents certificates of a private CA.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - secretName
                                 type: object
                               s3:
                                 description: A bucket of S3, or of a compatible service.
@@ -1947,16 +2198,218 @@ spec:
                                 type: object
                             type: object
                             x-kubernetes-validations:
-                            - message: set either s3 or volume
-                              rule: has(self.s3) != has(self.volume)
+                            - message: set either s3, azure, gcs or volume
+                              rule: "[has(self.s3), has(self.azure), has(self.gcs), has(self.volume)].exists_one(it, it)"
+                        required:
+                        - store
+                        type: object
+                      source:
+                        description: >-
+                          A file in a store, such as a backup from another namespace or another
+                          Kubernetes.
+                        nullable: true
+                        properties:
+                          file:
+                            description: "The file in it: `status.file` of its `SyncBackup`."
+                            maxLength: 1024
+                            minLength: 1
+                            type: string
+                          sha256:
+                            description: "Its checksum: `status.sha256` of its `SyncBackup`. Default: only the checksums inside the file are verified."
+                            nullable: true
+                            pattern: ^[0-9a-f]{64}$
+                            type: string
+                          store:
+                            description: The store.
+                            properties:
+                              azure:
+                                description: A container of Azure Blob Storage.
+                                nullable: true
+                                properties:
+                                  account:
+                                    description: The storage account.
+                                    maxLength: 24
+                                    pattern: ^[a-z0-9]{3,24}$
+                                    type: string
+                                  container:
+                                    description: The container's name. It must exist.
+                                    maxLength: 63
+                                    minLength: 1
+                                    type: string
+                                  endpoint:
+                                    description: The account's URL. Default `https://ACCOUNT.blob.core.windows.net`.
+                                    maxLength: 2048
+                                    nullable: true
+                                    pattern: ^https?://[^@]+$
+                                    type: string
+                                  prefix:
+                                    description: A folder in it. Default none.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  secretName:
+                                    description: |-
+                                      A Secret with `AZURE_STORAGE_ACCOUNT_KEY`, and with `ca.crt` if the endpoint has a private CA. Default: Microsoft
+                                      Entra Workload ID, as `serviceAccountName`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                required:
+                                - account
+                                - container
+                                type: object
+                              encryption:
+                                description: "Encrypts backups before they leave their pod. Default: not encrypted."
+                                nullable: true
+                                properties:
+                                  secretName:
+                                    description: |-
+                                      A Secret whose entry `keys` has one key a line, each 64 hexadecimal digits. The first key encrypts. Keep a copy
+                                      elsewhere: without it the data is lost.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - secretName
+                                type: object
+                              gcs:
+                                description: A bucket of Google Cloud Storage.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Its name. It must exist.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  endpoint:
+                                    description: The service's XML API. Default `https://storage.googleapis.com`.
+                                    maxLength: 2048
+                                    nullable: true
+                                    pattern: ^https?://[^@]+$
+                                    type: string
+                                  prefix:
+                                    description: A folder in it. Default none.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  secretName:
+                                    description: |-
+                                      A Secret with a service account's key in `key.json`, and with `ca.crt` if the endpoint has a private CA. Default:
+                                      GKE's workload identity, as `serviceAccountName`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                required:
+                                - bucket
+                                type: object
+                              podAnnotations:
+                                additionalProperties:
+                                  type: string
+                                description: >-
+                                  Annotations of the pods that use the store. Keep a service mesh's sidecar out
+                                  with them, or their Jobs never end.
+                                type: object
+                              podLabels:
+                                additionalProperties:
+                                  type: string
+                                description: More labels of these pods.
+                                type: object
+                              proxy:
+                                description: The HTTP proxy through which a bucket or container is reached. Default none.
+                                nullable: true
+                                properties:
+                                  secretName:
+                                    description: |-
+                                      A Secret with the proxy's `url`, such as `http://USER:PASSWORD@proxy.example.com:3128`, and with `ca.crt` if the
+                                      proxy presents certificates of a private CA.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - secretName
+                                type: object
+                              s3:
+                                description: A bucket of S3, or of a compatible service.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Its name. It must exist.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  checksums:
+                                    description: "Send SHA-256 checksums, which a bucket with Object Lock requires. Default: only to Amazon's service."
+                                    nullable: true
+                                    type: boolean
+                                  endpoint:
+                                    description: "The service, such as `https://s3.example.com`. Default: Amazon's."
+                                    maxLength: 2048
+                                    nullable: true
+                                    pattern: ^https?://[^@]+$
+                                    type: string
+                                  prefix:
+                                    description: A folder in it. Default none.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  region:
+                                    description: Its region. Default `us-east-1`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  secretName:
+                                    description: |-
+                                      A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; with `AWS_SESSION_TOKEN` if they are temporary, and
+                                      `ca.crt` if the endpoint has a private CA. Default: the pod's workload identity.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  virtualHosted:
+                                    description: Address the bucket as `BUCKET.HOST` instead of `HOST/BUCKET`. Default `false`.
+                                    nullable: true
+                                    type: boolean
+                                required:
+                                - bucket
+                                type: object
+                              serviceAccountName:
+                                description: >-
+                                  The ServiceAccount of the pods that use the store, for a cloud's workload
+                                  identity. Default `default`.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              volume:
+                                description: A volume.
+                                nullable: true
+                                properties:
+                                  claimName:
+                                    description: Its PersistentVolumeClaim. It must exist.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - claimName
+                                type: object
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set either s3, azure, gcs or volume
+                              rule: "[has(self.s3), has(self.azure), has(self.gcs), has(self.volume)].exists_one(it, it)"
                         required:
                         - file
                         - store
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: set either backupRef or source
-                      rule: has(self.backupRef) != has(self.source)
+                    - message: set either backupRef, source or latest
+                      rule: "[has(self.backupRef), has(self.source), has(self.latest)].exists_one(it, it)"
                 required:
                 - recovery
                 type: object
@@ -2465,6 +2918,32 @@ spec:
                     pattern: ^([0-9]{1,6}(s|m|h))+$
                     type: string
                 type: object
+              quotas:
+                description: |-
+                  Memory quotas of tenants: at most 1,024, each tenant once. Beyond its quota, a tenant's new messages and keys are
+                  refused. A change restarts no node. Needs cluster version 5. Default none.
+                items:
+                  description: How much memory a tenant may take.
+                  properties:
+                    memory:
+                      description: >-
+                        Memory for one copy of its data, in all shards together, such as `256Mi`. At
+                        least `1Mi`.
+                      pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                      type: string
+                    tenant:
+                      description: >-
+                        The tenant's namespace. It has all queues, caches and locks whose names begin
+                        with this name and a dot.
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                  required:
+                  - memory
+                  - tenant
+                  type: object
+                maxItems: 1024
+                type: array
               raft:
                 default:
                   electionTimeoutMs: 1500
@@ -2560,6 +3039,17 @@ spec:
                       cures just that. Every shard must still have a majority without the pod. Default `false`.
                     type: boolean
                 type: object
+              separation:
+                default: Preferred
+                description: |-
+                  How strictly pods are kept apart. `Preferred` (default): they share a zone or a machine only if they have to.
+                  `Machines`: a pod stays pending rather than share a machine. `Zones`: the same, and pods must also be spread evenly
+                  over at least three zones. A change restarts the nodes.
+                enum:
+                - Preferred
+                - Machines
+                - Zones
+                type: string
               service:
                 default:
                   type: ClusterIP
@@ -2810,7 +3300,7 @@ spec:
                   type: object
                 type: array
               topologySpreadConstraints:
-                description: "How pods are spread. Default: over zones as evenly as possible, but never at the cost of a start."
+                description: "How pods are spread, in addition to what `separation` asks for. Default: over zones as evenly as possible, but never at the cost of a start."
                 items:
                   description: >-
                     TopologySpreadConstraint specifies how to spread matching pods among the given
@@ -2961,7 +3451,7 @@ spec:
                 type: integer
               conditions:
                 default: []
-                description: "`Ready`, `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced` and `StorageReady`."
+                description: "`Ready`, `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced`, `StorageReady` and `FaultTolerant`."
                 items:
                   description: One of the conditions of a cluster.
                   properties:
@@ -2993,6 +3483,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
@@ -3469,6 +3960,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
@@ -3666,6 +4158,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
@@ -3944,6 +4437,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
@@ -4393,4 +4887,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 2031291838 447103
+# Checksum: 3838155366 499943

@@ -77,6 +77,44 @@ spec:
               store:
                 description: Where the backups are kept.
                 properties:
+                  azure:
+                    description: A container of Azure Blob Storage.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]{3,24}$
+                        type: string
+                      container:
+                        description: The container's name. It must exist.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      endpoint:
+                        description: The account's URL. Default `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^https?://[^@]+$
+                        type: string
+                      prefix:
+                        description: A folder in it. Default none.
+                        maxLength: 512
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with `AZURE_STORAGE_ACCOUNT_KEY`, and with `ca.crt` if the endpoint has a private CA. Default: Microsoft
+                          Entra Workload ID, as `serviceAccountName`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
                   encryption:
                     description: "Encrypts backups before they leave their pod. Default: not encrypted."
                     nullable: true
@@ -91,6 +129,38 @@ spec:
                     required:
                     - secretName
                     type: object
+                  gcs:
+                    description: A bucket of Google Cloud Storage.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Its name. It must exist.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      endpoint:
+                        description: The service's XML API. Default `https://storage.googleapis.com`.
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^https?://[^@]+$
+                        type: string
+                      prefix:
+                        description: A folder in it. Default none.
+                        maxLength: 512
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with a service account's key in `key.json`, and with `ca.crt` if the endpoint has a private CA. Default:
+                          GKE's workload identity, as `serviceAccountName`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   podAnnotations:
                     additionalProperties:
                       type: string
@@ -102,6 +172,20 @@ spec:
                     additionalProperties:
                       type: string
                     description: More labels of these pods.
+                    type: object
+                  proxy:
+                    description: The HTTP proxy through which a bucket or container is reached. Default none.
+                    nullable: true
+                    properties:
+                      secretName:
+                        description: |-
+                          A Secret with the proxy's `url`, such as `http://USER:PASSWORD@proxy.example.com:3128`, and with `ca.crt` if the
+                          proxy presents certificates of a private CA.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
                     type: object
                   s3:
                     description: A bucket of S3, or of a compatible service.
@@ -171,8 +255,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: set either s3 or volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: set either s3, azure, gcs or volume
+                  rule: "[has(self.s3), has(self.azure), has(self.gcs), has(self.volume)].exists_one(it, it)"
               suspend:
                 default: false
                 description: While `true`, no backup is started or deleted. Default `false`.
@@ -235,6 +319,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime

@@ -223,6 +223,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime

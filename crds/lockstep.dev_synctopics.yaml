@@ -159,6 +159,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime

@@ -240,6 +240,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime

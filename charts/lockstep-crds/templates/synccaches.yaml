@@ -227,6 +227,7 @@ spec:
                       - DataBalanced
                       - StorageReady
                       - Ready
+                      - FaultTolerant
                       type: string
                   required:
                   - lastTransitionTime
