@@ -79,7 +79,7 @@ const NODE: Crate = Crate {
         &["storage/recover"],
         // Connections.
         &["net", "net/transport"],
-        &["net/peer"],
+        &["net/framing", "net/peer"],
         &["auth"],
         &["replica"],
         // Who leads what: the router, then what asks shards through it.
