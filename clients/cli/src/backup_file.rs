@@ -5,7 +5,7 @@
 //! (RFC 1950): [`PART`] and a part of the backup, or [`CONTENT`] and a piece of what the cluster holds
 //! beside its locks; then 0 (u32), the number of records (u64), and the CRC-32 of everything before (u32).
 //! Version 1 has only parts, and no byte that says so. In version 3 the parts hold the contents too; version 2 is still
-//! written for clusters that cannot send them.
+//! written for clusters that cannot send them. Version 4 adds quotas, and is written only for a cluster that has some.
 //!
 //! Invariant: the last record is handed out only if the checksum of the whole file matches. A damaged byte
 //! is detected wherever it is.
@@ -22,6 +22,8 @@ use lockstep_client::{BackupContents, BackupError, BackupOrder, BackupPart, Cont
 
 /// How every backup begins. The last byte is the version.
 const MAGIC: [u8; 16] = *b"LOCKSTEP-BACKUP\x03";
+/// How a backup with quotas begins.
+const MAGIC_V4: [u8; 16] = *b"LOCKSTEP-BACKUP\x04";
 /// How a backup of a cluster at version 2 begins.
 const MAGIC_V2: [u8; 16] = *b"LOCKSTEP-BACKUP\x02";
 /// How a backup of release 7544b96 begins.
@@ -39,6 +41,17 @@ pub(crate) enum Record {
     Part(BackupPart),
     /// After all parts.
     Content(Content),
+}
+
+/// The oldest format that can hold a backup, so that as many releases as possible read it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FileFormat {
+    /// The contents follow the parts.
+    V2,
+    /// The parts hold the contents.
+    V3,
+    /// They hold quotas too.
+    V4,
 }
 
 /// Why a file is no backup.
@@ -101,16 +114,16 @@ pub(crate) struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins a backup whose parts hold its contents, or one that release d300cc9 can read.
-    pub(crate) fn new(out: W, parts_hold_contents: bool) -> io::Result<Self> {
+    /// Begins a backup.
+    pub(crate) fn new(out: W, format: FileFormat) -> io::Result<Self> {
         let mut writer = Self {
             out: Summed::new(out),
             records: 0,
         };
-        writer.put(if parts_hold_contents {
-            &MAGIC
-        } else {
-            &MAGIC_V2
+        writer.put(match format {
+            FileFormat::V2 => &MAGIC_V2,
+            FileFormat::V3 => &MAGIC,
+            FileFormat::V4 => &MAGIC_V4,
         })?;
         Ok(writer)
     }
@@ -187,6 +200,7 @@ impl<R: Read> Reader<R> {
             ahead: None,
         };
         reader.format = match reader.magic()? {
+            MAGIC_V4 => 4,
             MAGIC => 3,
             MAGIC_V2 => 2,
             MAGIC_V1 => 1,
@@ -359,7 +373,7 @@ mod tests {
     }
 
     fn file() -> Vec<u8> {
-        let mut writer = Writer::new(Vec::new(), false).unwrap();
+        let mut writer = Writer::new(Vec::new(), FileFormat::V2).unwrap();
         for part in parts() {
             writer.part(&part).unwrap();
         }

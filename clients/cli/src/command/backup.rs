@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 pub(crate) use self::verify::verify;
 use crate::{
     args::{BackupAction, Format},
-    backup_file::{FileError, Reader, Record, Writer, sealed::Sealed},
+    backup_file::{FileError, FileFormat, Reader, Record, Writer, sealed::Sealed},
     exit::Failure,
     new_file::NewFile,
     output::Output,
@@ -119,6 +119,18 @@ async fn save(
     }
 }
 
+async fn file_format(client: &Client, has_contents: bool) -> Result<FileFormat, RequestError> {
+    if !has_contents {
+        return Ok(FileFormat::V2);
+    }
+    match client.accounts().quotas().await {
+        Ok(quotas) if !quotas.is_empty() => Ok(FileFormat::V4),
+        // Earlier releases refuse the call.
+        Ok(_) | Err(RequestError::Refused(_)) => Ok(FileFormat::V3),
+        Err(error) => Err(error),
+    }
+}
+
 /// Writes a whole backup; what there is to say of it.
 async fn write<W: Write>(
     client: &Client,
@@ -133,8 +145,9 @@ async fn write<W: Write>(
     if !has_contents && let (Some(name), None) = (client.requiring_encryption().await?, keys) {
         return Err(needs_key(&name));
     }
+    let format = file_format(client, has_contents).await?;
     let out = BufWriter::new(Sealed::new(out, keys));
-    let mut writer = Writer::new(out, has_contents).map_err(&failed)?;
+    let mut writer = Writer::new(out, format).map_err(&failed)?;
     let mut saved = BackupSaved {
         file: String::new(),
         cluster_id: String::new(),

@@ -149,15 +149,16 @@ fn nothing_from_before_a_replacement_is_accepted_after_it() {
 }
 
 #[test]
-fn backup_format_3_gets_no_new_piece() {
+fn backup_formats_get_no_new_piece() {
+    let (format_3, added_in_4) = (vec![1, 2, 3, 4, 5, 6, 60, 90, 100, 110], vec![140]);
     let is_known = |tag: &u8| {
         let decoded = Piece::decode_from(&mut Reader::new(&[*tag]));
         !matches!(decoded, Err(DecodeError::UnknownTag { .. }))
     };
     assert_eq!(
         (FORMAT_VERSION, (0..=u8::MAX).filter(is_known).collect()),
-        (6, vec![1, 2, 3, 4, 5, 6, 60, 90, 100, 110]),
-        "releases read these pieces as backup format 3: a file with another needs a new number, in \
+        (6, [format_3, added_in_4].concat()),
+        "releases read these pieces as backup formats 3 and 4: a file with another needs a new number, in \
          clients/cli/src/backup_file.rs"
     );
 }
