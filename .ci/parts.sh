@@ -4,7 +4,7 @@
 # Invariant: no test is in two parts of `make ci`.
 
 readonly CI_PARTS=(tests simulation lints ports drills containers)
-readonly FULL_PARTS=(model new-seeds more-drills long-drills slow-nodes full-nodes large-nodes churn redis-programs sqs-programs
+readonly FULL_PARTS=(model new-seeds more-drills long-drills full-nodes large-nodes churn slow-nodes redis-programs sqs-programs
     install oldest-rust compose kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
 
 # In the foreground, where sudo can ask for a password. If this fails, so does the step that needs the package.
