@@ -76,6 +76,7 @@ scenario_manifests() {
         check "manifests: $file" accepted < <(sed '/^  namespace:/d' "$file")
     done
     for file in docs/*/kubernetes*.md; do
+        grep --quiet '^```yaml check$' "$file" || continue
         check "manifests: $file" accepted < <(awk '/^```/ { inside = $0 == "```yaml check"; print "---"; next } inside' "$file")
     done
     if ! at_least 25; then
