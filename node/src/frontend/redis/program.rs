@@ -277,6 +277,7 @@ impl RedisInterpreter {
     #[must_use]
     pub fn new(broker: Arc<Broker>) -> Self {
         Self {
+            scripts: Scripts::beside(broker.buffers()),
             broker: Some(broker),
             ..Self::default()
         }

@@ -25,12 +25,16 @@ use super::{
     reply::{Error, Outcome, Reply, quote},
     store::Store,
 };
-use crate::service::broker::Sha;
+use crate::{process::memory::Buffers, service::broker::Sha};
 
 /// Longest script. Compiling cannot be interrupted, so this bounds its time.
 const MAX_SCRIPT_BYTES: usize = 128 << 10;
 /// All compiled scripts of a node.
 const MAX_CACHED_BYTES: usize = 16 << 20;
+/// The same on the smallest nodes: a thousand ordinary scripts.
+const MIN_CACHED_BYTES: usize = 4 << 20;
+/// Between the two, the cache takes this fraction of the size of the pool of buffers: 1 % of the node's memory.
+const POOL_DIVISOR: usize = 12;
 /// What a cached script costs beside its bytecode.
 const ENTRY_BYTES: usize = 256;
 /// The least that it counts for. So at most 4,096 are kept, and a program that generates scripts soon reaches that bound.
@@ -140,6 +144,12 @@ impl Default for Scripts {
 }
 
 impl Scripts {
+    /// Sized for the node that has this pool.
+    pub(super) fn beside(buffers: &Buffers) -> Self {
+        let bytes = (buffers.capacity() / POOL_DIVISOR).clamp(MIN_CACHED_BYTES, MAX_CACHED_BYTES);
+        Self(Mutex::new(Lru::new(bytes)))
+    }
+
     /// Compiles a script, unless it is known.
     pub(super) fn load(&self, database: NamespaceId, source: &[u8]) -> Result<Arc<Script>, Error> {
         let key = (database, sha1(source));
@@ -181,5 +191,27 @@ impl Scripts {
             }
             _ => Err(Error::subcommand("SCRIPT", name)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::process::memory::Memory;
+
+    #[test]
+    fn a_small_node_keeps_fewer_compiled_scripts() {
+        let (scripts, database) = (
+            Scripts::beside(&Memory::using(10).buffers()),
+            NamespaceId(1),
+        );
+        let load = |nth: usize| {
+            let source = format!("return {nth}");
+            assert!(scripts.load(database, source.as_bytes()).is_ok());
+            hex::encode(sha1(source.as_bytes()))
+        };
+        let names: Vec<_> = (0..=MIN_CACHED_BYTES / MIN_WEIGHT).map(load).collect();
+        let has = |nth: usize| scripts.find(database, names[nth].as_bytes()).is_ok();
+        assert_eq!([has(0), has(1)], [false, true]);
     }
 }

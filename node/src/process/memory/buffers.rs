@@ -166,6 +166,12 @@ impl Buffers {
         self.fits_below(CROWDED, more) || self.share(percent) >= Some(held + more)
     }
 
+    /// True while the node refuses large queues. What lasts long should then stop growing too.
+    #[must_use]
+    pub fn is_node_full(&self) -> bool {
+        self.0.is_high()
+    }
+
     /// Counts one more consumer.
     ///
     /// # Errors

@@ -15,6 +15,8 @@ use super::{Databases, TenantId};
 
 /// All sources: some hundred times what a large library loads.
 pub const MAX_SOURCE_BYTES: usize = 16 << 20;
+/// By how much sources may still grow on a full node. They never expire, so more would use up what is left for locks.
+const RESERVE_BYTES: usize = 2 << 20;
 /// What a script costs beside its source.
 const FIXED_BYTES: usize = 256;
 /// So many scripts that only `EVAL` brought stay although nobody uses them: twice as many as in Redis 7.4.
@@ -39,6 +41,8 @@ struct Script {
 pub(super) struct Scripts {
     by_sha: HashMap<(TenantId, Sha), Script>,
     bytes: usize,
+    /// What they took after the last load before the node was full.
+    bytes_before_full: usize,
     next_sweep: Option<Instant>,
     pub(super) flushes: u64,
 }
@@ -50,7 +54,7 @@ impl Scripts {
         Some((script.source.clone(), script.databases))
     }
 
-    pub(super) fn load(&mut self, new: &pb::BrokerScript, at: Instant) {
+    pub(super) fn load(&mut self, new: &pb::BrokerScript, at: Instant, is_node_full: bool) {
         let Ok(sha) = Sha::try_from(&new.sha[..]) else {
             return;
         };
@@ -58,10 +62,17 @@ impl Scripts {
         let bytes = new.source.len() + FIXED_BYTES;
         if !self.by_sha.contains_key(&key) {
             self.forget_unused(at);
-            if self.bytes + bytes > MAX_SOURCE_BYTES {
-                self.evict();
+            let most = match is_node_full {
+                true => MAX_SOURCE_BYTES.min(self.bytes_before_full + RESERVE_BYTES),
+                false => MAX_SOURCE_BYTES,
+            };
+            if self.bytes + bytes > most {
+                self.evict(most);
             }
             self.bytes += bytes;
+        }
+        if !is_node_full {
+            self.bytes_before_full = self.bytes;
         }
         let script = self.by_sha.entry(key).or_insert_with(|| Script {
             source: Bytes::copy_from_slice(&new.source),
@@ -94,9 +105,9 @@ impl Scripts {
     }
 
     /// Frees an eighth of the room, because it has to sort all.
-    fn evict(&mut self) {
+    fn evict(&mut self, room: usize) {
         for (_, _, key) in self.eviction_order() {
-            if self.bytes > MAX_SOURCE_BYTES / 8 * 7 {
+            if self.bytes > room / 8 * 7 {
                 self.remove(&key);
             }
         }
@@ -160,6 +171,24 @@ mod tests {
     }
 
     #[test]
+    fn sources_grow_only_by_their_reserve_on_a_full_node() {
+        let (mut scripts, began) = (Scripts::default(), Instant::now());
+        for nth in 0..200 {
+            let script = pb::BrokerScript {
+                sha: Bytes::copy_from_slice(&sha(nth)),
+                source: Bytes::from(vec![b' '; (100 << 10) - FIXED_BYTES]),
+                databases: 1,
+                is_pinned: true,
+                tenant: TenantId::SHARED.encode(),
+            };
+            scripts.load(&script, began + Duration::from_secs(nth), nth >= 50);
+            assert!(scripts.bytes <= 50 * (100 << 10) + RESERVE_BYTES);
+        }
+        assert!(scripts.by_sha.len() > 50);
+        assert!(scripts.get(TenantId::SHARED, &sha(199)).is_some());
+    }
+
+    #[test]
     fn generated_scripts_do_not_pile_up_and_loaded_ones_stay() {
         let (mut scripts, began) = (Scripts::default(), Instant::now());
         for second in 0..3_600 {
@@ -170,7 +199,7 @@ mod tests {
                 is_pinned: second == 0,
                 tenant: TenantId::SHARED.encode(),
             };
-            scripts.load(&script, began + Duration::from_secs(second));
+            scripts.load(&script, began + Duration::from_secs(second), false);
             assert!(scripts.by_sha.len() < KEPT_UNUSED + 100);
         }
         let mut has = |nth| scripts.get(TenantId::SHARED, &sha(nth)).is_some();

@@ -105,7 +105,7 @@ impl State {
         match event {
             Event::Message(message) => self.subscriptions.deliver(message, at, matches),
             Event::Subscribers(count) => self.peer(origin).received.counts.set(count),
-            Event::Script(script) => self.scripts.load(script, at),
+            Event::Script(script) => self.scripts.load(script, at, self.buffers.is_node_full()),
             Event::FlushScripts(flush) => self.scripts.flush(flush, at),
         }
     }
@@ -256,7 +256,7 @@ impl State {
             snapshot
                 .scripts
                 .iter()
-                .for_each(|script| self.scripts.load(script, Instant::now()));
+                .for_each(|script| self.scripts.load(script, Instant::now(), false));
         }
         let has_snapshot = received.has_snapshot;
         for (sent, number) in request.events.into_iter().zip(request.first..) {

@@ -10,7 +10,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use lockstep_model::ClusterVersion;
-use tokio::task::spawn_blocking;
+use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::Session;
 use crate::{
@@ -28,6 +28,9 @@ use crate::{
 
 /// Twice the scripts that Redis 7.4 keeps of those that `EVAL` brought.
 const MAX_SCRIPTS: usize = 1_000;
+
+/// New scripts that are compiled at once. Each takes a thread, and many times the memory of its source.
+static COMPILING: Semaphore = Semaphore::const_new(4);
 
 /// The latest scripts that a connection has found loaded, each with the number of flushes until then.
 pub(super) struct SeenScripts(Lru<Sha, u64>);
@@ -134,8 +137,12 @@ impl Session {
             .script(self.tenant.id, &sha)
             .map(|(_, databases)| databases);
         if known.is_none() {
+            let turn = COMPILING.acquire().await;
             let source = source.clone();
-            let compiles = spawn_blocking(move || Script::compile(&source).is_ok());
+            let compiles = spawn_blocking(move || {
+                let _turn = turn;
+                Script::compile(&source).is_ok()
+            });
             if !compiles.await.unwrap_or(false) {
                 return;
             }
