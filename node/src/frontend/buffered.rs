@@ -58,6 +58,18 @@ pub(super) fn answer(buffers: &Buffers, remote: &Remote, answer: Bytes) -> Resul
     if answer.len() < WATCHED_BYTES {
         return Ok(charged(answer, charge));
     }
+    Ok(watched(charge, remote, answer))
+}
+
+/// As [`answer`], for a consumer. Its other deliveries wait behind these and keep their room, so the size does not matter.
+pub(super) fn deliveries(buffers: &Buffers, remote: &Remote, frame: Bytes) -> Result<Bytes, Fault> {
+    let mut charge = buffers.passive_charge();
+    charge.cover(frame.len()).map_err(|_| answer_dropped())?;
+    charge.hold_up_others();
+    Ok(watched(charge, remote, frame))
+}
+
+fn watched(mut charge: BufferCharge, remote: &Remote, answer: Bytes) -> Bytes {
     charge.allow_for(answer.len());
     let ((unsent, sent), hangup) = (oneshot::channel::<()>(), Arc::clone(&remote.hangup));
     tokio::spawn(async move {
@@ -67,5 +79,5 @@ pub(super) fn answer(buffers: &Buffers, remote: &Remote, answer: Bytes) -> Resul
             () = charge.overstay() => hangup.close(),
         }
     });
-    Ok(charged(answer, unsent))
+    charged(answer, unsent)
 }

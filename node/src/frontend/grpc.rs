@@ -4,6 +4,7 @@ mod bounded;
 mod dispatch;
 mod health;
 mod methods;
+mod stream_slot;
 mod unsent;
 
 use tokio_util::sync::CancellationToken;

@@ -13,6 +13,7 @@ mod handshake;
 mod hangup;
 pub mod origin;
 pub mod tls;
+pub mod window;
 
 use std::{io, net::SocketAddr, time::Duration};
 

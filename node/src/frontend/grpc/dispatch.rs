@@ -23,12 +23,14 @@ use tower::{Service, ServiceExt as _};
 use super::{
     bounded::Bounded,
     methods::{Method, Methods},
+    stream_slot::StreamSlot,
     unsent::Unsent,
 };
 use crate::{
+    auth::Declaration,
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
-    process::memory::Buffers,
+    process::memory::{Buffers, BuffersFull},
     service::{Services, context::is_administrative},
     telemetry::{metrics, traces::Span},
 };
@@ -43,6 +45,8 @@ const DISCARD_LIMIT: Duration = Duration::from_secs(1);
 
 /// The one stream that takes much more memory than its call.
 const CONSUME: &str = "Consume";
+/// The one unary call that does.
+const RECEIVE: &str = "Receive";
 
 /// The service of the client port. Cheap to clone.
 #[derive(Clone)]
@@ -55,6 +59,10 @@ struct Shared {
     services: Services,
     buffers: Buffers,
     running: AtomicUsize,
+    /// See [`StreamSlot::take`].
+    streams: Arc<()>,
+    /// See [`StreamSlot::for_receive`].
+    receives: Arc<()>,
 }
 
 impl Dispatcher {
@@ -65,6 +73,8 @@ impl Dispatcher {
             buffers: services.entry.memory().buffers(),
             services,
             running: AtomicUsize::new(0),
+            streams: Arc::default(),
+            receives: Arc::default(),
         }))
     }
 }
@@ -101,6 +111,7 @@ impl Shared {
         let remote = Remote::of(request.extensions());
         remote.origin.is_private()?;
         self.services.entry.check_addressee(request.headers())?;
+        let request = request.map(|body| remote.window.track(body));
         let path = request.uri().path().trim_start_matches('/');
         let Some(method) = self.methods.get(path) else {
             // Strangers must not use up the calls of the whole node.
@@ -113,6 +124,23 @@ impl Shared {
             return Err(Fault::unavailable(Reason::Overloaded, words));
         }
         self.serve(method, &remote, request).await
+    }
+
+    /// Counts a call that can last long. The streams of sessions are never refused.
+    fn slot(
+        &self,
+        declaration: &Declaration,
+        remote: &Remote,
+    ) -> Result<Option<StreamSlot>, BuffersFull> {
+        match declaration.method {
+            CONSUME => Ok(None),
+            RECEIVE => StreamSlot::for_receive(&self.receives, &self.buffers).map(Some),
+            _ if declaration.shape.streams_responses && declaration.is_paced => {
+                let of_connection = &remote.budget.counted_streams;
+                StreamSlot::take(of_connection, &self.streams, &self.buffers).map(Some)
+            }
+            _ => Ok(None),
+        }
     }
 
     async fn serve(
@@ -132,8 +160,9 @@ impl Shared {
             true => Ok(()),
             false => self.services.entry.admit_client(remote),
         };
-        let open = match serves.and_then(|()| caller.admit(declaration)) {
-            Ok(open) => open,
+        let slot = serves.and_then(|()| self.slot(declaration, remote).map_err(Fault::from));
+        let (stream, open) = match slot.and_then(|slot| Ok((slot, caller.admit(declaration)?))) {
+            Ok(admitted) => admitted,
             Err(fault) => {
                 if !declaration.shape.streams_requests {
                     Box::pin(discard(body)).await;
@@ -170,7 +199,8 @@ impl Shared {
                     .is_paced
                     .then(|| (self.buffers.clone(), remote.clone())),
                 _call: open,
-                _consumer: consumer,
+                consumer,
+                _stream: stream,
             })
         }))
     }

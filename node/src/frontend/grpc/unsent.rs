@@ -13,6 +13,7 @@ use http::HeaderMap;
 use http_body::Frame;
 use tonic::{Status, body::Body};
 
+use super::stream_slot::StreamSlot;
 use crate::{
     auth::{Caller, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
     error::fault::Fault,
@@ -30,7 +31,8 @@ pub(super) struct Unsent {
     pub(super) pool: Option<(Buffers, Remote)>,
     /// A call or a stream counts until its answer has gone.
     pub(super) _call: Option<Charge>,
-    pub(super) _consumer: Option<ConsumerSlot>,
+    pub(super) consumer: Option<ConsumerSlot>,
+    pub(super) _stream: Option<StreamSlot>,
 }
 
 impl Unsent {
@@ -40,6 +42,9 @@ impl Unsent {
             answer = charged(answer, charge);
         }
         match &self.pool {
+            Some((buffers, remote)) if self.consumer.is_some() => {
+                buffered::deliveries(buffers, remote, answer)
+            }
             Some((buffers, remote)) => buffered::answer(buffers, remote, answer),
             None => Ok(answer),
         }
@@ -94,7 +99,8 @@ mod tests {
             payer: None,
             pool: None,
             _call: None,
-            _consumer: None,
+            consumer: None,
+            _stream: None,
         };
         assert!(http_body::Body::is_end_stream(&refusal));
     }
@@ -113,7 +119,8 @@ mod tests {
                 payer: Some(greedy.clone()),
                 pool: None,
                 _call: None,
-                _consumer: None,
+                consumer: None,
+                _stream: None,
             };
             body.frame().await.unwrap().unwrap()
         };

@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicUsize},
     time::Duration,
 };
 
@@ -72,7 +72,9 @@ pub(super) struct Room {
     pub(super) policy: ListenerPolicy,
     most: usize,
     /// Of a listener that takes fewer connections when memory is nearly used up.
-    buffers: OnceLock<Buffers>,
+    pub(super) buffers: OnceLock<Buffers>,
+    /// Bytes in the receive windows of its connections.
+    pub(super) unread: Arc<AtomicUsize>,
     present: Mutex<Present>,
     full: Throttle,
     pub(super) failed: Throttle,
@@ -107,6 +109,7 @@ impl Room {
             policy,
             most,
             buffers: OnceLock::new(),
+            unread: Arc::default(),
             present: Mutex::default(),
             full: Throttle::new(),
             failed: Throttle::new(),

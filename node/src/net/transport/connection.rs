@@ -30,6 +30,7 @@ use super::{
     hangup::Hangup,
     origin::{Origin, Remote},
     tls::Proven,
+    window::Window,
 };
 use crate::telemetry::metrics;
 
@@ -227,6 +228,7 @@ impl Connection {
                 origin,
                 address: Some(from),
                 budget: Arc::default(),
+                window: Arc::new(Window::new(Arc::clone(&slot.room.unread))),
                 order,
                 hangup,
             },
@@ -266,6 +268,9 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         self.slot.obey(cx)?;
         self.remote.hangup.check(cx)?;
+        if let Some(buffers) = self.slot.room.buffers.get() {
+            std::task::ready!(self.remote.window.poll_room(cx, buffers));
+        }
         let before = buffer.filled().len();
         let read = match &mut self.stream {
             Wire::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
@@ -275,6 +280,7 @@ impl AsyncRead for Connection {
             Poll::Ready(Ok(())) => {
                 let read = buffer.filled().get(before..).unwrap_or_default();
                 self.slot.heard(read);
+                self.remote.window.received(read.len());
                 Poll::Ready(Ok(()))
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),

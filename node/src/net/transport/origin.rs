@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::{connection::Order, hangup::Hangup, tls::subject_of};
+use super::{connection::Order, hangup::Hangup, tls::subject_of, window::Window};
 use crate::error::fault::Fault;
 
 /// The other end of a connection.
@@ -21,6 +21,8 @@ pub struct Remote {
     pub address: Option<SocketAddr>,
     /// What it has left for streams inside of its streams.
     pub budget: Arc<Budget>,
+    /// What it has sent that no handler has read.
+    pub window: Arc<Window>,
     /// Of a connection that keeps its place once its caller is known.
     pub(super) order: Option<Arc<Order>>,
     /// Closes the connection.
@@ -36,6 +38,8 @@ pub struct Budget {
     pub unread: Arc<Semaphore>,
     /// Permits for calls that anyone may make: health and reflection.
     pub open_calls: Arc<Semaphore>,
+    /// Each stream that a full node may refuse holds a clone.
+    pub counted_streams: Arc<()>,
 }
 
 impl Budget {
@@ -53,6 +57,7 @@ impl Default for Budget {
             streams: Arc::new(Semaphore::new(Self::STREAMS)),
             unread: Arc::new(Semaphore::new(Self::UNREAD_BYTES)),
             open_calls: Arc::new(Semaphore::new(Self::OPEN_CALLS)),
+            counted_streams: Arc::default(),
         }
     }
 }
@@ -64,6 +69,7 @@ impl Remote {
         extensions.get().cloned().unwrap_or_else(|| Self {
             origin: Origin::Anonymous,
             budget: Arc::default(),
+            window: Arc::default(),
             address: None,
             order: None,
             hangup: Hangup::closed(),

@@ -45,6 +45,8 @@ const MAX_SETTLING: usize = 256;
 const PARTING: Duration = Duration::from_millis(500);
 /// How long a stream that has lost its right waits for deliveries on their way, to give them back.
 const LATE: Duration = Duration::from_secs(5);
+/// The least time for which an answer waits for a client that does not read, however short its leases are.
+const MIN_UNREAD: Duration = Duration::from_secs(10);
 /// How often in a lease the oldest delivery is checked: it is reported at the second time, well before the lease ends.
 const CHECKS_PER_LEASE: u32 = 4;
 /// And at least so often, because the check also ends isolations.
@@ -218,7 +220,7 @@ impl Session<'_> {
     ) -> Result<(), Fault> {
         // A client that comes back is sent again what was on its way.
         let _guard = (!self.can_return).then(|| drain.guard()).transpose()?;
-        answer(self.answers, self.opened()).await;
+        answer(self.answers, self.lease, self.opened()).await?;
         let mut open = true;
         let mut checks = interval(LONGEST_CHECK.min(self.lease / CHECKS_PER_LEASE));
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -235,12 +237,12 @@ impl Session<'_> {
                     // Either way it keeps its leases, and may come back.
                     Err(status) => return Fault::undecodable(status.message()).map_or(Ok(()), Err),
                 },
-                Some(done) = self.settling.next() => self.settled(done).await,
+                Some(done) = self.settling.next() => self.settled(done).await?,
                 news = self.consumer.next(), if open => match news {
                     News::Deliveries(all) => self.deliver(all).await?,
                     News::Lost(lost) => {
                         let receipts = lost.iter().map(Receipt::encode).collect();
-                        answer(self.answers, Response::Lost(pb::LeasesLost { receipts })).await;
+                        answer(self.answers, self.lease, Response::Lost(pb::LeasesLost { receipts })).await?;
                         self.check_alive()?;
                     }
                     News::Over(fault) => self.turn(fault).await?,
@@ -272,12 +274,8 @@ impl Session<'_> {
             self.lease = Duration::from_millis(last.delivery.lease_ms);
         }
         let deliveries = all.into_iter().map(|one| one.delivery).collect();
-        answer(
-            self.answers,
-            Response::Deliveries(pb::Deliveries { deliveries }),
-        )
-        .await;
-        Ok(())
+        let response = Response::Deliveries(pb::Deliveries { deliveries });
+        answer(self.answers, self.lease, response).await
     }
 
     /// The right has lapsed: gives back `taken` and what is on its way, uncounted. What the client has keeps its leases.
@@ -305,7 +303,7 @@ impl Session<'_> {
     async fn finish(&mut self) -> Result<(), Fault> {
         self.consumer.resize(0);
         while let Some(done) = self.settling.next().await {
-            self.settled(done).await;
+            self.settled(done).await?;
         }
         loop {
             match self.consumer.next_expected().await {
@@ -343,7 +341,7 @@ impl Session<'_> {
         let queue = queue.await?.ok_or(fault)?;
         self.consumer = self.consumer.turn_to(self.router, self.buffers, queue);
         self.listed = list(self.client, &self.consumer);
-        answer(self.answers, self.opened()).await;
+        answer(self.answers, self.lease, self.opened()).await?;
         Ok(())
     }
 
@@ -384,7 +382,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn settled(&mut self, done: Done) {
+    async fn settled(&mut self, done: Done) -> Result<(), Fault> {
         let lost = done.all.iter().zip(&done.results);
         let lost = lost.filter(|(_, result)| {
             let fault = result.as_ref().err();
@@ -396,8 +394,9 @@ impl Session<'_> {
                 request_id: done.request,
                 results: results(done.results),
             };
-            answer(self.answers, Response::Settled(settled)).await;
+            answer(self.answers, self.lease, Response::Settled(settled)).await?;
         }
+        Ok(())
     }
 }
 
@@ -411,12 +410,19 @@ const fn finishes(settlement: Settlement) -> bool {
     }
 }
 
-async fn answer(answers: &Answer, response: Response) {
+/// Fails if the client reads nothing for a whole lease. The deliveries that wait for it are then of no use, but they take
+/// memory, and hold up those for other consumers on the connections between nodes.
+async fn answer(answers: &Answer, lease: Duration, response: Response) -> Result<(), Fault> {
     let response = pb::ConsumeResponse {
         response: Some(response),
     };
-    // If nobody reads, the loop notices.
-    let _ = answers.send(Ok(response)).await;
+    // If the client is gone, the loop notices.
+    let sent = timeout(lease.max(MIN_UNREAD), answers.send(Ok(response))).await;
+    if sent.is_err() {
+        let words = "the consumer read nothing for a whole lease: open another stream, and ask for less credit";
+        return Err(Fault::unavailable(Reason::ConsumerSilent, words));
+    }
+    Ok(())
 }
 
 /// Reads what becomes of deliveries.
@@ -448,4 +454,25 @@ pub fn results(settled: Settled) -> Vec<pb::SettleResult> {
         failure: result.err().map(failure),
     });
     results.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_ends_once_its_client_has_read_nothing_for_a_lease() {
+        let (answers, _unread) = mpsc::channel(1);
+        let lost = || Response::Lost(pb::LeasesLost::default());
+        assert!(answer(&answers, Duration::ZERO, lost()).await.is_ok());
+        for (lease, least) in [
+            (Duration::ZERO, MIN_UNREAD),
+            (MIN_UNREAD * 3, MIN_UNREAD * 3),
+        ] {
+            let began = Instant::now();
+            let fault = answer(&answers, lease, lost()).await.unwrap_err();
+            assert_eq!(fault.reason, Reason::ConsumerSilent);
+            assert!(began.elapsed() >= least);
+        }
+    }
 }

@@ -30,6 +30,8 @@ pub struct BufferCharge {
     bytes: usize,
     is_passive: bool,
     is_waiting: bool,
+    /// See [`Self::hold_up_others`].
+    holds_up_others: bool,
     /// The size of the last attempt that failed.
     refused: usize,
     /// When it first waited since it last shrank. It keeps that place in line.
@@ -50,6 +52,7 @@ impl BufferCharge {
             bytes: 0,
             is_passive,
             is_waiting: false,
+            holds_up_others: false,
             refused: 0,
             since: None,
             credit: GRACE,
@@ -194,6 +197,11 @@ impl BufferCharge {
         self.credit += transfer_time(bytes);
     }
 
+    /// Notes that other charges cannot end before this one. It then gives way as a large one does.
+    pub const fn hold_up_others(&mut self) {
+        self.holds_up_others = true;
+    }
+
     /// To be awaited while the node waits for the client. Returns once the client is slow, and others lack its room.
     pub async fn overstay(&mut self) {
         if self.bytes == 0 {
@@ -220,7 +228,8 @@ impl BufferCharge {
         let small_ones_lack = !ledger.small_line.is_empty() || is_recent(ledger.small_refused);
         let large_ones_lack =
             is_recent(ledger.refused) || !(self.is_passive || ledger.large_line.is_empty());
-        small_ones_lack || (self.bytes > SMALL_BYTES && large_ones_lack)
+        let is_large = self.bytes > SMALL_BYTES || self.holds_up_others;
+        small_ones_lack || (is_large && large_ones_lack)
     }
 
     /// What all charges would have if this one grew to `bytes`.

@@ -89,6 +89,18 @@ fn reserve_all(buffers: &Buffers) -> Vec<BufferCharge> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_charge_gives_way_to_messages_only_if_it_holds_up_others() {
+    let buffers = pool(100 * MIB, 86 * MIB);
+    let mut unread = buffers.in_transit(10_000).unwrap();
+    let _held = reserve_all(&buffers);
+    assert!(timeout(LONG, unread.overstay()).await.is_err());
+    unread.hold_up_others();
+    assert!(timeout(LONG, unread.overstay()).await.is_err());
+    assert!(buffers.try_reserve(MIB).is_err());
+    assert!(timeout(LONG, unread.overstay()).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn messages_borrow_spare_memory_and_leave_room_for_answers() {
     assert_eq!(reserve_all(&pool(100 * MIB, 20 * MIB)).len(), 74);
     let buffers = pool(100 * MIB, 86 * MIB);
