@@ -295,6 +295,7 @@ impl Shard {
         locks.encode_records(out);
         cache.encode_receipts(out);
         cache.encode_forgotten_deletions(out);
+        cache.encode_archive(out);
         sections::encode(FENCE_SECTION, fence, out);
         queues.encode_row_limits(out);
     }
@@ -321,6 +322,7 @@ impl Shard {
         locks.decode_records(input)?;
         cache.decode_receipts(input)?;
         cache.decode_forgotten_deletions(input)?;
+        cache.decode_archive(input)?;
         let fence = sections::decode(FENCE_SECTION, input)?;
         queues.decode_row_limits(input)?;
         Ok(Self {

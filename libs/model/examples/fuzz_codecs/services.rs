@@ -83,6 +83,7 @@ impl Services {
                     commit.transaction.0 = [(aim, step)].into();
                 }
             }
+            CacheCommand::ArchiveAnswers { keys } => *keys = vec![aim],
             CacheCommand::Forget | CacheCommand::ForgetDeletions => {}
         }
         Some(command.into())

@@ -8,6 +8,7 @@
 //! Only collections are part of this state. Of other values it knows where they are ([`crate::types::body::BodyRef`]), and
 //! may have a copy (`inline`). Who holds which line is no part of it either: see [`super::home`].
 
+mod answer_archive;
 pub mod backup;
 pub mod command;
 pub mod commit;
@@ -50,6 +51,7 @@ use crate::{
         id::{LogIndex, Millis, ShardTime},
     },
 };
+use answer_archive::{AnswerArchive, BucketId};
 use commit::Garbage;
 use footprint::Footprint;
 use history::History;
@@ -82,6 +84,7 @@ pub struct Memory {
     receipts: Receipts,
     /// See [`Self::forgotten_deletion`].
     forgotten_deletions: BTreeMap<NamespaceId, Version>,
+    archive: AnswerArchive,
     index: Index,
     history: History,
     /// See [`Self::take_garbage`].
@@ -124,6 +127,8 @@ enum Due {
     Answers(CacheKey),
     /// The reply of a program, or its slot.
     Receipt(SlotId),
+    /// Archived answers.
+    Bucket(BucketId),
 }
 
 /// What a namespace takes up in a shard.
@@ -202,6 +207,7 @@ impl Memory {
             }
             CacheCommand::Forget => return Ok(self.forget(place.at)),
             CacheCommand::ForgetDeletions => return Ok(self.forget_deletions()),
+            CacheCommand::ArchiveAnswers { keys } => self.archive_answers(&keys),
             CacheCommand::Load { key, load } => self.load(place, &key, &load, bodies),
             CacheCommand::Saved { namespace, to } => return Ok(self.saved(namespace, to)),
             CacheCommand::Release { key, version } => self.release(&key, version),

@@ -96,6 +96,8 @@ impl Naive {
                 let (count, more) = (0, false);
                 return Ok(CacheReply::Forgotten { count, more });
             }
+            // No history has it: see `tombstones.rs`.
+            CacheCommand::ArchiveAnswers { .. } => None,
             // Their namespaces have a Redis behind them: see `redis.rs`.
             CacheCommand::Load { .. }
             | CacheCommand::Lapse { .. }

@@ -1,14 +1,14 @@
 //! What deleted keys leave behind, and when that goes.
 
 use lockstep_model::{
-    Batch, CacheCommand, LogIndex, Machine, Serial, ShardId, ShardTime, Timestamp,
+    Batch, CacheCommand, LogIndex, Machine, Millis, Serial, ShardId, ShardTime, Timestamp,
     body::Body,
     cache::{
         Memory,
         content::{Answers, KeptAnswer, Told},
         id::{CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
         memory::{
-            Definition, REPEAT_LIFE,
+            Definition, REPEAT_LIFE, WritePolicy,
             command::{MAX_FORGOTTEN, RowWrite, ValueWrite},
             tombstones::MAX_DELETION_BYTES,
             transact::{KeyStep, KeyWrite, Transaction},
@@ -97,12 +97,16 @@ impl Shard {
 
     /// Writes as a native client does, and returns the answer that its retry has to find.
     fn write(&mut self, key: &CacheKey, value: ValueWrite) -> Answers {
+        self.write_told(key, value, Told::Written)
+    }
+
+    fn write_told(&mut self, key: &CacheKey, value: ValueWrite, told: Told) -> Answers {
         let (version, mut answers) = (self.next_version(), Answers::default());
         answers.keep(KeptAnswer {
             client: ClientId(u64::MAX),
             serial: Serial(self.index),
             version,
-            told: Told::Written,
+            told,
         });
         let write = RowWrite {
             base: self.memory().get(key).version,
@@ -114,6 +118,19 @@ impl Shard {
         let key = key.clone();
         self.apply(CacheCommand::Write { key, write });
         answers
+    }
+
+    /// Goes through the namespace as a leader does.
+    fn archive(&mut self) {
+        let mut after = None;
+        loop {
+            let (keys, next) = self.memory().keys_to_archive(NAMESPACE, after.as_ref());
+            self.apply(CacheCommand::ArchiveAnswers { keys });
+            after = next;
+            if after.is_none() {
+                return;
+            }
+        }
     }
 
     fn has_row(&self, key: &CacheKey) -> bool {
@@ -189,4 +206,69 @@ fn a_namespace_has_an_estimate_of_its_memory_until_its_last_row_is_gone() {
     shard.apply(CacheCommand::Remove { namespace });
     shard.apply(CacheCommand::Forget);
     assert_eq!(estimates(&shard), []);
+}
+
+#[test]
+fn archived_answers_take_little_memory_and_last_as_long_as_their_rows_would() {
+    let (mut shard, keys) = (Shard::new(), keys(10_000, 16));
+    shard.transact(&keys, PUT);
+    let live = shard.memory().memory_of(NAMESPACE);
+    let delete = |key| shard.write(key, ValueWrite::Remove);
+    let answers: Vec<_> = keys.iter().map(delete).collect();
+    assert!(shard.memory().worth_archiving().eq([NAMESPACE]));
+    shard.archive();
+    assert!(!keys.iter().any(|key| shard.has_row(key)));
+    assert_eq!(shard.memory().worth_archiving().count(), 0);
+    assert!(shard.memory().memory_of(NAMESPACE) < live / 3);
+    let last = answers.last().unwrap().kept()[0].version;
+    assert_eq!(shard.memory().forgotten_deletion(NAMESPACE), last);
+
+    shard.restart();
+    shard.now += REPEAT_LIFE.0;
+    shard.apply(CacheCommand::Forget);
+    let found = keys.iter().map(|key| shard.memory().get(key).answers);
+    assert!(found.eq(answers));
+    shard.now += REPEAT_LIFE.0 / 3;
+    shard.apply(CacheCommand::Forget);
+    assert_eq!(shard.memory().memory_by_namespace().count(), 0);
+    assert_eq!(shard.memory().next_due(), None);
+}
+
+#[test]
+fn a_key_that_is_written_again_has_its_archived_answers_first() {
+    let (mut shard, keys) = (Shard::new(), keys(1, 16));
+    let (key, mut expected) = (&keys[0], Answers::default());
+    for _ in 0..3 {
+        shard.now += 10_000;
+        for value in [PUT, ValueWrite::Remove] {
+            expected.merge(&shard.write(key, value));
+            assert_eq!(shard.memory().get(key).answers, expected);
+        }
+        shard.archive();
+        assert!(!shard.has_row(key));
+    }
+    let namespace = NAMESPACE;
+    shard.apply(CacheCommand::Remove { namespace });
+    assert_eq!(shard.memory().memory_by_namespace().count(), 0);
+    assert_eq!(shard.memory().next_due(), None);
+}
+
+#[test]
+fn values_marks_of_loads_and_deletions_under_back_local_keep_their_rows() {
+    let (mut shard, keys) = (Shard::new(), keys(3, 16));
+    shard.write(&keys[0], PUT);
+    shard.write_told(&keys[1], ValueWrite::Keep, Told::Loading);
+    shard.apply(CacheCommand::ArchiveAnswers { keys: keys.clone() });
+    shard.apply(CacheCommand::Set {
+        namespace: NAMESPACE,
+        revision: 2,
+        definition: Definition {
+            write_policy: WritePolicy::BackLocal(Millis(100)),
+            ..Definition::default()
+        },
+    });
+    shard.write(&keys[2], ValueWrite::Remove);
+    shard.apply(CacheCommand::ArchiveAnswers { keys: keys.clone() });
+    assert!(keys.iter().all(|key| shard.has_row(key)));
+    assert!(shard.memory().get(&keys[0]).body.is_some());
 }

@@ -37,7 +37,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V5, META, 130..=130),
     (ClusterVersion::V5, META, 140..=141),
     (ClusterVersion::V5, 8, 4..=7),
-    (ClusterVersion::V5, 6, 100..=100),
+    (ClusterVersion::V5, 6, 100..=101),
 ];
 
 fn version_of(service: u8, tag: u8) -> Option<ClusterVersion> {

@@ -24,6 +24,8 @@ use crate::{
 pub const MAX_TTL: Millis = Millis(315_360_000_000);
 /// Most that one [`CacheCommand::Forget`] handles: bounds the work of one step.
 pub const MAX_FORGOTTEN: usize = 4_096;
+/// Bytes of an encoded key beside its name, at most.
+const KEY_BYTES: usize = 12;
 
 /// A change of a shard's cache memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +113,11 @@ pub enum CacheCommand {
     /// The oldest tombstones without an answer go early, down to [`super::tombstones::MAX_DELETION_BYTES`]. At most
     /// [`MAX_FORGOTTEN`] of them.
     ForgetDeletions,
+    /// The rows of deleted keys go early, but their answers stay. Nothing happens to a key that has a value again.
+    ArchiveAnswers {
+        /// At most [`MAX_FORGOTTEN`].
+        keys: Vec<CacheKey>,
+    },
 }
 
 /// What was read from the Redis behind a key.
@@ -170,6 +177,7 @@ properties!(CacheCommand, {
     Transact(transaction)  => V3,   false, false,     None, transaction.weight();
     Commit(commit)         => V4,   false, false,     None, commit.weight();
     ForgetDeletions        => V5,   false, true,      None, 0;
+    ArchiveAnswers { keys } => V5,  false, true,      None, keys.iter().map(|key| key.name().len() + KEY_BYTES).sum::<usize>();
 });
 
 impl CacheCommand {
@@ -198,6 +206,7 @@ impl CacheCommand {
             | Self::Dismiss { .. }
             | Self::Forget
             | Self::ForgetDeletions
+            | Self::ArchiveAnswers { .. }
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. } => None,
@@ -220,6 +229,7 @@ impl CacheCommand {
             | Self::Dismiss { .. }
             | Self::Forget
             | Self::ForgetDeletions
+            | Self::ArchiveAnswers { .. }
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. }

@@ -83,6 +83,7 @@ impl Memory {
                 Due::Sweep(namespace) => self.sweep_one(namespace),
                 Due::Answers(key) => self.forget_answers(&key),
                 Due::Receipt(slot) => self.expire_receipt(now, slot),
+                Due::Bucket(id) => self.drop_bucket(id),
             }
             count += 1;
         }

@@ -29,6 +29,8 @@ pub(super) struct Footprint {
     pub(super) rows: u64,
     /// In the order of eviction, if the namespace evicts.
     pub(super) order: u64,
+    /// The part of `rows` that only keeps the answers of deleted keys.
+    pub(super) deleted: u64,
 }
 
 /// Of a value in the log. A longer one stays in memory only while there is room.
@@ -66,7 +68,7 @@ impl Memory {
     #[must_use]
     pub fn memory_of(&self, namespace: NamespaceId) -> u64 {
         let total = self.index.footprints.get(&namespace).copied();
-        let Footprint { rows, order } = total.unwrap_or_default();
+        let Footprint { rows, order, .. } = total.unwrap_or_default();
         rows + if self.evicts(namespace) { order } else { 0 }
     }
 

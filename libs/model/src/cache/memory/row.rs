@@ -14,7 +14,7 @@ use crate::{
     cache::{
         collection::Collection,
         content::Answers,
-        id::{CacheKey, Kind, Version},
+        id::{CacheKey, Kind, NamespaceId, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put},
     types::{
@@ -97,8 +97,8 @@ impl Row {
         if self.is_empty() {
             return Indexed::default();
         }
-        if self.as_tombstone().is_some() {
-            return Indexed::of_tombstone(name);
+        if let Some(remembered) = self.as_tombstone() {
+            return Indexed::of_tombstone(name, !remembered.answers.is_empty());
         }
         let memory = self.value.as_ref().map_or(0, |value| match value {
             Stored::Bytes(body) | Stored::LegacyHash(body) => {
@@ -155,20 +155,24 @@ impl Indexed {
         let answers = remembered.map_or(0, |(it, version)| {
             footprint::of_answers(name, it.packed_answer(version).is_some())
         });
+        let rows = footprint::of_row(name, memory, has_ttl) + answers;
+        let is_deleted = value_bytes.is_none()
+            && remembered.is_some_and(|(it, version)| !it.answers.is_loading(version));
         Self {
             remembered_until: remembered.map(|(it, _)| it.until),
             value_bytes,
             footprint: Footprint {
-                rows: footprint::of_row(name, memory, has_ttl) + answers,
+                rows,
                 order: value_bytes.map_or(0, |_| footprint::in_order(name)),
+                deleted: if is_deleted { rows } else { 0 },
             },
         }
     }
 
-    fn of_tombstone(name: &[u8]) -> Self {
+    fn of_tombstone(name: &[u8], has_answer: bool) -> Self {
         let rows = footprint::of_row(name, 0, false) + footprint::TOMBSTONE_BYTES;
         Self {
-            footprint: Footprint { rows, order: 0 },
+            footprint: Footprint { rows, order: 0, deleted: if has_answer { rows } else { 0 } },
             ..Self::default()
         }
     }
@@ -221,14 +225,7 @@ impl Index {
                 }
             }
         }
-        if old.footprint != new.footprint {
-            let total = self.footprints.entry(key.namespace()).or_default();
-            total.rows = total.rows - old.footprint.rows + new.footprint.rows;
-            total.order = total.order - old.footprint.order + new.footprint.order;
-            if total.rows == 0 {
-                self.footprints.remove(&key.namespace());
-            }
-        }
+        self.resize(key.namespace(), old.footprint, new.footprint);
         if old.value_bytes == new.value_bytes {
             return;
         }
@@ -243,6 +240,20 @@ impl Index {
         }
         if *usage == Usage::default() {
             self.usage.remove(&key.namespace());
+        }
+    }
+
+    /// Something of a namespace takes another amount of memory.
+    pub(super) fn resize(&mut self, namespace: NamespaceId, old: Footprint, new: Footprint) {
+        if old == new {
+            return;
+        }
+        let total = self.footprints.entry(namespace).or_default();
+        total.rows = total.rows - old.rows + new.rows;
+        total.order = total.order - old.order + new.order;
+        total.deleted = total.deleted - old.deleted + new.deleted;
+        if total.rows == 0 {
+            self.footprints.remove(&namespace);
         }
     }
 
@@ -291,8 +302,8 @@ impl RowRef<'_> {
     }
 
     pub(super) fn indexed(&self) -> Indexed {
-        if self.tombstone().is_some() {
-            return Indexed::of_tombstone(self.name);
+        if let Some(tombstone) = self.tombstone() {
+            return Indexed::of_tombstone(self.name, tombstone.has_answer());
         }
         let in_log = self.body.map(|it| footprint::of_bytes(it.length.into()));
         let memory = in_log.or_else(|| self.collection().as_ref().map(footprint::of_collection));

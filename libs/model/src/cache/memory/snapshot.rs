@@ -28,6 +28,7 @@ impl Encode for Memory {
             // In sections of their own.
             receipts: _,
             forgotten_deletions: _,
+            archive: _,
             index: _,
             history: _,
             garbage: _,
@@ -83,6 +84,7 @@ impl Memory {
             last_change: self.last_change,
             receipts: self.receipts.freeze(),
             forgotten_deletions: self.forgotten_deletions.clone(),
+            archive: self.archive.freeze(),
             ..Self::default()
         }
     }

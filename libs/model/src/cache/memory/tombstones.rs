@@ -1,7 +1,7 @@
 //! What is left of deleted keys: their version, for `WATCH`, and their writer's answer, for a retry.
 //!
 //! A tombstone stays for [`super::REPEAT_LIFE`]. Those without an answer may go earlier, when there are many, so that
-//! deleting makes room.
+//! deleting makes room. So may the others, once their answers are archived.
 //!
 //! Invariant: a namespace's [`Memory::forgotten_deletion`] is at least the version of each tombstone that went early.
 
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::{CacheReply, Memory, command::MAX_FORGOTTEN, packed::Tombstone};
 use crate::{
-    cache::id::{NamespaceId, Version},
+    cache::id::{CacheKey, NamespaceId, Version},
     codec::{DecodeError, Reader, Sink, sections},
 };
 
@@ -80,15 +80,20 @@ impl Memory {
             && let Some(oldest) = self.index.tombstones.without_answer.first()
         {
             let (key, version) = (oldest.key(), oldest.version());
-            if !self.is_gone(key.namespace()) {
-                let latest = self.forgotten_deletions.entry(key.namespace()).or_default();
-                *latest = version.max(*latest);
-            }
-            self.forget_answers(&key);
+            self.drop_tombstone(&key, version);
             count += 1;
         }
         let more = self.excess_deletion_bytes() > 0;
         CacheReply::Forgotten { count, more }
+    }
+
+    /// Drops the row of a deleted key before its time.
+    pub(super) fn drop_tombstone(&mut self, key: &CacheKey, version: Version) {
+        if !self.is_gone(key.namespace()) {
+            let latest = self.forgotten_deletions.entry(key.namespace()).or_default();
+            *latest = version.max(*latest);
+        }
+        self.forget_answers(key);
     }
 
     pub(crate) fn encode_forgotten_deletions(&self, out: &mut dyn Sink) {

@@ -98,7 +98,7 @@ impl Memory {
     /// What a key holds.
     #[must_use]
     pub fn get(&self, key: &CacheKey) -> KeyView {
-        self.row(key.namespace(), key.name()).map_or_else(
+        let view = self.row(key.namespace(), key.name()).map_or_else(
             || KeyView {
                 version: self.floor,
                 body: None,
@@ -108,7 +108,9 @@ impl Memory {
                 answers: Answers::default(),
             },
             |row| row.view(),
-        )
+        );
+        let answers = self.with_archived(key, view.answers);
+        KeyView { answers, ..view }
     }
 
     /// What a program finds in a key. A short value is loaded if it is inline.

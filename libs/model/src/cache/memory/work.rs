@@ -20,6 +20,8 @@ impl CacheCommand {
             commit.work()
         } else if let Self::Transact(transaction) = self {
             transaction.0.len()
+        } else if let Self::ArchiveAnswers { keys } = self {
+            keys.len()
         } else if let Self::Forget | Self::ForgetDeletions | Self::Saved { .. } = self {
             MAX_FORGOTTEN
         } else {

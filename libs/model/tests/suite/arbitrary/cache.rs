@@ -226,7 +226,8 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
         agent().prop_map(|agent| CacheCommand::Dismiss { agent }),
         prop_oneof![
             Just(CacheCommand::Forget),
-            Just(CacheCommand::ForgetDeletions)
+            Just(CacheCommand::ForgetDeletions),
+            vec(key(), 0..3).prop_map(|keys| CacheCommand::ArchiveAnswers { keys })
         ],
         transaction.prop_map(CacheCommand::Transact),
         commit(),

@@ -4,6 +4,7 @@
 //! only after a majority has confirmed the leader; and what it proposes is repeated until it is applied, or refused for
 //! good.
 
+mod archiving;
 mod departures;
 mod expiry;
 mod leases;
@@ -92,6 +93,8 @@ pub struct ShardHome {
     changed: Notify,
     /// True while commands to forget are proposed.
     forgets: AtomicBool,
+    /// True while answers are archived.
+    archives: AtomicBool,
     /// True while expired values are swept.
     sweeps: AtomicBool,
     /// Deletions of expired values that the home has not yet heard the end of.
@@ -166,6 +169,7 @@ pub async fn run(
         earlier: Mutex::default(),
         changed: Notify::new(),
         forgets: AtomicBool::new(false),
+        archives: AtomicBool::new(false),
         sweeps: AtomicBool::new(false),
         expiring: TaskTracker::new(),
         savers: Savers::default(),
@@ -243,6 +247,7 @@ impl ShardHome {
                 self.tick(term);
                 self.tend_savers(term);
                 self.tend_limits();
+                self.tend_archive(term);
             }
             (Some(_), _) => self.begin().await,
             (None, Some(_)) => {

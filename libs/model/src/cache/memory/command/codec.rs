@@ -2,10 +2,10 @@
 //!
 //! Invariant: a tag keeps its meaning for ever.
 
-use super::{CacheCommand, Load, MAX_TTL, RowWrite, ValueWrite};
+use super::{CacheCommand, Load, MAX_FORGOTTEN, MAX_TTL, RowWrite, ValueWrite};
 use crate::{
     cache::operation::Ttl,
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, count_within, fields, put, tagged},
     types::id::{Millis, ShardTime},
 };
 
@@ -24,6 +24,7 @@ tagged!(CacheCommand, "cache command", {
     90 => Transact(transaction),
     91 => Commit(commit: boxed),
     100 => ForgetDeletions,
+    101 => ArchiveAnswers { keys: count_within("number of keys", 0..=MAX_FORGOTTEN) },
 });
 
 fn boxed<T: Decode>(input: &mut Reader<'_>) -> Result<Box<T>, DecodeError> {

@@ -157,7 +157,7 @@ impl ShardHome {
         self.replica.room() <= Room::MemoryShort && memory.admits_of(user, tenant)
     }
 
-    fn pressure(&self, namespace: NamespaceId) -> Pressure {
+    pub(super) fn pressure(&self, namespace: NamespaceId) -> Pressure {
         let memory = self.replica.node_memory();
         let of_node = match self.no_room() {
             _ if self.is_small(namespace, None) => Pressure::None,

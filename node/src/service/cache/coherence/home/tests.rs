@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 
 use lockstep_model::cache::{
-    content::{Answers, Write},
-    id::{GrantNumber, NamespaceId, Version},
+    content::{Answers, KeptAnswer, Told, Write},
+    id::{ClientId, GrantNumber, NamespaceId, Version},
     memory::Definition,
     operation::{Store, Ttl},
 };
@@ -93,4 +93,31 @@ async fn an_earlier_home_proposes_nothing() {
         panic!("no data shard");
     };
     assert_eq!(shard.cache().get(&key()).body, None);
+}
+
+#[tokio::test]
+async fn a_grant_has_the_answer_of_a_deletion_whose_row_is_gone() {
+    let (_alone, home, term) = start().await;
+    let mut answers = Answers::default();
+    answers.keep(KeptAnswer {
+        client: ClientId(7),
+        serial: lockstep_model::Serial(1),
+        version: version(1),
+        told: Told::Written,
+    });
+    let delete = Write {
+        base: Version::NONE,
+        version: version(1),
+        store: Store::Remove,
+        ttl: Ttl::Usual,
+        answers: answers.clone(),
+    };
+    let proposal = Proposal::Write(key(), delete);
+    Arc::clone(&home).propose(term, proposal).await;
+    let has_row = || home.memory(|memory| memory.row(NAMESPACE, b"key").is_some());
+    assert_eq!(has_row(), Some(true));
+    home.archive(term, NAMESPACE).await;
+    assert_eq!(has_row(), Some(false));
+    let found = home.memory(|memory| memory.get(&key()).answers);
+    assert_eq!(found, Some(answers));
 }
