@@ -9,6 +9,7 @@
 //! Integers are LEB128 varints (as in Protocol Buffers), signed ones zigzagged first; session ids
 //! are eight bytes, little-endian, because they are random and a varint would be longer.
 
+mod dense_order;
 mod layout;
 pub(crate) mod name_error;
 mod primitives;
@@ -17,8 +18,10 @@ pub mod sections;
 mod sink;
 mod source;
 
+pub(crate) use dense_order::DenseOrder;
 pub(crate) use layout::{Bounded, count_within, field, fields, tagged, within};
 use name_error::NameError;
+pub(crate) use primitives::for_each_entry;
 pub use reader::Reader;
 pub use sink::Sink;
 pub(crate) use sink::{Discard, Summed};

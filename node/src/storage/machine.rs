@@ -14,6 +14,7 @@ mod decoded;
 mod digest;
 mod install;
 mod recent_acks;
+mod replay;
 
 use std::{
     collections::BTreeMap,

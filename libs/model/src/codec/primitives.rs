@@ -4,11 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Decode, DecodeError, Encode, Reader, Sink, put_count, put_text, put_varint};
+use super::{Decode, DecodeError, DenseOrder, Encode, Reader, Sink, put_count, put_text, put_varint};
 
 /// Most elements for which a list is given room before they were read. What lies beyond grows as it
 /// is read, so that a length field alone cannot claim memory.
 const MAX_PREALLOCATED: usize = 256;
+/// Most entries of a map that is built from a list. That is much faster than key by key, but takes twice the memory.
+const MAX_LISTED: usize = 4_096;
 
 impl Encode for u8 {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -200,16 +202,36 @@ impl<K: Encode, V: Encode> Encode for BTreeMap<K, V> {
 impl<K: Decode + Ord, V: Decode> Decode for BTreeMap<K, V> {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let count = input.count()?;
-        // A tree is built much faster from a sorted list than key by key.
-        let mut sorted: Vec<(K, V)> = Vec::with_capacity(count.min(MAX_PREALLOCATED));
-        for _ in 0..count {
-            let key = K::decode_from(input)?;
-            if sorted.last().is_some_and(|(last, _)| *last >= key) {
-                return Err(DecodeError::NotAscending);
-            }
-            let value = V::decode_from(input)?;
-            sorted.push((key, value));
+        if count <= MAX_LISTED {
+            let mut sorted: Vec<(K, V)> = Vec::with_capacity(count.min(MAX_PREALLOCATED));
+            for_each_entry(input, count, |entry| sorted.push(entry))?;
+            return Ok(sorted.into_iter().collect());
         }
-        Ok(sorted.into_iter().collect())
+        let (mut map, mut order) = (Self::new(), DenseOrder::<(K, V)>::new());
+        for_each_entry(input, count, |entry| map.extend(order.push(entry)))?;
+        map.extend(order.finish());
+        Ok(map)
     }
+}
+
+/// Reads the entries of a map after their count, without keeping them.
+pub(crate) fn for_each_entry<K: Decode + Ord, V: Decode>(
+    input: &mut Reader<'_>,
+    count: usize,
+    mut take: impl FnMut((K, V)),
+) -> Result<(), DecodeError> {
+    let mut last: Option<(K, V)> = None;
+    for _ in 0..count {
+        let key = K::decode_from(input)?;
+        if last.as_ref().is_some_and(|(before, _)| *before >= key) {
+            return Err(DecodeError::NotAscending);
+        }
+        if let Some(before) = last.replace((key, V::decode_from(input)?)) {
+            take(before);
+        }
+    }
+    if let Some(last) = last {
+        take(last);
+    }
+    Ok(())
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, put_count},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, for_each_entry, put_count},
     collections::cow_map::CowMap,
 };
 
@@ -151,19 +151,22 @@ pub(crate) fn decode_rows<K: Decode + Ord, S: Decode>(
     links: &mut [Reader<'_>],
     mut core: impl FnMut(&mut Reader<'_>) -> Result<(), DecodeError>,
 ) -> Result<BTreeMap<K, S>, DecodeError> {
-    let mut rows = BTreeMap::new();
+    let mut rows: BTreeMap<K, S> = BTreeMap::new();
     for (at, input) in links.iter_mut().enumerate() {
         core(input)?;
         if at == 0 || !bool::decode_from(input)? {
+            // Or they would be in memory twice.
+            rows.clear();
             rows = Decode::decode_from(input)?;
             continue;
         }
-        for (key, row) in BTreeMap::<K, Option<S>>::decode_from(input)? {
+        let count = input.count()?;
+        for_each_entry(input, count, |(key, row): (K, Option<S>)| {
             match row {
                 Some(row) => rows.insert(key, row),
                 None => rows.remove(&key),
             };
-        }
+        })?;
     }
     Ok(rows)
 }

@@ -14,10 +14,10 @@ use super::{
     lock::{Arrival, Held, Hold, Lock, Upgrader, Waiter},
     mode::Mode,
     reply::Kernel,
-    wait::{Acquisition, Goal, WaitingRequest},
+    wait::{Acquisition, Goal, WaitKey, WaitingRequest},
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, put_count},
+    codec::{Decode, DecodeError, DenseOrder, Encode, Reader, Sink, bounded_list, check_bounds, put_count},
     collections::rows::{Scope, decode_rows, last},
     session::kernel::LAST_COUNT,
     types::id::{FencingToken, LockName, Serial, SessionId, Timestamp},
@@ -119,18 +119,20 @@ impl Locks {
             locks.deadlocks = deadlocks.into();
             Ok(())
         })?;
-        for (name, Holds { mode, holds }) in table {
-            for (token, hold) in holds {
-                locks.restore_hold(kernel, &name, mode, token, hold)?;
+        let mut order = DenseOrder::new();
+        for row in table {
+            if let Some((name, holds)) = order.push(row) {
+                locks.restore_holds(kernel, &name, holds)?;
             }
         }
-        locks.waits = Decode::decode_from(last(links)?)?;
-        // A copy: what is rebuilt from them lies beside them.
-        let waits = locks.waits.iter();
-        let waits: Vec<_> = waits.map(|(key, wait)| (*key, wait.clone())).collect();
-        for ((session, serial), wait) in waits {
-            locks.restore_wait(kernel, session, serial, wait)?;
+        for (name, holds) in order.finish() {
+            locks.restore_holds(kernel, &name, holds)?;
         }
+        let waits: BTreeMap<WaitKey, WaitingRequest> = Decode::decode_from(last(links)?)?;
+        for ((session, serial), wait) in &waits {
+            locks.restore_wait(kernel, *session, *serial, wait.clone())?;
+        }
+        locks.waits = waits.into();
         let is_unused = |lock: &Lock| lock.held.iter().any(|(_, hold)| hold.is_unused());
         if locks.table.values().any(is_unused) {
             return Err(DecodeError::Inconsistent {
@@ -138,6 +140,18 @@ impl Locks {
             });
         }
         Ok(locks)
+    }
+
+    fn restore_holds(
+        &mut self,
+        kernel: &Kernel,
+        name: &LockName,
+        Holds { mode, holds }: Holds,
+    ) -> Result<(), DecodeError> {
+        for (token, hold) in holds {
+            self.restore_hold(kernel, name, mode, token, hold)?;
+        }
+        Ok(())
     }
 
     fn restore_hold(

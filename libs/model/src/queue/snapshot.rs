@@ -3,7 +3,7 @@
 //! Invariants: each fact is written once, and what follows from others is rebuilt; a state that is
 //! restored keeps every invariant of [`Queues`], or it is refused.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, mem, ops::Bound, sync::Arc};
 
 use super::{
     Known, Queues,
@@ -114,11 +114,14 @@ impl Queues {
         if all.len() != self.ids.len() || all.iter().all(Option::is_none) {
             return wrong("sequences of other ids than those that are remembered");
         }
-        let keys: Vec<_> = self.ids.iter().map(|(key, _)| key.clone()).collect();
-        for (key, sequence) in keys.iter().zip(all) {
-            if let Some(remembered) = self.ids.get_mut(key) {
+        let mut next = self.ids.iter().next().map(|(key, _)| key.clone());
+        for sequence in all {
+            let Some(key) = next else { break };
+            if let Some(remembered) = self.ids.get_mut(&key) {
                 remembered.sequence = sequence;
             }
+            let after = self.ids.range_from(Bound::Excluded(&key)).next();
+            next = after.map(|(key, _)| key.clone());
         }
         Ok(())
     }
@@ -179,12 +182,8 @@ impl Queues {
     }
 
     fn restore_leases(&mut self) -> Result<(), DecodeError> {
-        let leases: Vec<(MessageAt, Lease)> = self
-            .leases
-            .iter()
-            .map(|(at, lease)| (*at, *lease))
-            .collect();
-        for (at, lease) in leases {
+        let leases = mem::take(&mut self.leases);
+        for (&at, &lease) in &leases {
             let Lease {
                 consumer, number, ..
             } = lease;
@@ -204,6 +203,7 @@ impl Queues {
                 self.revive(at, State::Leased)?;
             }
         }
+        self.leases = leases;
         Ok(())
     }
 

@@ -68,9 +68,11 @@ impl Opener {
         );
         let eligibility = Eligibility::new(log.reach(), last, promise);
         let effects = Arc::new(Effects::new(&leading));
-        let machine_store = MachineStore::open(&self.storage, shard, effects).await?;
+        let mut machine_store = MachineStore::open(&self.storage, shard, effects).await?;
         let committed = log.read_committed().await?;
         machine_store.within(Arc::clone(&self.memory), committed);
+        let reader = log.get_log_reader().await;
+        Box::pin(machine_store.replay(reader, committed)).await?;
         let (machine, inert) = (machine_store.machine(), machine_store.ended());
         let decoded = machine_store.decoded();
         let entries = self.config.snapshot_entries;

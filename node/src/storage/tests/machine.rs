@@ -7,10 +7,10 @@ use lockstep_model::{
     Batch, Command, Effect, Machine, Millis, Priority, QueueCommand, SessionCommand, SessionId,
     ShardId, ShardTime, Timestamp,
 };
-use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
+use openraft::storage::{RaftLogStorage as _, RaftSnapshotBuilder, RaftStateMachine};
 use parking_lot::Mutex;
 
-use super::{SHARD, batch, blank, id, membership, open};
+use super::{SHARD, append, batch, blank, id, membership, open};
 use crate::{
     process::{boot_time::BootTime, memory::Memory},
     raft::{
@@ -302,5 +302,20 @@ async fn a_marker_freezes_no_state_during_a_replay_or_without_memory() {
         apply(&mut store, entries).await.unwrap();
         let digest = storage.machine(SHARD).unwrap().digest(1).await.unwrap();
         assert_eq!(digest.is_some(), is_frozen, "{percent} %, {replayed}");
+    }
+}
+
+#[tokio::test]
+async fn a_replay_applies_what_is_committed_and_no_more() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let mut log = storage.log_store(SHARD).await.unwrap();
+    // More than one read returns.
+    append(&mut log, (0..6_000).map(|at| session(1, at)).collect()).await;
+    let (mut store, _) = machine(&storage, SHARD).await;
+    for committed in [None, Some(id(1, 5_900))] {
+        let reader = log.get_log_reader().await;
+        store.replay(reader, committed).await.unwrap();
+        assert_eq!(store.applied_state().await.unwrap().0, committed);
     }
 }
