@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Decode, DecodeError, DenseOrder, Encode, Reader, Sink, put_count, put_text, put_varint};
+use super::{
+    Decode, DecodeError, DenseOrder, Encode, Reader, Sink, put_count, put_text, put_varint,
+};
 
 /// Most elements for which a list is given room before they were read. What lies beyond grows as it
 /// is read, so that a length field alone cannot claim memory.

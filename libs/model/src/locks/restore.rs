@@ -17,7 +17,10 @@ use super::{
     wait::{Acquisition, Goal, WaitKey, WaitingRequest},
 };
 use crate::{
-    codec::{Decode, DecodeError, DenseOrder, Encode, Reader, Sink, bounded_list, check_bounds, put_count},
+    codec::{
+        Decode, DecodeError, DenseOrder, Encode, Reader, Sink, bounded_list, check_bounds,
+        put_count,
+    },
     collections::rows::{Scope, decode_rows, last},
     session::kernel::LAST_COUNT,
     types::id::{FencingToken, LockName, Serial, SessionId, Timestamp},

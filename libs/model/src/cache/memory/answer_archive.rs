@@ -14,9 +14,7 @@ use std::{collections::BTreeMap, iter, ops::Bound};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{
-    Due, Memory, RowRef, WritePolicy, command::MAX_FORGOTTEN, footprint::Footprint,
-};
+use super::{Due, Memory, RowRef, WritePolicy, command::MAX_FORGOTTEN, footprint::Footprint};
 use crate::{
     cache::{
         content::Answers,

@@ -172,7 +172,11 @@ impl Indexed {
     fn of_tombstone(name: &[u8], has_answer: bool) -> Self {
         let rows = footprint::of_row(name, 0, false) + footprint::TOMBSTONE_BYTES;
         Self {
-            footprint: Footprint { rows, order: 0, deleted: if has_answer { rows } else { 0 } },
+            footprint: Footprint {
+                rows,
+                order: 0,
+                deleted: if has_answer { rows } else { 0 },
+            },
             ..Self::default()
         }
     }

@@ -5,7 +5,9 @@
 use super::{CacheCommand, Load, MAX_FORGOTTEN, MAX_TTL, RowWrite, ValueWrite};
 use crate::{
     cache::operation::Ttl,
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, count_within, fields, put, tagged},
+    codec::{
+        Decode, DecodeError, Encode, Reader, Sink, check_bounds, count_within, fields, put, tagged,
+    },
     types::id::{Millis, ShardTime},
 };
 
