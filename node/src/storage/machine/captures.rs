@@ -21,7 +21,7 @@ use crate::process::memory::Memory;
 /// Bytes of entries that never wait. They copy a few mebibytes at most, and a shard with only some locks to serve goes on.
 const FREE_BYTES: u64 = 64 << 10;
 /// How often an entry that waits checks again.
-const RECHECK: Duration = Duration::from_millis(10);
+pub(super) const RECHECK: Duration = Duration::from_millis(10);
 
 /// Of one machine.
 #[derive(Default)]

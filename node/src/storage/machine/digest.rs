@@ -10,7 +10,7 @@
 use std::{
     io,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -25,7 +25,7 @@ use lockstep_model::{
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::MachineHandle;
+use super::{Core, MachineHandle, captures::RECHECK};
 use crate::{
     process::{blocking::spawn_blocking, crash},
     storage::{Problem, RecordId, Storage},
@@ -114,6 +114,13 @@ fn diverge(machine: &mut Machine, index: LogIndex) {
     machine.apply(index, batch);
 }
 
+/// Ends once a machine holds its entries back for a captured state.
+async fn until_entries_wait(core: &Weak<Core>) {
+    while !core.upgrade().is_some_and(|it| it.captures.must_wait()) {
+        tokio::time::sleep(RECHECK).await;
+    }
+}
+
 struct Hasher(Xxh3);
 
 impl Sink for Hasher {
@@ -149,7 +156,7 @@ impl MachineHandle {
     }
 
     /// The digest of the state at an index, which is that of the last marker or of the last applied entry; none if it
-    /// is neither.
+    /// is neither, or if the shard would have to wait while other shards are hashed.
     ///
     /// # Errors
     /// If the node is stopping.
@@ -168,7 +175,16 @@ impl MachineHandle {
         let core = Arc::downgrade(&self.0);
         let hashing = Arc::clone(&self.0.shared.hashing);
         drop(self);
-        let turn = hashing.lock_owned().await;
+        let turn = tokio::select! {
+            biased;
+            turn = hashing.lock_owned() => Some(turn),
+            () = until_entries_wait(&core) => None,
+        };
+        let Some(turn) = turn else {
+            drop(capture);
+            spawn_blocking(move || drop(point)).await?;
+            return Ok(None);
+        };
         let hash = move || {
             let _held = (turn, capture);
             let mut hasher = Hasher(Xxh3::new());

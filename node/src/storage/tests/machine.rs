@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::stream;
+use futures::{FutureExt as _, stream};
 use lockstep_model::{
     Batch, Command, Effect, Machine, Millis, Priority, QueueCommand, SessionCommand, SessionId,
     ShardId, ShardTime, Timestamp,
@@ -318,4 +318,20 @@ async fn a_replay_applies_what_is_committed_and_no_more() {
         store.replay(reader, committed).await.unwrap();
         assert_eq!(store.applied_state().await.unwrap().0, committed);
     }
+}
+
+#[tokio::test]
+async fn a_shard_without_memory_does_not_wait_for_the_digest_of_another() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let (mut store, _) = machine(&storage, SHARD).await;
+    store.within(Memory::using(87), None);
+    apply(&mut store, [blank(1, 0)]).await.unwrap();
+    let _of_another = Arc::clone(&storage.shared.hashing).lock_owned().await;
+    let mut digest = Box::pin(storage.machine(SHARD).unwrap().digest(0));
+    assert!((&mut digest).now_or_never().is_none());
+    let applying = Box::pin(apply(&mut store, (1..1_000).map(|at| session(1, at))));
+    let (digest, applied) = tokio::join!(digest, applying);
+    applied.unwrap();
+    assert_eq!(digest.unwrap(), None);
 }
