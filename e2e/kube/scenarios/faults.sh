@@ -34,7 +34,10 @@ lose_volume() {
     await "$change_limit" 'demo is as wanted' unsettled demo 3
 }
 # same_node POD ID
-same_node() { [[ $(field demo "[.status.nodes[] | select(.name == \"$1\" and .ready) | .id] | max") -gt $2 ]] || field demo .status.phase; }
+same_node() {
+    local cluster=${1%-*}
+    [[ $(field "$cluster" "[.status.nodes[] | select(.name == \"$1\" and .ready) | .id] | max") -gt $2 ]] || field "$cluster" .status.phase
+}
 
 # One node of three is cut off, then two, for longer than an election and shorter than anybody is given up.
 scenario_partition() {
