@@ -10,6 +10,7 @@
 //! are eight bytes, little-endian, because they are random and a varint would be longer.
 
 mod dense_order;
+mod interner;
 mod layout;
 pub(crate) mod name_error;
 mod primitives;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::{
     DecodeError,
+    interner::Interner,
     source::{Source, WINDOW_BYTES, Window},
 };
 
@@ -16,6 +17,7 @@ pub struct Reader<'a> {
     /// Empty if there is a window, so that reading from memory pays nothing for windows.
     rest: &'a [u8],
     window: Option<Box<Window>>,
+    interner: Option<Arc<Interner>>,
 }
 
 impl<'a> Reader<'a> {
@@ -25,6 +27,7 @@ impl<'a> Reader<'a> {
         Self {
             rest: bytes,
             window: None,
+            interner: None,
         }
     }
 
@@ -38,6 +41,29 @@ impl<'a> Reader<'a> {
         Self {
             rest: &[],
             window: Some(Box::new(window)),
+            interner: None,
+        }
+    }
+
+    /// From here on, equal names and values share their memory, also in the inputs that are split off.
+    pub(crate) fn interning(mut self) -> Self {
+        self.interner = Some(Arc::default());
+        self
+    }
+
+    /// This text, or an equal one that an interning input has given before.
+    pub(crate) fn intern_text(&self, text: Arc<str>) -> Arc<str> {
+        match &self.interner {
+            Some(interner) => interner.text(text),
+            None => text,
+        }
+    }
+
+    /// The same for bytes.
+    pub(crate) fn intern_bytes(&self, bytes: Arc<[u8]>) -> Arc<[u8]> {
+        match &self.interner {
+            Some(interner) => interner.bytes(bytes),
+            None => bytes,
         }
     }
 
@@ -74,14 +100,17 @@ impl<'a> Reader<'a> {
 
     /// The next `count` bytes as an input of their own.
     pub(crate) fn split(&mut self, count: usize) -> Result<Self, DecodeError> {
-        if let Some(window) = &mut self.window {
-            return window.split(count).map(Self::of_window);
-        }
-        let missing = count.saturating_sub(self.rest.len());
-        let split = self.rest.split_at_checked(count);
-        let (head, rest) = split.ok_or(DecodeError::Truncated { missing })?;
-        self.rest = rest;
-        Ok(Self::new(head))
+        let mut head = if let Some(window) = &mut self.window {
+            Self::of_window(window.split(count)?)
+        } else {
+            let missing = count.saturating_sub(self.rest.len());
+            let split = self.rest.split_at_checked(count);
+            let (head, rest) = split.ok_or(DecodeError::Truncated { missing })?;
+            self.rest = rest;
+            Self::new(head)
+        };
+        head.interner.clone_from(&self.interner);
+        Ok(head)
     }
 
     /// Shows all that is left, piece by piece.

@@ -170,9 +170,11 @@ impl Decode for OrderingKey {
         let text = input.text()?;
         let len = text.len() as u64;
         check_bounds("ordering key's length", len, 1, MAX_KEY_BYTES as u64)?;
-        Self::new(text).map_err(|_| DecodeError::Inconsistent {
+        let Self { hash, text } = Self::new(text).map_err(|_| DecodeError::Inconsistent {
             what: "an ordering key",
-        })
+        })?;
+        let text = input.intern_text(text);
+        Ok(Self { hash, text })
     }
 }
 

@@ -152,6 +152,7 @@ impl Machine {
     /// # Errors
     /// The same.
     pub fn restore_from(input: Reader<'_>) -> Result<Self, DecodeError> {
+        let input = input.interning();
         // The version comes first: another one may place its checksum elsewhere.
         match input.clone().byte()? {
             FORMAT_VERSION => {}

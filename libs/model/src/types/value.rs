@@ -62,6 +62,7 @@ impl Decode for Value {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let len = input.count()?;
         check_bounds("value's length", len as u64, 0, MAX_VALUE_BYTES as u64)?;
-        Ok(Self::new(input.take(len)?).unwrap_or_default())
+        let Self(bytes) = Self::new(input.take(len)?).unwrap_or_default();
+        Ok(Self(bytes.map(|it| input.intern_bytes(it))))
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Invariant: what is decoded went through the validating constructor of its type.
 
+use smol_str::SmolStr;
+
 use super::{
     ClusterId, FencingToken, LockName, LogIndex, Millis, NodeId, Owner, Party, Priority, Revision,
     Serial, SessionEpoch, SessionId, ShardId, ShardTime, Timestamp, TouchNumber, WaitEpoch,
@@ -73,7 +75,16 @@ impl Encode for LockName {
 
 impl Decode for LockName {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self::new(input.text()?)?)
+        let Self(text) = Self::new(input.text()?)?;
+        Ok(Self(interned(input, text)))
+    }
+}
+
+/// A short text lies inside its `SmolStr`, and has nothing to share.
+fn interned(input: &Reader<'_>, text: SmolStr) -> SmolStr {
+    match text.is_heap_allocated() {
+        true => input.intern_text(text.into()).into(),
+        false => text,
     }
 }
 
@@ -85,6 +96,7 @@ impl Encode for Owner {
 
 impl Decode for Owner {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self::new(input.text()?)?)
+        let Self(text) = Self::new(input.text()?)?;
+        Ok(Self(interned(input, text)))
     }
 }
