@@ -60,6 +60,9 @@ use crate::{
     },
 };
 
+/// The text of the [`Refusal::Malformed`] that a change gets before the cluster is founded.
+pub const NOT_FOUNDED: &str = "there is no cluster yet";
+
 /// The meta shard's state. Its encoding is its snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
@@ -334,7 +337,7 @@ impl Meta {
     fn change(&mut self, change: impl FnOnce(&mut Founded) -> Result<Reply, Refusal>) -> Reply {
         match &mut self.founded {
             Some(founded) => change(founded).unwrap_or_else(Reply::Refused),
-            None => malformed("there is no cluster yet".to_owned()),
+            None => malformed(NOT_FOUNDED.to_owned()),
         }
     }
 

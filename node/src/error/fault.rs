@@ -8,8 +8,13 @@ use std::{collections::HashMap, time::Duration};
 
 use lockstep_model::{
     LockRefusal, MetaRefusal, NodeId, QueueRefusal, Refusal, SessionId, SessionRefusal,
-    accounts::AccountRefusal, cache::id::NamespaceName, meta::quotas::QuotaRefusal,
-    queue::id::QueueName, session::EndReason, text, topic::TopicRefusal,
+    accounts::AccountRefusal,
+    cache::id::NamespaceName,
+    meta::{NOT_FOUNDED, quotas::QuotaRefusal},
+    queue::id::QueueName,
+    session::EndReason,
+    text,
+    topic::TopicRefusal,
 };
 use lockstep_proto::lock::v1 as pb;
 use tonic::{Code, Status};
@@ -223,6 +228,10 @@ impl From<Refusal> for Fault {
             Refusal::Meta(refusal) => refusal.into(),
             Refusal::Queue(refusal) => refusal.into(),
             Refusal::Cache(refusal) => refusal.into(),
+            Refusal::Malformed { what } if what == NOT_FOUNDED => Self::unavailable(
+                Reason::NotInCluster,
+                "the cluster is still being founded: try again",
+            ),
             Refusal::Malformed { .. } | Refusal::WrongShard => {
                 let words = refusal.to_string();
                 Self::new(Code::Internal, Reason::IncompatibleVersions, words)
@@ -555,5 +564,20 @@ impl Fault {
     #[must_use]
     pub fn failed(reason: Reason, words: String) -> Self {
         Self::new(Code::FailedPrecondition, reason, words)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_before_the_founding_may_be_retried() {
+        let reason = |what: &str| {
+            let what = what.to_owned();
+            Fault::from(Refusal::Malformed { what }).reason
+        };
+        assert_eq!(reason(NOT_FOUNDED), Reason::NotInCluster);
+        assert_eq!(reason("an unknown tag"), Reason::IncompatibleVersions);
     }
 }
