@@ -5,8 +5,8 @@
 
 use k8s_openapi::{
     api::core::v1::{
-        Affinity, PodAffinityTerm, PodAntiAffinity, PodSpec, TopologySpreadConstraint,
-        WeightedPodAffinityTerm,
+        Affinity, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, PodAntiAffinity,
+        PodSpec, PreferredSchedulingTerm, TopologySpreadConstraint, WeightedPodAffinityTerm,
     },
     apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement},
 };
@@ -19,6 +19,11 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 const MANDATORY: &str = "DoNotSchedule";
 /// With fewer zones, one of them holds a majority.
 const MIN_ZONES: i32 = 3;
+/// The highest weight that Kubernetes accepts for a preference.
+const MAX_WEIGHT: i32 = 100;
+/// The weight that every machine gets for each unit of a user's node preferences. These then span a quarter of the
+/// scheduler's range, and a machine without a pod beats a preferred one with a pod even while a third machine has two.
+const BASELINE: i32 = 3;
 
 /// The affinity before the overlay.
 pub(super) fn affinity(valid: &Valid, release: &Release) -> Option<Affinity> {
@@ -49,6 +54,9 @@ pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, release: &Release) {
             &mut anti_affinity(pod).preferred_during_scheduling_ignored_during_execution;
         let terms = [MACHINE, ZONE].map(|key| preference(key, valid, release));
         preferred.get_or_insert_default().extend(terms);
+        if valid.spec.separation != Separation::Zones {
+            weaken_node_preferences(pod);
+        }
     }
     if valid.spec.separation != Separation::Preferred {
         let required = &mut anti_affinity(pod).required_during_scheduling_ignored_during_execution;
@@ -67,6 +75,40 @@ pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, release: &Release) {
     }
 }
 
+/// Makes a preferred node affinity count for less than keeping pods apart.
+///
+/// The scheduler scales each machine's sum of weights by the highest sum, so even a weight of 1 ties with the
+/// anti-affinity. Terms that every machine matches narrow that gap, and keep the user's order. A spread constraint on
+/// machines would not do: beside the one on zones it is ignored on machines without a zone, and in its place it lets the
+/// preference crowd a zone.
+fn weaken_node_preferences(pod: &mut PodSpec) {
+    let affinity = pod.affinity.as_mut();
+    let nodes = affinity.and_then(|it| it.node_affinity.as_mut());
+    let Some(terms) = nodes.and_then(|it| {
+        it.preferred_during_scheduling_ignored_during_execution
+            .as_mut()
+    }) else {
+        return;
+    };
+    let every_machine = NodeSelectorTerm {
+        match_expressions: Some(vec![NodeSelectorRequirement {
+            key: MACHINE.to_owned(),
+            operator: "Exists".to_owned(),
+            values: None,
+        }]),
+        match_fields: None,
+    };
+    let given: i32 = terms.iter().map(|it| it.weight.clamp(0, MAX_WEIGHT)).sum();
+    let mut missing = given.saturating_mul(BASELINE);
+    while missing > 0 {
+        terms.push(PreferredSchedulingTerm {
+            preference: every_machine.clone(),
+            weight: missing.min(MAX_WEIGHT),
+        });
+        missing -= MAX_WEIGHT;
+    }
+}
+
 fn anti_affinity(pod: &mut PodSpec) -> &mut PodAntiAffinity {
     let affinity = pod.affinity.get_or_insert_default();
     affinity.pod_anti_affinity.get_or_insert_default()
@@ -82,7 +124,7 @@ fn term(key: &str, pods: LabelSelector) -> PodAffinityTerm {
 
 fn preference(key: &str, valid: &Valid, release: &Release) -> WeightedPodAffinityTerm {
     WeightedPodAffinityTerm {
-        weight: 100,
+        weight: MAX_WEIGHT,
         pod_affinity_term: term(key, staying(valid, release)),
     }
 }

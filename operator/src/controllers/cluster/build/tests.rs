@@ -1,5 +1,10 @@
 //! The manifests are what Kubernetes and the nodes need.
 
+mod overlay;
+mod scheduling;
+mod security;
+mod services;
+
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
@@ -81,23 +86,6 @@ fn founders_are_as_many_as_replicas_and_the_same_for_every_size() {
     assert_eq!(pod(&three), pod(&seven), "scaling restarts nobody");
 }
 
-/// What the restricted Pod Security Standard asks for.
-#[test]
-fn pods_are_restricted() {
-    let pod = pod(&objects(json!({})).unwrap());
-    let spec = &pod["spec"];
-    assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
-    assert_eq!(
-        spec["securityContext"]["seccompProfile"]["type"],
-        "RuntimeDefault"
-    );
-    assert_eq!(spec["automountServiceAccountToken"], false);
-    let container = &spec["containers"][0]["securityContext"];
-    assert_eq!(container["allowPrivilegeEscalation"], false);
-    assert_eq!(container["capabilities"]["drop"], json!(["ALL"]));
-    assert_eq!(container["readOnlyRootFilesystem"], true);
-}
-
 #[test]
 fn everything_is_owned_and_labelled() {
     let valid = valid(json!({"monitoring": {"podMonitor": true}, "tls": {}}));
@@ -160,121 +148,6 @@ fn everything_is_owned_and_labelled() {
     }
 }
 
-/// Templates without TLS stay byte by byte what they were, or an upgrade of the operator would restart everybody.
-#[test]
-fn only_nodes_with_tls_are_told_of_certificates() {
-    let plain = pod(&objects(json!({"tls": {"mode": "Disabled"}})).unwrap());
-    assert!(!plain.to_string().contains("tls"), "{plain}");
-    assert!(!plain.to_string().contains("scheme"), "{plain}");
-    let made = objects(json!({})).unwrap();
-    for setting in ["LOCKSTEP_TLS_DIR", "LOCKSTEP_AUTH_DIR"] {
-        assert_eq!(environment(&made, setting), "/etc/lockstep-tls");
-    }
-    let spec = &pod(&made)["spec"];
-    let volume = &spec["volumes"][1]["secret"];
-    assert_eq!(*volume, json!({"secretName": "demo-nodes-tls"}));
-    for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
-        let scheme = &spec["containers"][0][probe]["httpGet"]["scheme"];
-        assert_eq!(scheme, "HTTPS", "{probe}");
-    }
-    assert!(super::speaks_tls(
-        &serde_json::from_value(spec.clone()).unwrap()
-    ));
-}
-
-#[test]
-fn an_overlay_merges_by_name() {
-    let spec = json!({"podTemplate": {
-        "metadata": {"annotations": {"team": "x"}},
-        "spec": {
-            "priorityClassName": "high",
-            "containers": [
-                {"name": "lockstep", "env": [{"name": "LOCKSTEP_LOG", "value": "debug"}, {"name": "EXTRA", "value": "1"}]},
-                {"name": "side", "image": "side:1"},
-            ],
-        },
-    }});
-    let made = objects(spec).unwrap();
-    assert_eq!(environment(&made, "LOCKSTEP_LOG"), "debug");
-    assert_eq!(environment(&made, "EXTRA"), "1");
-    assert_eq!(environment(&made, "LOCKSTEP_SHARDS"), "8");
-    let pod = pod(&made);
-    assert_eq!(pod["metadata"]["annotations"]["team"], "x");
-    assert_eq!(pod["spec"]["priorityClassName"], "high");
-    assert_eq!(pod["spec"]["containers"][1]["name"], "side");
-}
-
-#[test]
-fn an_overlay_may_not_hide_pods_from_the_operator() {
-    for patch in [
-        json!({"metadata": {"labels": {"app.kubernetes.io/instance": "other"}}}),
-        json!({"spec": {"containers": [{"name": "lockstep", "ports": [{"name": "client", "containerPort": 1}]}]}}),
-        json!({"spec": {"containers": [{"name": "lockstep", "env": [{"name": "LOCKSTEP_DATA_DIR", "value": "/tmp"}]}]}}),
-        json!({"spec": {"containers": [{"name": "lockstep", "env": [{"name": "LOCKSTEP_PEER_ADVERTISE", "value": "x:1"}]}]}}),
-        json!({"spec": {"containers": [{"name": "lockstep", "volumeMounts": [
-            {"name": "scratch", "mountPath": "/var/lib/lockstep"},
-        ]}]}}),
-        json!({"spec": {"containers": [{"name": "lockstep", "volumeMounts": null}]}}),
-        json!({"spec": {"volumes": [{"name": "data", "emptyDir": {}}]}}),
-    ] {
-        let refused = objects(json!({"podTemplate": patch}));
-        assert!(
-            matches!(refused, Err(BuildError::Essential(_))),
-            "{refused:?}"
-        );
-    }
-    let refused = objects(json!({"podTemplate": {"spec": {"containers": 3}}}));
-    assert!(
-        matches!(refused, Err(BuildError::Overlay(_))),
-        "{refused:?}"
-    );
-}
-
-#[test]
-fn an_overlay_may_mount_the_data_once_more_but_not_elsewhere() {
-    let spec = json!({"podTemplate": {"spec": {"containers": [
-        {"name": "lockstep", "volumeMounts": [{"name": "data", "mountPath": "/backup", "readOnly": true}]},
-    ]}}});
-    let made = objects(spec).unwrap();
-    let mounts = &pod(&made)["spec"]["containers"][0]["volumeMounts"];
-    let places: Vec<&str> = mounts
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|mount| mount["mountPath"].as_str().unwrap())
-        .collect();
-    assert_eq!(
-        places,
-        [
-            "/var/lib/lockstep",
-            "/etc/lockstep-zone",
-            "/etc/lockstep-tls",
-            "/backup"
-        ]
-    );
-}
-
-#[test]
-fn a_misspelt_field_of_an_overlay_is_named() {
-    for (patch, expected) in [
-        (
-            json!({"spec": {"priorityClass": "high"}}),
-            ".spec.priorityClass",
-        ),
-        (
-            json!({"spec": {"containers": [{"name": "lockstep", "envs": []}]}}),
-            ".spec.containers[0].envs",
-        ),
-        (json!({"labels": {"team": "x"}}), ".labels"),
-    ] {
-        let refused = objects(json!({"podTemplate": patch}));
-        let Err(BuildError::Unknown(path)) = refused else {
-            panic!("{expected}: {refused:?}");
-        };
-        assert_eq!(path, expected);
-    }
-}
-
 #[test]
 fn a_platform_that_assigns_users_is_left_to_it() {
     let served = Served {
@@ -295,50 +168,6 @@ fn a_platform_that_assigns_users_is_left_to_it() {
         assert_eq!(context[field], Value::Null, "{field}");
     }
     assert_eq!(context["runAsNonRoot"], true);
-}
-
-#[test]
-fn nodes_listen_to_both_families_where_ipv6_comes_first() {
-    for (is_ipv6, any) in [(false, "0.0.0.0"), (true, "[::]")] {
-        let served = Served {
-            is_ipv6,
-            ..Served::default()
-        };
-        let objects = build(
-            &valid(json!({})),
-            &plan(3),
-            served,
-            1,
-            "default/lockstep-operator",
-            None,
-        )
-        .unwrap();
-        for (name, port) in [("CLIENT", 7400), ("PEER", 7401), ("HTTP", 7402)] {
-            let listen = environment(&objects, &format!("LOCKSTEP_{name}_LISTEN"));
-            assert_eq!(listen, format!("{any}:{port}"));
-            listen.parse::<std::net::SocketAddr>().unwrap();
-        }
-    }
-}
-
-#[test]
-fn an_overlay_may_not_cover_the_data() {
-    let mount = |path: &str| {
-        objects(json!({"podTemplate": {"spec": {
-            "containers": [{"name": "lockstep", "volumeMounts": [{"name": "scratch", "mountPath": path}]}],
-        }}}))
-    };
-    for path in [
-        "/var/lib/lockstep/",
-        "/var/lib/lockstep/data",
-        "var/lib//lockstep/data/journal",
-    ] {
-        assert!(
-            matches!(mount(path), Err(BuildError::Essential(_))),
-            "{path}"
-        );
-    }
-    assert!(mount("/var/lib/lockstep/dumps").is_ok());
 }
 
 #[test]
@@ -384,107 +213,6 @@ fn settings_of_the_platform_reach_their_objects() {
 }
 
 #[test]
-fn named_clients_do_not_shut_the_operator_out() {
-    let shop = json!({"podSelector": {"matchLabels": {"app": "shop"}}});
-    let made = objects(json!({"networkPolicy": {"clients": [shop]}})).unwrap();
-    let nodes = json!({"podSelector": {"matchLabels": super::selector("demo")}});
-    let operator = json!({
-        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}},
-        "podSelector": {"matchLabels": {"app.kubernetes.io/name": "lockstep-operator"}},
-    });
-    let ports = |port: u16| json!([{"port": port, "protocol": "TCP"}]);
-    let expected = json!([
-        {"ports": ports(7400), "from": [shop, {"podSelector": {"matchLabels": crate::job::selector("demo")}}, nodes, operator]},
-        {"ports": ports(7402), "from": [shop, nodes, operator]},
-        {"ports": ports(7401), "from": [nodes]},
-    ]);
-    assert_eq!(json!(made.network_policy)["spec"]["ingress"], expected);
-}
-
-#[test]
-fn a_protocol_gets_its_port_only_when_it_is_on() {
-    let shop = json!({"podSelector": {"matchLabels": {"app": "shop"}}});
-    let ports = |list: &Value, field: &str| -> Vec<u64> {
-        let list = list.as_array().unwrap().iter();
-        list.map(|one| one.pointer(field).unwrap().as_u64().unwrap())
-            .collect()
-    };
-    for (name, variable, port) in [
-        ("sqs", "LOCKSTEP_SQS_LISTEN", 9324),
-        ("redis", "LOCKSTEP_REDIS_LISTEN", 6379),
-    ] {
-        let spec = json!({"protocols": {name: true}, "networkPolicy": {"clients": [shop]}});
-        let made = objects(spec.clone()).unwrap();
-        assert_eq!(environment(&made, variable), format!("0.0.0.0:{port}"));
-        let container = &pod(&made)["spec"]["containers"][0];
-        assert_eq!(
-            ports(&container["ports"], "/containerPort"),
-            [7400, 7401, 7402, port]
-        );
-        let mut valid = valid(spec);
-        let service = json!(super::service::clients(&valid));
-        assert_eq!(
-            ports(&service["spec"]["ports"], "/port"),
-            [7400, port, 7402]
-        );
-        valid.spec.service.kind = crate::crd::v1alpha1::ServiceKind::LoadBalancer;
-        let service = json!(super::service::clients(&valid));
-        assert_eq!(ports(&service["spec"]["ports"], "/port"), [7400, port]);
-        let rules = &json!(made.network_policy)["spec"]["ingress"];
-        assert_eq!(ports(rules, "/ports/0/port"), [7400, 7402, 7401, port]);
-        assert_eq!(rules[3]["from"][0], shop);
-
-        valid.is_restoring = true;
-        let rules =
-            &json!(super::network::policy(&valid, "default/lockstep-operator"))["spec"]["ingress"];
-        assert_eq!(ports(rules, "/ports/0/port"), [7400, 7402, 7401]);
-    }
-    let off = objects(json!({"protocols": {"sqs": false}})).unwrap();
-    assert_eq!(pod(&off), pod(&objects(json!({})).unwrap()));
-}
-
-#[test]
-fn nodes_get_a_token_and_keys_only_if_the_spec_needs_them() {
-    let open = pod(&objects(json!({"auth": {"enabled": false}})).unwrap());
-    assert_eq!(open["spec"]["automountServiceAccountToken"], false);
-    assert!(!open.to_string().contains("LOCKSTEP_AUTH_DIR"));
-    let spec = json!({"auth": {"serviceAccountTokens": {"audience": "demo"}}, "encryption": {"secretName": "keys"}});
-    let made = objects(spec).unwrap();
-    assert_eq!(pod(&made)["spec"]["automountServiceAccountToken"], true);
-    assert_eq!(
-        environment(&made, "LOCKSTEP_SERVICE_ACCOUNT_AUDIENCE"),
-        "demo"
-    );
-    assert_eq!(
-        environment(&made, "LOCKSTEP_ENCRYPTION_KEY_FILE"),
-        "/etc/lockstep-encryption/keys"
-    );
-}
-
-#[test]
-fn a_key_is_made_last_and_by_the_user_who_reads_it() {
-    let patch = json!({"spec": {"initContainers": [{"name": "chown"}],
-        "containers": [{"name": "lockstep", "securityContext": {"runAsUser": 7}}]}});
-    let pod = pod(&objects(json!({"podTemplate": patch})).unwrap());
-    let (keygen, node) = (
-        &pod["spec"]["initContainers"][1],
-        &pod["spec"]["containers"][0],
-    );
-    for field in ["image", "securityContext", "resources"] {
-        assert_eq!(keygen[field], node[field], "{field}");
-    }
-}
-
-#[test]
-fn nodes_ask_nobody_while_tls_is_optional() {
-    let spec = json!({"tls": {"mode": "Optional"}, "auth": {"serviceAccountTokens": {"audience": "demo"}}});
-    let made = objects(spec).unwrap();
-    assert_eq!(environment(&made, "LOCKSTEP_TLS_MODE"), "prefer");
-    let pod = pod(&made).to_string();
-    assert!(!pod.contains("AUTH_DIR") && !pod.contains("AUDIENCE"));
-}
-
-#[test]
 fn an_image_is_checked_where_a_node_could_run_but_without_its_data() {
     let apart =
         json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "host"}]});
@@ -527,46 +255,6 @@ fn an_image_is_checked_where_a_node_could_run_but_without_its_data() {
     );
 }
 
-#[test]
-fn a_pod_that_is_not_ready_can_be_evicted_where_kubernetes_knows_the_field() {
-    let policy = |evicts_unhealthy_pods| {
-        let served = Served {
-            evicts_unhealthy_pods,
-            ..Served::default()
-        };
-        let budget = super::budget::budget(&valid(json!({})), served, 0);
-        budget.data["spec"]["unhealthyPodEvictionPolicy"].clone()
-    };
-    assert_eq!(policy(true), "AlwaysAllow");
-    assert_eq!(policy(false), Value::Null);
-}
-
-#[test]
-fn nodes_are_told_the_claim_with_groups() {
-    let oidc = json!({"issuer": "i", "audience": "a", "jwksUrl": "https://i/keys", "groupsClaim": "/realm/roles"});
-    let objects = objects(json!({"tls": {}, "auth": {"oidc": oidc}})).unwrap();
-    assert_eq!(
-        environment(&objects, "LOCKSTEP_OIDC_GROUPS_CLAIM"),
-        "/realm/roles"
-    );
-}
-
-#[test]
-fn nodes_trust_the_ca_of_an_identity_provider() {
-    let oidc = json!({"issuer": "i", "audience": "a", "jwksUrl": "https://i/keys", "caSecretName": "corporate"});
-    let objects = objects(json!({"tls": {}, "auth": {"oidc": oidc}})).unwrap();
-    let pod = &pod(&objects)["spec"];
-    let mut volumes = pod["volumes"].as_array().unwrap().iter();
-    let volume = volumes.find(|it| it["secret"]["secretName"] == "corporate");
-    let mut mounts = pod["containers"][0]["volumeMounts"]
-        .as_array()
-        .unwrap()
-        .iter();
-    let mount = mounts.find(|it| it["name"] == volume.unwrap()["name"]);
-    let file = format!("{}/ca.crt", mount.unwrap()["mountPath"].as_str().unwrap());
-    assert_eq!(environment(&objects, "SSL_CERT_FILE"), file);
-}
-
 proptest::proptest! {
     /// Kubernetes admits any DNS subdomain as an object's name, but only a DNS label for a Service or a label's value.
     #[test]
@@ -595,79 +283,4 @@ proptest::proptest! {
             assert!(label.starts_with(|first: char| first.is_ascii_lowercase()), "{label}");
         }
     }
-}
-
-#[test]
-fn unready_pods_are_protected_while_a_majority_depends_on_them() {
-    let served = Served {
-        evicts_unhealthy_pods: true,
-        ..Served::default()
-    };
-    let mut valid = valid(json!({}));
-    valid.needs_unready_pods = true;
-    let budget = super::budget::budget(&valid, served, 1);
-    let expected = json!({"maxUnavailable": 1, "selector": super::label_selector("demo")});
-    assert_eq!(budget.data["spec"], expected);
-}
-
-/// The pod of an image that supports cluster version 5.
-fn fifth_pod(spec: Value) -> Value {
-    let mut plan = plan(3);
-    plan.release.supports_fifth = true;
-    let built = build(&valid(spec), &plan, Served::default(), 1, "keeper", None);
-    pod(&built.unwrap())["spec"].take()
-}
-
-const PREFERRED: &str = "/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution";
-const REQUIRED: &str = "/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
-
-#[test]
-fn no_other_setting_lets_pods_crowd() {
-    let default = fifth_pod(json!({}));
-    let terms = default.pointer(PREFERRED).unwrap();
-    let keys = [0, 1].map(|at: usize| terms[at]["podAffinityTerm"]["topologyKey"].clone());
-    assert_eq!(
-        keys,
-        ["kubernetes.io/hostname", "topology.kubernetes.io/zone"]
-    );
-    assert_eq!(default.pointer(REQUIRED), None);
-    for spec in [
-        json!({"affinity": {"nodeAffinity": {}}}),
-        json!({"topologySpreadConstraints": []}),
-        json!({"podTemplate": {"spec": {"affinity": null}}}),
-    ] {
-        assert_eq!(
-            fifth_pod(spec.clone()).pointer(PREFERRED),
-            Some(terms),
-            "{spec}"
-        );
-    }
-}
-
-#[test]
-fn one_field_makes_separation_mandatory() {
-    let overlay = json!({"spec": {"affinity": null}});
-    let [machines, zones] = ["Machines", "Zones"]
-        .map(|separation| fifth_pod(json!({"separation": separation, "podTemplate": overlay})));
-    for pod in [&machines, &zones] {
-        let required = pod.pointer(REQUIRED).unwrap();
-        assert_eq!(required[0]["topologyKey"], "kubernetes.io/hostname");
-    }
-    assert!(machines["topologySpreadConstraints"][1].is_null());
-    let spread = &zones["topologySpreadConstraints"][1];
-    assert_eq!(spread["whenUnsatisfiable"], "DoNotSchedule");
-    assert_eq!(spread["minDomains"], 3);
-}
-
-/// Otherwise an upgrade of the operator would roll every cluster.
-#[test]
-fn an_earlier_image_keeps_its_scheduling_rules() {
-    let default = pod(&objects(json!({})).unwrap());
-    assert_eq!(default["spec"].pointer(PREFERRED).unwrap()[1], Value::Null);
-    for word in ["lockstep.dev/extra", "lockstep.dev/machine", "MACHINE_FILE"] {
-        assert!(!default.to_string().contains(word), "{word}");
-        assert!(fifth_pod(json!({})).to_string().contains(word), "{word}");
-    }
-    let own = pod(&objects(json!({"affinity": {"nodeAffinity": {}}})).unwrap());
-    assert_eq!(own["spec"]["affinity"], json!({"nodeAffinity": {}}));
 }
