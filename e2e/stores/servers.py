@@ -1,4 +1,4 @@
-"""What stands in for the clouds beside Azurite: Google Cloud Storage, two token services, a proxy, and a web page.
+"""What stands in for the clouds beside Azurite: Google Cloud Storage, two token services, a proxy, S3, and web pages.
 
 Invariant: each listens on the loopback interface, and the proxy connects nowhere else.
 """
@@ -85,6 +85,23 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = _serve  # noqa: N815 - http.server's names
+
+
+class Website(Handler):
+    """Has a page at the bucket's own address, and nothing below it."""
+
+    def answer(self, body: bytes) -> Answer:
+        """Deny other paths exactly as a store does, like a site that is served from a bucket."""
+        is_index = urlsplit(self.path).path.strip("/") == BUCKET
+        return super().answer(body) if is_index else _error(404, "NoSuchKey")
+
+
+class EmptyS3(Handler):
+    """A bucket of S3 without objects."""
+
+    def answer(self, _body: bytes) -> Answer:
+        """List nothing."""
+        return _xml("ListBucketResult", f"<Name>{BUCKET}</Name><KeyCount>0</KeyCount><IsTruncated>false</IsTruncated>")
 
 
 class Tokens(Handler):

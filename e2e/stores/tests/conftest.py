@@ -112,6 +112,8 @@ def settings(keys: Path, azurite: str) -> Iterator[dict[str, dict[str, str]]]:
             "gcs key": google_key("tls.key"),
             "gcs wrong": google_key("ca.key"),
             "gcs identity": {},
+            "s3": {"AWS_METADATA_ENDPOINT": f"http://{metadata}"},
+            "s3 key": {"AWS_ACCESS_KEY_ID": ACCOUNT, "AWS_SECRET_ACCESS_KEY": ACCOUNT_KEY},
             "direct": {"STORE_CA": authority},
             "proxy": {"PROXY_URL": f"http://{PROXY_USER}@{proxy}\n", "PROXY_CA": authority},
         }

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from cluster import Cluster, program
 
-from servers import BUCKET, Handler, Proxy, serve
+from servers import BUCKET, EmptyS3, Handler, Proxy, Website, serve
 
 Settings = dict[str, dict[str, str]]
-OPTIONS = {"azure": "--azure-container", "gcs": "--gcs-bucket"}
-ENDPOINTS = {"azure": "AZURE_STORAGE_ENDPOINT", "gcs": "GOOGLE_BASE_URL"}
-each_cloud = pytest.mark.parametrize("cloud", OPTIONS)
+OPTIONS = {"azure": "--azure-container", "gcs": "--gcs-bucket", "s3": "--bucket"}
+ENDPOINTS = {"azure": "AZURE_STORAGE_ENDPOINT", "gcs": "GOOGLE_BASE_URL", "s3": "AWS_ENDPOINT"}
+each_cloud = pytest.mark.parametrize("cloud", ["azure", "gcs"])
 
 
 class Jobs:
@@ -135,12 +135,21 @@ def test_a_store_that_cannot_be_reached_is_not_empty(
         assert "cannot list" in jobs.refusal()
 
 
-@pytest.mark.parametrize(("cloud", "words"), [("azure", "cannot list"), ("gcs", "does not answer like a store")])
-def test_a_web_page_is_not_an_empty_store(settings: Settings, tmp_path: Path, cloud: str, words: str) -> None:
+@pytest.mark.parametrize("cloud", OPTIONS)
+@pytest.mark.parametrize("site", [Handler, Website])
+def test_a_web_page_is_not_an_empty_store(settings: Settings, tmp_path: Path, cloud: str, site: type[Handler]) -> None:
     jobs = Jobs(settings, tmp_path, cloud, "key")
-    with serve(Handler) as address:
+    with serve(site) as address:
         jobs.variables[ENDPOINTS[cloud]] = f"http://{address}"
-        assert words in jobs.refusal()
+        assert ("cannot list" if cloud == "azure" else "does not answer like a store") in jobs.refusal()
+        assert jobs.run("list", "").returncode == 1
+
+
+def test_an_empty_bucket_of_s3_is_an_empty_store(settings: Settings, tmp_path: Path) -> None:
+    jobs = Jobs(settings, tmp_path, "s3", "key")
+    with serve(EmptyS3) as address:
+        jobs.variables[ENDPOINTS["s3"]] = f"http://{address}"
+        assert "starts empty" in jobs.succeed("restore", "shop/demo", "--latest")
 
 
 def test_a_pod_without_credentials_does_not_take_those_of_its_machine(settings: Settings, tmp_path: Path) -> None:

@@ -5,8 +5,8 @@
 
 use std::{collections::BTreeSet, io::Write};
 
-use anyhow::{Context as _, bail};
-use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _, path::Path};
+use anyhow::Context as _;
+use object_store::{ObjectMeta, ObjectStore, path::Path};
 
 /// Backups that are listed: they have to fit into a pod's log.
 const MAX_LISTED: usize = 10_000;
@@ -25,22 +25,7 @@ pub(super) async fn latest(store: &dyn ObjectStore, folder: &Path) -> anyhow::Re
     let last = backups
         .map(|file| (file.last_modified, file.location))
         .max();
-    if last.is_none() {
-        confirm_empty(store, folder).await?;
-    }
     Ok(last.map(|(_, path)| path))
-}
-
-/// object_store reads any XML as an empty list of S3 or Google, even the page of a proxy or of a web console. Such a
-/// server has the same page for a file that does not exist.
-async fn confirm_empty(store: &dyn ObjectStore, folder: &Path) -> anyhow::Result<()> {
-    const DOUBT: &str = "the endpoint lists no backup, but does not answer like a store: check the endpoint and the proxy";
-    match store.head(&folder.clone().join("no-such-file")).await {
-        // S3 denies it where the right to list is limited to a prefix.
-        Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => Ok(()),
-        Err(error) => Err(error).context(DOUBT),
-        Ok(_) => bail!(DOUBT),
-    }
 }
 
 /// Prints a table, with the newest last.
@@ -69,9 +54,6 @@ pub(super) async fn print(
             }
         }
     }
-    if newest.is_empty() {
-        confirm_empty(store, root).await?;
-    }
     writeln!(out, "{:20}  {:>12}  FILE", "SAVED", "BYTES")?;
     if omitted > 0 {
         writeln!(out, "({omitted} older ones are left out)")?;
@@ -92,7 +74,7 @@ pub(super) async fn print(
 mod tests {
     use std::time::{Duration, SystemTime};
 
-    use object_store::{local::LocalFileSystem, memory::InMemory};
+    use object_store::{ObjectStoreExt as _, local::LocalFileSystem, memory::InMemory};
 
     use super::*;
 

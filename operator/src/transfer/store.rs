@@ -2,6 +2,8 @@
 //!
 //! Invariant: credentials come from the environment, never from arguments; a file's name cannot leave its store.
 
+mod listing;
+
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, ensure};
@@ -58,6 +60,7 @@ impl Location {
         if let Some(bucket) = &self.gcs_bucket {
             let store = GoogleCloudStorageBuilder::from_env()
                 .with_bucket_name(bucket)
+                .with_http_connector(listing::Connector)
                 .with_client_options(self.client_options("GOOGLE_BASE_URL")?);
             return Ok((Box::new(store.build()?), path));
         }
@@ -67,6 +70,7 @@ impl Location {
             .context("name a directory, a bucket or a container")?;
         let store = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
+            .with_http_connector(listing::Connector)
             .with_client_options(self.client_options("AWS_ENDPOINT")?)
             // Not every compatible service has it.
             .with_disable_bulk_delete(true);
