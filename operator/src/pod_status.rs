@@ -2,7 +2,7 @@
 //!
 //! Invariant: only time stamps from one pod's status are compared, and only to choose words.
 
-use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
 
 /// Why a container waits that will not start by waiting.
 const STUCK: [&str; 9] = [
@@ -33,7 +33,8 @@ pub(crate) fn containers(status: &PodStatus) -> impl Iterator<Item = &ContainerS
 }
 
 /// Why a container does not start, or does not stay up.
-pub(crate) fn stuck(status: &PodStatus) -> Option<String> {
+pub(crate) fn stuck(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
     containers(status).find_map(|container| {
         let Some(end) = repeated_crash(container, status) else {
             return waiting(container);
@@ -47,7 +48,11 @@ pub(crate) fn stuck(status: &PodStatus) -> Option<String> {
             }
             (_, Some(output)) => format!("its last output: {}", last_lines(output)),
             (_, None) => {
-                format!("see `kubectl logs --previous --container {name}` and the pod's events")
+                format!(
+                    "see `kubectl logs {} --namespace {} --previous --container {name}` and the pod's events",
+                    pod.metadata.name.as_deref().unwrap_or_default(),
+                    pod.metadata.namespace.as_deref().unwrap_or_default()
+                )
             }
         };
         Some(format!(

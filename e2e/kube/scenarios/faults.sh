@@ -68,7 +68,7 @@ scenario_partition() {
     cut_off demo-0 demo-2
     await 90 'the loss of the quorum is seen' unlike demo QuorumHealthy 'False *'
     figure quorum_lost_to_reported "$(since "$start")" s
-    check 'partition of two: says what a person may run' condition_is demo Degraded 'True QuorumLost *kubectl lockstep recover*'
+    check 'partition of two: says what a person may run' condition_is demo Degraded 'True QuorumLost *kubectl lockstep --namespace * --cluster demo recover*'
     kube heal
     start=$(now)
     await "$change_limit" 'demo is as wanted' unsettled demo 3

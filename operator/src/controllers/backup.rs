@@ -136,8 +136,11 @@ impl Run<'_> {
                     ..self.status(BackupPhase::Completed)
                 };
                 // A restored object repeats this, when its file may have expired.
-                let saved = "it was saved; `kubectl lockstep backups` lists what its store has now";
-                self.report(status, "Completed", saved).await
+                let saved = format!(
+                    "it was saved; `kubectl lockstep --namespace {} backups` lists what its store has now",
+                    self.backup.namespace().unwrap_or_default()
+                );
+                self.report(status, "Completed", &saved).await
             }
         }
     }

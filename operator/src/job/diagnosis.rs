@@ -31,7 +31,7 @@ pub(super) async fn obstacle(client: &Client, job: &Job, last: Option<&Pod>) -> 
     {
         return Some(format!("Unschedulable: {}", unscheduled.message.as_ref()?));
     }
-    if let Some(why) = stuck(status) {
+    if let Some(why) = last.and_then(stuck) {
         return Some(why);
     }
     // Volumes are mounted before any container starts.

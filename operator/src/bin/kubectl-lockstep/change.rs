@@ -43,8 +43,9 @@ async fn ask(
     let (parameters, patch) = (PatchParams::default(), Patch::Merge(json!({"spec": spec})));
     let patched = clusters.patch_metadata(cluster, &parameters, &patch).await;
     patched.with_context(|| format!("cannot {verb} {cluster}"))?;
+    let namespace = clusters.namespace().unwrap_or_default();
     say(&format!(
-        "asked the operator to {verb} {cluster}; `kubectl get synccluster {cluster} --watch` follows it"
+        "asked the operator to {verb} {cluster}; `kubectl get synccluster {cluster} --namespace {namespace} --watch` follows it"
     ));
     Ok(())
 }

@@ -28,8 +28,10 @@ pub(crate) enum FindError {
         "there are several SyncClusters in namespace {namespace}: name one of {names} with --cluster"
     )]
     Several { namespace: String, names: String },
-    #[error("no pod of {cluster} is ready: look at `kubectl describe synccluster {cluster}`")]
-    NoReadyPod { cluster: String },
+    #[error(
+        "no pod of {cluster} is ready: look at `kubectl describe synccluster {cluster} --namespace {namespace}`"
+    )]
+    NoReadyPod { cluster: String, namespace: String },
     #[error("cannot list {what}: {}", lockstep_operator::kubernetes::describe(.source))]
     Refused {
         what: &'static str,
@@ -107,7 +109,8 @@ pub(crate) async fn pods(pods: &Api<Pod>, cluster: &str) -> Result<Vec<Pod>, Fin
     let ready = best(all_pods(pods, cluster).await?);
     if ready.is_empty() {
         let cluster = cluster.to_owned();
-        return Err(FindError::NoReadyPod { cluster });
+        let namespace = pods.namespace().unwrap_or_default().to_owned();
+        return Err(FindError::NoReadyPod { cluster, namespace });
     }
     Ok(ready)
 }

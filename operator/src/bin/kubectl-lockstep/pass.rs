@@ -28,6 +28,7 @@ impl Pass {
     /// If it may not be read, or is not there.
     pub(crate) async fn of(secrets: &Api<Secret>, cluster: &str) -> anyhow::Result<Self> {
         let name = admin_secret(cluster);
+        let namespace = secrets.namespace().unwrap_or_default();
         let found = secrets.get_opt(&name).await;
         let found = found.with_context(|| {
             format!(
@@ -35,7 +36,7 @@ impl Pass {
             )
         })?;
         let found = found.with_context(|| {
-            format!("the Secret {name} with your certificate is missing. The operator writes it again within a minute, unless the cluster is paused; see `kubectl describe synccluster {cluster}`")
+            format!("the Secret {name} with your certificate is missing. The operator writes it again within a minute, unless the cluster is paused; see `kubectl describe synccluster {cluster} --namespace {namespace}`")
         })?;
         Self::write(&found).with_context(|| format!("the Secret {name}"))
     }

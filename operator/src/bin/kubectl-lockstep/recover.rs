@@ -55,7 +55,7 @@ pub(crate) async fn run(
     if survivors.is_empty() {
         let why = status.conditions.last().map_or("", |ready| &ready.message);
         bail!(
-            "{cluster}: {why}\nName the pods whose volumes are left: kubectl lockstep recover POD..."
+            "{cluster}: {why}\nName the pods whose volumes are left: kubectl lockstep --namespace {namespace} --cluster {cluster} recover POD..."
         );
     }
     let lost = lost_claims(&claims, cluster, survivors, given_up).await?;

@@ -18,9 +18,10 @@ pub(super) enum Original {
 
 /// For a backup whose status shows no end. None if it is to run.
 pub(super) fn original(backup: &SyncBackup) -> Option<Original> {
+    let namespace = backup.namespace().unwrap_or_default();
     let unknown = |why: &str| {
         Original::Unknown(format!(
-            "this object was restored, and {why}. It does not run again: look for its file with `kubectl lockstep backups`, and name that in spec.bootstrap.recovery.source"
+            "this object was restored, and {why}. It does not run again: look for its file with `kubectl lockstep --namespace {namespace} backups`, and name that in spec.bootstrap.recovery.source"
         ))
     };
     let Some(record) = backup.record() else {

@@ -4,6 +4,7 @@
 //! present, describes one generation, and keeps its `lastTransitionTime` while its status stays.
 //! `Available` is about serving, `Progressing` about reaching the spec.
 
+mod commands;
 mod conditions;
 mod health;
 mod ready;
@@ -11,6 +12,7 @@ mod tolerance;
 mod versions;
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
+use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use self::conditions::judge;
@@ -146,6 +148,7 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
         || matches!(outcome, Outcome::Valid { valid, .. } if valid.limit_ranges.limit_memory());
     let ready = ready::ready(&verdicts, has_limit);
     verdicts.push(tolerance::warn(ready, &verdicts));
+    qualify_commands(&mut verdicts, cluster);
     status.observed_generation = generation;
     let before = std::mem::take(&mut status.conditions);
     status.conditions = verdicts
@@ -153,6 +156,13 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
         .map(|verdict| date(verdict, &before, generation, now))
         .collect();
     status
+}
+
+fn qualify_commands(verdicts: &mut [Verdict], cluster: &SyncCluster) {
+    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    for verdict in verdicts {
+        verdict.message = commands::qualify(&verdict.message, &namespace, &name);
+    }
 }
 
 /// A status as a merge patch. That keeps what it does not name, so it has to name what is gone.

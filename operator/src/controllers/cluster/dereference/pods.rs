@@ -254,10 +254,10 @@ pub(super) fn phase(pod: &KubePod, is_away: bool) -> PodPhase {
     }
     let mut containers = status.container_statuses.iter().flatten();
     if containers.any(|container| container.name == CONTAINER && container.ready) {
-        let why = stuck(status);
+        let why = stuck(pod);
         return PodPhase::Impaired(
             why.unwrap_or_else(|| "something beside the node is not ready".to_owned()),
         );
     }
-    stuck(status).map_or(PodPhase::NotReady, PodPhase::Stuck)
+    stuck(pod).map_or(PodPhase::NotReady, PodPhase::Stuck)
 }
