@@ -9,10 +9,14 @@ mod backups;
 pub(crate) mod pace;
 pub(crate) mod secret_poll;
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    future::ready,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{
-    Stream, StreamExt as _,
+    FutureExt as _, Stream, StreamExt as _,
     future::{join, join_all, join5},
     stream,
 };
@@ -44,6 +48,7 @@ use crate::{
             build::{
                 CLUSTER_LABEL, INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, pod_monitor_resource,
             },
+            machines,
         },
         external::{self, External},
     },
@@ -59,6 +64,8 @@ type Guarded = DeserializeGuard<SyncCluster>;
 const NODES: &str = "app.kubernetes.io/name=lockstep,app.kubernetes.io/component=node";
 /// Changes that members reported and that a namespace's controller has not taken up yet.
 const CHANGES: usize = 256;
+/// How often the zones of the pods' machines are read. A watch would report every change of every machine.
+const REREAD_ZONES: Duration = Duration::from_secs(60);
 
 /// Reconciles the clusters of these namespaces (none named: of all) until cancelled, and returns when
 /// the reconciles under way have ended.
@@ -174,10 +181,7 @@ async fn control(
             }
         }
     });
-    let changes = changes.filter(move |cluster| {
-        let is_here = here.is_none() || cluster.namespace == here;
-        async move { is_here }
-    });
+    let changes = changes.filter(move |it| ready(here.is_none() || it.namespace == here));
     let changes = changes.map(|cluster| guarded(&cluster));
     // Of kinds that are not served everywhere, those that are.
     let budgets = served.budget.resource();
@@ -185,6 +189,7 @@ async fn control(
     let dynamic = [Some(budgets), monitors].into_iter().flatten();
     let clusters = Controller::new(api::<Guarded>(client, scope), watcher::Config::default());
     let deleted = lacking_secrets(Arc::clone(&context), clusters.store());
+    let rezoned = changing_zones(Arc::clone(&context), clusters.store());
     dynamic
         .fold(clusters, |controller, resource| {
             let objects = dynamic_api(client, scope, &resource);
@@ -199,6 +204,7 @@ async fn control(
         .watches(api::<Pod>(client, scope), ours, instance)
         .reconcile_on(changes)
         .reconcile_on(deleted)
+        .reconcile_on(rezoned)
         .graceful_shutdown_on(stop.cancelled_owned())
         .run(reconcile, again, Arc::clone(&context))
         .for_each(|result| {
@@ -228,6 +234,24 @@ fn lacking_secrets(
         clusters,
         move |cluster: &Guarded| context.memory.secrets(&named(cluster)),
     )
+}
+
+/// Yields, again and again, the clusters with a machine whose zone is not what their last reconcile saw.
+fn changing_zones(
+    context: Arc<Context>,
+    clusters: Store<Guarded>,
+) -> impl Stream<Item = ObjectRef<Guarded>> + Send + 'static {
+    let ticks = stream::repeat(REREAD_ZONES).then(tokio::time::sleep);
+    let rounds = ticks.then(move |()| {
+        let mut seen = Vec::new();
+        for cluster in clusters.state() {
+            let this = named(&cluster);
+            seen.push((guarded(&this), context.memory.sites(&this)));
+        }
+        let client = context.client.clone();
+        async move { machines::rezoned(&client, seen).await }.boxed()
+    });
+    rounds.flat_map(stream::iter)
 }
 
 /// The cluster that an object belongs to, by its label.

@@ -56,10 +56,12 @@ idle() {
     figure "idle_${1}_requests_beside_the_lease" "$(per_minute "$(grep --count --invert-match ' leases$' "$logs/requests-$1")")" 1/min
     sort "$logs/requests-$1" | uniq --count
     # Watches are begun anew every few minutes, some with a list; and it is asked what is served. Each reconcile gets
-    # more than Secrets.
-    check "idle: $1 quiet clusters ask only about their Secrets" \
-        test "$(grep --count --invert-match --extended-regexp '^(watch|list) |^get secrets$| leases$| /' "$logs/requests-$1")" = 0
+    # more than Secrets and machines.
+    check "idle: $1 quiet clusters ask only about their Secrets and machines" \
+        test "$(grep --count --invert-match --extended-regexp '^(watch|list) |^get (secrets|nodes)$| leases$| /' "$logs/requests-$1")" = 0
     check 'idle: five for each, every 30 s' test "$(grep --count '^get secrets$' "$logs/requests-$1")" -le $((5 * $1 * (idle_watch / 30 + 2)))
+    check 'idle: one for each machine, every minute' \
+        test "$(grep --count '^get nodes$' "$logs/requests-$1")" -le $(($(kubectl get nodes --output name | wc --lines) * (idle_watch / 60 + 2)))
     figure "idle_${1}_reconciles" "$(per_minute $(($(measured 'lockstep_operator_reconciles_total') - reconciles)))" 1/min
     figure "idle_${1}_processor" "$(awk -v ticks=$(($(processor_ticks "$pid") - ticks)) -v hz="$(getconf CLK_TCK)" -v time="$idle_watch" \
         'BEGIN { printf "%.2f", 100 * ticks / hz / time }')" %

@@ -8,10 +8,13 @@ scenario_spread() {
         skip 'spread: it needs three machines'
         return
     fi
-    # An affinity about something else.
+    # Affinities about something else: one that every machine meets, and a preference for two of them.
     local linux='{"nodeSelectorTerms":[{"matchExpressions":[{"key":"kubernetes.io/os","operator":"In","values":["linux"]}]}]}'
-    apply_cluster wide "{\"affinity\":{\"nodeAffinity\":{\"requiredDuringSchedulingIgnoredDuringExecution\":$linux}},$small}"
+    local two="[{\"weight\":100,\"preference\":{\"matchExpressions\":[{\"key\":\"kubernetes.io/hostname\",\"operator\":\"In\",\"values\":[\"${machines[0]}\",\"${machines[1]}\"]}]}}]"
+    local when=DuringSchedulingIgnoredDuringExecution
+    apply_cluster wide "{\"affinity\":{\"nodeAffinity\":{\"required$when\":$linux,\"preferred$when\":$two}},$small}"
     await "$create_limit" 'wide is as wanted' unsettled wide 3
+    check 'spread: a preference for two machines does not crowd them' tolerates wide
     k scale synccluster wide --replicas 5 >/dev/null
     await "$change_limit" 'wide has five nodes' unsettled wide 5
     check 'spread: five nodes survive any machine' tolerates wide
@@ -27,10 +30,13 @@ scenario_spread() {
     if ((${#labelled[@]} >= ${#machines[@]})); then
         check 'spread: the zone is named' await 60 'it is' unlike flat FaultTolerant 'False ZoneHoldsMajority losing zone one *'
     fi
-    k delete synccluster flat --cascade=foreground --timeout 120s >/dev/null
     for machine in "${labelled[@]}"; do
         kubectl label node "$machine" "$zone-" >/dev/null
     done
+    if ((${#labelled[@]} >= ${#machines[@]})); then
+        check 'spread: a change of zones is noticed' await 120 'it is' unlike flat FaultTolerant 'True *'
+    fi
+    k delete synccluster flat --cascade=foreground --timeout 120s >/dev/null
 
     local confined="\"shards\":1,\"podTemplate\":{\"spec\":{\"nodeSelector\":{\"kubernetes.io/hostname\":\"${machines[0]}\"}}},$small"
     apply_cluster lone "{$confined}"

@@ -15,7 +15,7 @@ pub mod dereference;
 mod exposure;
 pub mod identity;
 pub(crate) mod keeper;
-mod machines;
+pub mod machines;
 pub mod memory;
 pub mod observed;
 pub mod plan;
@@ -164,6 +164,8 @@ async fn steps(
         }
         Err(error) => return report_unread(cluster, context, error).await,
     };
+    let sites = seen.observed.placement.sites.values().cloned().collect();
+    context.memory.note_sites(&this, sites);
     if let Some(other) = keeper::other(context, seen.keeper.as_deref()).await {
         return Ok(report_other(cluster, context, &other).await);
     }

@@ -2,15 +2,22 @@
 
 use std::{net::Ipv4Addr, sync::Arc};
 
-use kube::Client;
-use lockstep_operator::controllers::cluster::build::{MACHINE_ANNOTATION, PLACEMENT_ANNOTATION};
+use kube::{Client, runtime::reflector::ObjectRef};
+use lockstep_operator::{
+    controllers::cluster::{
+        build::{MACHINE_ANNOTATION, PLACEMENT_ANNOTATION, ZONE_ANNOTATION},
+        machines::rezoned,
+        reconcile,
+    },
+    crd::v1alpha1::SyncCluster,
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::{
     api,
     member::serve,
-    settle,
+    operator, settle,
     world::{Shared, World},
 };
 
@@ -125,5 +132,54 @@ async fn what_was_crowded_before_the_upgrade_moves_only_on_request() {
     world.lock().plant("syncclusters/demo", cluster);
     settle(&world, &client, "the move").await;
     assert_condition(&world, "FaultTolerant", "True", &[]);
+    members.abort();
+}
+
+#[tokio::test]
+async fn a_node_moves_to_the_machine_that_a_scale_down_has_emptied() {
+    let (world, client, members) = crowded(5, "fifth").await;
+    let before = volumes(&world);
+    make_room(&world, 2, 2);
+    world.lock().patch_spec(&json!({"nodes": 4}));
+    settle(&world, &client, "a fourth node").await;
+    assert_eq!(volumes(&world)[..3], before[..]);
+    assert_eq!(
+        told(&world),
+        ["machine-0", "machine-1", "machine-1", "machine-2"]
+    );
+
+    world.lock().patch_spec(&json!({"nodes": 3}));
+    settle(&world, &client, "the scale-down").await;
+    assert_eq!(told(&world), ["machine-0", "machine-1", "machine-2"]);
+    assert_condition(&world, "FaultTolerant", "True", &[]);
+    members.abort();
+}
+
+#[tokio::test]
+async fn a_change_of_zones_is_noticed_while_the_pods_run() {
+    let (world, client, members) = crowded(6, "fifth").await;
+    make_room(&world, 2, 2);
+    settle(&world, &client, "the move").await;
+    let pods = of_each(&world, "pods", "/metadata/uid");
+    let context = operator(&client, &world);
+    let cluster: SyncCluster = serde_json::from_value(world.lock().cluster()).unwrap();
+    let this = ObjectRef::from_obj(&cluster);
+    let reconciled = Box::pin(reconcile(Arc::new(cluster), Arc::clone(&context))).await;
+    assert!(reconciled.is_ok());
+    let seen = vec![("demo", context.memory.sites(&this))];
+    assert_eq!(rezoned(&client, seen.clone()).await, [""; 0]);
+
+    let noted = format!(
+        "/metadata/annotations/{}",
+        ZONE_ANNOTATION.replace('/', "~1")
+    );
+    for (zone, status, reason) in [("", "True", "Spread"), ("one", "False", "losing zone one")] {
+        world.lock().only_zone = Some(zone);
+        assert_eq!(rezoned(&client, seen.clone()).await, ["demo"]);
+        settle(&world, &client, "other labels").await;
+        assert_condition(&world, "FaultTolerant", status, &[reason]);
+        assert_eq!(of_each(&world, "pods", &noted), [zone; 3]);
+    }
+    assert_eq!(of_each(&world, "pods", "/metadata/uid"), pods);
     members.abort();
 }

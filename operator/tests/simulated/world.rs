@@ -142,6 +142,8 @@ pub(crate) struct World {
     pub(crate) scheduled: BTreeMap<u32, u32>,
     /// How many machines are listed.
     pub(crate) machines: u32,
+    /// The zone of all machines, if each does not have its own.
+    pub(crate) only_zone: Option<&'static str>,
 }
 
 impl World {
@@ -193,6 +195,7 @@ impl World {
             transfers: 0,
             scheduled: BTreeMap::new(),
             machines: 0,
+            only_zone: None,
         };
         let mut cluster = json!({
             "apiVersion": "lockstep.dev/v1alpha1", "kind": "SyncCluster",
@@ -470,7 +473,8 @@ impl World {
     pub(crate) fn machine(&self, name: &str) -> Value {
         let claim = self.objects.get(&claim_path(ordinal(name)));
         let is_up = claim.is_none_or(|claim| !self.lost.contains(&uid(claim)));
-        let labels = json!({"topology.kubernetes.io/zone": format!("zone-{}", ordinal(name))});
+        let own = format!("zone-{}", ordinal(name));
+        let labels = json!({"topology.kubernetes.io/zone": self.only_zone.unwrap_or(own.as_str())});
         // Its clock is decades behind.
         json!({"kind": "Node", "apiVersion": "v1", "metadata": {"name": name, "labels": labels}, "status": {"conditions": [
             {"type": "Ready", "status": if is_up { "True" } else { "Unknown" },

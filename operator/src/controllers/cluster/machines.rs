@@ -1,10 +1,10 @@
 //! Which machines are away, and in which zones they are.
 //!
 //! Invariants: a machine is away when its Node is gone, unreachable or not ready, and for no other reason:
-//! a pod that is not ready says nothing about its machine. What cannot be read is not away. Nothing is read
-//! for pods that are ready and have their zone noted, so that a quiet cluster asks for nothing.
+//! a pod that is not ready says nothing about its machine. What cannot be read is not away, and keeps
+//! the zone that was noted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim,
@@ -12,7 +12,10 @@ use k8s_openapi::api::core::v1::{
 };
 use kube::{Api, Client, ResourceExt as _, api::ListParams};
 
-use super::{build::ZONE_ANNOTATION, observed::Ordinal};
+use super::{
+    build::ZONE_ANNOTATION,
+    observed::{Ordinal, Site},
+};
 
 /// A taint of machines that do not answer.
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
@@ -20,7 +23,7 @@ const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// The label of a machine's zone.
 pub(super) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
-/// A pod whose machine's zone is not noted at it yet.
+/// A pod at which its machine's present zone is not noted yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unzoned {
     /// The pod's ordinal.
@@ -38,18 +41,16 @@ pub(super) async fn unzoned(client: &Client, pods: &BTreeMap<Ordinal, &KubePod>)
         let Some(machine) = machine else {
             continue;
         };
-        if pod.annotations().contains_key(ZONE_ANNOTATION)
-            || pod.metadata.deletion_timestamp.is_some()
-        {
+        if pod.metadata.deletion_timestamp.is_some() {
             continue;
         }
-        match nodes.get_metadata_opt(machine).await {
-            Ok(Some(node)) => unzoned.push(Unzoned {
+        let noted = pod.annotations().get(ZONE_ANNOTATION);
+        match zone_of(&nodes, machine).await {
+            Ok(Some(zone)) if noted != Some(&zone) => unzoned.push(Unzoned {
                 ordinal: *ordinal,
-                zone: node.labels().get(ZONE_LABEL).cloned().unwrap_or_default(),
+                zone,
             }),
-            // It has gone since.
-            Ok(None) => {}
+            Ok(_) => {}
             Err(error) => tracing::warn!(
                 pod = ordinal, %error,
                 "cannot read the zone of the pod's machine: its replicas are not spread by it"
@@ -57,6 +58,37 @@ pub(super) async fn unzoned(client: &Client, pods: &BTreeMap<Ordinal, &KubePod>)
         }
     }
     unzoned
+}
+
+/// The clusters that have a pod on a machine whose zone has changed. Each machine is read once, however many pods it has.
+pub async fn rezoned<K>(client: &Client, clusters: Vec<(K, Vec<Site>)>) -> Vec<K> {
+    let nodes: Api<Node> = Api::all(client.clone());
+    let mut zones: BTreeMap<String, Option<String>> = BTreeMap::new();
+    let mut changed = Vec::new();
+    for (cluster, sites) in clusters {
+        let mut has_changed = false;
+        for site in sites {
+            let zone = match zones.entry(site.machine) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(unknown) => {
+                    // After an error the next round asks again.
+                    let read = zone_of(&nodes, unknown.key()).await;
+                    unknown.insert(read.unwrap_or_default())
+                }
+            };
+            has_changed |= zone.as_ref().is_some_and(|zone| *zone != site.zone);
+        }
+        if has_changed {
+            changed.push(cluster);
+        }
+    }
+    changed
+}
+
+/// Empty if the machine names no zone, and none if the machine is gone.
+async fn zone_of(nodes: &Api<Node>, machine: &str) -> kube::Result<Option<String>> {
+    let node = nodes.get_metadata_opt(machine).await?;
+    Ok(node.map(|node| node.labels().get(ZONE_LABEL).cloned().unwrap_or_default()))
 }
 
 /// The ordinals of those pods whose machine is away: where they run, or where alone they can because

@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::runtime::reflector::ObjectRef;
 use parking_lot::Mutex;
 
-use super::observed::{Ordinal, RefusedGrowth};
+use super::observed::{Ordinal, RefusedGrowth, Site};
 use crate::crd::v1alpha1::SyncCluster;
 
 /// After so long it is tried once more whether volumes may grow: the class may allow it by now.
@@ -36,6 +36,8 @@ struct Seen {
     applied: BTreeMap<(&'static str, String), (u64, String)>,
     /// The Secrets that it should have.
     secrets: Vec<String>,
+    /// Where its pods run.
+    sites: Vec<Site>,
     /// The last step, and how often it has been the same before.
     step: (&'static str, u32),
     /// By aspect: the digest of its state, and since when.
@@ -118,6 +120,20 @@ impl Memory {
         times
             .map(|(ordinal, (_, since))| (*ordinal, now.saturating_duration_since(*since)))
             .collect()
+    }
+
+    /// A reconcile has found the cluster's pods at these sites.
+    pub fn note_sites(&self, cluster: &ObjectRef<SyncCluster>, sites: Vec<Site>) {
+        self.seen.lock().entry(cluster.clone()).or_default().sites = sites;
+    }
+
+    /// Where the last reconcile has found the cluster's pods.
+    #[must_use]
+    pub fn sites(&self, cluster: &ObjectRef<SyncCluster>) -> Vec<Site> {
+        let seen = self.seen.lock();
+        seen.get(cluster)
+            .map(|it| it.sites.clone())
+            .unwrap_or_default()
     }
 
     /// The operator takes these pods down, or adds them, now.

@@ -48,9 +48,10 @@ pub(super) async fn read(
             placement.told.insert(*ordinal);
         }
         let fresh = unzoned.iter().find(|it| it.ordinal == *ordinal);
-        let zone = pod.annotations().get(ZONE_ANNOTATION);
-        let zone = zone
-            .or(fresh.map(|it| &it.zone))
+        let noted = pod.annotations().get(ZONE_ANNOTATION);
+        let zone = fresh
+            .map(|it| &it.zone)
+            .or(noted)
             .cloned()
             .unwrap_or_default();
         placement.sites.insert(*ordinal, Site { machine, zone });
