@@ -57,6 +57,45 @@ def test_a_run_belongs_to_its_thread(cluster: Cluster, name: str) -> None:
             handle(run)
 
 
+def test_a_job_inside_a_block_of_its_own_lock_is_a_deadlock(
+    cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("lockstep.locks.owner._SELF_WAIT", 0.05)
+    with lockstep.connect(*cluster.endpoints) as client:
+        job = client.job(name, every=0.1)
+        for outer in (lambda: client.lock(name), job.next):
+            with outer():
+                for ask in (job.due, job.next, lambda: job.run(print)):
+                    with pytest.raises(lockstep.DeadlockError, match="this thread already holds"):
+                        ask()
+
+
+async def test_a_job_waits_for_a_lock_of_its_task_only_if_that_can_end(
+    client: aio.Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def outlast_the_limit() -> None:
+        while not (await client.get_lock(name)).waiters:  # noqa: ASYNC110 - no event tells
+            await asyncio.sleep(0.02)
+        with pytest.raises(lockstep.LockTimeoutError):
+            await client.lock(name, timeout=0.3, owner="")
+
+    async def finish(run: aio.Run) -> None:
+        async with run:
+            await outlast_the_limit()
+
+    monkeypatch.setattr("lockstep.locks.owner._SELF_WAIT", 0.05)
+    job = client.job(name, every=0.1)
+    async with client.lock(name):
+        coming = asyncio.ensure_future(job.next())
+        await outlast_the_limit()
+    finishing = asyncio.create_task(finish(await coming))
+    async with job.next():
+        await finishing
+        for ask in (job.due, job.next):
+            with pytest.raises(lockstep.DeadlockError, match="this task already holds"):
+                await ask()
+
+
 def test_a_signal_lets_the_run_finish(cluster: Cluster, name: str) -> None:
     with lockstep.connect(*cluster.endpoints) as client:
         job = client.job(name, every=YEAR)

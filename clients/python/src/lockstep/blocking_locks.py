@@ -213,7 +213,7 @@ class Job(Face[aio.Job]):
 
     def next(self) -> Run:
         """Wait until a period is due and falls to this process, however long the cluster is away."""
-        return Run(take(self.inner.next()))
+        return Run(take(self.inner._next(0, self.inner._caller())))
 
     def run(self, handler: Callable[[Run], object], *, stop: threading.Event | None = None) -> None:
         """Run `handler` for each period that falls to this process, until SIGTERM or SIGINT; or until `stop` is set.

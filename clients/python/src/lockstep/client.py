@@ -75,7 +75,7 @@ def connect(
     `only_endpoints` forbids that, as for a tunnel.
 
     `request_timeout` is for one request with all its retries, in seconds. An operation that waits for a lock gets it in
-    addition to its wait.
+    addition to its wait. Calls that can take long, such as `purge`, have limits of their own.
 
     With `authority`, a file with the authorities that issue the nodes' certificates, connections use TLS. A client
     shows who it is by a `token`, by the one in `token_file`, or by the files `certificate` and `key`, in PEM. The files
@@ -147,7 +147,7 @@ class Client:
         owner: str = "",
         max_hold: float | timedelta | None = None,
     ) -> Opening[Hold]:
-        """Take permits of a semaphore, in the same session as `lock`."""
+        """Take permits of a semaphore, in the same session as `lock`. A wait for your own permits is no error."""
         return Opening(self._default_session.semaphore(Request.permits(name, size, permits, max_hold), timeout, owner))
 
     async def resize_semaphore(self, name: str, size: int) -> None:

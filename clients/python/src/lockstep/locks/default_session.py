@@ -61,14 +61,21 @@ class DefaultSession:
         return Hold(grants[0].session, grants)
 
     async def acquire(
-        self, request: Request, timeout: float | timedelta | None, owner: Owner | str, *, waits_for_own: bool = False
+        self,
+        request: Request,
+        timeout: float | timedelta | None,
+        owner: Owner | str,
+        is_stuck: Callable[[Grant], bool] = lambda _: True,
     ) -> list[Grant]:
         """Wait for grants; see `Owner.acquire`."""
         if isinstance(owner, str):
             return await self._retry(lambda session, left: request.acquire(session, left, owner), timeout)
-        return await self._retry(
-            lambda session, left: owner.acquire(session, request, left, waits_for_own=waits_for_own), timeout, owner
+        grants = await self._retry(
+            lambda session, left: owner.acquire(session, request, left, is_stuck), timeout, owner
         )
+        for grant in grants:
+            grant.current_owner = self.owners.current
+        return grants
 
     async def _retry(
         self,

@@ -4,6 +4,7 @@ Invariant: it refers to no `Hold`, so that one which a program drops is collecte
 """
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -31,6 +32,10 @@ class Grant:
     ends: float = math.inf
     """When its `max_hold` is over, by `clock.now`."""
     state: Literal["held", "releasing", "released"] = "held"
+    current_owner: Callable[[], object] | None = None
+    """Gives the owner of the calling thread or task. None unless it was granted to such an owner."""
+    entered_by: object = None
+    """The owner that is in its `with` block."""
 
     @property
     def is_held(self) -> bool:

@@ -175,10 +175,14 @@ class Hold:
         """Begin a block, in any thread."""
         self._check_held()
         self._blocks.enter(may_nest=may_nest)
+        for grant in self._grants:
+            grant.entered_by = grant.current_owner and grant.current_owner()
 
     async def _exit_block(self, error: BaseException | None) -> None:
         """End a block. A nested one keeps the hold for the rest of the block around it."""
         if self._blocks.exit():
+            for grant in self._grants:
+                grant.entered_by = None
             await self.leave(error)
         elif error is None and not self._is_released:
             self._check_held()

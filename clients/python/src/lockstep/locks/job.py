@@ -130,7 +130,8 @@ class Job:
 
     def next(self) -> Opening[Run]:
         """Wait until a period is due and falls to this process, however long the cluster is away."""
-        return OwnedOpening(self._session.owners, lambda caller: self._next(0, caller))
+        owners = self._session.owners
+        return OwnedOpening(owners, lambda caller: self._next(0, caller, is_waiting=caller is owners.current()))
 
     async def run(self, handler: Callable[[Run], Awaitable[object]], *, stop: asyncio.Event | None = None) -> None:
         """Run `handler` for each period that falls to this process, until SIGTERM or SIGINT; or until `stop` is set.
@@ -182,21 +183,22 @@ class Job:
             if run is None and not coming.cancel() and not coming.cancelled() and coming.exception() is None:
                 coming.result().release_soon()
 
-    async def _next(self, pause: float, caller: Owner) -> Run:
+    async def _next(self, pause: float, caller: Owner, *, is_waiting: bool = True) -> Run:
+        """The next run. Without `is_waiting`, another task waits for it, and `caller` can leave its blocks."""
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._session.closed.wait()
-            if isinstance(found := await self._poll(caller), Run):
+            if isinstance(found := await self._poll(caller, is_waiting=is_waiting), Run):
                 return found
             pause = min(found, _LONGEST_SLEEP)
 
-    async def _poll(self, caller: Owner) -> Run | float:
+    async def _poll(self, caller: Owner, *, is_waiting: bool = True) -> Run | float:
         """A run, or the seconds until the next one."""
         failures = 0
         while True:
             try:
-                return await self._begin(caller)
+                return await self._begin(caller, is_waiting=is_waiting)
             except LockstepError as error:
                 is_stale = isinstance(error, RefusedError) and error.reason == "STALE_TOKEN"
                 if not (is_stale or is_outage(error) or isinstance(error, SessionLostError)):
@@ -206,8 +208,11 @@ class Job:
             failures += 1
             await asyncio.sleep(backoff.pause(failures))
 
-    async def _begin(self, caller: Owner) -> Run | float:
-        grants = await self._session.acquire(self._request, None, caller, waits_for_own=True)
+    async def _begin(self, caller: Owner, *, is_waiting: bool) -> Run | float:
+        # Outside a block, the caller may have handed its run to another thread, for however long.
+        grants = await self._session.acquire(
+            self._request, None, caller, lambda it: is_waiting and caller.is_inside(it)
+        )
         session = grants[0].session
         try:
             begun = await session.call(LOCKS.BeginRun, name=self.name, token=grants[0].token, **self._schedule)

@@ -11,11 +11,12 @@ import secrets
 import sys
 import threading
 import weakref
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 
 from lockstep.errors import DeadlockError, LockTimeoutError
 from lockstep.locks.grant import Grant
 from lockstep.locks.lock import Lock
+from lockstep.locks.pool_call import pool_caller
 from lockstep.locks.request import Request
 from lockstep.locks.session import SessionCore
 
@@ -40,17 +41,21 @@ class Owner:
         """Whether it relies on a lock of this session."""
         return any(grant.is_held and grant.session is session for grant in self._grants)
 
+    def is_inside(self, grant: Grant) -> bool:
+        """Whether it is in the `with` block of a lock that no `max_hold` ends."""
+        return grant.entered_by is self and grant.ends == math.inf
+
     async def acquire(
-        self, session: SessionCore, request: Request, timeout: float | None, *, waits_for_own: bool
+        self, session: SessionCore, request: Request, timeout: float | None, is_stuck: Callable[[Grant], bool]
     ) -> list[Grant]:
-        """Take locks in its name. With `waits_for_own`, one that it holds is assumed to have been handed on."""
+        """Take locks in its name. A wait for a lock of its own is a deadlock if `is_stuck` says so of that lock."""
         self._forget_ended(session)
         again = [grant for grant in self._grants if grant.name in request.names]
         # A reader keeps its owner where it can, or it would queue behind a writer that waits for it.
         is_limited = any(request.max_hold_ms or grant.ends < math.inf for grant in again)
         conflicts = [grant for grant in again if _excludes(grant, request)]
         name = self._new_name() if self._pending or conflicts or is_limited else self._name
-        own = [] if timeout == 0 or waits_for_own else conflicts
+        own = [] if timeout == 0 else list(filter(is_stuck, conflicts))
         self._pending += 1
         try:
             grants = await self._wait(
@@ -118,21 +123,13 @@ def _unreleased(grants: list[Grant]) -> Grant | None:
     return next((grant for grant in grants if grant.state == "held"), None)
 
 
-def _task_served() -> object | None:
-    """The task for which this thread of AnyIO's pool works, such as a request of FastAPI; None in other threads.
-
-    AnyIO has no public call for it. If its attributes change, all requests of a thread count as one owner.
-    """
-    state = getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None)
-    return getattr(getattr(state, "current_cancel_scope", None), "_host_task", None)
-
-
 class Owners:
     """One owner for each thread and task. A context variable would not do, because child tasks inherit it."""
 
     def __init__(self) -> None:
         """Each is forgotten with its thread or task."""
         self._tasks: weakref.WeakKeyDictionary[object, Owner] = weakref.WeakKeyDictionary()
+        self._pool_callers: weakref.WeakKeyDictionary[object, Owner] = weakref.WeakKeyDictionary()
         self._thread = threading.local()
 
     def current(self) -> Owner:
@@ -143,10 +140,10 @@ class Owners:
         # `threading.local` tells greenlets apart only if gevent has patched it before the client was made.
         if (module := sys.modules.get("greenlet")) and (greenlet := module.getcurrent()).parent is not None:
             return self._tasks.get(greenlet) or self._tasks.setdefault(greenlet, Owner("greenlet"))
+        # FastAPI gives the thread to other requests while a dependency holds its lock, and goes on in any thread.
+        if (caller := pool_caller()) is not None:
+            return self._pool_callers.get(caller) or self._pool_callers.setdefault(caller, Owner("thread"))
         if not hasattr(self._thread, "owner"):
-            self._thread.owner, self._thread.by_task = Owner("thread"), weakref.WeakKeyDictionary()
+            self._thread.owner = Owner("thread")
         owner: Owner = self._thread.owner
-        # FastAPI gives the thread to other requests while a dependency holds its lock.
-        if (served := _task_served()) is not None:
-            owner = self._thread.by_task.setdefault(served, Owner("thread"))
         return owner
