@@ -173,5 +173,8 @@ def test_an_operator_sees_a_due_period_and_skips_it(node: Cluster, name: str) ->
         job = client.job(name, every=YEAR)
         job.next().release()
         until("the period is due", lambda: due_age() > 0)
+        for wrong in (("--every", "30d"), ("--every", "366d", "--offset", "1h")):
+            with pytest.raises(subprocess.CalledProcessError):
+                node.ctl("job", "skip", name, *wrong)
         node.ctl(*skip)
         assert (job.due(), due_age()) == (None, 0)

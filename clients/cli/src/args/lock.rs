@@ -92,7 +92,7 @@ pub(crate) enum JobAction {
     Run(JobOptions),
     /// Complete the oldest due period without running it, so that later periods can run
     ///
-    /// Give the same schedule as the job's runners do.
+    /// Give the same schedule as the job's runners do. Another `--every` or `--offset` is refused.
     Skip(JobSchedule),
 }
 

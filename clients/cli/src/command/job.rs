@@ -4,7 +4,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use lockstep_client::{AcquireError, Client, Job, JobRun, Session, SessionOptions, SessionState};
+use lockstep_client::{
+    AcquireError, Client, Job, JobRun, LockRecord, Session, SessionOptions, SessionState,
+};
 use tokio::time::sleep;
 
 use super::{
@@ -42,12 +44,13 @@ async fn skip(
     schedule: &JobSchedule,
     output: &Output,
 ) -> Result<(), Failure> {
-    let before = last_completed(client, &schedule.name).await?;
+    let before = job_record(client, &schedule.name).await?;
+    check_schedule(&before, schedule)?;
     let Some(run) = job(session, schedule).due().await? else {
         return Err(Failure::Other("no period is due".to_owned()));
     };
     // It has waited for a run that was under way.
-    if last_completed(client, &schedule.name).await? != before {
+    if job_record(client, &schedule.name).await?.completed != before.completed {
         let words = "the job has just completed a period, so none was skipped";
         return Err(Failure::Other(words.to_owned()));
     }
@@ -59,11 +62,42 @@ async fn skip(
     Ok(())
 }
 
+/// Completing a period of another schedule would stop the job until that period ends.
+fn check_schedule(record: &LockRecord, schedule: &JobSchedule) -> Result<(), Failure> {
+    let (Some(every), Some(begun)) = (record.every, record.begun) else {
+        let words = "the nodes do not report the job's schedule: upgrade them first";
+        return Err(Failure::Other(words.to_owned()));
+    };
+    let start = begun.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let every = every.as_millis();
+    let offset = start.as_millis() % every.max(1);
+    if (every, offset) == (schedule.every.as_millis(), schedule.offset.as_millis()) {
+        return Ok(());
+    }
+    Err(Failure::Other(format!(
+        "job {:?} last ran with `--every {} --offset {}`: give that schedule",
+        record.name,
+        exact_span(every),
+        exact_span(offset)
+    )))
+}
+
+/// Milliseconds in the largest unit that loses nothing.
+fn exact_span(ms: u128) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m")];
+    let (length, unit) = match units.into_iter().find(|it| ms.is_multiple_of(it.0)) {
+        Some(unit) if ms > 0 => unit,
+        Some(_) | None if ms.is_multiple_of(1_000) => (1_000, "s"),
+        Some(_) | None => (1, "ms"),
+    };
+    format!("{}{unit}", ms / length)
+}
+
 /// Fails for a name that is no job, so that a typo does not create one.
-async fn last_completed(client: &Client, name: &str) -> Result<Option<SystemTime>, Failure> {
+async fn job_record(client: &Client, name: &str) -> Result<LockRecord, Failure> {
     let page = client.list_lock_records(name, 1, "").await?;
-    match page.items.first() {
-        Some(record) if record.name == name && record.size.is_none() => Ok(record.completed),
+    match page.items.into_iter().next() {
+        Some(record) if record.name == name && record.size.is_none() => Ok(record),
         Some(_) | None => Err(Failure::Other(format!(
             "there is no job {name:?}: `lockstepctl lock records` lists them"
         ))),

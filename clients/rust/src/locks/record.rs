@@ -2,7 +2,7 @@
 //!
 //! Invariant: each of these calls is safe to repeat.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lockstep_proto::lock::v1::{self as pb, lock_service_client::LockServiceClient};
 
@@ -18,6 +18,10 @@ pub struct LockRecord {
     pub size: Option<u32>,
     /// The start of a job's last completed period.
     pub completed: Option<SystemTime>,
+    /// The length of the period that a job began last. None for a semaphore, and from nodes before 0.4.0.
+    pub every: Option<Duration>,
+    /// The start of the latest period that a job has begun. None like [`Self::every`].
+    pub begun: Option<SystemTime>,
 }
 
 impl Client {
@@ -58,6 +62,8 @@ impl Client {
             name: record.name,
             size: (record.size > 0).then_some(record.size),
             completed: (record.completed_ms > 0).then(|| UNIX_EPOCH + millis(record.completed_ms)),
+            every: (record.period_ms > 0).then(|| millis(record.period_ms)),
+            begun: (record.period_ms > 0).then(|| UNIX_EPOCH + millis(record.begun_ms)),
         });
         Ok(Page {
             items: records.collect(),
