@@ -49,6 +49,7 @@ pub mod lru;
 pub mod memory;
 pub mod message;
 pub mod operation;
+pub mod patches;
 pub mod quota;
 pub mod view;
 

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use lockstep_model::{Answer, Batch, Query, body::BodyRef, snapshot::Point};
+use lockstep_model::{Answer, Batch, Query, backup::Found, body::BodyRef, snapshot::Point};
 use openraft::raft::ClientWriteResult;
 use tokio::{
     sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit, oneshot},
@@ -244,9 +244,25 @@ impl Frozen<'_> {
         let bodies: io::Result<Vec<Vec<Option<Bytes>>>> = reads.try_collect().await;
         let bodies = bodies.map_err(|_| FreezeError::Damaged)?;
         let bodies: Option<Vec<Bytes>> = bodies.into_iter().flatten().collect();
+        let mut bodies = bodies.ok_or(FreezeError::Replaced)?;
+        self.apply_patches(&mut page.found, &mut bodies);
         // The caller pairs this with its wall clock when the answer arrives.
         page.now = self.replica.time.now();
-        Ok((answer, bodies.ok_or(FreezeError::Replaced)?))
+        Ok((answer, bodies))
+    }
+
+    /// A backup holds whole strings.
+    fn apply_patches(&self, found: &mut Found, bodies: &mut [Bytes]) {
+        let Found::Values { values, .. } = found else {
+            return;
+        };
+        let stored = values.iter_mut().filter(|value| value.body.is_some());
+        for (value, bytes) in stored.zip(bodies) {
+            if let Some((patches, body)) = self.point.patches(&value.key).zip(value.body.as_mut()) {
+                *bytes = patches.apply(bytes).into();
+                body.length = bytes.len() as u32;
+            }
+        }
     }
 
     /// Reads one body alone, or several by reading their entry once.

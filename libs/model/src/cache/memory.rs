@@ -5,7 +5,7 @@
 //! value; no value is deleted because of another one's age; and what the Redis behind a namespace may lack is here
 //! ([`saving`]).
 //!
-//! Only collections are part of this state. Of other values it knows where they are ([`crate::types::body::BodyRef`]), and
+//! Only collections and patches are part of this state. Of other values it knows where they are ([`crate::types::body::BodyRef`]), and
 //! may have a copy (`inline`). Who holds which line is no part of it either: see [`super::home`].
 
 mod answer_archive;
@@ -109,6 +109,8 @@ struct Index {
     /// See [`footprint`].
     footprints: BTreeMap<NamespaceId, Footprint>,
     usage: BTreeMap<NamespaceId, Usage>,
+    /// See [`Memory::patch_bytes`].
+    patch_bytes: u64,
     /// Namespaces that have a Redis behind them.
     backed: BTreeSet<NamespaceId>,
     /// Namespaces that evict.

@@ -9,6 +9,7 @@ mod journal;
 mod keyspace;
 mod need;
 mod round;
+mod strings;
 mod undo;
 
 use std::collections::BTreeSet;
@@ -138,6 +139,8 @@ pub struct View {
     cluster_version: ClusterVersion,
     /// See [`Self::save_memory`].
     saves_memory: bool,
+    /// See [`Self::allow_patches`].
+    patch_room: u64,
     slots: Vec<Slot>,
     index: SlotIndex,
     /// So many slots are of reserved keys. The present run has added the others provisionally.
@@ -194,12 +197,14 @@ struct State {
     change: Change,
     /// Of its last write.
     epoch: u64,
-    /// Bytes of its value, if that was put in that epoch.
+    /// Bytes of its value or its patches, if they were put in that epoch.
     put_bytes: usize,
-    /// Set if it holds a collection.
+    /// Set if it holds a collection, or a string that this view has patched.
     lineage: Option<Lineage>,
     /// The fields of a hash that is one value, once a program has asked for them.
     decoded: Option<Collection>,
+    /// A patched string as one value, once a program has asked for that.
+    whole: Option<CacheValue>,
 }
 
 /// How a key differs from what the view began with.
@@ -286,6 +291,7 @@ impl View {
                 self.note_unloaded(at);
                 CacheValue::default().with_kind(kind)
             }
+            Value::Patched(..) => self.whole_string(at).unwrap_or_default(),
             Value::Collection(collection) => CacheValue::default().with_kind(collection.kind()),
         });
         Ok(Entry {

@@ -10,6 +10,7 @@ mod chain;
 
 pub use self::chain::{Chain, Checkpoint, Written};
 use crate::{
+    cache::{id::CacheKey, patches::Patches},
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, Sink, Summed},
     collections::live_bodies::LiveBodies,
     meta::Meta,
@@ -48,6 +49,15 @@ impl Point {
     #[must_use]
     pub fn live_bodies(&self) -> LiveBodies {
         self.0.live_bodies()
+    }
+
+    /// The patches that a cached string had at that moment.
+    #[must_use]
+    pub fn patches(&self, key: &CacheKey) -> Option<Patches> {
+        match &self.0 {
+            Machine::Data(shard) => shard.cache().patches(key),
+            Machine::Meta(_) => None,
+        }
     }
 
     /// Answers what a backup asks, as [`Machine::query`] would have at that moment. Other queries need indexes that a

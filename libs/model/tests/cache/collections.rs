@@ -6,3 +6,4 @@ mod naive;
 mod programs;
 mod shard;
 mod storage;
+mod strings;

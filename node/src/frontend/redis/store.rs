@@ -3,14 +3,14 @@
 //! Invariant: a command that hits a limit which Redis lacks sets [`Store::overflow`], so that its whole transaction or
 //! script is discarded. A key that cannot exist reads as absent.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
     Millis,
     cache::{
         collection::{Collection, Edit},
-        id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, max_key_bytes},
+        id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, MAX_VALUE_BYTES, max_key_bytes},
         operation::Ttl,
         view::{Entry, Undeclared, View, WriteError},
     },
@@ -206,6 +206,45 @@ impl<'a> Store<'a> {
             Some(value) if value.kind() != Kind::Bytes => Err(Error::WRONG_TYPE),
             value => Ok(value),
         }
+    }
+
+    /// Unlike [`Self::string`], it never reads the value from the disk.
+    pub(super) fn string_length(&mut self, key: &[u8]) -> Result<usize, Error> {
+        match &self.source {
+            Source::Hit(_) => Ok(self.string(key)?.map_or(0, |it| it.as_bytes().len())),
+            Source::View(_) => self.with_view(key, |view| view.string_length(key)),
+        }
+    }
+
+    /// Bytes of a string, with zeros beyond its end.
+    pub(super) fn read_range(&mut self, key: &[u8], range: Range<usize>) -> Result<Vec<u8>, Error> {
+        let length = range.len();
+        let mut bytes = match &self.source {
+            Source::Hit(_) => {
+                let value = self.string(key)?;
+                let all = value.as_ref().map(CacheValue::as_bytes).unwrap_or_default();
+                let part = all.get(range.start..range.end.min(all.len()));
+                part.unwrap_or_default().to_vec()
+            }
+            Source::View(_) => self.with_view(key, |view| view.read_range(key, range))?,
+        };
+        bytes.resize(length, 0);
+        Ok(bytes)
+    }
+
+    /// Overwrites part of a string, which is created or padded if need be. Returns its length.
+    pub(super) fn write_range(
+        &mut self,
+        key: &[u8],
+        offset: usize,
+        bytes: &[u8],
+    ) -> Result<usize, Error> {
+        if offset.saturating_add(bytes.len()) > MAX_VALUE_BYTES {
+            let words = format!("string exceeds maximum allowed size ({MAX_VALUE_BYTES} bytes)");
+            return Err(self.abort(Error::new(words)));
+        }
+        self.check_new_key(key)?;
+        self.with_view(key, |view| view.write_range(key, offset, bytes))
     }
 
     /// Empty if there is no such key. An edit is cheaper once it is dropped.

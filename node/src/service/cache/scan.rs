@@ -166,6 +166,15 @@ pub(super) async fn entry(
     let ((key, view), (shard, now)) = row;
     let (mut view, local) = (view.clone(), context.cache.homes.get(*shard));
     for _ in 0..MAX_TRIES {
+        let mut patches = None;
+        if view.patched_length.is_some() && !keys_only {
+            let get = Query::Cache(CacheQuery::GetPatched { key: key.clone() });
+            let answer = context.query(*shard, get).await?;
+            let Answer::Cache(CacheAnswer::Patched(present, found)) = answer else {
+                continue;
+            };
+            (view, patches) = (present, found);
+        }
         let is_expired = view.expires.is_some_and(|at| at <= *now);
         if is_expired || !view.has_value() {
             return Ok(None);
@@ -181,7 +190,10 @@ pub(super) async fn entry(
         if let Some(value) = value {
             return Ok(Some(pb::KeyValue {
                 key: bytes::Bytes::copy_from_slice(key.name()),
-                value,
+                value: match patches {
+                    Some(patches) => patches.apply(&value).into(),
+                    None => value,
+                },
                 version: Some(convert::version(view.version)),
                 ttl_ms: convert::left(view.expires, *now),
                 value_bytes: view.value_bytes(),

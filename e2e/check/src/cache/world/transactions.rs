@@ -103,7 +103,7 @@ impl World {
         for (counted, (_, found)) in self.counted.iter_mut().zip(written) {
             let number = match found.value {
                 Some(Value::Loaded(value)) => value.number(),
-                Some(Value::Stored(..) | Value::Collection(_)) | None => None,
+                Some(Value::Stored(..) | Value::Patched(..) | Value::Collection(_)) | None => None,
             };
             let bit = number
                 .and_then(|it| u32::try_from(it).ok())

@@ -29,7 +29,8 @@ pub struct SavedValue {
     pub key: CacheKey,
     /// Its version.
     pub version: Version,
-    /// Where the value was; none for a deletion that Redis may lack.
+    /// Where the value was; none for a deletion that Redis may lack. Whoever reads it applies the key's patches, and corrects
+    /// the length.
     pub body: Option<BodyRef>,
     /// The value's kind.
     pub kind: Kind,
@@ -82,7 +83,10 @@ impl Memory {
             let row = self.rows.get(&key);
             let body = row.and_then(|row| row.body);
             if body.is_some() || self.unsaved.contains_key(&key) {
-                bytes += key.name().len() + body.map_or(0, |body| body.length as usize);
+                let length = row
+                    .and_then(|row| row.value_bytes())
+                    .filter(|_| body.is_some());
+                bytes += key.name().len() + length.unwrap_or(0) as usize;
                 if bytes > MAX_PAGE_BYTES && !values.is_empty() {
                     break;
                 }

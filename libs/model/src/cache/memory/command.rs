@@ -175,7 +175,7 @@ properties!(CacheCommand, {
     Saved { .. }           => V2,   false, true,      None, 0;
     Release { key, .. }    => V2,   false, true,      None, key.name().len();
     Transact(transaction)  => V3,   false, false,     None, transaction.weight();
-    Commit(commit)         => V4,   false, false,     None, commit.weight();
+    Commit(commit)         => commit.min_cluster_version(), false, false,     None, commit.weight();
     ForgetDeletions        => V5,   false, true,      None, 0;
     ArchiveAnswers { keys } => V5,  false, true,      None, keys.iter().map(|key| key.name().len() + KEY_BYTES).sum::<usize>();
 });

@@ -16,7 +16,7 @@ use crate::{
         id::{Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
-    types::body::BodySource,
+    types::{body::BodySource, cluster_version::ClusterVersion},
 };
 
 /// A collection above this size is not freed while the shard waits.
@@ -57,6 +57,9 @@ pub enum Origin {
     Key(usize),
     /// A copy of that. It shares no memory, since it would not after a restart.
     Copy(usize),
+    /// No collection, but the key's own string, from cluster version 5 on. Each [`Edit::Replace`] overwrites it from the
+    /// offset that its rank gives.
+    Patch,
 }
 
 impl Commit {
@@ -69,6 +72,17 @@ impl Commit {
         } else {
             CacheCommand::Commit(Box::new(self))
         }
+    }
+
+    pub(super) const fn min_cluster_version(&self) -> ClusterVersion {
+        let mut rest = self.collections.as_slice();
+        while let [write, later @ ..] = rest {
+            if matches!(write.origin, Origin::Patch) {
+                return ClusterVersion::V5;
+            }
+            rest = later;
+        }
+        ClusterVersion::V4
     }
 
     pub(super) fn weight(&self) -> usize {
@@ -123,7 +137,7 @@ impl Memory {
                 }
                 Origin::Key(step) => held(step),
                 Origin::Copy(step) => held(step).as_ref().map(Collection::deep_clone),
-                Origin::Empty => None,
+                Origin::Empty | Origin::Patch => None,
             };
             let start = start.unwrap_or_else(|| Collection::new(kind));
             Some((write.step, (Some(start), write.edits)))
@@ -191,4 +205,5 @@ tagged!(Origin, "origin of a collection", {
     1 => Empty,
     2 => Key(step),
     3 => Copy(step),
+    39 => Patch,
 });

@@ -72,6 +72,12 @@ impl Memory {
         rows + if self.evicts(namespace) { order } else { 0 }
     }
 
+    /// About how many bytes of memory the patches of all strings take.
+    #[must_use]
+    pub const fn patch_bytes(&self) -> u64 {
+        self.index.patch_bytes
+    }
+
     /// [`Self::memory_of`] each namespace that has rows here. A removed one is among them until it is swept.
     pub fn memory_by_namespace(&self) -> impl Iterator<Item = (NamespaceId, u64)> {
         let namespaces = self.index.footprints.keys();

@@ -21,6 +21,7 @@ use crate::{
         collection::Collection,
         content::{Answers, KeptAnswer, Told},
         id::{CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
+        patches::Patches,
     },
     collections::cow_tree::{Keyed, NO_PRIORITY},
     types::{
@@ -64,6 +65,7 @@ enum Form {
 struct Extended {
     bytes: Box<[u8]>,
     long_name: Option<Arc<[u8]>>,
+    /// In a row with a body, the list of its [`Patches`].
     collection: Option<Collection>,
     remembered: Option<Box<Remembered>>,
 }
@@ -77,7 +79,7 @@ pub struct RowRef<'a> {
     pub version: Version,
     /// When the value expires.
     pub expires: Option<ShardTime>,
-    /// Where the value is in the log; none if there is none, or it is a collection.
+    /// Where the value is in the log, without its [`Self::patches`]; none if there is none, or it is a collection.
     pub body: Option<BodyRef>,
     /// The body's bytes, if this replica has them in memory. Only for [`Kind::Bytes`].
     pub inline: Option<&'a [u8]>,
@@ -132,13 +134,18 @@ impl PackedRow {
         let version = row.version;
         row.remembered
             .take_if(|it| it.packed_answer(version).is_some());
-        let collection = row.value.and_then(Stored::into_collection);
+        let (collection, is_patched) = match row.value {
+            Some(Stored::Patched(_, Patches(list))) => (Some(list), true),
+            Some(Stored::Collection(collection, _)) => (Some(collection), false),
+            Some(Stored::Bytes(_) | Stored::LegacyHash(_)) | None => (None, false),
+        };
         let collection = collection.map(Collection::compact);
         // None if the collection is a tree.
         let tail = collection
             .as_ref()
             .map_or(Some(&[][..]), Collection::packed_bytes);
-        let form = if let Some(tail) = tail.filter(|_| !is_long && row.remembered.is_none()) {
+        let is_plain = !is_long && !is_patched && row.remembered.is_none();
+        let form = if let Some(tail) = tail.filter(|_| is_plain) {
             buffer.extend_from_slice(tail);
             Form::Plain(buffer.as_slice().into())
         } else {
@@ -227,12 +234,13 @@ impl PackedRow {
             }
         };
         let rest = self.read();
-        let value = match collection
-            .or_else(|| rest.collection())
-            .zip(rest.written_at)
-        {
-            Some((collection, index)) => Some(Stored::Collection(collection, index)),
-            None => rest.body.map(|body| Stored::in_log(body, rest.kind)),
+        let value = match (rest.body, collection.or_else(|| rest.collection())) {
+            (Some(body), Some(list)) => Some(Stored::Patched(body, Patches(list))),
+            (Some(body), None) => Some(Stored::in_log(body, rest.kind)),
+            (None, Some(collection)) => {
+                rest.written_at.map(|at| Stored::Collection(collection, at))
+            }
+            (None, None) => None,
         };
         let row = Row {
             version: rest.version,
@@ -266,7 +274,17 @@ impl<'a> RowRef<'a> {
     pub fn collection(&self) -> Option<Collection> {
         match &self.packed.form {
             Form::Plain(bytes) => is_collection(self.flags).then(|| Collection::from_row(bytes)),
+            Form::Extended(_) if self.body.is_some() => None,
             Form::Extended(row) => row.collection.clone(),
+        }
+    }
+
+    /// The parts of its string that differ from [`Self::body`], if any do.
+    #[must_use]
+    pub fn patches(&self) -> Option<Patches> {
+        match &self.packed.form {
+            Form::Extended(row) if self.body.is_some() => row.collection.clone().map(Patches),
+            Form::Plain(_) | Form::Extended(_) => None,
         }
     }
 
@@ -314,7 +332,7 @@ fn put_row(buffer: &mut Vec<u8>, name: &[u8], row: &Row, inline: Option<&[u8]>) 
     let remembered = row.remembered.as_deref();
     let answer = remembered.and_then(|it| Some((it.until, it.packed_answer(row.version)?)));
     let value = match row.value {
-        Some(Stored::Bytes(_)) => HAS_VALUE | HAS_BODY,
+        Some(Stored::Bytes(_) | Stored::Patched(..)) => HAS_VALUE | HAS_BODY,
         Some(Stored::LegacyHash(_)) => HAS_VALUE | HAS_BODY | IS_LEGACY_HASH,
         Some(Stored::Collection(..)) => HAS_VALUE,
         None => 0,

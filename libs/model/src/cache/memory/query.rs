@@ -8,6 +8,7 @@ use crate::{
         collection::Size,
         content::Answers,
         id::{AgentId, CacheKey, Kind, NamespaceId, Version},
+        patches::Patches,
     },
     types::{
         body::BodyRef,
@@ -32,6 +33,11 @@ pub enum CacheQuery {
     },
     /// One key.
     Get {
+        /// The key.
+        key: CacheKey,
+    },
+    /// One key with its patches, which no other answer has room for. From cluster version 5 on.
+    GetPatched {
         /// The key.
         key: CacheKey,
     },
@@ -68,6 +74,8 @@ pub enum CacheAnswer {
     Namespaces(Vec<NamespaceView>),
     /// One key.
     Key(KeyView),
+    /// One key, and its patches if it has any.
+    Patched(KeyView, Option<Patches>),
     /// A page of keys.
     Keys {
         /// The shard's time, by which values are too old. Its leader counts it, not the machine.
@@ -129,6 +137,8 @@ pub struct KeyView {
     pub version: Version,
     /// Where the value is; none if there is none, or it is a collection.
     pub body: Option<BodyRef>,
+    /// The length of a string whose body lacks its patches: see [`CacheQuery::GetPatched`].
+    pub patched_length: Option<u32>,
     /// The size of its collection. A hash of release 0.2.0 has a body instead.
     pub collection: Option<Size>,
     /// The value's kind.
@@ -149,7 +159,8 @@ impl KeyView {
     /// What the value counts towards limits.
     #[must_use]
     pub fn value_bytes(&self) -> u64 {
-        let body = self.body.map_or(0, |body| body.length.into());
-        self.collection.map_or(body, |size| size.bytes)
+        let string = self.patched_length.or(self.body.map(|body| body.length));
+        self.collection
+            .map_or(string.map_or(0, u64::from), |size| size.bytes)
     }
 }

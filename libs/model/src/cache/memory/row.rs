@@ -12,9 +12,10 @@ use super::{
 };
 use crate::{
     cache::{
-        collection::Collection,
+        collection::{Collection, Edit, Edits},
         content::Answers,
         id::{CacheKey, Kind, NamespaceId, Version},
+        patches::Patches,
     },
     codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put},
     types::{
@@ -35,12 +36,16 @@ pub(super) struct Row {
 
 /// The tag of a collection, beside those of [`put_body`].
 pub(super) const COLLECTION: u8 = 3;
+/// The same for a string with patches.
+pub(super) const PATCHED: u8 = 39;
 
 /// A key's value.
 #[derive(Clone, Debug)]
 pub(super) enum Stored {
     /// Bytes in the log.
     Bytes(BodyRef),
+    /// The same, with parts that were overwritten since.
+    Patched(BodyRef, Patches),
     /// A hash in the log, as one value.
     LegacyHash(BodyRef),
     /// With the entry that changed it last.
@@ -59,21 +64,40 @@ impl Stored {
     pub(super) fn bytes(&self) -> u64 {
         match self {
             Self::Bytes(body) | Self::LegacyHash(body) => body.length.into(),
+            Self::Patched(body, patches) => patches.length(body.length as usize) as u64,
             Self::Collection(collection, _) => collection.counted_bytes(),
         }
     }
 
     pub(super) const fn written_at(&self) -> LogIndex {
         match self {
-            Self::Bytes(body) | Self::LegacyHash(body) => body.index,
+            Self::Bytes(body) | Self::Patched(body, _) | Self::LegacyHash(body) => body.index,
             Self::Collection(_, index) => *index,
         }
     }
 
     pub(super) fn into_collection(self) -> Option<Collection> {
         match self {
-            Self::Bytes(_) | Self::LegacyHash(_) => None,
+            Self::Bytes(_) | Self::Patched(..) | Self::LegacyHash(_) => None,
             Self::Collection(collection, _) => Some(collection),
+        }
+    }
+
+    /// Applies the edits of [`super::commit::Origin::Patch`]. They leave another kind as it is.
+    pub(super) fn patch(self, edits: &Edits) -> Self {
+        let (body, mut patches) = match self {
+            Self::Bytes(body) => (body, Patches::default()),
+            Self::Patched(body, patches) => (body, patches),
+            Self::LegacyHash(_) | Self::Collection(..) => return self,
+        };
+        for edit in edits.iter() {
+            if let Edit::Replace { rank, name } = edit {
+                patches.write(rank, name);
+            }
+        }
+        match patches.0.is_empty() {
+            true => Self::Bytes(body),
+            false => Self::Patched(body, patches),
         }
     }
 }
@@ -88,7 +112,9 @@ pub(super) struct Remembered {
 impl Row {
     pub(super) const fn body(&self) -> Option<BodyRef> {
         match &self.value {
-            Some(Stored::Bytes(body) | Stored::LegacyHash(body)) => Some(*body),
+            Some(Stored::Bytes(body) | Stored::Patched(body, _) | Stored::LegacyHash(body)) => {
+                Some(*body)
+            }
             Some(Stored::Collection(..)) | None => None,
         }
     }
@@ -101,19 +127,23 @@ impl Row {
             return Indexed::of_tombstone(name, !remembered.answers.is_empty());
         }
         let memory = self.value.as_ref().map_or(0, |value| match value {
-            Stored::Bytes(body) | Stored::LegacyHash(body) => {
+            Stored::Bytes(body) | Stored::Patched(body, _) | Stored::LegacyHash(body) => {
                 footprint::of_bytes(body.length.into())
             }
             Stored::Collection(collection, _) => footprint::of_collection(collection),
         });
         let remembered = self.remembered.as_deref().map(|it| (it, self.version));
         let value_bytes = self.value.as_ref().map(Stored::bytes);
-        Indexed::new(
+        let indexed = Indexed::new(
             name,
             self.expires.is_some(),
             remembered,
             (value_bytes, memory),
-        )
+        );
+        if let Some(Stored::Patched(_, patches)) = &self.value {
+            return indexed.with_patches(patches.bytes());
+        }
+        indexed
     }
 
     /// Keeps more answers, and all of them longer.
@@ -142,6 +172,7 @@ pub(super) struct Indexed {
     remembered_until: Option<ShardTime>,
     value_bytes: Option<u64>,
     footprint: Footprint,
+    patch_bytes: u64,
 }
 
 impl Indexed {
@@ -166,7 +197,14 @@ impl Indexed {
                 order: value_bytes.map_or(0, |_| footprint::in_order(name)),
                 deleted: if is_deleted { rows } else { 0 },
             },
+            patch_bytes: 0,
         }
+    }
+
+    const fn with_patches(mut self, bytes: u64) -> Self {
+        self.footprint.rows += bytes;
+        self.patch_bytes = bytes;
+        self
     }
 
     fn of_tombstone(name: &[u8], has_answer: bool) -> Self {
@@ -230,6 +268,7 @@ impl Index {
             }
         }
         self.resize(key.namespace(), old.footprint, new.footprint);
+        self.patch_bytes = self.patch_bytes - old.patch_bytes + new.patch_bytes;
         if old.value_bytes == new.value_bytes {
             return;
         }
@@ -299,9 +338,16 @@ pub(super) fn take_body(
 }
 
 impl RowRef<'_> {
+    /// The length of its string, if that has patches.
+    pub(super) fn patched_length(&self) -> Option<u32> {
+        let patches = self.patches()?;
+        Some(patches.length(self.body?.length as usize) as u32)
+    }
+
     /// What its value counts towards limits.
     pub(super) fn value_bytes(&self) -> Option<u64> {
-        let in_log = self.body.map(|body| body.length.into());
+        let in_log = self.patched_length().or(self.body.map(|it| it.length));
+        let in_log = in_log.map(u64::from);
         in_log.or_else(|| self.collection().as_ref().map(Collection::counted_bytes))
     }
 
@@ -314,7 +360,8 @@ impl RowRef<'_> {
         let value = (self.value_bytes(), memory.unwrap_or(0));
         let remembered = self.remembered();
         let remembered = remembered.as_deref().map(|it| (it, self.version));
-        Indexed::new(self.name, self.expires.is_some(), remembered, value)
+        let patch_bytes = self.patches().map_or(0, |it| it.bytes());
+        Indexed::new(self.name, self.expires.is_some(), remembered, value).with_patches(patch_bytes)
     }
 
     /// Appends what a [`Row`] is decoded from.
@@ -322,7 +369,10 @@ impl RowRef<'_> {
         self.version.encode_into(out);
         match self.collection().zip(self.written_at) {
             Some((collection, index)) => put(out, COLLECTION, &[&collection, &index]),
-            None => put_body(out, self.body, self.kind),
+            None => match self.body.zip(self.patches()) {
+                Some((body, patches)) => put(out, PATCHED, &[&body, &patches]),
+                None => put_body(out, self.body, self.kind),
+            },
         }
         self.expires.encode_into(out);
         self.remembered().as_deref().encode_into(out);
@@ -336,6 +386,10 @@ impl Decode for Row {
             COLLECTION => {
                 let (collection, index) = Decode::decode_from(input)?;
                 Some(Stored::Collection(collection, index))
+            }
+            PATCHED => {
+                let (body, patches) = Decode::decode_from(input)?;
+                Some(Stored::Patched(body, patches))
             }
             tag => {
                 let (body, kind) = take_body(tag, input)?;

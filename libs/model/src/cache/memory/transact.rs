@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::{
     CacheRefusal, Memory, Place, REPEAT_LIFE,
     command::ValueWrite,
-    commit::CollectionWrite,
+    commit::{CollectionWrite, Origin},
     row::{Remembered, Stored},
 };
 use crate::{
@@ -99,7 +99,7 @@ impl Memory {
         &mut self,
         mut place: Place,
         transaction: Transaction,
-        collections: Vec<CollectionWrite>,
+        mut collections: Vec<CollectionWrite>,
         bodies: &dyn BodySource,
     ) -> Result<(), CacheRefusal> {
         let keys = transaction
@@ -114,10 +114,13 @@ impl Memory {
                 return Err(CacheRefusal::Outdated { version });
             }
         }
+        let patches = collections.extract_if(.., |write| write.origin == Origin::Patch);
+        let patches: BTreeMap<_, _> = patches.map(|write| (write.step, write.edits)).collect();
         let mut collections = self.resolve_origins(&transaction, collections);
         for (at, (key, step)) in transaction.0.into_iter().enumerate() {
             if let Some(write) = step.write {
-                self.write_step(&mut place, &key, write, collections.remove(&at), bodies);
+                let (edited, patch) = (collections.remove(&at), patches.get(&at));
+                self.write_step(&mut place, &key, write, edited, patch, bodies);
             }
         }
         Ok(())
@@ -129,6 +132,7 @@ impl Memory {
         key: &CacheKey,
         write: KeyWrite,
         edited: Option<(Option<Collection>, Edits)>,
+        patch: Option<&Edits>,
         bodies: &dyn BodySource,
     ) {
         let (mut had_value, mut has_value, mut body) = (false, false, None);
@@ -136,7 +140,10 @@ impl Memory {
             let mut old = row.value.take();
             had_value = old.is_some();
             row.value = match (write.value, edited) {
-                (ValueWrite::Keep, None) => old.take(),
+                (ValueWrite::Keep, None) => match patch {
+                    Some(edits) => old.take().map(|value| value.patch(edits)),
+                    None => old.take(),
+                },
                 (ValueWrite::Keep, Some((start, edits))) => {
                     let start = start.or_else(|| old.take()?.into_collection());
                     garbage.edit(*place, start, write.kind, &edits)

@@ -14,6 +14,7 @@ use crate::{
         collection::Size,
         content::Answers,
         id::{CacheKey, CacheValue, Kind, NamespaceId},
+        patches::Patches,
         view::{Found, Value},
     },
     types::{
@@ -48,6 +49,9 @@ impl Memory {
                 CacheAnswer::Namespaces(views.collect())
             }
             CacheQuery::Get { key } => CacheAnswer::Key(self.get(key)),
+            CacheQuery::GetPatched { key } => {
+                CacheAnswer::Patched(self.get(key), self.patches(key))
+            }
             CacheQuery::Scan {
                 namespace,
                 prefix,
@@ -102,6 +106,7 @@ impl Memory {
             || KeyView {
                 version: self.floor,
                 body: None,
+                patched_length: None,
                 collection: None,
                 kind: Kind::Bytes,
                 expires: None,
@@ -111,6 +116,12 @@ impl Memory {
         );
         let answers = self.with_archived(key, view.answers);
         KeyView { answers, ..view }
+    }
+
+    /// The parts of a key's string that differ from its body, if any do.
+    #[must_use]
+    pub fn patches(&self, key: &CacheKey) -> Option<Patches> {
+        self.row(key.namespace(), key.name())?.patches()
     }
 
     /// What a program finds in a key. A short value is loaded if it is inline.
@@ -253,7 +264,13 @@ impl RowRef<'_> {
             version: self.version,
             value: match (self.value(), self.body) {
                 (Some(value), _) => Some(Value::Loaded(value)),
-                (None, Some(body)) => Some(Value::Stored(body, self.kind)),
+                (None, Some(body)) => {
+                    let base = Value::Stored(body, self.kind);
+                    Some(match self.patches() {
+                        Some(patches) => Value::Patched(Box::new(base), patches),
+                        None => base,
+                    })
+                }
                 (None, None) => self.collection().map(Value::Collection),
             },
             expires: self.expires,
@@ -267,6 +284,7 @@ impl RowRef<'_> {
         KeyView {
             version: self.version,
             body: self.body,
+            patched_length: self.patched_length(),
             collection: self.collection().map(|it| Size {
                 len: it.len() as u64,
                 bytes: it.counted_bytes(),

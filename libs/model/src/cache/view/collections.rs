@@ -76,7 +76,9 @@ impl View {
                 let decode = || legacy::decode(value.as_bytes());
                 return Ok(state.decoded.get_or_insert_with(decode).clone());
             }
-            Some(Value::Loaded(_) | Value::Stored(..)) => self.note_unloaded(at),
+            Some(Value::Loaded(_) | Value::Stored(..) | Value::Patched(..)) => {
+                self.note_unloaded(at)
+            }
         }
         Ok(Collection::new(kind))
     }
@@ -151,6 +153,11 @@ impl View {
             Some(_) if source == target => {}
             Some(Value::Stored(..)) => self.note_unloaded(source),
             Some(Value::Loaded(value)) => self.store(target, value, found.expires)?,
+            Some(Value::Patched(..)) => {
+                if let Some(value) = self.whole_string(source) {
+                    self.store(target, value, found.expires)?;
+                }
+            }
             Some(Value::Collection(collection)) => {
                 if is_copy && let Some(lineage) = &mut lineage {
                     self.charge_copy(&collection, lineage)?;

@@ -142,10 +142,11 @@ impl View {
     /// Reads a value during the run, so that a chain of keys which name each other takes one run and not one for each.
     pub(super) fn load_on_demand(&mut self, at: usize) {
         if let Some(slot) = self.slots.get_mut(at)
-            && let Some(Value::Stored(body, kind)) = slot.state.found.value
+            && let Some(base) = slot.state.found.value.as_mut().map(Value::base_mut)
+            && let Value::Stored(body, kind) = *base
             && let Some(value) = self.keyspace.as_ref().and_then(|it| it.load(body))
         {
-            slot.state.found.value = Some(Value::Loaded(value.with_kind(kind)));
+            *base = Value::Loaded(value.with_kind(kind));
         }
     }
 

@@ -45,6 +45,9 @@ impl View {
                 footprint::of_bytes(legacy::length(hash) as u64)
             }
             Some(Value::Collection(collection)) => footprint::of_collection(collection),
+            Some(Value::Patched(base, patches)) => {
+                footprint::of_bytes(base.bytes()) + patches.bytes()
+            }
             Some(value @ (Value::Loaded(_) | Value::Stored(..))) => {
                 footprint::of_bytes(value.bytes())
             }

@@ -19,6 +19,7 @@ use crate::{
             commit::{CollectionWrite, Origin},
             transact::{KeyStep, KeyWrite, Transaction},
         },
+        patches::Patches,
     },
     types::{
         body::{Body, BodyRef},
@@ -47,6 +48,8 @@ pub enum Value {
     Loaded(CacheValue),
     /// It is in the log. Most writes never need it.
     Stored(BodyRef, Kind),
+    /// A string with patches. Its base is loaded, or in the log.
+    Patched(Box<Self>, Patches),
     /// It shares its elements with the memory.
     Collection(Collection),
 }
@@ -77,6 +80,7 @@ impl Value {
         match self {
             Self::Loaded(value) => value.kind(),
             Self::Stored(_, kind) => *kind,
+            Self::Patched(..) => Kind::Bytes,
             Self::Collection(collection) => collection.kind(),
         }
     }
@@ -86,7 +90,23 @@ impl Value {
         match self {
             Self::Loaded(value) => value.as_bytes().len() as u64,
             Self::Stored(body, _) => body.length.into(),
+            Self::Patched(base, patches) => patches.length(base.bytes() as usize) as u64,
             Self::Collection(collection) => collection.counted_bytes(),
+        }
+    }
+
+    /// What it is without its patches.
+    pub(super) fn base(&self) -> &Self {
+        match self {
+            Self::Patched(base, _) => base,
+            Self::Loaded(_) | Self::Stored(..) | Self::Collection(_) => self,
+        }
+    }
+
+    pub(super) fn base_mut(&mut self) -> &mut Self {
+        match self {
+            Self::Patched(base, _) => base,
+            Self::Loaded(_) | Self::Stored(..) | Self::Collection(_) => self,
         }
     }
 }
@@ -112,6 +132,7 @@ impl View {
             unix_ms,
             cluster_version: ClusterVersion::V4,
             saves_memory: false,
+            patch_room: 0,
             slots: Vec::with_capacity(count),
             index: SlotIndex::with_capacity(count),
             reserved: 0,
@@ -186,7 +207,7 @@ impl View {
             expected,
             first_bytes: match &found.value {
                 Some(Value::Collection(collection)) => collection.bytes(),
-                Some(Value::Loaded(_) | Value::Stored(..)) | None => 0,
+                Some(Value::Loaded(_) | Value::Stored(..) | Value::Patched(..)) | None => 0,
             },
             declared_by: 0,
             state: State {
@@ -196,6 +217,7 @@ impl View {
                 put_bytes: 0,
                 lineage,
                 decoded: None,
+                whole: None,
             },
         });
     }
@@ -232,20 +254,21 @@ impl View {
     pub fn stored(&self) -> impl Iterator<Item = (&CacheKey, BodyRef, bool)> {
         self.slots
             .iter()
-            .filter_map(|slot| match slot.state.found.value {
-                Some(Value::Stored(body, _)) => {
-                    Some((&slot.key, body, slot.declared_by == self.version.sequence))
+            .filter_map(|slot| match slot.state.found.value.as_ref()?.base() {
+                Value::Stored(body, _) => {
+                    Some((&slot.key, *body, slot.declared_by == self.version.sequence))
                 }
-                Some(Value::Loaded(_) | Value::Collection(_)) | None => None,
+                Value::Loaded(_) | Value::Patched(..) | Value::Collection(_) => None,
             })
     }
 
     /// These are the bytes of one of them.
     pub fn load(&mut self, key: &CacheKey, value: CacheValue) {
         if let Some(slot) = self.slot_of(key)
-            && let Some(Value::Stored(_, kind)) = slot.state.found.value
+            && let Some(base) = slot.state.found.value.as_mut().map(Value::base_mut)
+            && let Value::Stored(_, kind) = *base
         {
-            slot.state.found.value = Some(Value::Loaded(value.with_kind(kind)));
+            *base = Value::Loaded(value.with_kind(kind));
         }
     }
 
@@ -319,7 +342,7 @@ impl View {
                 finished.collections.push(CollectionWrite {
                     step,
                     origin: match lineage.origin {
-                        Origin::Empty => Origin::Empty,
+                        own @ (Origin::Empty | Origin::Patch) => own,
                         Origin::Key(at) => Origin::Key(step_of(at)),
                         Origin::Copy(at) => Origin::Copy(step_of(at)),
                     },

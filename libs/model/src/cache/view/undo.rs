@@ -50,6 +50,8 @@ impl View {
         change: Change,
     ) -> Result<&mut State, Undeclared> {
         let state = &mut self.slots.get_mut(at).ok_or(Undeclared)?.state;
+        // First, or each savepoint would keep a copy of the string.
+        state.whole = None;
         if state.epoch != self.epoch {
             self.undo.push((at, state.clone()));
             (state.epoch, state.put_bytes) = (self.epoch, 0);

@@ -324,6 +324,7 @@ pub(super) fn answer() -> BoxedStrategy<Answer> {
     let view = view.prop_map(|(version, body, expires, answers)| KeyView {
         version,
         body,
+        patched_length: body.map(|it| it.length).filter(|it| it % 4 == 2),
         collection: expires.filter(|_| body.is_none()).map(|len| Size {
             len,
             bytes: len / 2,

@@ -2,15 +2,11 @@
 //!
 //! Invariant: all operations are checked before the first runs.
 
-use std::{borrow::Cow, ops::Range};
+use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{
-    bits, split,
-    strings::{bytes_of, padded, update},
-    word,
-};
+use super::{bits, split, word};
 use crate::frontend::redis::{
     number,
     reply::{Error, Outcome, Reply},
@@ -29,6 +25,9 @@ enum Overflow {
 }
 
 struct Field {
+    /// Those of the string that it touches.
+    bytes: Range<usize>,
+    /// Within these bytes.
     bits: Range<usize>,
     /// The numbers that it can hold.
     values: Range<i128>,
@@ -48,7 +47,8 @@ impl Field {
             offset => bits::offset(offset, 1)?,
         };
         Ok(Self {
-            bits: start..start + usize::from(width),
+            bytes: start / 8..(start + usize::from(width)).div_ceil(8),
+            bits: start % 8..start % 8 + usize::from(width),
             values: min..min + (1_i128 << width),
         })
     }
@@ -123,30 +123,29 @@ pub(super) fn run(store: &mut Store<'_>, args: &[Bytes], may_write: bool) -> Out
     let writes = operations
         .iter()
         .filter(|(_, it)| !matches!(it, Operation::Get));
-    let end = writes.map(|(field, _)| field.bits.end.div_ceil(8)).max();
+    let end = writes.map(|(field, _)| field.bytes.end).max();
     if end.is_some() && !may_write {
         return Err(Error::new("BITFIELD_RO only supports the GET subcommand"));
     }
-    let value = store.string(key)?;
-    let before = bytes_of(value.as_ref());
-    let mut bytes = match end {
-        Some(end) => Cow::Owned(padded(store, before, end)?),
-        None => Cow::Borrowed(before),
-    };
+    let length = store.string_length(key)?;
+    store.visit(operations.len())?;
+    // As in Redis, the string grows even if the operations then fail.
+    if let Some(end) = end.filter(|end| *end > length) {
+        store.write_range(key, end - 1, &[0])?;
+    }
     let mut replies = Vec::new();
     for (field, operation) in operations {
-        let old = field.read(&bytes);
+        let before = store.read_range(key, field.bytes.clone())?;
+        let (mut bytes, old) = (before.clone(), field.read(&before));
         let result = match operation {
             Operation::Get => Some(old),
-            Operation::Set(new, overflow) => {
-                field.write(bytes.to_mut(), new, overflow).map(|_| old)
-            }
-            Operation::Increment(by, overflow) => field.write(bytes.to_mut(), old + by, overflow),
+            Operation::Set(new, overflow) => field.write(&mut bytes, new, overflow).map(|_| old),
+            Operation::Increment(by, overflow) => field.write(&mut bytes, old + by, overflow),
         };
+        if bytes != before {
+            store.write_range(key, field.bytes.start, &bytes)?;
+        }
         replies.push(result.map_or(Reply::Nil, Reply::count));
-    }
-    if end.is_some() && *bytes != *before {
-        update(store, key, &bytes)?;
     }
     Ok(Reply::Array(replies))
 }

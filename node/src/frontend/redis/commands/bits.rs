@@ -10,7 +10,7 @@ use super::{
     Action::{Read, Write},
     Keys::{AllButFirst, First},
     Row, elements, split,
-    strings::{bytes_of, padded, update},
+    strings::{bytes_of, update},
     word,
 };
 use crate::frontend::redis::{
@@ -54,7 +54,8 @@ pub(super) fn set(bytes: &mut [u8], at: usize, bit: bool) {
 fn getbit(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, at], _) = split(args)?;
     let at = offset(at, 1)?;
-    Ok(Reply::flag(get(bytes_of(store.string(key)?.as_ref()), at)))
+    let byte = store.read_range(key, at / 8..at / 8 + 1)?;
+    Ok(Reply::flag(get(&byte, at % 8)))
 }
 
 fn setbit(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
@@ -63,14 +64,13 @@ fn setbit(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let Some(bit @ (0 | 1)) = number::integer(bit) else {
         return Err(Error::new("bit is not an integer or out of range"));
     };
-    let value = store.string(key)?;
-    let old = bytes_of(value.as_ref());
-    if get(old, at) != (bit == 1) || at / 8 >= old.len() {
-        let mut new = padded(store, old, at / 8 + 1)?;
-        set(&mut new, at, bit == 1);
-        update(store, key, &new)?;
+    let mut byte = store.read_range(key, at / 8..at / 8 + 1)?;
+    let old = get(&byte, at % 8);
+    if old != (bit == 1) || at / 8 >= store.string_length(key)? {
+        set(&mut byte, at % 8, bit == 1);
+        store.write_range(key, at / 8, &byte)?;
     }
-    Ok(Reply::flag(get(old, at)))
+    Ok(Reply::flag(old))
 }
 
 /// How many bits an index counts.
@@ -166,7 +166,8 @@ fn bitop(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     }
     for key in others {
         let value = store.string(key)?;
-        let operand = padded(store, bytes_of(value.as_ref()), result.len())?;
+        let mut operand = bytes_of(value.as_ref()).to_vec();
+        operand.resize(operand.len().max(result.len()), 0);
         store.visit_bytes(operand.len())?;
         result.resize(operand.len(), 0);
         combine(&mut result, &operand);

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use lockstep_model::cache::id::Kind;
 
-use super::{scan::type_name, split, strings::bytes_of, word};
+use super::{scan::type_name, split, word};
 use crate::frontend::redis::{
     number,
     reply::{Error, Outcome, Reply},
@@ -86,7 +86,7 @@ pub(super) fn memory(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     }
     let bytes = match store.kind(key) {
         None => return Ok(Reply::Nil),
-        Some(Kind::Bytes) => bytes_of(store.string(key)?.as_ref()).len() as u64,
+        Some(Kind::Bytes) => store.string_length(key)? as u64,
         Some(kind) => store.collection(key, kind)?.bytes(),
     };
     Ok(Reply::count(key.len() as u64 + bytes))

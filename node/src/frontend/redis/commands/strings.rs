@@ -3,10 +3,7 @@
 //! Invariant: mistakes are found in the order in which Redis finds them, so both give the same error.
 
 use bytes::Bytes;
-use lockstep_model::cache::{
-    id::{CacheValue, MAX_VALUE_BYTES},
-    operation::Ttl,
-};
+use lockstep_model::cache::{id::CacheValue, operation::Ttl};
 
 use super::{
     expiry::{self, Unit},
@@ -71,17 +68,6 @@ fn replace(store: &mut Store<'_>, key: &[u8], value: &[u8], ttl: Option<Ttl>) ->
 /// Changes the value, and keeps its TTL.
 pub(super) fn update(store: &mut Store<'_>, key: &[u8], value: &[u8]) -> Result<(), Error> {
     store.put(key, value, Ttl::Unchanged)
-}
-
-/// A copy of at least this length, with zeros at its end.
-pub(super) fn padded(store: &mut Store<'_>, bytes: &[u8], len: usize) -> Result<Vec<u8>, Error> {
-    if len > MAX_VALUE_BYTES {
-        let words = format!("string exceeds maximum allowed size ({MAX_VALUE_BYTES} bytes)");
-        return Err(store.abort(Error::new(words)));
-    }
-    let mut bytes = bytes.to_vec();
-    bytes.resize(len.max(bytes.len()), 0);
-    Ok(bytes)
 }
 
 pub(super) fn get(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
@@ -204,52 +190,43 @@ pub(super) fn incrbyfloat(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 
 pub(super) fn append(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, tail], _) = split(args)?;
-    let new = [bytes_of(store.string(key)?.as_ref()), tail].concat();
-    update(store, key, &new)?;
-    Ok(Reply::count(new.len()))
+    let end = store.string_length(key)?;
+    let length = store.write_range(key, end, tail)?;
+    Ok(Reply::count(length))
 }
 
 pub(super) fn strlen(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], _) = split(args)?;
-    Ok(Reply::count(bytes_of(store.string(key)?.as_ref()).len()))
+    Ok(Reply::count(store.string_length(key)?))
 }
 
 pub(super) fn getrange(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, first, last], _) = split(args)?;
     let (first, last) = (number::argument(first)?, number::argument(last)?);
-    let value = store.string(key)?;
-    let bytes = bytes_of(value.as_ref());
+    let length = store.string_length(key)?;
     if first < 0 && last < 0 && first > last {
         return Ok(Reply::bulk(""));
     }
     let position = |index: i64| {
         let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
         if index < 0 {
-            bytes.len().saturating_sub(distance)
+            length.saturating_sub(distance)
         } else {
             distance
         }
     };
-    let end = position(last).saturating_add(1).min(bytes.len());
-    Ok(Reply::bulk(
-        bytes.get(position(first)..end).unwrap_or_default().to_vec(),
-    ))
+    let end = position(last).saturating_add(1).min(length);
+    Ok(Reply::bulk(store.read_range(key, position(first)..end)?))
 }
 
 pub(super) fn setrange(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, offset, patch], _) = split(args)?;
     let offset = usize::try_from(number::argument(offset)?);
     let offset = offset.map_err(|_| Error::new("offset is out of range"))?;
-    let value = store.string(key)?;
-    let old = bytes_of(value.as_ref());
+    let before = store.string_length(key)?;
     if patch.is_empty() {
-        return Ok(Reply::count(old.len()));
+        return Ok(Reply::count(before));
     }
-    let end = offset.saturating_add(patch.len());
-    let mut bytes = padded(store, old, end)?;
-    if let Some(place) = bytes.get_mut(offset..end) {
-        place.copy_from_slice(patch);
-    }
-    update(store, key, &bytes)?;
-    Ok(Reply::count(bytes.len()))
+    let length = store.write_range(key, offset, patch)?;
+    Ok(Reply::count(length))
 }

@@ -426,16 +426,20 @@ impl ShardHome {
         key: &CacheKey,
         granted: &Granted,
     ) -> Result<Option<Content>, String> {
-        let view = match &*self.replica.machine.read() {
-            Machine::Data(shard) => shard.cache().get(key),
+        let (view, patches) = match &*self.replica.machine.read() {
+            Machine::Data(shard) => (shard.cache().get(key), shard.cache().patches(key)),
             Machine::Meta(_) => return Ok(None),
         };
         if granted.known == Some(view.version) {
             return Ok(None);
         }
-        let value = match view.body {
-            Some(body) => Some(self.value(key, &body).await?.with_kind(view.kind)),
-            None => view
+        let value = match (view.body, patches) {
+            (Some(body), Some(patches)) => {
+                let whole = patches.apply(self.value(key, &body).await?.as_bytes());
+                Some(CacheValue::new(&whole).map_err(|error| error.to_string())?)
+            }
+            (Some(body), None) => Some(self.value(key, &body).await?.with_kind(view.kind)),
+            (None, _) => view
                 .collection
                 .map(|_| CacheValue::default().with_kind(view.kind)),
         };

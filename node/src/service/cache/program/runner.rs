@@ -131,6 +131,9 @@ impl Runner {
         let ids = jobs.iter().find_map(|job| job.task.id);
         let version = context.directory().version();
         view.set_cluster_version(ids.map_or(version, |_| version.max(ClusterVersion::V4)));
+        if version >= ClusterVersion::V5 && batch.may_patch() {
+            view.allow_patches(home.patch_room());
+        }
         batch.ran.reserve(jobs.len());
         let began = Instant::now();
         while let Some(job) = jobs.pop_front() {
@@ -284,6 +287,12 @@ fn refusal(error: CallError) -> Failure {
 }
 
 impl Batch {
+    /// Patches take memory, so a program that is admitted only if it does not grow puts whole strings. Without `one_shard`,
+    /// a namespace might get a Redis behind it, which is sent bodies as they are.
+    fn may_patch(&self) -> bool {
+        self.execution.source.one_shard && self.no_room.is_none() && self.quota.is_none()
+    }
+
     /// The answer for a program that must not run. An attempt that is under way is not seen here: the state machine
     /// refuses the later of the two commits.
     fn earlier_outcome(&self, task: &Task) -> Option<Outcome> {

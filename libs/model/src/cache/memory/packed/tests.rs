@@ -7,6 +7,7 @@ use crate::{
         content::{Answers, KeptAnswer, Told},
         id::{CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
         memory::row::{Remembered, Row, Stored},
+        patches::Patches,
     },
     types::{
         body::BodyRef,
@@ -121,7 +122,7 @@ fn check_round_trip(key: &CacheKey, new: impl Fn() -> Row) {
     let remembered = format!("{:?}", read.remembered());
     assert_eq!(remembered, format!("{:?}", expected.remembered));
     let kind = match &expected.value {
-        None | Some(Stored::Bytes(_)) => Kind::Bytes,
+        None | Some(Stored::Bytes(_) | Stored::Patched(..)) => Kind::Bytes,
         Some(Stored::LegacyHash(_)) => Kind::Hash,
         Some(Stored::Collection(collection, _)) => collection.kind(),
     };
@@ -143,8 +144,11 @@ fn every_kind_of_row_comes_back_as_it_was() {
         name: b"member",
         score: -1.5,
     });
+    let mut patches = Patches::default();
+    patches.write(3, b"patch");
     let values = [
         None,
+        Some(Stored::Patched(BODY, patches)),
         Some(Stored::Bytes(BODY)),
         Some(Stored::LegacyHash(BODY)),
         stored(hash(4)),

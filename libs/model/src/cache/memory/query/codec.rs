@@ -5,10 +5,10 @@
 use super::{CacheAnswer, CacheQuery, Changes, KeyView, NamespaceView};
 use crate::{
     cache::{
-        id::MAX_KEY_BYTES,
+        id::{Kind, MAX_KEY_BYTES},
         memory::{
             Usage,
-            row::{COLLECTION, put_body, take_body},
+            row::{COLLECTION, PATCHED, put_body, take_body},
         },
     },
     codec::{Decode, DecodeError, Encode, Reader, Sink, count_within, fields, put, tagged},
@@ -21,6 +21,7 @@ tagged!(CacheQuery, "cache query", {
     4 => Scan { namespace, prefix: count_within("prefix's length", 0..=MAX_KEY_BYTES), after, limit },
     5 => Agents,
     6 => Changes { namespace, prefix: count_within("prefix's length", 0..=MAX_KEY_BYTES), after },
+    42 => GetPatched { key },
 });
 
 tagged!(CacheAnswer, "cache answer", {
@@ -30,6 +31,7 @@ tagged!(CacheAnswer, "cache answer", {
     4 => Keys { now, keys },
     5 => Agents(agents),
     6 => Changes { now, changes },
+    42 => Patched(view, patches),
 });
 
 tagged!(Changes, "changes of the cache", {
@@ -53,7 +55,10 @@ impl Encode for KeyView {
         self.version.encode_into(out);
         match &self.collection {
             Some(size) => put(out, COLLECTION, &[&self.kind, size]),
-            None => put_body(out, self.body, self.kind),
+            None => match self.body.zip(self.patched_length) {
+                Some((body, length)) => put(out, PATCHED, &[&body, &length]),
+                None => put_body(out, self.body, self.kind),
+            },
         }
         self.expires.encode_into(out);
         self.answers.encode_into(out);
@@ -63,16 +68,23 @@ impl Encode for KeyView {
 impl Decode for KeyView {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let version = Decode::decode_from(input)?;
+        let mut patched_length = None;
         let ((body, kind), collection) = match input.byte()? {
             COLLECTION => {
                 let (kind, size) = Decode::decode_from(input)?;
                 ((None, kind), Some(size))
+            }
+            PATCHED => {
+                let (body, length) = Decode::decode_from(input)?;
+                patched_length = Some(length);
+                ((Some(body), Kind::Bytes), None)
             }
             tag => (take_body(tag, input)?, None),
         };
         Ok(Self {
             version,
             body,
+            patched_length,
             collection,
             kind,
             expires: Decode::decode_from(input)?,

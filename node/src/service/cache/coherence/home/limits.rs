@@ -29,6 +29,11 @@ use crate::{
     service::cache::coherence::{lease::NoRoom, now, reserve::Reserve},
 };
 
+/// Percent of the node's memory that the patches of a shard may take. It is small, because only a write of a string frees them.
+const PATCH_PERCENT: u64 = 1;
+/// The same on a node whose limit is unknown.
+const PATCH_BYTES_WITHOUT_LIMIT: u64 = 16 << 20;
+
 /// Keys that the homes on this node have evicted, since the start.
 pub static EVICTED_KEYS: AtomicU64 = AtomicU64::new(0);
 
@@ -149,6 +154,17 @@ impl ShardHome {
     #[must_use]
     pub fn saves_memory(&self) -> bool {
         self.replica.node_memory().is_tight()
+    }
+
+    /// Bytes by which the patches of this shard's strings may grow.
+    #[must_use]
+    pub fn patch_room(&self) -> u64 {
+        let most = match self.node_memory().limit() {
+            _ if self.saves_memory() => return 0,
+            0 => PATCH_BYTES_WITHOUT_LIMIT,
+            limit => limit / 100 * PATCH_PERCENT,
+        };
+        most.saturating_sub(self.memory(Memory::patch_bytes).unwrap_or(most))
     }
 
     /// True if a namespace takes so little memory that it may grow while others may not.
