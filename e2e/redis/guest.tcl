@@ -3,7 +3,7 @@
 # These settings only choose how Redis stores a value. Outside a test, their refusal would end the whole file.
 rename r send_command
 proc r {args} {
-    if {[lindex $args 0] eq "config" && [regexp {^(hash|list|set|zset)-|^(save|sanitize-dump-payload)$} [lindex $args 2]]} {
+    if {[lindex $args 0] eq "config" && [regexp {^(hash|list|set|zset|hll)-|^(save|sanitize-dump-payload)$} [lindex $args 2]]} {
         return [list [lindex $args 2] 0]
     }
     send_command {*}$args

@@ -32,7 +32,7 @@ HERE = Path(__file__).resolve().parent
 WORK = Path(sys.argv[1]).resolve()
 # Seconds for one program, on a slow machine.
 LIMIT = 900
-TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol"
+TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol hyperloglog"
 TCL_COLLECTION_UNITS = "type/list type/set type/zset sort pubsub bitops bitfield"
 TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -large-memory"
 # These send tens of thousands of commands, one at a time. Three nodes would take minutes, so they get a single one.
@@ -42,7 +42,8 @@ TCL_BULK = "/^(SETNX against expired volatile key|Hash fuzzing|Stress test the h
 # itself tags as slow.
 TCL_LONG = (
     "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSET skiplist order consistency"
-    "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|SCAN regression test|ZSCAN scores)"
+    "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|SCAN regression test|ZSCAN scores"
+    "|HyperLogLog(s are promote| sparse encoding stress)|Fuzzing dense/sparse|PFCOUNT multiple-keys)"
 )
 CLIENT_ONLY = "PubSubWorker PubSubDeadlock PubSubAutoReconnect PubSubMetrics PubSubTimeout PubSubBlocking Cluster Base"
 
@@ -203,7 +204,7 @@ def all_tcl(scratch: Path) -> Outcomes:
 
 def full_tcl(scratch: Path) -> Outcomes:
     """All of Redis's tests of data types, on a single node."""
-    units = f"{TCL_COLLECTION_UNITS} type/list-2 type/list-3 type/hash type/string scan"
+    units = f"{TCL_COLLECTION_UNITS} type/list-2 type/list-3 type/hash type/string scan hyperloglog"
     return on_own_cluster(partial(tcl, units, [], slow=True), scratch, 1)
 
 

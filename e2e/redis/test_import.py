@@ -105,16 +105,19 @@ def test_keys_that_do_not_fit_are_listed_and_the_others_copied(it: Setup) -> Non
     it.source("MSET", "", "no name", "wide", "x" * 101, "good", 1)
     it.source("SET", "late", 1, "EX", 10**13)
     it.source("PFADD", "visitors", "ada")
+    it.source("PFCOUNT", "visitors")
     it.source("HSET", "fields", "a", 1)
     expected = {"stream", "huge", "", "wide", "late"}
     # Since Redis 7.4.
     if it.source("HEXPIRE", "fields", TTL, "FIELDS", 1, "a") == [1]:
         expected.add("fields")
-    report = it.run("--into", "redis-2", code=65, says="HyperLogLog")
+    report = it.run("--into", "redis-2", code=65)
     assert {row["key"] for row in report["not_copied"]} == expected
     it.source("DEL", *expected)
     it.target("SELECT", 2)
     it.assert_same()
+    count, add = ("PFCOUNT", "visitors"), ("PFADD", "visitors", "ada", "bob")
+    assert it.target.pipeline([count, add, count]) == [1, 1, 2]
 
 
 def test_a_user_who_may_only_read_logs_in_over_tls_and_no_password_is_shown(it: Setup, tmp_path: Path) -> None:

@@ -33,6 +33,17 @@ SETBIT k at bit|GETBIT k at|BITCOUNT k|BITCOUNT k n n|BITCOUNT k n n unit|BITPOS
 BITPOS k bit n n unit|BITOP op k k|BITOP op k k k k|BITFIELD k GET int at SET int at by|BITFIELD_RO k GET int at|GET k
 BITFIELD k OVERFLOW mode INCRBY int at by SET int at by|BITFIELD_RO k SET int at by|SET k v|DEL k
 """
+# These are long enough to be patched, and their patches overlap.
+LARGE_STRINGS = """
+SETRANGE big 9000 v|SETRANGE big far v|APPEND big v|SETBIT big farbit bit|GETBIT big farbit|GETRANGE big far far
+BITFIELD big INCRBY int farbit by GET int farbit|STRLEN big|BITCOUNT big|GET big|COPY big big REPLACE|RENAME big big
+EXPIRE big t|TTL big
+"""
+# The strings are not compared: Redis's PFCOUNT changes their header.
+HYPERLOGLOGS = """
+PFADD h m m|PFADD h|PFADD h visitors|PFADD h visitors|PFCOUNT h|PFCOUNT h h|PFCOUNT h any|PFMERGE h|PFMERGE h h h
+SET plain v|DEL h|EXPIRE h t|TTL h
+"""
 LISTS = """
 LPUSH l m m m|RPUSH l m m|RPUSH l members|LPUSHX l m|RPUSHX l m m|LPOP l|RPOP l|LPOP l i|RPOP l i|LLEN l|LINDEX l i
 LRANGE l i i|LRANGE l 0 -1|LSET l i m|LTRIM l i i|LREM l i m|LINSERT l side m m|LPOS l m|LPOS l m RANK n COUNT i
@@ -64,14 +75,15 @@ SORT any BY none order LIMIT n n STORE l|SORT any order STORE l|ZADD z n m n n|H
 MSET rank1 n rank3 n ranka i
 """
 FAMILIES = [
-    family.strip().replace("\n", "|").split("|") for family in [STRINGS, BITS, LISTS, SETS, SORTED_SETS, ANY_KIND]
+    family.strip().replace("\n", "|").split("|")
+    for family in [STRINGS, BITS, LARGE_STRINGS, HYPERLOGLOGS, LISTS, SETS, SORTED_SETS, ANY_KIND]
 ]
 UNORDERED = {"KEYS", "SMEMBERS", "SPOP", "SRANDMEMBER", "SUNION", "SINTER", "SDIFF", "ZRANDMEMBER", "HRANDFIELD"}
 SCANS = {"SCAN", "SSCAN", "ZSCAN"}
 # Redis 7.0 refuses most blocking commands in scripts, and later releases allow them.
 UNSCRIPTED = {"TTL", "BLPOP", "BRPOP", "BRPOPLPUSH", "BLMOVE", "BZPOPMIN", "BZPOPMAX", *UNORDERED, *SCANS}
 # Words for each element. The larger sizes take a collection past its small form.
-BULK = {"members": 1, "scored": 2}
+BULK = {"members": 1, "scored": 2, "visitors": 2}
 BULK_SIZES = [5, 5, 40, 900]
 SCRIPTS = [
     "return redis.call(unpack(ARGV))",
@@ -95,6 +107,10 @@ WORDS: dict[str, list[Word]] = {
     "s": [*["s1", "s2", "s3"] * 4, "a"],
     "z": [*["z1", "z2"] * 5, "a"],
     "any": ["a", "b", "l1", "s1", "z1"],
+    "h": [*["h1", "h2", "h3"] * 3, "plain"],
+    "big": ["big1", "big1", "big2"],
+    "far": [0, 3, 4_500, 4_503, 8_990, 9_010, 9_100],
+    "farbit": [5, 30, 36_001, 36_020, 72_100, 73_000],
     "m": ["a", "b", "ab", "", "1", "3", "10", "-2", "500"],
     "i": [-600, -3, -2, -1, -1, 0, 0, 1, 1, 2, 3, 300, 2**63 - 1, "x"],
     "all": [0, 9_999, 9_999, "x"],
@@ -158,7 +174,8 @@ class Programs:
 
     def words(self, token: str) -> list[Word]:
         if token in BULK:
-            return [self.random.randrange(1_000) for _ in range(BULK[token] * self.random.choice(BULK_SIZES))]
+            bound = 10**9 if token == "visitors" else 1_000
+            return [self.random.randrange(bound) for _ in range(BULK[token] * self.random.choice(BULK_SIZES))]
         return [self.word(token)]
 
     def plain(self, family: list[str]) -> list[Word]:

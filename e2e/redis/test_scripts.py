@@ -6,7 +6,7 @@ import json
 import pytest
 from cluster import Cluster, until
 
-from wire import Wire
+from wire import Wire, Word
 
 
 def sha(source: str) -> str:
@@ -77,3 +77,11 @@ def test_a_transaction_with_an_unknown_script_runs_no_command(wires: list[Wire])
     transaction = [["MULTI"], ["INCR", "n"], ["EVALSHA", sha("return ("), 0], ["EXEC"]]
     first, *_, refusal, last = wires[0].pipeline([["INCR", "n"], *transaction, ["INCR", "n"]])
     assert (first, refusal[:9], last) == (1, "-NOSCRIPT", 2)
+
+
+@pytest.mark.parametrize("command", [["HEXPIRE", "h", 9, "FIELDS", 1, "f"], ["DELEX", "h"], ["JSON.SET", "j", "$", 1]])
+def test_a_command_of_a_newer_redis_or_a_module_undoes_its_script(wires: list[Wire], command: list[Word]) -> None:
+    assert wires[0](*command).startswith(f"-ERR unknown command '{command[0]!s}': Lockstep")
+    script = "redis.call('HSET', 'h', 'f', 1) redis.pcall(unpack(ARGV)) return 'went on'"
+    assert "Unknown Redis command" in wires[0]("EVAL", script, 0, *command)
+    assert wires[0]("DBSIZE") == 0

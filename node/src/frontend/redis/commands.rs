@@ -9,6 +9,7 @@ mod bits;
 mod elements;
 mod expiry;
 mod hashes;
+mod hyperloglog;
 mod key_spec;
 mod keys;
 mod keyspace;
@@ -202,7 +203,7 @@ const LEADER_ROWS: &[Row] = &[
 
 /// All commands, by name.
 pub(super) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
-    let cacheable = [ROWS, bits::ROWS];
+    let cacheable = [ROWS, bits::ROWS, hyperloglog::ROWS];
     let others = [
         LEADER_ROWS,
         algebra::ROWS,

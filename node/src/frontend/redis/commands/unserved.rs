@@ -10,7 +10,7 @@ use crate::frontend::redis::reply::{Error, quote};
 /// How many arguments the refusal of an unknown command quotes.
 const QUOTED_ARGUMENTS: usize = 8;
 
-/// Commands, and what to use instead.
+/// Commands, and what to use instead. A name that ends in a dot stands for all commands of a module.
 const FAMILIES: &[(&str, &str)] = &[
     (
         "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
@@ -22,11 +22,21 @@ const FAMILIES: &[(&str, &str)] = &[
         "Lockstep has no streams; use its queues and topics",
     ),
     (
-        "pfadd pfcount pfdebug pfmerge pfselftest",
-        "Lockstep has no HyperLogLogs; use a set",
+        "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
+        "Lockstep has no TTLs for fields; give the key a TTL, or use a key for each field",
     ),
     (
-        "asking cluster readonly readwrite sentinel",
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
+         arring arscan arseek arset delex digest hgetdel increx msetex vadd vcard vdim vemb vgetattr vinfo vismember \
+         vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack",
+        "Lockstep serves the commands of Redis 7.0, and this one is newer",
+    ),
+    (
+        "bf. cf. cms. ft. json. tdigest. topk. ts.",
+        "Lockstep has no modules",
+    ),
+    (
+        "asking cluster readonly readwrite sentinel trimslots",
         "Lockstep has no cluster mode or Sentinel; use a standalone client with any node",
     ),
     (
@@ -35,19 +45,20 @@ const FAMILIES: &[(&str, &str)] = &[
     ),
     ("fcall fcall_ro", "Lockstep has no functions; use EVAL"),
     (
-        "acl bgrewriteaof bgsave debug dump lastsave latency migrate module monitor restore save \
+        "acl bgrewriteaof bgsave debug dump hotkeys lastsave latency migrate module monitor restore save \
          shutdown slowlog",
         "Lockstep is administered with lockstepctl and its console",
     ),
     (
-        "lcs move swapdb",
+        "lcs move pfselftest swapdb",
         "Lockstep does not serve it; COMMAND LIST names what it serves",
     ),
 ];
 
 pub(super) fn refusal(name: &[u8], args: &[Bytes]) -> Error {
     let lower = word(name);
-    let is_member = |names: &str| names.split(' ').any(|member| member == lower);
+    let stem = lower.split_inclusive('.').next();
+    let is_member = |names: &str| names.split(' ').any(|member| Some(member) == stem);
     let name = quote(name);
     if let Some((_, advice)) = FAMILIES.iter().find(|(names, _)| is_member(names)) {
         return Error::new(format_args!("unknown command '{name}': {advice}"));

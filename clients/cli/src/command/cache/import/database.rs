@@ -5,7 +5,7 @@
 use std::mem;
 
 use bytes::Bytes;
-use lockstep_client::{CollectionKind, ImportedValue};
+use lockstep_client::CollectionKind;
 use lockstep_model::cache::id::MAX_LONG_KEY_BYTES;
 
 use super::{
@@ -95,7 +95,6 @@ impl DatabaseImport<'_, '_> {
             match (written, batch.as_slice()) {
                 (Ok(()), all) => {
                     self.report.current.copied += all.len() as u64;
-                    self.report.hyperloglogs += all.iter().filter(|it| is_hyperloglog(it)).count();
                 }
                 (Err(KeyError::Fatal(failure)), _) => return Err(failure),
                 (failed, [only]) => {
@@ -169,9 +168,4 @@ impl DatabaseImport<'_, '_> {
         }
         Ok(())
     }
-}
-
-/// Redis's `TYPE` calls it a string.
-fn is_hyperloglog(content: &Content) -> bool {
-    matches!(&content.value, ImportedValue::String(value) if value.starts_with(b"HYLL"))
 }

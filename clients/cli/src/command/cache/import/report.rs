@@ -29,7 +29,6 @@ pub(super) struct Report<'o> {
     output: &'o Output,
     result: ImportReport,
     pub(super) current: ImportedDatabase,
-    pub(super) hyperloglogs: usize,
     /// How many keys the current database had at the start.
     total: u64,
     bar: Progress,
@@ -42,7 +41,6 @@ impl<'o> Report<'o> {
             output,
             result: ImportReport::default(),
             current: ImportedDatabase::default(),
-            hyperloglogs: 0,
             total: 0,
             bar: Progress::new(),
             logged_at: None,
@@ -111,9 +109,6 @@ impl<'o> Report<'o> {
             output.hint(format_args!(
                 "keys that only Lockstep has: {extra}; --prune deletes them"
             ));
-        }
-        if let count @ 1.. = self.hyperloglogs {
-            output.hint(format_args!("warning: HyperLogLogs copied as plain strings: {count}; Lockstep has no PFADD or PFCOUNT"));
         }
         if self.result.truncated {
             output.hint(format_args!("only the first {MAX_LISTED} keys are listed"));
