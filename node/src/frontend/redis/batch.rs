@@ -153,10 +153,16 @@ impl Batch {
         part.unwrap_or(&self.steps)
     }
 
-    /// Halves that part.
+    /// Splits the reads at its beginning or its end off that part, or else halves it.
     pub(super) fn split(&mut self) {
-        let count = self.parts.pop().unwrap_or(self.steps.len());
-        self.parts.extend([count - count / 2, count / 2]);
+        let count = self.part().len();
+        let first = match program::writing_steps(self.part()) {
+            Some(writing) if writing.start > 0 => writing.start,
+            Some(writing) if writing.end < count => writing.end,
+            Some(_) | None => count / 2,
+        };
+        self.parts.pop();
+        self.parts.extend([count - first, first]);
     }
 
     /// Removes that part, and passes its replies on.

@@ -8,6 +8,7 @@
 //! Invariant: a run that does not end in [`Finished::Replies`] has written nothing.
 
 use std::{
+    ops::Range,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -42,6 +43,9 @@ const COMMANDS_PER_TIME_CHECK: usize = 32;
 const MAX_WORKER_TIME: Duration = Duration::from_millis(10);
 /// Most bytes of code that a worker decodes in about that time.
 const MAX_WORKER_CODE_BYTES: usize = 1 << 20;
+/// Most bytes of replies to the reads at either end of a pipeline that writes. A program's replies are logged with its writes,
+/// and beyond this a round trip of their own is cheaper.
+const MAX_LOGGED_READ_BYTES: usize = 32 << 10;
 /// What RESP adds to an argument, about.
 const FRAMING_BYTES: usize = 10;
 
@@ -103,6 +107,10 @@ impl Step {
         !self.watched().is_empty() || self.calls().iter().any(Call::needs_database)
     }
 
+    pub(super) fn writes(&self) -> bool {
+        self.calls().iter().any(|call| call.command.writes())
+    }
+
     /// False also for `PUBLISH`, which then needs no leader.
     pub(super) fn needs_keys(&self) -> bool {
         let needs = |call: &Call| call.needs_database() && !call.command.uses_channels();
@@ -117,6 +125,11 @@ impl Step {
             .flat_map(|call| call.command.keys_in(arguments(&call.request)));
         used.chain(self.watched().iter().map(|watched| &watched.key))
     }
+}
+
+/// Where the steps begin and end that write, with all between them; none if they only read.
+pub(super) fn writing_steps(steps: &[Step]) -> Option<Range<usize>> {
+    Some(steps.iter().position(Step::writes)?..steps.iter().rposition(Step::writes)? + 1)
 }
 
 /// The code of a program.
@@ -209,7 +222,7 @@ pub(super) enum Finished {
     Replies(Vec<u8>, Vec<Message>),
     /// Scripts used these keys without declaring them.
     Needs(Vec<Bytes>),
-    /// The steps together pass a bound.
+    /// The steps together pass a bound, or call a script that the leader lacks.
     TooLarge(Error),
 }
 
@@ -354,9 +367,7 @@ pub(super) fn run(
     store.cursors = leader.map(|it| &it.cursors);
     store.outbox.publisher = publisher;
     store.is_on_worker = thread == Thread::Worker;
-    let ran = steps
-        .iter()
-        .try_for_each(|step| runner.step(step, &mut store, &mut replies));
+    let ran = runner.steps(steps, &mut store, &mut replies);
     let missing = store.missing();
     let finished = match ran {
         Err(Interrupted::Deadline) => None,
@@ -387,6 +398,26 @@ struct Runner<'a> {
 }
 
 impl Runner<'_> {
+    /// Gives up on a pipeline whose large reads can run apart from its writes. The client's node then splits it.
+    fn steps(
+        &mut self,
+        steps: &[Step],
+        store: &mut Store<'_>,
+        to: &mut Vec<u8>,
+    ) -> Result<(), Interrupted> {
+        let (writing, mut reads_begin) = (writing_steps(steps), 0);
+        for (at, step) in steps.iter().enumerate() {
+            self.step(step, store, to)?;
+            if writing.as_ref().is_none_or(|it| it.contains(&at)) {
+                reads_begin = to.len();
+            } else if to.len() - reads_begin > MAX_LOGGED_READ_BYTES {
+                let words = "large reads run apart from writes";
+                return Err(Interrupted::TooLarge(Error::new(words)));
+            }
+        }
+        Ok(())
+    }
+
     /// A script that is stopped takes its whole step with it, and no other.
     fn step(
         &mut self,
@@ -470,9 +501,9 @@ impl Runner<'_> {
                 (scripts.load(self.database, first), may_write)
             }
             (Action::EvalSha { may_write }, Some(scripts)) => {
-                // Redis might have had the script, so the rest of its transaction must not run either.
-                let found = scripts.find(self.database, first).map_err(Stopped);
-                (Ok(found.map_err(Interrupted::Script)?), may_write)
+                // The client's node sends the program again with its sources, so none of it may have run.
+                let found = scripts.find(self.database, first);
+                (Ok(found.map_err(Interrupted::TooLarge)?), may_write)
             }
             (Action::Session(SessionCommand::Unwatch), _) => return Ok(Reply::OK),
             (Action::Pure(_) | Action::Read(_) | Action::Write(_) | Action::Session(_), _)
@@ -494,6 +525,8 @@ impl Runner<'_> {
 
 #[cfg(test)]
 mod tests {
+    use lockstep_model::cache::id::CacheValue;
+
     use super::*;
     use crate::service::cache::program::Entry;
 
@@ -509,9 +542,50 @@ mod tests {
         (output, view.has_written())
     }
 
+    /// How a pipeline ends in which `large` and `small` have values, and whether it has written.
+    fn pipeline(commands: &[&[&str]]) -> (Finished, bool) {
+        let mut code = Vec::new();
+        request::encode(&["hello", "2"], &mut code);
+        for command in commands {
+            request::encode(command, &mut code);
+        }
+        let entry = |length| Entry {
+            value: CacheValue::new(&vec![b'1'; length]).ok(),
+            ..Entry::default()
+        };
+        let large = (b"large".to_vec(), entry(MAX_LOGGED_READ_BYTES));
+        let mut view = View::detached(vec![large, (b"small".to_vec(), entry(1))], 0);
+        let output = RedisInterpreter::default().run(&code, &mut view, Thread::Blocking);
+        let finished = Finished::decode(output.unwrap()).unwrap();
+        (finished, view.has_written())
+    }
+
+    #[test]
+    fn large_reads_at_the_ends_of_a_pipeline_are_not_logged_with_its_writes() {
+        let (large, small, write): (&[&str], &[&str], &[&str]) =
+            (&["get", "large"], &["get", "small"], &["incr", "small"]);
+        for commands in [[large, small, write], [write, small, large]] {
+            assert!(matches!(
+                pipeline(&commands),
+                (Finished::TooLarge(_), false)
+            ));
+        }
+        for commands in [[small, write, small], [write, large, write], [large; 3]] {
+            assert!(matches!(pipeline(&commands).0, Finished::Replies(..)));
+        }
+    }
+
+    #[test]
+    fn a_program_with_a_script_that_the_leader_lacks_writes_nothing() {
+        let name = "0".repeat(40);
+        let ended = pipeline(&[&["incr", "small"], &["evalsha", name.as_str(), "0"]]);
+        assert!(matches!(ended, (Finished::TooLarge(error), false) if error == script::NO_SCRIPT));
+    }
+
     #[test]
     fn a_heavy_transaction_leaves_the_worker_and_a_light_one_stays() {
-        let heavy = ["setrange", "k", "1000000", "x"];
+        let tail = "x".repeat(64);
+        let heavy = ["append", "k", tail.as_str()];
         assert_eq!(transact(&heavy, 10_000, Thread::Worker), (None, false));
         assert!(transact(&heavy, 10_000, Thread::Blocking).0.is_some());
         let light = transact(&["incr", "k"], 1, Thread::Worker);

@@ -1,7 +1,7 @@
 //! `EVAL`, `EVALSHA` and `SCRIPT`, and the compiled scripts that this node keeps.
 //!
 //! Invariant: a compiled script is known only in the database that loaded it, and may be forgotten at any time. Clients do
-//! not notice, because their node sends the source along (`session::scripts`).
+//! not notice, because their node then sends the source (`session::scripts`).
 
 mod convert;
 mod deadline;

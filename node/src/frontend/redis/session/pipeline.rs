@@ -176,16 +176,14 @@ impl Session {
         }
         let context = self.services.entry.context()?;
         context.broker.wait_for_snapshots().await;
-        let resolved = match uses_lua {
-            true => Some(Box::pin(self.resolve_scripts(steps)).await?),
-            false => None,
-        };
         let publisher = self.publisher();
-        self.run_resolved(resolved.as_deref().unwrap_or(steps), publisher.as_ref())
-            .await
+        match uses_lua {
+            true => Box::pin(self.run_scripts(steps, publisher.as_ref())).await,
+            false => self.run_resolved(steps, publisher.as_ref()).await,
+        }
     }
 
-    async fn run_resolved(
+    pub(super) async fn run_resolved(
         &mut self,
         steps: &[Step],
         publisher: Option<&Publisher>,

@@ -2,7 +2,7 @@
 //!
 //! Clients load a script once for a connection or a pool, and call it inside `MULTI`, where `NOSCRIPT` would leave the rest
 //! of the transaction applied. Here connections outlive leaders and reach different nodes. So every node's broker keeps all
-//! sources, and the client's node sends them along to the leader.
+//! sources, and the client's node sends them along if the leader lacks one.
 //!
 //! Invariant: a transaction that calls an unknown script runs no command.
 
@@ -20,6 +20,7 @@ use crate::{
         commands::{self, Action, arguments, is_flush_mode, word},
         lru::Lru,
         program::{Call, Step},
+        publish::Publisher,
         reply::Error,
         script::{NO_SCRIPT, Script, parse_sha, sha1},
     },
@@ -28,6 +29,8 @@ use crate::{
 
 /// Twice the scripts that Redis 7.4 keeps of those that `EVAL` brought.
 const MAX_SCRIPTS: usize = 1_000;
+/// The source of an `EVAL` up to this size travels every time: it takes less than the rest of its request.
+const MAX_SHORT_BYTES: usize = 256;
 
 /// New scripts that are compiled at once. Each takes a thread, and many times the memory of its source.
 static COMPILING: Semaphore = Semaphore::const_new(4);
@@ -41,18 +44,65 @@ impl Default for SeenScripts {
     }
 }
 
-fn eval(may_write: bool, source: Bytes, rest: &[Bytes]) -> Result<Call, Failure> {
-    let name = Bytes::from_static(if may_write { b"eval" } else { b"eval_ro" });
-    let request: Vec<Bytes> = [name, source].iter().chain(rest).cloned().collect();
+/// How a program names its scripts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Naming {
+    /// By their SHA-1, unless they are new or short. A leader that lacks one runs nothing.
+    Sha,
+    /// It needs no script of the leader's.
+    Source,
+}
+
+fn script_call(name: &'static str, script: Bytes, rest: &[Bytes]) -> Result<Call, Failure> {
+    let request: Vec<Bytes> = [Bytes::from(name), script]
+        .iter()
+        .chain(rest)
+        .cloned()
+        .collect();
     let command = commands::find(&request).map_err(Failure::Other)?;
     Ok(Call { command, request })
 }
 
+fn eval(may_write: bool, source: Bytes, rest: &[Bytes]) -> Result<Call, Failure> {
+    script_call(if may_write { "eval" } else { "eval_ro" }, source, rest)
+}
+
+fn evalsha(may_write: bool, sha: Sha, rest: &[Bytes]) -> Result<Call, Failure> {
+    let name = if may_write { "evalsha" } else { "evalsha_ro" };
+    script_call(name, hex::encode(sha).into(), rest)
+}
+
+const fn is_script(call: &Call) -> bool {
+    matches!(call.command.action, Action::Script)
+}
+
 impl Session {
-    /// Loads and flushes what the steps say, and returns them in a form that needs no script of the leader's.
-    pub(super) async fn resolve_scripts(&mut self, steps: &[Step]) -> Result<Vec<Step>, Failure> {
+    /// Runs steps that use Lua.
+    pub(super) async fn run_scripts(
+        &mut self,
+        steps: &[Step],
+        publisher: Option<&Publisher>,
+    ) -> Result<Vec<u8>, Failure> {
+        // An older leader would run the steps around a script that it lacks. `SCRIPT` has its effect here, and only once.
+        let version = self.services.entry.context()?.directory().version();
+        if version >= ClusterVersion::V5 && !steps.iter().flat_map(Step::calls).any(is_script) {
+            let resolved = self.resolve_scripts(steps, Naming::Sha).await?;
+            let ran = self.run_resolved(&resolved, publisher).await;
+            if !matches!(&ran, Err(Failure::TooMuch(error)) if *error == NO_SCRIPT) {
+                return ran;
+            }
+        }
+        let resolved = self.resolve_scripts(steps, Naming::Source).await?;
+        self.run_resolved(&resolved, publisher).await
+    }
+
+    /// Loads and flushes what the steps say, checks that the caller knows their scripts, and returns them as they are sent.
+    async fn resolve_scripts(
+        &mut self,
+        steps: &[Step],
+        naming: Naming,
+    ) -> Result<Vec<Step>, Failure> {
         let is_alone = steps.len() == 1;
-        let is_script = |call: &Call| matches!(call.command.action, Action::Script);
         if !is_alone && steps.iter().flat_map(Step::calls).any(is_script) {
             // If the batch were split later, the steps before this one would see its effect.
             return Err(Failure::TooMuch(Error::new("SCRIPT runs by itself")));
@@ -66,8 +116,12 @@ impl Session {
             let is_transaction = matches!(step, Step::Transaction { .. });
             for call in step.calls_mut() {
                 match (call.command.action, arguments(&call.request)) {
-                    (Action::Eval { .. }, [source, ..]) => {
-                        self.load_script(broker, source, false).await;
+                    (Action::Eval { may_write }, [source, rest @ ..]) => {
+                        let known = self.load_script(broker, source, false).await;
+                        let is_long = naming == Naming::Sha && source.len() > MAX_SHORT_BYTES;
+                        if let Some(sha) = known.filter(|_| is_long) {
+                            *call = evalsha(may_write, sha, rest)?;
+                        }
                     }
                     (Action::Script, _) => {
                         sent.clear();
@@ -77,6 +131,7 @@ impl Session {
                         if sent.insert(name.clone()) =>
                     {
                         match parse_sha(name).and_then(|sha| self.source(broker, sha)) {
+                            Some(_) if naming == Naming::Sha => {}
                             Some(source) => *call = eval(may_write, source, rest)?,
                             None if is_mixed && !is_transaction => sent.clear(),
                             None if is_alone => {
@@ -100,7 +155,9 @@ impl Session {
     async fn script_command(&mut self, broker: &Broker, call: &mut Call) -> Result<(), Failure> {
         let ([name], args) = commands::split(arguments(&call.request)).map_err(Failure::Other)?;
         match (word(name).as_str(), args) {
-            ("load", [source]) => self.load_script(broker, source, true).await,
+            ("load", [source]) => {
+                self.load_script(broker, source, true).await;
+            }
             ("flush", _) if is_flush_mode(args) => {
                 broker.flush_scripts(self.scope(Verb::Use)).await;
             }
@@ -130,7 +187,13 @@ impl Session {
         })
     }
 
-    async fn load_script(&mut self, broker: &Broker, source: &Bytes, is_pinned: bool) {
+    /// Returns its SHA-1 if it was loaded before.
+    async fn load_script(
+        &mut self,
+        broker: &Broker,
+        source: &Bytes,
+        is_pinned: bool,
+    ) -> Option<Sha> {
         let (sha, selected) = (sha1(source), Databases::only(self.selected.number.into()));
         let flushes = broker.script_flushes();
         let known = broker
@@ -144,7 +207,7 @@ impl Session {
                 Script::compile(&source).is_ok()
             });
             if !compiles.await.unwrap_or(false) {
-                return;
+                return None;
             }
         }
         // `SCRIPT LOAD` always goes out: another node may have evicted what this one still has.
@@ -154,6 +217,7 @@ impl Session {
                 .await;
         }
         self.scripts.0.insert(sha, flushes, 1);
+        known.map(|_| sha)
     }
 
     /// Ends the connection if the script was evicted: clients such as ioredis load it again only on a new one.
