@@ -81,6 +81,10 @@ def test_a_database_made_by_hand_takes_large_values_and_shows_in_info(cluster: C
 def test_clients_are_listed_until_they_leave(cluster: Cluster, wires: list[Wire]) -> None:
     other = Wire(cluster.redis_addresses[0])
     number = other.pipeline([["CLIENT", "SETNAME", "worker"], ["SELECT", 3], ["CLIENT", "ID"]])[-1]
-    assert {b"id=%d" % number, b"name=worker", b"db=3"} <= set(wires[0]("CLIENT", "LIST", "ID", number).split())
+    for wire in wires:
+        # A starved node may be left out of one answer.
+        line = until("it is listed", lambda wire=wire: wire("CLIENT", "LIST", "ID", number))
+        assert {b"id=%d" % number, b"name=worker", b"db=3"} <= set(line.split())
+        assert line.count(b"\n") == 1
     other("QUIT")
-    until("it is gone", lambda: b"name=worker " not in wires[0]("CLIENT", "LIST"))
+    until("it is gone", lambda: all(b"name=worker " not in wire("CLIENT", "LIST") for wire in wires))

@@ -5,6 +5,7 @@ import contextlib
 import hashlib
 import http.client
 import json
+import re
 import string
 import subprocess
 from collections.abc import Iterator
@@ -82,6 +83,20 @@ def test_each_tenant_has_its_own_scripts(secure: Deployment, tokens: dict[str, s
     until("another node has it", lambda: elsewhere("EVALSHA", sha, 0) == b"secret")
     assert shop("SCRIPT", "FLUSH") == "+OK"
     until("it is gone there", lambda: elsewhere("SCRIPT", "EXISTS", sha) == [0])
+
+
+def test_a_user_sees_its_own_connections_on_all_nodes(secure: Deployment, tokens: dict[str, str]) -> None:
+    wires = {(prefix, node): connect(secure, tokens[prefix], node) for prefix in tokens for node in range(3)}
+    for (prefix, node), wire in wires.items():
+        assert wire("CLIENT", "SETNAME", f"{prefix}{node}") == "+OK"
+    for (prefix, _), wire in wires.items():
+        own = {f"{prefix}{node}" for node in range(3)}
+
+        def names(wire: Wire = wire) -> set[str]:
+            return set(re.findall(r" name=(\S+)", wire("CLIENT", "LIST").decode()))
+
+        until("exactly the user's connections are listed", lambda own=own, names=names: names() == own)
+    assert wires["shop.", 0]("CLIENT", "LIST", "ID", wires["bank.", 1]("CLIENT", "ID")) == b""
 
 
 def test_a_connection_from_before_a_tenants_right_is_closed(secure: Deployment) -> None:

@@ -368,6 +368,16 @@ impl PeerService for PeerServer {
         Ok(Response::new(pb::ListQueueClientsResponse { consumers }))
     }
 
+    async fn list_redis_clients(
+        &self,
+        request: Request<pb::ListRedisClientsRequest>,
+    ) -> Result<Response<pb::ListRedisClientsResponse>, Status> {
+        let pb::ListRedisClientsRequest { to, user, ids } = request.into_inner();
+        self.addressed(to)?;
+        let lines = self.entry.connected().of_redis(user.as_deref(), &ids);
+        Ok(Response::new(pb::ListRedisClientsResponse { lines }))
+    }
+
     async fn inspect_cache_line(
         &self,
         request: Request<pb::InspectCacheLineRequest>,

@@ -45,6 +45,8 @@ pub async fn serve(
     let (mut connections, services) = (JoinSet::new(), Arc::new(services));
     let mut acceptor = acceptor.within(services.entry.memory().buffers());
     let (clients, drain) = (clients::Clients::new(), services.entry.drain());
+    let connected = services.entry.connected();
+    connected.set_redis(Arc::<clients::Clients>::clone(&clients));
     // Shared by the connections that have not been sent away.
     let mut dismissal = None::<CancellationToken>;
     loop {

@@ -1,4 +1,4 @@
-//! Which clients consume queues through this node.
+//! Which clients consume queues through this node, and which are on its Redis port.
 //!
 //! Invariant: a client is listed exactly as long as its [`Listed`] lives, so the list is bounded as consumers are. It is
 //! for people to look at: nothing is decided by it.
@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::Instant,
@@ -28,6 +28,14 @@ pub struct Connected {
     /// By a number of their own, because a consumer that reconnects is briefly listed twice.
     rows: Mutex<BTreeMap<(QueueId, u64), Arc<Row>>>,
     next: AtomicU64,
+    /// Set once the Redis port is open.
+    redis: OnceLock<Arc<dyn RedisClients>>,
+}
+
+/// The connections of the Redis port.
+pub trait RedisClients: Send + Sync {
+    /// The lines of `CLIENT LIST` for a user's connections: those with these ids, or all if there are none.
+    fn list(&self, user: Option<&str>, ids: &[u64]) -> String;
 }
 
 /// A client that is about to consume.
@@ -63,6 +71,18 @@ impl Connected {
             address: caller.address(),
             user: caller.name().cloned(),
         }
+    }
+
+    /// Names the Redis port's list. Only the first call counts.
+    pub fn set_redis(&self, clients: Arc<dyn RedisClients>) {
+        let _ = self.redis.set(clients);
+    }
+
+    /// See [`RedisClients::list`]. Empty without a Redis port.
+    #[must_use]
+    pub fn of_redis(&self, user: Option<&str>, ids: &[u64]) -> String {
+        let clients = self.redis.get();
+        clients.map(|it| it.list(user, ids)).unwrap_or_default()
     }
 
     /// The clients of a queue, without this node's name and what they have in flight.

@@ -2,9 +2,17 @@
 //!
 //! Invariant: a user sees only its own connections.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Instant,
+};
 
 use parking_lot::Mutex;
+
+use super::reply::MAX_REPLY_BYTES;
+use crate::service::connected::RedisClients;
 
 /// Ids begin at a random multiple of 2^20 below 2^52: those of different nodes then differ, and fit a double.
 const ID_SHIFT: u32 = 20;
@@ -81,14 +89,26 @@ impl Registration {
         client.map_or_else(T::default, |client| visit(&mut client.profile))
     }
 
-    /// A line for each wanted connection of the same user.
-    pub(super) fn list(&self, is_wanted: impl Fn(u64) -> bool) -> String {
-        let user = self.with_profile(|profile| profile.user.clone());
+    /// Its line in `CLIENT LIST`.
+    pub(super) fn info(&self) -> String {
         let state = self.clients.state.lock();
-        let all = state.connected.iter();
-        all.filter(|(id, client)| is_wanted(**id) && client.profile.user == user)
-            .map(|(id, client)| client.line(*id))
-            .collect()
+        let client = state.connected.get(&self.id);
+        client.map(|it| it.line(self.id)).unwrap_or_default()
+    }
+}
+
+impl RedisClients for Clients {
+    fn list(&self, user: Option<&str>, ids: &[u64]) -> String {
+        let ids: BTreeSet<u64> = ids.iter().copied().collect();
+        let (state, mut lines) = (self.state.lock(), String::new());
+        for (id, client) in &state.connected {
+            let is_wanted = ids.is_empty() || ids.contains(id);
+            if is_wanted && client.profile.user.as_deref() == user && lines.len() <= MAX_REPLY_BYTES
+            {
+                lines.push_str(&client.line(*id));
+            }
+        }
+        lines
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: no command touches a key before its caller's right to the database was checked.
 
 mod blocking;
+mod client_list;
 mod describe;
 mod gets;
 mod handshake;
@@ -254,7 +255,7 @@ impl Session {
         let args = arguments(&call.request);
         let outcome = match what {
             SessionCommand::Auth => self.auth(args).await,
-            SessionCommand::Client => self.client(args),
+            SessionCommand::Client => self.client(args).await,
             SessionCommand::Command => describe::command(args),
             SessionCommand::Config => self.config(args).await,
             SessionCommand::DbSize => self.dbsize().await,

@@ -2,8 +2,6 @@
 //!
 //! Invariant: a command that fails changes nothing about the connection.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use tonic::Code;
 
@@ -203,7 +201,7 @@ impl Session {
         Reply::status("RESET")
     }
 
-    pub(super) fn client(&self, args: &[Bytes]) -> Outcome {
+    pub(super) async fn client(&mut self, args: &[Bytes]) -> Outcome {
         let (([name], args), client) = (split(args)?, &self.client);
         match (word(name).as_str(), args) {
             ("id", []) => Ok(Reply::count(client.id)),
@@ -228,16 +226,8 @@ impl Session {
                 }
                 Ok(Reply::OK)
             }
-            ("info", []) => Ok(Reply::Text(client.list(|id| id == client.id))),
-            ("list", []) => Ok(Reply::Text(client.list(|_| true))),
-            ("list", [filter, ids @ ..]) if word(filter) == "id" => {
-                let ids = ids.iter().map(|id| number::argument(id));
-                let ids = ids.collect::<Result<BTreeSet<i64>, _>>()?;
-                Ok(Reply::Text(
-                    client.list(|id| ids.contains(&id.cast_signed())),
-                ))
-            }
-            ("list", [filter, ..]) => Err(Error::subcommand("CLIENT LIST", filter)),
+            ("info", []) => Ok(Reply::Text(client.info())),
+            ("list", filter) => Box::pin(self.list_clients(filter)).await,
             // Clients are never evicted.
             ("no-evict", [mode]) => match word(mode).as_str() {
                 "on" | "off" => Ok(Reply::OK),

@@ -1,0 +1,78 @@
+//! `CLIENT LIST`: the caller's connections to all nodes.
+//!
+//! Invariant: every node filters by the caller's user, and one that does not answer in time is left out.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use lockstep_model::{ShardId, meta::NodeRecord};
+use lockstep_proto::raft::v1 as wire;
+use tokio::time::timeout;
+
+use super::Session;
+use crate::{
+    cluster::router::Router,
+    frontend::redis::{
+        commands::word,
+        number,
+        reply::{Error, Outcome, Reply},
+        reply_room::ReplyRoom,
+    },
+};
+
+/// How long a node may take to list its clients.
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The ids that the arguments ask for; none for all.
+fn wanted_ids(filter: &[Bytes]) -> Result<Vec<u64>, Error> {
+    match filter {
+        [] => Ok(Vec::new()),
+        [name] if word(name) == "id" => Err(Error::SYNTAX),
+        [name, ids @ ..] if word(name) == "id" => {
+            let ids = ids.iter().map(|id| number::argument(id));
+            ids.map(|id| id.map(i64::cast_unsigned)).collect()
+        }
+        [name, ..] => Err(Error::subcommand("CLIENT LIST", name)),
+    }
+}
+
+/// None if the node is down, or runs a release that does not know the call.
+async fn ask(
+    router: &Router,
+    node: &NodeRecord,
+    user: Option<&str>,
+    ids: &[u64],
+) -> Option<String> {
+    let peer = router.peers().get(node.node, &node.peer_address).ok()?;
+    let request = wire::ListRedisClientsRequest {
+        to: Some(router.peers().addressee(node.node, ShardId::META)),
+        user: user.map(str::to_owned),
+        ids: ids.to_vec(),
+    };
+    let mut client = peer.client();
+    let answer = timeout(
+        peer.liveness.timeout(NODE_TIMEOUT),
+        client.list_redis_clients(request),
+    );
+    Some(answer.await.ok()?.ok()?.into_inner().lines)
+}
+
+impl Session {
+    pub(super) async fn list_clients(&mut self, filter: &[Bytes]) -> Outcome {
+        let ids = wanted_ids(filter)?;
+        let user = self.client.with_profile(|it| it.user.clone());
+        let user = user.as_deref();
+        let mut lines = self.services.entry.connected().of_redis(user, &ids);
+        // A node that is starting knows only its own.
+        if let Ok(router) = self.services.entry.router() {
+            let mut others = router.directory().nodes();
+            others.retain(|node| node.node != router.directory().me);
+            let answers = join_all(others.iter().map(|node| ask(&router, node, user, &ids)));
+            lines.extend(answers.await.into_iter().flatten());
+        }
+        let base = self.charge.bytes();
+        ReplyRoom::of_connection(&mut self.charge, base).encode(lines.len())?;
+        Ok(Reply::Text(lines))
+    }
+}
