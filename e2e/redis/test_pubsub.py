@@ -89,6 +89,19 @@ def test_only_what_is_committed_is_published(cluster: Cluster, wires: list[Wire]
         assert [payloads(listener, 3) for listener in listeners] == [[b"multi", b"script", b"last"]] * 3
 
 
+def test_scripts_of_all_nodes_publish_in_commit_order(cluster: Cluster, wires: list[Wire], channel: bytes) -> None:
+    listeners = subscribers(cluster, channel)
+    script = "redis.call('PUBLISH', ARGV[1], redis.call('INCR', KEYS[1]))"
+
+    def count(wire: Wire) -> None:
+        for _ in range(30):
+            wire("EVAL", script, 1, "n", channel)
+
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(count, [*wires, *map(Wire, cluster.redis_addresses)]))
+    assert [payloads(listener, 180) for listener in listeners] == [[b"%d" % (it + 1) for it in range(180)]] * 3
+
+
 def test_a_subscriber_that_falls_behind_is_closed(cluster: Cluster, wires: list[Wire], channel: bytes) -> None:
     """One does not read, and the node of another is frozen for more than the backlog holds."""
     deaf, attentive = (subscribed(Wire(address), channel) for address in cluster.redis_addresses[:2])

@@ -60,6 +60,48 @@ def test_the_longest_wait_is_served_first_on_any_node(cluster: Cluster, wires: l
         assert waiter.read() == [b"k", b"%d" % number]
 
 
+def test_a_waiter_is_served_between_two_commands_but_not_inside_a_transaction(
+    cluster: Cluster, wires: list[Wire]
+) -> None:
+    for node, wire in enumerate(wires):
+        waiter = start(cluster, node + 1, "BLPOP", "k", 0)
+        await_blocked(wire, 1)
+        assert wire.pipeline([["MULTI"], ["RPUSH", "k", "undone"], ["DEL", "k"], ["EXEC"]])[-1] == [1, 1]
+        assert wire.pipeline([["RPUSH", "k", "signal"], ["LPOP", "k"], ["DEL", "k"]]) == [1, "$-1", 0]
+        assert waiter.read() == [b"k", b"signal"]
+
+
+def test_a_served_move_serves_the_waiters_of_its_target(cluster: Cluster, wires: list[Wire]) -> None:
+    waiters = []
+    for node, (source, target) in enumerate(["cd", "bc", "ab"]):
+        waiters.append(start(cluster, node, "BLMOVE", source, target, "LEFT", "LEFT", 0))
+        await_blocked(wires[0], node + 1)
+    push = ["EVAL", "return redis.call('RPUSH', 'a', 'item')", 0]
+    assert wires[0].pipeline([push, ["EXISTS", "a", "b", "c"], ["LPOP", "d"]]) == [1, 0, b"item"]
+    assert [waiter.read() for waiter in waiters] == [b"item"] * 3
+
+
+def test_an_element_too_large_for_its_pushers_commit_still_arrives(cluster: Cluster, wires: list[Wire]) -> None:
+    waiter, element = start(cluster, 1, "BLPOP", "k", 0), b"e" * (3 << 20)
+    await_blocked(wires[0], 1)
+    assert wires[0]("RPUSH", "k", element) == 1
+    assert (waiter.read(), wires[2]("EXISTS", "k")) == ([b"k", element], 0)
+
+
+def test_timeouts_that_race_pushes_lose_no_element(cluster: Cluster, wires: list[Wire]) -> None:
+    def consume(address: str) -> list[bytes]:
+        wire = Wire(address)
+        replies = [wire("BLPOP", "k", 0.001 * (1 + turn % 5)) for turn in range(40)]
+        return [reply[1] for reply in replies if reply != "*-1"]
+
+    with ThreadPoolExecutor() as pool:
+        consumers = pool.map(consume, cluster.redis_addresses)
+        for number in range(40):
+            wires[number % 3]("RPUSH", "k", number)
+        popped = [element for elements in consumers for element in elements]
+    assert sorted(map(int, popped + wires[0]("LRANGE", "k", 0, -1))) == list(range(40))
+
+
 def test_a_waiter_that_has_timed_out_or_left_takes_nothing(cluster: Cluster, wires: list[Wire]) -> None:
     assert [wire("BLMOVE", "k", "to", "LEFT", "LEFT", 0.01) for wire in wires] == ["*-1"] * 3
     assert wires[0].pipeline([["MULTI"], ["BLPOP", "k", 0], ["EXEC"]])[-1] == ["*-1"]

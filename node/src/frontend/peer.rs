@@ -269,7 +269,7 @@ impl PeerService for PeerServer {
         let mut reports = request.into_inner();
         let mut first = reports.message().await?.unwrap_or_default();
         self.addressed(first.to.take())?;
-        blocking::serve(&*self.context()?, &first, reports).map(Response::new)
+        blocking::serve(&self.context()?, &first, reports).map(Response::new)
     }
 
     async fn exchange_cache_lines(

@@ -23,6 +23,7 @@ mod request;
 mod script;
 mod session;
 mod store;
+mod unblock;
 
 use std::sync::Arc;
 

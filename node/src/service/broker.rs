@@ -10,6 +10,7 @@ mod backlog;
 pub mod glob;
 pub mod link;
 mod mailbox;
+mod order;
 mod patterns;
 mod scope;
 mod scripts;
@@ -26,7 +27,7 @@ use bytes::Bytes;
 use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, Semaphore},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
     task::{spawn_blocking, yield_now},
     time::timeout,
 };
@@ -39,10 +40,12 @@ pub use self::{
     subscriptions::{Kind, MAX_SUBSCRIPTION_BYTES, Topic},
 };
 use self::{state::State, subscriptions::Matches};
-use crate::{net::directory::Directory, process::memory::Buffers};
+use crate::{net::directory::Directory, process::memory::Buffers, telemetry::metrics};
 
-/// How long a client waits for a peer. Nobody waits for that peer again until it has caught up.
+/// How long a client waits for a peer. Nobody waits for that peer again until it has caught up, and answers quickly.
 const PEER_WAIT: Duration = Duration::from_secs(1);
+/// How many times as long a publisher waits for a majority: less than a node waits for a program.
+const MAJORITY_WAITS: u32 = 5;
 /// Events whose clients wait for the peers. Less than the backlog holds, so that load alone drops nothing.
 const MAX_AWAITED_BYTES: usize = backlog::MAX_BYTES / 2;
 /// Messages whose patterns are matched on threads of their own at once. More would starve the runtime's workers.
@@ -57,6 +60,44 @@ pub struct Message {
     pub payload: Bytes,
 }
 
+/// The connection that has published a message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    /// Its id.
+    pub client: u64,
+    /// Greater for each of its later batches.
+    pub serial: u64,
+}
+
+impl Message {
+    /// Its form between nodes.
+    #[must_use]
+    pub fn encode(self, from: Scope, origin: Option<Origin>) -> pb::BrokerMessage {
+        pb::BrokerMessage {
+            topic: Some(self.topic.encode(from)),
+            payload: self.payload,
+            order: origin.map(|origin| pb::BrokerOrder {
+                client: origin.client,
+                serial: origin.serial,
+                ..pb::BrokerOrder::default()
+            }),
+        }
+    }
+}
+
+/// Events that have their place in this node's order, and that a client is yet to wait for.
+pub struct Broadcast {
+    /// The number after the last.
+    end: u64,
+    has_messages: bool,
+    _room: Option<OwnedSemaphorePermit>,
+}
+
+/// Messages may or may not reach their subscribers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("most nodes have not confirmed the message, so it may or may not be delivered")]
+pub struct Unconfirmed;
+
 /// See the module.
 pub struct Broker {
     state: Mutex<State>,
@@ -64,7 +105,7 @@ pub struct Broker {
     work: Notify,
     /// Wakes the clients that wait for peers.
     progress: Notify,
-    room: Semaphore,
+    room: Arc<Semaphore>,
     heavy_matches: Semaphore,
     /// [`PEER_WAIT`], and more on a slow cluster. The links keep it up to date.
     peer_wait: Mutex<Duration>,
@@ -80,7 +121,7 @@ impl Broker {
             state: Mutex::new(State::new(directory.me, nodes, buffers.clone())),
             work: Notify::new(),
             progress: Notify::new(),
-            room: Semaphore::new(MAX_AWAITED_BYTES),
+            room: Arc::new(Semaphore::new(MAX_AWAITED_BYTES)),
             heavy_matches: Semaphore::new(MAX_HEAVY_MATCHES),
             peer_wait: Mutex::new(PEER_WAIT),
             buffers,
@@ -93,15 +134,12 @@ impl Broker {
     }
 
     /// Returns once the messages are in their subscribers' mailboxes, on every node that answers.
-    pub async fn publish(&self, from: Scope, messages: Vec<Message>) {
-        let event = |message: Message| {
-            Event::Message(pb::BrokerMessage {
-                topic: Some(message.topic.encode(from)),
-                payload: message.payload,
-            })
-        };
-        self.broadcast(messages.into_iter().map(event).collect())
-            .await;
+    ///
+    /// # Errors
+    /// As [`Self::confirm`].
+    pub async fn publish(&self, messages: Vec<pb::BrokerMessage>) -> Result<(), Unconfirmed> {
+        let events = messages.into_iter().map(Event::Message).collect();
+        self.confirm(self.broadcast(events).await).await
     }
 
     /// Adds subscriptions that the mailbox lacks. False, with none added, if the node has no room for them.
@@ -214,7 +252,7 @@ impl Broker {
             is_pinned,
             tenant: tenant.encode(),
         };
-        self.broadcast(vec![Event::Script(script)]).await;
+        self.share(Event::Script(script)).await;
     }
 
     /// Has all nodes forget the scripts of the databases that the scope allows.
@@ -223,7 +261,7 @@ impl Broker {
             databases: scope.allowed.0,
             tenant: scope.tenant.encode(),
         };
-        self.broadcast(vec![Event::FlushScripts(flush)]).await;
+        self.share(Event::FlushScripts(flush)).await;
     }
 
     /// How often this node has seen scripts flushed.
@@ -231,16 +269,26 @@ impl Broker {
         self.state.lock().scripts.flushes
     }
 
-    async fn broadcast(&self, events: Vec<Event>) {
-        let bytes = events
-            .iter()
-            .map(backlog::weight)
-            .sum::<usize>()
-            .min(MAX_AWAITED_BYTES);
-        let _room = self
-            .room
-            .acquire_many(u32::try_from(bytes).unwrap_or_default())
-            .await;
+    async fn share(&self, event: Event) {
+        let broadcast = self.broadcast(vec![event]).await;
+        self.wait_for_peers(broadcast.end).await;
+    }
+
+    /// Applies events here, and starts to send them. It waits only while too much is under way.
+    pub async fn broadcast(&self, events: Vec<Event>) -> Broadcast {
+        let bytes: usize = events.iter().map(backlog::weight).sum();
+        let permits = u32::try_from(bytes.min(MAX_AWAITED_BYTES)).unwrap_or_default();
+        let room = Arc::clone(&self.room).acquire_many_owned(permits).await;
+        let has_messages = events.iter().any(|it| matches!(it, Event::Message(_)));
+        Broadcast {
+            end: self.emit(events).await,
+            has_messages,
+            _room: room.ok(),
+        }
+    }
+
+    /// As [`Self::broadcast`], for events that no client waits for. Returns the number after the last.
+    pub async fn emit(&self, events: Vec<Event>) -> u64 {
         let matches = self.matches(events.iter().collect()).await;
         for event in events {
             let mut state = self.state.lock();
@@ -249,7 +297,27 @@ impl Broker {
             state.append(event);
         }
         self.work.notify_waiters();
-        self.sync().await;
+        self.state.lock().backlog.end()
+    }
+
+    /// Waits until every peer that answers has the events. Messages must also be on a majority of the nodes, which then
+    /// know who lacks them: so they outlive this node, or their loss is reported.
+    ///
+    /// # Errors
+    /// If no majority has them in time.
+    pub async fn confirm(&self, broadcast: Broadcast) -> Result<(), Unconfirmed> {
+        let (began, peer_wait) = (Instant::now(), *self.peer_wait.lock());
+        loop {
+            self.wait_for_peers(broadcast.end).await;
+            let progress = self.progress.notified();
+            if !broadcast.has_messages || self.state.lock().has_majority(broadcast.end) {
+                return Ok(());
+            }
+            if began.elapsed() > peer_wait * MAJORITY_WAITS {
+                return Err(Unconfirmed);
+            }
+            let _late = timeout(peer_wait, progress).await;
+        }
     }
 
     /// Waits until every peer that answers has this node's events so far, and this node has that peer's snapshot.
@@ -275,6 +343,7 @@ impl Broker {
         };
         let limit = *self.peer_wait.lock();
         if timeout(limit, synced).await.is_err() {
+            metrics::get().redis.peer_timeouts.inc();
             self.state
                 .lock()
                 .awaited(end)

@@ -90,8 +90,8 @@ const NODE: Crate = Crate {
         &["cluster"],
         &["cluster/formation", "cluster/placement"],
         // The operations.
+        &["service/broker"],
         &[
-            "service/broker",
             "service/cache/coherence",
             "service/connected",
             "service/declared",

@@ -3,6 +3,7 @@
 //! Invariants: a run counts only if all its keys are reserved; it sees the writes of all programs before it; and
 //! nothing leaves the view but one [`Transaction`], which expects of every key what the view began with.
 
+mod changes;
 mod collections;
 mod index;
 mod journal;
@@ -14,6 +15,7 @@ mod undo;
 
 use std::collections::BTreeSet;
 
+pub use changes::KeyChange;
 pub use keyspace::Keyspace;
 pub use need::Need;
 pub use round::{Finished, Found, Value};
@@ -21,6 +23,7 @@ pub use undo::Savepoint;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::{
+    changes::ChangeLog,
     index::SlotIndex,
     journal::{Journal, Lineage},
 };
@@ -147,6 +150,7 @@ pub struct View {
     reserved: usize,
     keyspace: Option<Box<dyn Keyspace>>,
     journal: Journal,
+    changes: ChangeLog,
     /// What the present program's writes get. Its sequence numbers the programs.
     version: Version,
     /// Counts the savepoints.
@@ -187,6 +191,8 @@ struct Slot {
     first_bytes: u64,
     /// The last program that has declared it.
     declared_by: u64,
+    /// True if the value that the view began with had expired.
+    had_expired: bool,
     state: State,
 }
 

@@ -286,7 +286,7 @@ async fn send(
     }
     let program = Program {
         keys,
-        code: program::encode(steps, protocol, publisher.map(|it| it.scope)),
+        code: program::encode(steps, protocol, publisher),
         may_block: calls(steps).any(|call| call.command.uses_lua()),
         only_reads: !calls(steps).any(|call| call.command.writes()),
     };
@@ -368,10 +368,9 @@ pub(super) async fn run(
         };
         match finished {
             Finished::Replies(replies, messages) => {
-                if let Some(Publisher { broker, scope }) =
-                    publisher.filter(|_| !messages.is_empty())
-                {
-                    broker.publish(*scope, messages).await;
+                if let Some(publisher) = publisher.filter(|_| !messages.is_empty()) {
+                    let published = Box::pin(publisher.publish(messages)).await;
+                    published.map_err(Failure::Other)?;
                 }
                 metrics::get()
                     .redis

@@ -1,7 +1,7 @@
 //! Runs commands on a view of keys, and carries them to the node that leads their shard.
 //!
 //! A program's code is a sequence of commands in RESP: `HELLO` with the version of the replies and, for pub/sub, the
-//! client's scope; then the client's commands.
+//! client's scope and its origin; then the client's commands.
 //! `WATCH` with a key and its version precedes its `MULTI`. `SCAN` saves or looks up a cursor. Nodes of
 //! different releases exchange this code and [`Finished`].
 //!
@@ -15,7 +15,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    cache::id::{NamespaceId, Version},
+    cache::id::{CacheKey, NamespaceId, Version},
     codec::{decode_versioned, encode_versioned},
 };
 
@@ -30,10 +30,11 @@ use super::{
     request::{self, Args},
     script::{self, Scripts, Stopped},
     store::Store,
+    unblock::{Unblocker, written_since},
 };
 use crate::service::{
-    broker::{Broker, Databases, Message, Scope, TenantId},
-    cache::program::{Interpreter, Thread, View},
+    broker::{Broker, Message},
+    cache::program::{Events, Interpreter, Thread, View},
 };
 
 /// The costliest command copies 16 MiB, so these take a tenth of a program's CPU time.
@@ -133,7 +134,7 @@ pub(super) fn writing_steps(steps: &[Step]) -> Option<Range<usize>> {
 }
 
 /// The code of a program.
-pub(super) fn encode(steps: &[Step], protocol: Protocol, scope: Option<Scope>) -> Vec<u8> {
+pub(super) fn encode(steps: &[Step], protocol: Protocol, publisher: Option<&Publisher>) -> Vec<u8> {
     let arguments = steps
         .iter()
         .flat_map(Step::calls)
@@ -145,11 +146,9 @@ pub(super) fn encode(steps: &[Step], protocol: Protocol, scope: Option<Scope>) -
     } else {
         b"2"
     };
-    let tenant = scope.map(|it| it.tenant.encode());
-    let scope = scope.map(|it| [it.selected.0.to_be_bytes(), it.allowed.0.to_be_bytes()]);
+    let publisher = publisher.map(Publisher::encode);
     let mut head: Vec<&[u8]> = vec![b"hello", version];
-    head.extend(scope.iter().flatten().map(|bits| &bits[..]));
-    head.extend(tenant.as_deref());
+    head.extend(publisher.iter().flatten().map(|part| &part[..]));
     request::encode(&head, &mut code);
     for step in steps {
         for watched in step.watched() {
@@ -174,6 +173,14 @@ pub(super) fn encode(steps: &[Step], protocol: Protocol, scope: Option<Scope>) -
         }
     }
     code
+}
+
+/// The protocol that a program's `HELLO` names.
+pub(super) fn protocol(version: &[u8]) -> Protocol {
+    match version {
+        b"3" => Protocol::Resp3,
+        _ => Protocol::Resp2,
+    }
 }
 
 fn decode(requests: impl Iterator<Item = Args>) -> Option<Vec<Step>> {
@@ -218,7 +225,7 @@ pub(super) fn find_cursor(cursor: u64) -> Vec<u8> {
 /// How a run ended.
 #[derive(Debug)]
 pub(super) enum Finished {
-    /// One for each step, and what the steps have published.
+    /// One for each step, and the messages that the client's node is to publish.
     Replies(Vec<u8>, Vec<Message>),
     /// Scripts used these keys without declaring them.
     Needs(Vec<Bytes>),
@@ -275,13 +282,34 @@ impl Interpreter for RedisInterpreter {
         self.cursors.save(namespace, after)
     }
 
-    fn run(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Vec<u8>> {
+    fn run(
+        &self,
+        code: &[u8],
+        view: &mut View,
+        events: &mut Events,
+        thread: Thread,
+    ) -> Option<Vec<u8>> {
         if thread == Thread::Worker && code.len() > MAX_WORKER_CODE_BYTES {
             return None;
         }
         // The sender refuses an empty output.
         let unreadable = Some(Vec::new());
-        self.interpret(code, view, thread).unwrap_or(unreadable)
+        self.interpret(code, view, events, thread)
+            .unwrap_or(unreadable)
+    }
+
+    fn unblock(
+        &self,
+        keys: Vec<CacheKey>,
+        view: &mut View,
+        events: &mut Events,
+        thread: Thread,
+    ) -> Option<()> {
+        let mut charge = self.broker.as_ref().map(|it| it.buffers().charge());
+        let mut store = Store::of_view(view, ReplyRoom::of_leader(charge.as_mut()));
+        store.is_on_worker = thread == Thread::Worker;
+        let unblocker = Unblocker::new(events, deadline(thread));
+        unblocker.map_or(Some(()), |mut it| it.serve(&mut store, keys))
     }
 }
 
@@ -296,26 +324,14 @@ impl RedisInterpreter {
         }
     }
 
-    fn publisher(&self, scope: &[Bytes]) -> Option<Publisher> {
-        let databases = |at: usize| {
-            Some(Databases(u64::from_be_bytes(
-                *scope.get(at)?.first_chunk()?,
-            )))
-        };
-        Some(Publisher {
-            scope: Scope {
-                tenant: scope
-                    .get(2)
-                    .map_or(TenantId::SHARED, |id| TenantId::decode(id)),
-                selected: databases(0)?,
-                allowed: databases(1)?,
-            },
-            broker: self.broker.clone()?,
-        })
-    }
-
     /// What [`Interpreter::run`] returns; none if the code cannot be read, or its cursor is not known.
-    fn interpret(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Option<Vec<u8>>> {
+    fn interpret(
+        &self,
+        code: &[u8],
+        view: &mut View,
+        events: &mut Events,
+        thread: Thread,
+    ) -> Option<Option<Vec<u8>>> {
         let mut requests = request::decode_all(code)?.into_iter();
         let head = requests.next()?;
         let ([name, first], rest) = head.split_first_chunk()?;
@@ -327,23 +343,39 @@ impl RedisInterpreter {
             let after = self.cursors.find(view.namespace(), cursor)?;
             return Some(Some(after.to_vec()));
         }
-        let protocol = if first == "3" {
-            Protocol::Resp3
-        } else {
-            Protocol::Resp2
-        };
+        let publisher = self
+            .broker
+            .as_ref()
+            .and_then(|it| Publisher::decode(it, rest));
+        let sender = publisher
+            .as_ref()
+            .and_then(|it| Some((it.scope, it.origin?)));
         let mut charge = self.broker.as_ref().map(|it| it.buffers().charge());
-        let finished = run(
+        let mut finished = run(
             &decode(requests)?,
             view,
-            protocol,
-            Some(self),
-            self.publisher(rest),
+            protocol(first),
+            Some((self, &mut *events)),
+            publisher,
             ReplyRoom::of_leader(charge.as_mut()),
             thread,
         );
+        match (&mut finished, sender) {
+            (Some(Finished::Replies(_, messages)), Some((scope, origin))) => {
+                let messages = messages.drain(..).map(|it| it.encode(scope, Some(origin)));
+                events.messages.extend(messages);
+            }
+            // Below cluster version 5, the client's node publishes.
+            (Some(Finished::Replies(..)), None) => {}
+            (Some(Finished::Needs(_) | Finished::TooLarge(_)) | None, _) => events.discard(),
+        }
         Some(finished.map(Finished::encode))
     }
+}
+
+/// When a run has to leave its thread.
+fn deadline(thread: Thread) -> Option<Instant> {
+    (thread == Thread::Worker).then(|| Instant::now() + MAX_WORKER_TIME)
 }
 
 /// Runs the steps in order. Without `leader`, none may use Lua or `SCAN`. None if they take too long for the thread.
@@ -351,17 +383,19 @@ pub(super) fn run(
     steps: &[Step],
     view: &mut View,
     protocol: Protocol,
-    leader: Option<&RedisInterpreter>,
+    leader: Option<(&RedisInterpreter, &mut Events)>,
     publisher: Option<Publisher>,
     room: ReplyRoom<'_>,
     thread: Thread,
 ) -> Option<Finished> {
+    let ((leader, events), deadline) = (leader.unzip(), deadline(thread));
     let mut runner = Runner {
         protocol,
         database: view.namespace(),
         scripts: leader.map(|it| &it.scripts),
         position: 0,
-        deadline: (thread == Thread::Worker).then(|| Instant::now() + MAX_WORKER_TIME),
+        deadline,
+        unblocker: events.and_then(|events| Unblocker::new(events, deadline)),
     };
     let (mut store, mut replies) = (Store::of_view(view, room), Vec::new());
     store.cursors = leader.map(|it| &it.cursors);
@@ -395,10 +429,12 @@ struct Runner<'a> {
     position: usize,
     /// When it has to leave a worker of the runtime.
     deadline: Option<Instant>,
+    unblocker: Option<Unblocker<'a>>,
 }
 
 impl Runner<'_> {
-    /// Gives up on a pipeline whose large reads can run apart from its writes. The client's node then splits it.
+    /// Serves blocked clients after each step. Gives up on a pipeline whose large reads can run apart from its writes.
+    /// The client's node then splits it.
     fn steps(
         &mut self,
         steps: &[Step],
@@ -407,7 +443,12 @@ impl Runner<'_> {
     ) -> Result<(), Interrupted> {
         let (writing, mut reads_begin) = (writing_steps(steps), 0);
         for (at, step) in steps.iter().enumerate() {
+            let mark = store.view().map_or(0, View::mark_changes);
             self.step(step, store, to)?;
+            if let Some(unblocker) = &mut self.unblocker {
+                let keys = written_since(store, mark);
+                unblocker.serve(store, keys).ok_or(Interrupted::Deadline)?;
+            }
             if writing.as_ref().is_none_or(|it| it.contains(&at)) {
                 reads_begin = to.len();
             } else if to.len() - reads_begin > MAX_LOGGED_READ_BYTES {
@@ -538,7 +579,8 @@ mod tests {
         (0..times).for_each(|_| request::encode(command, &mut code));
         request::encode(&["exec"], &mut code);
         let mut view = View::detached(vec![(b"k".to_vec(), Entry::default())], 0);
-        let output = RedisInterpreter::default().run(&code, &mut view, thread);
+        let output =
+            RedisInterpreter::default().run(&code, &mut view, &mut Events::default(), thread);
         (output, view.has_written())
     }
 
@@ -555,7 +597,12 @@ mod tests {
         };
         let large = (b"large".to_vec(), entry(MAX_LOGGED_READ_BYTES));
         let mut view = View::detached(vec![large, (b"small".to_vec(), entry(1))], 0);
-        let output = RedisInterpreter::default().run(&code, &mut view, Thread::Blocking);
+        let output = RedisInterpreter::default().run(
+            &code,
+            &mut view,
+            &mut Events::default(),
+            Thread::Blocking,
+        );
         let finished = Finished::decode(output.unwrap()).unwrap();
         (finished, view.has_written())
     }

@@ -1,7 +1,7 @@
 //! `PUBLISH`, `SPUBLISH` and `PUBSUB`, which also work in transactions and scripts.
 //!
-//! Invariant: a program only collects its messages. They travel in its output, and the client's node sends them once it
-//! has that, so a run that is discarded or repeated publishes nothing.
+//! Invariant: a program only collects its messages, so a run that is discarded or repeated publishes nothing. Its leader
+//! sends them after the commit. Without keys, or below cluster version 5, the client's node does.
 
 use std::sync::Arc;
 
@@ -14,7 +14,9 @@ use super::{
     request,
     store::Store,
 };
-use crate::service::broker::{Broker, Kind, MAX_WORKER_STEPS, Message, Scope, Topic};
+use crate::service::broker::{
+    Broker, Databases, Kind, MAX_WORKER_STEPS, Message, Origin, Scope, TenantId, Topic,
+};
 
 /// Longest channel or pattern. Matching may take the product of their lengths in steps.
 const MAX_NAME_BYTES: usize = 4_096;
@@ -42,6 +44,54 @@ pub(super) fn check_name(name: &[u8]) -> Result<(), Error> {
 pub(super) struct Publisher {
     pub(super) broker: Arc<Broker>,
     pub(super) scope: Scope,
+    /// None below cluster version 5.
+    pub(super) origin: Option<Origin>,
+}
+
+impl Publisher {
+    /// Its arguments in a program's `HELLO`.
+    pub(super) fn encode(&self) -> Vec<Vec<u8>> {
+        let number = |number: u64| number.to_be_bytes().to_vec();
+        let Scope {
+            tenant,
+            selected,
+            allowed,
+        } = self.scope;
+        let mut parts = vec![
+            number(selected.0),
+            number(allowed.0),
+            tenant.encode().to_vec(),
+        ];
+        let origin = self.origin.into_iter();
+        parts.extend(origin.flat_map(|it| [number(it.client), number(it.serial)]));
+        parts
+    }
+
+    /// The reverse, with the leader's broker.
+    pub(super) fn decode(broker: &Arc<Broker>, parts: &[Bytes]) -> Option<Self> {
+        let number = |at: usize| Some(u64::from_be_bytes(*parts.get(at)?.first_chunk()?));
+        let tenant = parts.get(2).map(|id| TenantId::decode(id));
+        let origin = number(3).zip(number(4));
+        Some(Self {
+            scope: Scope {
+                tenant: tenant.unwrap_or(TenantId::SHARED),
+                selected: Databases(number(0)?),
+                allowed: Databases(number(1)?),
+            },
+            origin: origin.map(|(client, serial)| Origin { client, serial }),
+            broker: Arc::clone(broker),
+        })
+    }
+
+    /// Sends messages from this node.
+    pub(super) async fn publish(&self, messages: Vec<Message>) -> Result<(), Error> {
+        let messages = messages.into_iter();
+        let messages: Vec<_> = messages
+            .map(|it| it.encode(self.scope, self.origin))
+            .collect();
+        let published = self.broker.publish(messages).await;
+        published.map_err(|why| Error::new(format_args!("UNKNOWN_OUTCOME {why}")))
+    }
 }
 
 /// What a program has published.
@@ -76,7 +126,7 @@ pub(super) fn spublish(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 
 fn collect(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
     let ([channel, payload], _) = split(args)?;
-    let Publisher { broker, scope } = publisher(store)?;
+    let Publisher { broker, scope, .. } = publisher(store)?;
     check_name(channel).map_err(|error| store.abort(error))?;
     store.outbox.bytes += channel.len() + payload.len() + FIXED_BYTES;
     if store.outbox.bytes > MAX_OUTBOX_BYTES {
@@ -104,7 +154,7 @@ fn message(kind: Kind, channel: &[u8], payload: &[u8]) -> Message {
 
 pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([name], args) = split(args)?;
-    let Publisher { broker, scope } = publisher(store)?;
+    let Publisher { broker, scope, .. } = publisher(store)?;
     let subcommand = word(name);
     let kind = if subcommand.starts_with("shard") {
         Kind::ShardChannel

@@ -2,7 +2,11 @@
 //!
 //! Invariant: one request at a time is under way to each peer, and it is relayed at most once.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{NodeId, ShardId};
@@ -22,6 +26,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node whose last health report is older is probably not reached directly.
 const SILENCE: Duration = Duration::from_secs(1);
+/// Clients wait for a late peer again once it answers within this time. They would pay every exchange of a slower one.
+const QUICK_ANSWER: Duration = Duration::from_millis(250);
 /// The nodes that are asked to relay before a peer counts as down.
 const MAX_RELAYS: usize = 2;
 
@@ -147,10 +153,12 @@ async fn exchange(
         (request, sent)
     };
     request.relay_to = (via != node).then_some(node.0);
+    let began = Instant::now();
     let Ok(response) = call(router, via, request).await else {
         return false;
     };
-    broker.state.lock().answered(node, sent, response);
+    let is_quick = began.elapsed() <= router.health.allow(QUICK_ANSWER, 1);
+    broker.state.lock().answered(node, sent, response, is_quick);
     broker.wake();
     true
 }

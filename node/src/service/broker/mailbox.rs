@@ -25,7 +25,7 @@ const MAX_BYTES: usize = 32 << 20;
 pub enum Closed {
     /// Too much waits for it.
     Slow,
-    /// Its node has missed messages of another.
+    /// Its node has missed a message, or got it too late.
     Missed,
     /// Its user has lost a right, or its token.
     Revoked,

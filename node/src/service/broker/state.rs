@@ -2,7 +2,10 @@
 //!
 //! Invariant: a loss is reported before any event that follows it. Requests may be lost, repeated or overtaken.
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use lockstep_model::NodeId;
 use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
@@ -16,6 +19,8 @@ use crate::{process::memory::Buffers, telemetry::metrics};
 
 /// The share of the node's memory that the backlog may always take for peers that are late, in percent.
 const BACKLOG_SHARE: usize = 3;
+/// A node with subscribers probes its peers twice a second. If it has heard none for so long, it was frozen or cut off.
+const ISOLATION: Duration = Duration::from_secs(5);
 
 /// What has come from one run of a peer's process.
 #[derive(Default)]
@@ -60,6 +65,8 @@ pub(super) struct State {
     pub(super) me: NodeId,
     incarnation: u64,
     serial: u64,
+    /// When a peer last spoke.
+    heard: Option<Instant>,
     pub(super) peers: BTreeMap<NodeId, Peer>,
     pub(super) backlog: Backlog,
     pub(super) subscriptions: Subscriptions,
@@ -78,6 +85,7 @@ impl State {
             me,
             incarnation: rand::random::<u64>().max(1),
             serial: 0,
+            heard: None,
             peers: others.map(|node| (node, Peer::default())).collect(),
             backlog: Backlog::default(),
             subscriptions: Subscriptions::new(buffers.clone()),
@@ -99,6 +107,16 @@ impl State {
         peers.filter(move |peer| {
             !peer.is_late && (peer.acknowledged < end || !peer.received.has_snapshot)
         })
+    }
+
+    /// True if a majority of the nodes has this node's events below `end`, and has been told who lacks them.
+    pub(super) fn has_majority(&self, end: u64) -> bool {
+        let is_witness = |witness: &&Peer| {
+            let mut lacking = self.peers.iter().filter(|(_, it)| it.acknowledged < end);
+            witness.acknowledged >= end
+                && lacking.all(|(node, _)| witness.told_behind.contains(&node.0))
+        };
+        self.peers.values().filter(is_witness).count() >= self.peers.len().div_ceil(2)
     }
 
     pub(super) fn apply(&mut self, origin: NodeId, event: &Event, at: Instant, matches: &Matches) {
@@ -200,7 +218,13 @@ impl State {
         if header.incarnation == self.peer(node).previous_incarnation {
             return false;
         }
-        if header.incarnation != self.peer(node).received.incarnation {
+        let last_heard = self.heard.replace(Instant::now());
+        let known = self.peer(node).received.incarnation;
+        if header.incarnation != known {
+            // Those who knew what this node lacks may all have restarted meanwhile.
+            if known != 0 && self.peers.len() > 1 && last_heard.is_some_and(is_long_ago) {
+                self.subscriptions.close_missed(Instant::now());
+            }
             self.report_lost_backlog(node);
             let peer = self.peer(node);
             peer.previous_incarnation = std::mem::take(&mut peer.received).incarnation;
@@ -270,12 +294,13 @@ impl State {
         })
     }
 
-    /// A peer has answered a request.
+    /// A peer has answered a request. Only one that `is_quick` may end its lateness.
     pub(super) fn answered(
         &mut self,
         node: NodeId,
         sent: Sent,
         response: pb::SendBrokerEventsResponse,
+        is_quick: bool,
     ) {
         match response.sender {
             Some(header) if !self.read_header(header) => return,
@@ -287,7 +312,7 @@ impl State {
         peer.acknowledged = sent.end;
         peer.told_behind = sent.behind;
         peer.has_our_snapshot = !response.needs_snapshot;
-        peer.is_late &= !(sent.is_all && peer.received.has_snapshot);
+        peer.is_late &= !(is_quick && sent.is_all && peer.received.has_snapshot);
         self.trim();
     }
 
@@ -302,6 +327,10 @@ impl State {
     pub(super) fn is_down(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.is_down)
     }
+}
+
+fn is_long_ago(heard: Instant) -> bool {
+    heard.elapsed() > ISOLATION
 }
 
 /// What the response to a request acknowledges.
@@ -342,10 +371,14 @@ mod tests {
     };
 
     fn exchange(from: &mut State, to: &mut State) {
+        exchange_at_pace(from, to, true);
+    }
+
+    fn exchange_at_pace(from: &mut State, to: &mut State, is_quick: bool) {
         let request = from.request(to.me);
         let sent = Sent::of(&request, &from.backlog);
         let response = to.receive(request, &Matches::new()).unwrap();
-        from.answered(to.me, sent, response);
+        from.answered(to.me, sent, response, is_quick);
     }
 
     /// Three nodes. The first has a message in its backlog, for a subscriber on the second.
@@ -362,6 +395,7 @@ mod tests {
         first.append(Event::Message(pb::BrokerMessage {
             topic: Some(topic.encode(SCOPE)),
             payload: Bytes::new(),
+            order: None,
         }));
         ([first, second, third], mailbox)
     }
@@ -389,6 +423,46 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_majority_must_have_a_message_and_know_who_lacks_it() {
+        let ([mut publisher, receiver, mut witness], _) = cluster();
+        let end = publisher.backlog.end();
+        publisher.unreachable(receiver.me);
+        publisher.unreachable(witness.me);
+        assert!(!publisher.has_majority(end), "it is isolated");
+        publisher.peer(receiver.me).is_late = false;
+        // The first request has only a snapshot.
+        exchange(&mut publisher, &mut witness);
+        exchange(&mut publisher, &mut witness);
+        assert_eq!(publisher.peer(witness.me).acknowledged, end);
+        assert!(!publisher.has_majority(end), "the witness is not told");
+        publisher.peer(receiver.me).is_late = true;
+        exchange(&mut publisher, &mut witness);
+        assert!(publisher.has_majority(end));
+    }
+
+    #[test]
+    fn nobody_waits_for_a_peer_that_catches_up_slowly() {
+        let ([mut publisher, mut receiver, _], _) = cluster();
+        exchange(&mut receiver, &mut publisher);
+        publisher.peer(receiver.me).is_late = true;
+        exchange_at_pace(&mut publisher, &mut receiver, false);
+        assert!(publisher.peer(receiver.me).is_late);
+        exchange(&mut publisher, &mut receiver);
+        assert!(!publisher.peer(receiver.me).is_late);
+    }
+
+    #[test]
+    fn a_restart_closes_the_subscribers_of_a_node_that_has_heard_nobody_meanwhile() {
+        for silence in [Duration::ZERO, 2 * ISOLATION] {
+            let ([mut publisher, mut receiver, _], mailbox) = cluster();
+            receiver.heard = Instant::now().checked_sub(silence);
+            publisher.incarnation = publisher.incarnation.wrapping_add(1).max(1);
+            exchange(&mut publisher, &mut receiver);
+            assert_eq!(mailbox.is_closed(), !silence.is_zero());
+        }
+    }
+
     /// A node that uses so many percent of its 100 MiB, and has one peer.
     fn using(percent: u64) -> State {
         let ids = [1, 2].map(NodeId);
@@ -404,6 +478,7 @@ mod tests {
                 state.append(Event::Message(pb::BrokerMessage {
                     topic: None,
                     payload: vec![0_u8; 1_000_000].into(),
+                    order: None,
                 }));
             }
             let events = state.backlog.end() - state.backlog.start;

@@ -12,7 +12,10 @@ use std::{
 use bytes::Bytes;
 use lockstep_proto::raft::v1 as pb;
 
-use super::{Candidates, Closed, Content, Databases, Delivery, Mailbox, Scope, TenantId};
+use super::{
+    Candidates, Closed, Content, Databases, Delivery, Mailbox, Scope, TenantId,
+    order::{Order, Verdict},
+};
 use crate::{process::memory::Buffers, telemetry::metrics};
 
 /// All subscriptions of a node, by [`Topic::weight`]. They fit into one request beside the scripts.
@@ -186,6 +189,7 @@ pub(super) struct Subscriptions {
     pub(super) counts: Counts,
     weight: usize,
     count: usize,
+    order: Order,
     buffers: Buffers,
 }
 
@@ -196,6 +200,7 @@ impl Subscriptions {
             counts: Counts::default(),
             weight: 0,
             count: 0,
+            order: Order::default(),
             buffers,
         }
     }
@@ -256,9 +261,9 @@ impl Subscriptions {
         )
     }
 
-    /// Hands a message to those who had subscribed when it was published.
+    /// Hands a message to those who had subscribed when it was published, or closes them if it is out of order.
     pub(super) fn deliver(
-        &self,
+        &mut self,
         message: &pb::BrokerMessage,
         published: Instant,
         matches: &Matches,
@@ -266,6 +271,14 @@ impl Subscriptions {
         let Some((channel, from)) = message.topic.as_ref().map(Topic::decode) else {
             return;
         };
+        let verdict = match &message.order {
+            _ if self.count == 0 => Verdict::Skip,
+            Some(order) => self.order.judge(order, Instant::now()),
+            None => Verdict::Deliver,
+        };
+        if verdict == Verdict::Skip {
+            return;
+        }
         // Before the message counts, so that one of any size reaches those who keep up.
         self.close_slowest();
         let patterns = matches
@@ -294,7 +307,12 @@ impl Subscriptions {
             };
             let mut delivery = None;
             for Subscription { mailbox, since } in all {
-                if *since <= published && from.reaches(mailbox.scope) && !mailbox.is_closed() {
+                if *since > published || !from.reaches(mailbox.scope) || mailbox.is_closed() {
+                    continue;
+                }
+                if verdict == Verdict::Close {
+                    mailbox.close(Closed::Missed);
+                } else {
                     mailbox.push(delivery.get_or_insert_with(&mut share));
                     metrics::get().redis.deliveries.inc();
                 }

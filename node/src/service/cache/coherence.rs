@@ -11,6 +11,7 @@ pub mod agent;
 pub mod children;
 pub mod counts;
 pub mod downlink;
+pub mod events;
 pub mod home;
 pub mod latency;
 pub mod lease;

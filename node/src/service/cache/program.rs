@@ -1,7 +1,8 @@
 //! Programs: code that reads and writes several keys atomically, on the node of their home.
 //!
 //! A [`Database`] is a namespace as a front end uses it. `submit` queues a program on this node, and its queue's task
-//! either has the `runner` fold what waits into one transaction, or has it sent to the home (`remote`).
+//! either has the `runner` fold what waits into one transaction, or has it sent to the home (`remote`). The
+//! `flow` releases what a transaction has brought about.
 //!
 //! Invariant: a program is tried again only if its last attempt has surely changed nothing, or its home can tell.
 
@@ -9,12 +10,14 @@ mod budget;
 mod check;
 mod database;
 mod execution;
+mod flow;
 mod language;
 mod pending;
 mod remote;
 mod runner;
 mod source;
 mod submit;
+mod unblock;
 mod window;
 
 pub use lockstep_model::cache::{
@@ -22,9 +25,12 @@ pub use lockstep_model::cache::{
     view::{Entry, Undeclared, View, WriteError},
 };
 
-pub(super) use self::submit::submit;
 pub use self::{
     database::{Database, Page, Program},
     remote::serve,
 };
-pub use super::coherence::programs::{Interpreter, Thread};
+pub(super) use self::{submit::submit, unblock::unblock};
+pub use super::coherence::{
+    events::Events,
+    programs::{Interpreter, Thread},
+};

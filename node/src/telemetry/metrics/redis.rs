@@ -33,6 +33,7 @@ pub struct Redis {
     pub(crate) subscriptions: Gauge,
     pub(crate) deliveries: Counter,
     pub(crate) backlog_bytes: Gauge,
+    pub(crate) peer_timeouts: Counter,
 }
 
 impl Redis {
@@ -44,6 +45,7 @@ impl Redis {
             subscriptions: Gauge::default(),
             deliveries: Counter::default(),
             backlog_bytes: Gauge::default(),
+            peer_timeouts: Counter::default(),
         };
         registry.register(
             "redis_commands",
@@ -76,6 +78,11 @@ impl Redis {
             "Published messages and other events that a peer has not acknowledged",
             Unit::Bytes,
             redis.backlog_bytes.clone(),
+        );
+        registry.register(
+            "redis_peer_timeouts",
+            "Times that a Redis client has waited in vain for another node to confirm a message, subscription or script",
+            redis.peer_timeouts.clone(),
         );
         redis
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Change, Cost, Savepoint, Slot, State, View,
+    changes::ChangeLog,
     index::SlotIndex,
     journal::{Journal, Lineage},
 };
@@ -138,6 +139,7 @@ impl View {
             reserved: 0,
             keyspace: None,
             journal: Journal::default(),
+            changes: ChangeLog::default(),
             version: Version {
                 sequence: 1,
                 ..base
@@ -192,7 +194,8 @@ impl View {
         let at = self.slots.len();
         let expected = found.value.as_ref().map(|_| found.version);
         let (mut change, mut lineage) = (Change::None, None);
-        if found.is_over(self.now) {
+        let had_expired = found.is_over(self.now);
+        if had_expired {
             (found, change) = (Found::default(), Change::Value);
             found.version = Version {
                 sequence: 1,
@@ -210,6 +213,7 @@ impl View {
                 Some(Value::Loaded(_) | Value::Stored(..) | Value::Patched(..)) | None => 0,
             },
             declared_by: 0,
+            had_expired,
             state: State {
                 found,
                 change,
@@ -232,6 +236,7 @@ impl View {
         self.discard_provisional();
         self.version.sequence += 1;
         self.undo.clear();
+        self.changes.truncate(0);
         self.undeclared.clear();
         (self.undeclared_bytes, self.drawn, self.lacks_values) = (0, 0, false);
         self.cost = Cost::default();

@@ -10,6 +10,7 @@ use crate::types::id::ShardTime;
 pub struct Savepoint {
     undo: usize,
     journal: usize,
+    changes: usize,
     cost: Cost,
 }
 
@@ -20,6 +21,7 @@ impl View {
         Savepoint {
             undo: self.undo.len(),
             journal: self.journal.len(),
+            changes: self.changes.len(),
             cost: self.cost,
         }
     }
@@ -32,6 +34,7 @@ impl View {
             }
         }
         self.journal.truncate(to.journal);
+        self.changes.truncate(to.changes);
         self.cost = to.cost;
     }
 
@@ -60,6 +63,7 @@ impl View {
             self.cost.written -= state.put_bytes;
             (state.put_bytes, state.lineage, state.decoded) = (0, None, None);
         }
+        self.changes.push(at, state.found.value.is_some());
         state.change = state.change.max(change);
         state.found = Found {
             version: self.version,

@@ -1,7 +1,7 @@
 //! A connection whose command waits for an element.
 //!
 //! Invariant: no attempt begins once the timeout, the client's disconnection or the node's stop has been seen. An attempt
-//! that has begun is answered even after the timeout, because it may have taken an element.
+//! that has begun, here or at the home, is answered even after the timeout, because it may have taken an element.
 
 use std::{future::pending, io, time::Duration};
 
@@ -17,7 +17,16 @@ impl Link {
     /// Returns once the command has its reply, or the connection is to be closed.
     pub(super) async fn block(&mut self, mut blocked: Blocked) -> io::Result<()> {
         let mut grace = Some(HALF_CLOSE_GRACE);
-        while self.attempt(&mut blocked, grace.take()).await && self.wait(&mut blocked).await? {}
+        while self.attempt(&mut blocked, grace.take()).await {
+            let has_expired = self.wait(&mut blocked).await?;
+            if self.session.end_wait(&mut blocked).await || self.session.is_closing {
+                break;
+            }
+            if has_expired {
+                self.session.answer(Ok(Reply::NilArray));
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -43,7 +52,7 @@ impl Link {
         false
     }
 
-    /// True if it is time for another attempt.
+    /// Waits until the command is woken, or the connection is to be closed. True if its timeout has passed first.
     async fn wait(&mut self, blocked: &mut Blocked) -> io::Result<bool> {
         while !self.session.is_closing {
             let deadline = blocked.deadline;
@@ -56,15 +65,12 @@ impl Link {
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => self.session.is_closing = true,
-                () = expired => {
-                    self.session.answer(Ok(Reply::NilArray));
-                    break;
-                }
+                () = expired => return Ok(true),
                 read = receive(&mut self.reader, &mut self.input) => {
                     let is_flooded = self.input.len() > MAX_AHEAD_BYTES || !self.may_keep_buffers();
                     self.session.is_closing = read? == 0 || is_flooded;
                 }
-                () = blocked.woken() => return Ok(true),
+                () = blocked.woken() => break,
                 () = self.session.subscriptions.ready() => {
                     self.session.take_pushes().await;
                     self.send().await?;

@@ -1,11 +1,11 @@
-//! `BLPOP` and its relatives: the form that does not block, run again whenever the keys' home says that it may succeed.
+//! `BLPOP` and its relatives: the form that does not block is tried, and then left with the keys' home.
 //!
-//! Invariant: an element leaves its key only in an ordinary program, whose reply goes to this client.
+//! Invariant: a command that the home may have run is neither tried again nor answered with nil.
 
 use std::future::pending;
 
 use bytes::Bytes;
-use lockstep_model::cache::id::Kind;
+use lockstep_model::{cache::id::Kind, codec::encode_versioned};
 use tokio::time::Instant;
 
 use super::Session;
@@ -14,12 +14,20 @@ use crate::{
     frontend::redis::{
         commands::arguments,
         frames,
-        program::{Call, Step},
+        program::{self, Call, Step},
         reply::Error,
         store::is_key,
     },
-    service::cache::coherence::waiters::Waiter,
+    service::cache::coherence::{
+        agent::CALL_TIMEOUT,
+        waiters::{Ending, Waiter},
+    },
 };
+
+/// The home has not said in time whether the command has run.
+const UNKNOWN: Error = Error::fixed(
+    "ERR UNKNOWN_OUTCOME the shard's leader was lost while the command waited, and it may have taken an element",
+);
 
 /// A blocking command that has no reply yet.
 pub(in crate::frontend::redis) struct Blocked {
@@ -52,7 +60,7 @@ impl Blocked {
         }))
     }
 
-    /// Waits until another attempt may succeed, or would be refused. Cancel safe.
+    /// Waits until it is served, or another attempt may succeed or would be refused. Cancel safe.
     pub(in crate::frontend::redis) async fn woken(&mut self) {
         let Some(waiter) = &self.waiter else {
             return pending().await;
@@ -75,6 +83,19 @@ impl Session {
         true
     }
 
+    /// Takes the command back from its home. True if it is answered, because it has run there.
+    pub(in crate::frontend::redis) async fn end_wait(&mut self, blocked: &mut Blocked) -> bool {
+        let Some(waiter) = blocked.waiter.as_ref().filter(|it| it.has_command) else {
+            return false;
+        };
+        match waiter.leave(CALL_TIMEOUT).await {
+            Ending::Served(reply) => self.replies.extend_from_slice(&reply),
+            Ending::Unknown if blocked.call.command.writes() => self.answer(Err(UNKNOWN)),
+            Ending::Woken | Ending::Unknown => return false,
+        }
+        true
+    }
+
     async fn pop_or_wait(&mut self, blocked: &mut Blocked) -> Result<Option<Vec<u8>>, Error> {
         let name = blocked.call.command.name;
         if let Some(caller) = self.caller() {
@@ -83,12 +104,16 @@ impl Session {
         }
         // The right may have been taken away during the wait.
         self.may(name, true)?;
-        let reply = self.run(&[Step::Single(blocked.call.clone())]).await?;
+        let steps = [Step::Single(blocked.call.clone())];
+        let reply = self.run(&steps).await?;
         if !frames::is_nil(&reply) {
             return Ok(Some(reply));
         }
         let database = self.database().await?;
-        blocked.waiter = Some(database.wait(&blocked.keys, blocked.kind, blocked.waiter.take())?);
+        let code = program::encode(&steps, self.protocol, None);
+        let command = (code.into(), encode_versioned(&blocked.kind).into());
+        let earlier = blocked.waiter.take();
+        blocked.waiter = Some(database.wait(&blocked.keys, blocked.kind, command, earlier)?);
         Ok(None)
     }
 }

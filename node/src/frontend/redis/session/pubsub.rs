@@ -3,7 +3,14 @@
 //! Invariants: a subscription's messages come between its two confirmations. The connection ends once the user has lost a
 //! right that it had when it subscribed, and no message is sent after that.
 
-use std::{collections::BTreeSet, future::pending, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 use lockstep_model::ClusterVersion;
@@ -21,7 +28,7 @@ use crate::{
         reply_room::UNCHARGED_BYTES,
     },
     service::broker::{
-        Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Scope, Topic,
+        Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Origin, Scope, Topic,
     },
 };
 
@@ -119,10 +126,16 @@ impl Session {
 
     /// None below cluster version 4.
     pub(super) fn publisher(&self) -> Option<Publisher> {
+        static SERIAL: AtomicU64 = AtomicU64::new(0);
         let context = self.services.entry.context().ok()?;
-        (context.directory().version() >= ClusterVersion::V4).then(|| Publisher {
+        let version = context.directory().version();
+        (version >= ClusterVersion::V4).then(|| Publisher {
             broker: Arc::clone(&context.broker),
             scope: self.scope(Verb::Use),
+            origin: (version >= ClusterVersion::V5).then(|| Origin {
+                client: self.client.id,
+                serial: SERIAL.fetch_add(1, Relaxed),
+            }),
         })
     }
 

@@ -5,6 +5,7 @@
 //! good.
 
 mod archiving;
+mod blocked;
 mod departures;
 mod expiry;
 mod leases;
@@ -43,6 +44,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
+    blocked::BlockedTable,
     departures::Departures,
     leases::EarlierLeases,
     limits::Limits,
@@ -52,6 +54,7 @@ use self::{
     wakeups::WaitTable,
 };
 pub use self::{
+    blocked::{Blocked, BlockedStream, Claim, Signal},
     leases::{LeaseKind, LeaseRequest, Renewed},
     limits::EVICTED_KEYS,
     transactions::Reservation,
@@ -106,8 +109,10 @@ pub struct ShardHome {
     proposals: ProposalTask,
     /// Transactions that wait for their keys.
     reservations: Reservations,
-    /// Clients that wait for elements. Locked before the state machine.
+    /// Clients that wait for elements, and take them by themselves. Locked before the state machine.
     waits: LongMutex<WaitTable>,
+    /// Those whose commands run here, from cluster version 5 on. Locked before the state machine too.
+    blocked: LongMutex<BlockedTable>,
     departures: Arc<Departures>,
 }
 
@@ -179,6 +184,7 @@ pub async fn run(
         proposals: ProposalTask::start(),
         reservations: Reservations::default(),
         waits: LongMutex::default(),
+        blocked: LongMutex::default(),
         departures: Arc::clone(&homes.departures),
         replica,
     });
@@ -497,6 +503,7 @@ impl ShardHome {
                 Ok(Reply::Cache(_)) => {
                     if let HomeEvent::Applied(key) = &event {
                         self.applied(key);
+                        self.mark_due(key);
                     }
                     self.step(term, event);
                     self.changed.notify_waiters();

@@ -26,7 +26,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::namespaces::Namespace;
+use super::{events::Events, namespaces::Namespace};
 use crate::error::fault::Fault;
 
 /// Most bytes of programs that wait: a few of the largest.
@@ -38,7 +38,23 @@ const FIXED_BYTES: usize = 128;
 pub trait Interpreter: Send + Sync + 'static {
     /// Runs a program, and returns its reply. A program may run several times, and only the last run counts. None if it
     /// takes too long for a [`Thread::Worker`].
-    fn run(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Vec<u8>>;
+    fn run(
+        &self,
+        code: &[u8],
+        view: &mut View,
+        events: &mut Events,
+        thread: Thread,
+    ) -> Option<Vec<u8>>;
+
+    /// Runs the commands of the clients that wait for these keys, as [`Self::run`] does after each of its commands. None
+    /// if it takes too long.
+    fn unblock(
+        &self,
+        keys: Vec<CacheKey>,
+        view: &mut View,
+        events: &mut Events,
+        thread: Thread,
+    ) -> Option<()>;
 
     /// The key after which a scan continues, if its cursor is known.
     fn find_cursor(&self, namespace: NamespaceId, cursor: u64) -> Option<Arc<[u8]>>;
@@ -75,6 +91,8 @@ pub enum Language {
     Elements,
     /// The code is an `ImportKeysRequest`.
     Import,
+    /// There is no code: it serves the clients that wait for its keys. Only the home's own node submits it.
+    Unblock,
 }
 
 impl Language {

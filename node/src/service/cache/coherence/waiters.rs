@@ -1,10 +1,14 @@
 //! This node's clients that wait for a key to get elements, and what their home has yet to hear of them.
 //!
-//! Invariant: a waiter that was woken either waits again or leaves, and its home is told which.
+//! From cluster version 5 on a waiter has a command, which the home runs for it. Before, it is only woken.
+//!
+//! Invariants: a waiter with a command gets one outcome, and its home then forgets it. One without either waits again or
+//! leaves when it was woken, and its home is told which.
 
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -12,15 +16,16 @@ use lockstep_model::{
     ShardId,
     cache::id::{Kind, NamespaceId},
     codec::encode_versioned,
+    meta::NamespaceRecord,
 };
 use lockstep_proto::raft::v1 as wire;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
-    time::Instant,
+    time::{Instant, timeout},
 };
 
-/// The keys that a node's clients wait for: some hundred thousand. It bounds the homes' tables too.
+/// The keys that a node's clients wait for, and their commands: some hundred thousand. It bounds the homes' tables too.
 const MAX_BYTES: usize = 64 << 20;
 /// What a key costs beside its name, here and at the home.
 const KEY_BYTES: usize = 192;
@@ -38,7 +43,7 @@ pub struct Group {
     /// Of their keys.
     pub shard: ShardId,
     /// Of their keys.
-    pub namespace: NamespaceId,
+    pub record: NamespaceRecord,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -49,14 +54,47 @@ struct State {
     members: HashMap<u64, Member>,
     /// Those that have begun to wait, or have left, since the last message.
     unreported: BTreeSet<u64>,
+    /// The slots of commands that have their outcome, each with its last sequence number. There are as many as have ever
+    /// waited at once. A slot whose command may still run is never used again.
+    free_slots: Vec<(u64, u64)>,
+}
+
+/// What a client waits for.
+pub struct Wanted {
+    /// Of one shard.
+    pub keys: Vec<Bytes>,
+    /// Of the collection that it needs.
+    pub kind: Kind,
+    /// The code of its command, and its cohort. None below cluster version 5.
+    pub command: Option<(Bytes, Bytes)>,
+    /// The longest wait is served first.
+    pub since: Instant,
+}
+
+/// How the wait of a command has ended.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// It has taken nothing.
+    Woken,
+    /// It has run, with this reply.
+    Served(Bytes),
+    /// It may have run.
+    Unknown,
 }
 
 struct Member {
     keys: Vec<Bytes>,
     kind: Kind,
     since: Instant,
+    command: Option<wire::CacheWaiterCommand>,
+    /// To the present stream.
     is_reported: bool,
+    /// To any stream.
+    was_reported: bool,
+    is_leaving: bool,
     is_woken: bool,
+    /// Set if its command has run.
+    served: Option<Ending>,
     wake: Arc<Notify>,
     room: OwnedSemaphorePermit,
 }
@@ -66,6 +104,10 @@ pub struct Waiter {
     group: Arc<Group>,
     id: u64,
     wake: Arc<Notify>,
+    /// See [`Wanted::since`].
+    pub since: Instant,
+    /// True if the home runs its command.
+    pub has_command: bool,
 }
 
 impl Default for Waiters {
@@ -81,28 +123,20 @@ impl Waiters {
     /// Adds a waiter; none if too many wait. `connect` gets its group if that is new.
     pub fn add(
         &self,
-        (shard, namespace): (ShardId, NamespaceId),
-        keys: Vec<Bytes>,
-        kind: Kind,
+        (shard, record): (ShardId, &NamespaceRecord),
+        wanted: Wanted,
         connect: impl FnOnce(Arc<Group>),
     ) -> Option<Waiter> {
-        let bytes: usize = keys.iter().map(|key| key.len() + KEY_BYTES).sum();
-        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes.try_into().ok()?);
-        let wake = Arc::new(Notify::new());
-        let member = Member {
-            keys,
-            kind,
-            since: Instant::now(),
-            is_reported: false,
-            is_woken: false,
-            wake: Arc::clone(&wake),
-            room: room.ok()?,
-        };
+        let keys = wanted.keys.iter().map(|key| key.len() + KEY_BYTES);
+        let command = wanted.command.iter();
+        let command = command.map(|(code, cohort)| code.len() + cohort.len() + KEY_BYTES);
+        let bytes = keys.chain(command).sum::<usize>().try_into().ok()?;
+        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
         let mut groups = self.groups.lock();
-        let group = groups.entry((shard, namespace)).or_insert_with(|| {
+        let group = groups.entry((shard, record.namespace)).or_insert_with(|| {
             let group = Arc::new(Group {
                 shard,
-                namespace,
+                record: record.clone(),
                 state: Mutex::default(),
                 changed: Notify::new(),
             });
@@ -110,21 +144,52 @@ impl Waiters {
             group
         });
         let mut state = group.state.lock();
+        let command = wanted.command.map(|(code, cohort)| {
+            let free = state.free_slots.pop();
+            let (slot, last) = free.unwrap_or_else(|| (rand::random(), 0));
+            wire::CacheWaiterCommand {
+                code,
+                cohort,
+                slot,
+                sequence: last + 1,
+            }
+        });
         state.last_id += 1;
-        let id = state.last_id;
-        state.members.insert(id, member);
-        state.unreported.insert(id);
+        let waiter = Waiter {
+            group: Arc::clone(group),
+            id: state.last_id,
+            wake: Arc::new(Notify::new()),
+            since: wanted.since,
+            has_command: command.is_some(),
+        };
+        let member = Member {
+            keys: wanted.keys,
+            kind: wanted.kind,
+            since: wanted.since,
+            command,
+            is_reported: false,
+            was_reported: false,
+            is_leaving: false,
+            is_woken: false,
+            served: None,
+            wake: Arc::clone(&waiter.wake),
+            room,
+        };
+        state.members.insert(waiter.id, member);
+        state.unreported.insert(waiter.id);
         drop(state);
         group.changed.notify_one();
-        let group = Arc::clone(group);
-        Some(Waiter { group, id, wake })
+        Some(waiter)
     }
 
     /// Removes a group if it is empty. True if it is gone.
     pub fn retire(&self, group: &Group) -> bool {
         let mut groups = self.groups.lock();
         let is_empty = group.state.lock().members.is_empty();
-        is_empty && groups.remove(&(group.shard, group.namespace)).is_some()
+        is_empty
+            && groups
+                .remove(&(group.shard, group.record.namespace))
+                .is_some()
     }
 }
 
@@ -155,7 +220,7 @@ impl Group {
                 report.left.push(id);
                 continue;
             };
-            member.is_reported = true;
+            (member.is_reported, member.was_reported) = (true, true);
             bytes += member.room.num_permits();
             let waited = member.since.elapsed().as_micros();
             report.waiting.push(wire::CacheWaiter {
@@ -163,18 +228,30 @@ impl Group {
                 keys: member.keys.clone(),
                 kind: encode_versioned(&member.kind).into(),
                 waited_us: waited.try_into().unwrap_or(u64::MAX),
+                command: member.command.clone(),
+                is_leaving: member.is_leaving,
             });
         }
         report
     }
 
-    /// The home has elements for these.
-    pub fn wake(&self, ids: &[u64]) {
-        let mut state = self.state.lock();
-        for id in ids {
-            if let Some(member) = state.members.get_mut(id) {
-                member.is_woken = true;
+    /// The home has woken some, and served others.
+    pub fn hear(&self, notice: wire::AwaitCacheKeysResponse) {
+        let woken = notice.woken.into_iter().map(|id| (id, None));
+        let served = notice.served.into_iter();
+        let served = served.map(|it| {
+            (
+                it.id,
+                Some(it.reply.map_or(Ending::Unknown, Ending::Served)),
+            )
+        });
+        let state = &mut *self.state.lock();
+        for (id, served) in served.chain(woken) {
+            // One that leaves just when it is served is answered twice.
+            if let Some(member) = state.members.get_mut(&id).filter(|it| !it.is_woken) {
+                (member.is_woken, member.served) = (true, served);
                 member.wake.notify_one();
+                state.unreported.remove(&id);
             }
         }
     }
@@ -184,15 +261,45 @@ impl Waiter {
     /// Of its keys.
     #[must_use]
     pub fn namespace(&self) -> NamespaceId {
-        self.group.namespace
+        self.group.record.namespace
     }
 
-    /// Returns when one of its keys probably has an element for it. Cancel safe.
+    /// Returns when its command has its outcome, or else when a key probably has an element for it. Cancel safe.
     pub async fn woken(&self) {
         self.wake.notified().await;
     }
 
-    /// It has found nothing, and keeps its place.
+    /// Ends the wait of a command. Only the home can tell whether that has run, so this waits for it, up to `patience`.
+    pub async fn leave(&self, patience: Duration) -> Ending {
+        let ended = async {
+            loop {
+                if let Some(ending) = self.try_leave() {
+                    return ending;
+                }
+                self.wake.notified().await;
+            }
+        };
+        timeout(patience, ended).await.unwrap_or(Ending::Unknown)
+    }
+
+    fn try_leave(&self) -> Option<Ending> {
+        let state = &mut *self.group.state.lock();
+        let member = state.members.get_mut(&self.id)?;
+        if member.is_woken || !member.was_reported {
+            let member = state.members.remove(&self.id)?;
+            state.unreported.remove(&self.id);
+            let slot = member.command.map(|it| (it.slot, it.sequence));
+            state.free_slots.extend(slot);
+            return Some(member.served.unwrap_or(Ending::Woken));
+        }
+        if !std::mem::replace(&mut member.is_leaving, true) {
+            state.unreported.insert(self.id);
+            self.group.changed.notify_one();
+        }
+        None
+    }
+
+    /// It has no command, has found nothing, and keeps its place.
     pub fn wait_again(&self) {
         let mut state = self.group.state.lock();
         if let Some(member) = state.members.get_mut(&self.id) {

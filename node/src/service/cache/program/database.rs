@@ -23,6 +23,7 @@ use lockstep_model::{
     page::MAX_PAGE,
     rule::What,
 };
+use tokio::time::Instant;
 
 use super::{
     check::{self, check_supported, checked},
@@ -36,7 +37,11 @@ use crate::{
     service::{
         cache::{
             blocking,
-            coherence::{namespaces::Namespace, programs::Language, waiters::Waiter},
+            coherence::{
+                namespaces::Namespace,
+                programs::Language,
+                waiters::{Waiter, Wanted},
+            },
             definitions,
             direct::{self, ScanPage},
             here, scan,
@@ -278,7 +283,8 @@ impl Database {
         submit(&self.context, &self.namespace, code, keys).await
     }
 
-    /// Queues a client until one of the keys has elements of this kind. With an `earlier` waiter it keeps its place.
+    /// Queues a client at the keys. From cluster version 5 on, the home runs its `command`, which is its code and its cohort.
+    /// Before, it is woken when a key has elements of this kind. With an `earlier` waiter it keeps its place.
     ///
     /// # Errors
     /// If too many wait, or the cluster has no lists and sorted sets yet.
@@ -286,15 +292,26 @@ impl Database {
         &self,
         keys: &[Bytes],
         kind: Kind,
+        command: (Bytes, Bytes),
         earlier: Option<Waiter>,
     ) -> Result<Waiter, Fault> {
         self.require(Verb::Read)?;
         let record = &self.namespace.record;
-        if let Some(waiter) = earlier.filter(|it| it.namespace() == record.namespace) {
+        let since = earlier.as_ref().map_or_else(Instant::now, |it| it.since);
+        let stays = |it: &Waiter| !it.has_command && it.namespace() == record.namespace;
+        if let Some(waiter) = earlier.filter(stays) {
             waiter.wait_again();
             return Ok(waiter);
         }
-        blocking::wait(&self.context, record, &self.keys(keys)?, kind)
+        let keys = self.keys(keys)?;
+        let names = keys.iter().map(|key| Bytes::copy_from_slice(key.name()));
+        let wanted = Wanted {
+            keys: names.collect(),
+            kind,
+            command: (self.version() >= ClusterVersion::V5).then_some(command),
+            since,
+        };
+        blocking::wait(&self.context, record, keys.first(), wanted)
     }
 
     /// How many clients of all nodes wait.

@@ -24,6 +24,7 @@ use crate::{
     process::blocking::block_in_place_if,
     service::{
         cache::coherence::{
+            events::Events,
             home::Reservation,
             programs::{Failure, Outcome, Task, Thread},
         },
@@ -49,6 +50,8 @@ pub(super) struct Execution {
     commits: Arc<RwLock<()>>,
     /// Of values from the log.
     pub(super) read_bytes: usize,
+    /// Of the present program.
+    pub(super) events: Events,
 }
 
 impl Execution {
@@ -59,6 +62,7 @@ impl Execution {
         commits: Arc<RwLock<()>>,
     ) -> Self {
         Self {
+            events: Events::at(&source.home),
             source,
             late: Vec::new(),
             size: (reservation.keys().len(), name_bytes(reservation.keys())),
@@ -74,7 +78,7 @@ impl Execution {
         self.size.0 >= Machine::HEAVY_WORK
     }
 
-    /// Runs one program. Unless it has a reply, the caller discards its writes. None if its interpreter has panicked.
+    /// Runs one program. Unless it has a reply, the caller discards its writes and events. None if its interpreter has panicked.
     pub(super) async fn run(
         &mut self,
         context: &Arc<NodeContext>,
@@ -94,7 +98,7 @@ impl Execution {
                 ..RunReads::default()
             };
             let done;
-            (done, view) = run_once(context, task, view, may_block).await?;
+            (done, view) = run_once(context, task, view, &mut self.events, may_block).await?;
             let reads = std::mem::take(&mut *self.source.run.lock());
             self.read_bytes += reads.bytes - bytes;
             match done {
@@ -116,6 +120,7 @@ impl Execution {
                 },
             }
             view.discard();
+            self.events.discard();
             if Instant::now() >= task.deadline {
                 break;
             }
@@ -207,17 +212,21 @@ async fn run_once(
     context: &Arc<NodeContext>,
     task: &Arc<Task>,
     mut view: View,
+    events: &mut Events,
     may_block: bool,
 ) -> Option<(Option<Outcome>, View)> {
     if !may_block {
-        let run = || interpret(context, task, &mut view, Thread::Worker);
+        let run = || interpret(context, task, &mut view, events, Thread::Worker);
         let done = block_in_place_if(task.keys.len() >= Machine::HEAVY_WORK, run);
         return Some((done, view));
     }
     let (context, task) = (Arc::clone(context), Arc::clone(task));
+    let mut moved = std::mem::take(events);
     let run = move || {
-        let done = interpret(&context, &task, &mut view, Thread::Blocking);
-        (done, view)
+        let done = interpret(&context, &task, &mut view, &mut moved, Thread::Blocking);
+        (done, view, moved)
     };
-    spawn_blocking(run).await.ok()
+    let (done, view, moved) = spawn_blocking(run).await.ok()?;
+    *events = moved;
+    Some((done, view))
 }

@@ -1,6 +1,6 @@
 //! Runs the code of a program, in whichever language it is.
 //!
-//! Invariant: nothing here has an effect beside the view.
+//! Invariant: nothing here has an effect beside the view and its events.
 
 use lockstep_model::{
     cache::{
@@ -12,7 +12,10 @@ use lockstep_model::{
 
 use crate::service::{
     cache::{
-        coherence::programs::{Failure, Language, Outcome, Task, Thread},
+        coherence::{
+            events::Events,
+            programs::{Failure, Language, Outcome, Task, Thread},
+        },
         elements, import, transaction,
     },
     context::NodeContext,
@@ -26,14 +29,19 @@ pub(super) fn interpret(
     context: &NodeContext,
     task: &Task,
     view: &mut View,
+    events: &mut Events,
     thread: Thread,
 ) -> Option<Outcome> {
-    Some(match task.language {
-        Language::FrontEnd | Language::FrontEndRead => match context.cache.programs.interpreter() {
-            Some(interpreter) => Ok(interpreter.run(&task.code, view, thread)?),
-            // The node is starting.
-            None => Err(Failure::NotDone),
-        },
+    let interpreter = context.cache.programs.interpreter();
+    let outcome = match task.language {
+        Language::FrontEnd | Language::FrontEndRead => {
+            return match interpreter {
+                Some(interpreter) => interpreter.run(&task.code, view, events, thread).map(Ok),
+                // The node is starting.
+                None => Some(Err(Failure::NotDone)),
+            };
+        }
+        Language::Unblock => Ok(Vec::new()),
         Language::Transact => transaction::run(&task.namespace.record, task.code.clone(), view)
             .map_err(Failure::Refused),
         Language::Elements => elements::run(task.code.clone(), view).map_err(Failure::Refused),
@@ -54,7 +62,15 @@ pub(super) fn interpret(
             }
             Ok(Vec::new())
         }
-    })
+    };
+    if let Some(interpreter) = interpreter.filter(|_| outcome.is_ok() && events.has_waiters()) {
+        let keys = match task.language == Language::Unblock {
+            true => task.keys.clone(),
+            false => view.changes_since(0).into_iter().map(|it| it.key).collect(),
+        };
+        interpreter.unblock(keys, view, events, thread)?;
+    }
+    Some(outcome)
 }
 
 /// Unlike a scan, it finds the keys that only have a load's mark: their loaders must not store what they read before.

@@ -30,6 +30,7 @@ use tokio::{sync::RwLock, time::Instant};
 use super::{
     budget::{Account, Budget, Short},
     execution::Execution,
+    flow::{self, Held, Line, Ran},
     pending::Pending,
     source::{SharedSource, Source},
     window::WindowPermit,
@@ -44,10 +45,11 @@ use crate::{
         memory::{MemoryUser, QuotaUse},
     },
     service::{
+        broker::Broker,
         cache::{
             coherence::{
                 agent::CallError,
-                home::{Reservation, ShardHome},
+                home::{Claim, Reservation, ShardHome},
                 lease::NoRoom,
                 programs::{Failure, Job, Outcome, Task},
                 reserve::Reserve,
@@ -70,6 +72,7 @@ pub(super) struct Runner {
     /// Each transaction under way holds it for reading, so a writer waits for all of them.
     commits: Arc<RwLock<()>>,
     account: Arc<Account>,
+    line: Line,
 }
 
 /// A batch whose keys are reserved.
@@ -82,14 +85,8 @@ struct Batch {
     quota: Option<QuotaUse>,
     /// Written, or in replies.
     bytes: usize,
-    ran: Vec<Ran>,
+    held: Held,
     receipts: BTreeMap<SlotId, Receipt>,
-}
-
-struct Ran {
-    job: Job,
-    outcome: Outcome,
-    has_written: bool,
 }
 
 impl Runner {
@@ -99,6 +96,7 @@ impl Runner {
             pending: Arc::default(),
             commits: Arc::default(),
             account: Account::new(namespace),
+            line: Line::default(),
         }
     }
 
@@ -134,18 +132,18 @@ impl Runner {
         if version >= ClusterVersion::V5 && batch.may_patch() {
             view.allow_patches(home.patch_room());
         }
-        batch.ran.reserve(jobs.len());
+        batch.held.ran.reserve(jobs.len());
         let began = Instant::now();
         while let Some(job) = jobs.pop_front() {
             if let Some(outcome) = batch.earlier_outcome(&job.task) {
-                job.answer(outcome);
+                flow::answer_again(&context.broker, job, outcome);
                 continue;
             }
             let Some((returned, outcome)) = batch.execution.run(context, &job.task, view).await
             else {
                 // The view is lost with the interpreter, and so is all that was written. A repeat would panic again.
                 job.answer(Err(refusal(CallError::Unknown(home.shard()))));
-                batch.answer(Some(&Failure::NotDone));
+                batch.held.answer(Some(&Failure::NotDone));
                 return jobs;
             };
             view = returned;
@@ -161,7 +159,7 @@ impl Runner {
         let written = finished.written.iter();
         let to_sweep = written.filter(|(_, it)| it.expires.is_some() || it.value.is_none());
         let to_sweep = to_sweep.count();
-        self.commit(batch, finished, turn).await;
+        self.commit(&context.broker, batch, finished, turn).await;
         home.wait_for_sweeps(to_sweep).await;
         jobs
     }
@@ -196,26 +194,38 @@ impl Runner {
             no_room: home.no_room_for(namespace, tenant),
             quota: home.quota_stopping(namespace, tenant),
             bytes: 0,
-            ran: Vec::new(),
+            held: Held::default(),
             receipts: BTreeMap::new(),
             execution: Execution::new(source, reservation, Arc::clone(&self.commits)),
         };
+        if batch.execution.events.has_waiters() {
+            view.record_changes();
+        }
         Ok((batch, view))
     }
 
-    async fn commit(&self, mut batch: Batch, mut finished: Finished, turn: WindowPermit) {
+    async fn commit(
+        &self,
+        broker: &Arc<Broker>,
+        mut batch: Batch,
+        mut finished: Finished,
+        turn: WindowPermit,
+    ) {
         if let Some(budget) = &mut batch.budget {
             budget.close();
         }
         let reservation = &batch.execution.reservation;
         let is_speculative = batch.execution.source.is_speculative.load(Relaxed);
-        if finished.written.is_empty() && batch.receipts.is_empty() && !is_speculative {
+        let has_effects = !batch.receipts.is_empty() || batch.held.has_messages();
+        if finished.written.is_empty() && !has_effects && !is_speculative {
             if reservation.stands() {
-                return batch.answer(None);
+                return batch.held.answer(None);
             }
             tokio::spawn(async move {
                 let stands = batch.execution.reservation.confirm().await;
-                batch.answer((!stands).then_some(Failure::NotDone).as_ref());
+                batch
+                    .held
+                    .answer((!stands).then_some(Failure::NotDone).as_ref());
                 drop((turn, batch));
             });
             return;
@@ -231,9 +241,10 @@ impl Runner {
             block_in_place(|| commit.attach_results(&mut finished.written));
         }
         let Ok(proposed) = reservation.propose(commit, finished.values) else {
-            return batch.answer(Some(&Failure::NotDone));
+            return batch.held.answer(Some(&Failure::NotDone));
         };
         let number = self.pending.lock().add(finished.written);
+        let (broker, place) = (Arc::clone(broker), self.line.join());
         tokio::spawn(async move {
             let failure = match proposed.wait().await {
                 Ok(Reply::Cache(_)) => None,
@@ -242,13 +253,17 @@ impl Runner {
                 Ok(_) | Err(_) => Some(Failure::Unknown),
             };
             let written = batch.execution.source.pending.lock().remove(number);
-            batch.answer(failure.as_ref());
+            let mut held = std::mem::take(&mut batch.held);
+            let broadcast = held.broadcast(&broker, place, failure.as_ref()).await;
+            held.answer(failure.as_ref());
             drop((turn, under_way, written));
             if matches!(failure, Some(Failure::Unknown)) {
                 batch.execution.reservation.settle().await;
+                held.doubt();
             }
             // All of it lives until here: the budget and the reservations.
             drop(batch);
+            held.confirm(&broker, broadcast).await;
         });
     }
 }
@@ -308,24 +323,37 @@ impl Batch {
         })
     }
 
-    /// Takes in the program that has just run. Its writes stay in the view only if it gets its reply.
+    /// Takes in the program that has just run. Its writes and events count only if it gets its reply.
     fn add(&mut self, job: Job, outcome: Outcome, view: &mut View) {
         let task = &job.task;
         let outcome = outcome.and_then(|reply| self.admit(task, &reply, view).map(|()| reply));
-        if let Ok(reply) = &outcome {
-            self.bytes += reply.len() + view.written_bytes();
-            // A repeated pop that finds nothing must stop its first attempt, which may yet find something.
-            if let Some(id) = task.id.filter(|_| view.has_written() || task.is_repeat) {
-                self.receipts
-                    .insert(id.slot, Receipt::new(id.sequence, reply));
-            }
-        } else {
+        let (home, events) = (&self.execution.source.home, &mut self.execution.events);
+        if outcome.is_err() {
             view.discard();
+            events.discard();
         }
-        self.ran.push(Ran {
+        let awaits_peers = !events.messages.is_empty();
+        let has_effect = view.has_written() || awaits_peers;
+        if let Ok(reply) = &outcome {
+            self.bytes += reply.len() + view.written_bytes() + events.bytes();
+            flow::number(&mut events.messages, home.shard(), view);
+            // A repeated pop that finds nothing must stop its first attempt, which may yet find something.
+            if let Some(id) = task.id.filter(|_| has_effect || task.is_repeat) {
+                let receipt = flow::receipt((task.language, id.sequence), reply, &events.messages);
+                self.receipts.insert(id.slot, receipt);
+            }
+            let served = events.claims.iter().filter_map(Claim::receipt);
+            self.receipts.extend(served);
+            self.held.keep(events);
+        }
+        for key in view.take_expired() {
+            home.mark_due(&key);
+        }
+        self.held.ran.push(Ran {
             job,
             outcome,
-            has_written: view.has_written(),
+            has_effect,
+            awaits_peers,
         });
     }
 
@@ -349,17 +377,6 @@ impl Batch {
             None | Some(Ok(())) => Ok(()),
             Some(Err(Short::ForNow)) => Err(Failure::NotDone),
             Some(Err(Short::Full)) => Err(convert::namespace_full().into()),
-        }
-    }
-
-    /// Answers all jobs; with the `failure` if the transaction has not surely been applied.
-    fn answer(&mut self, failure: Option<&Failure>) {
-        for ran in self.ran.drain(..) {
-            ran.job.answer(match failure {
-                None => ran.outcome,
-                Some(Failure::Unknown) if !ran.has_written => Err(Failure::NotDone),
-                Some(failure) => Err(failure.clone()),
-            });
         }
     }
 }

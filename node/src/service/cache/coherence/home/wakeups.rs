@@ -1,4 +1,5 @@
-//! Wakes the clients of all nodes that wait for this home's keys, longest wait first.
+//! Wakes the clients of all nodes that wait for this home's keys, longest wait first. These have begun to wait below cluster
+//! version 5; later ones are in `blocked`.
 //!
 //! Invariant: while a key has elements and waiters, one of these is awake. That is checked against the committed state
 //! whenever either changes, so no order of messages loses a wake-up. A wake-up only says "try": it hands nothing over.

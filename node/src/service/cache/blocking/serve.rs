@@ -1,0 +1,221 @@
+//! The home's end of a node's stream of waiters.
+//!
+//! Invariant: when the stream ends, the home runs no further command for its waiters.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use lockstep_model::{
+    NodeId, ShardId,
+    cache::{
+        id::{CacheKey, NamespaceId},
+        memory::receipt::{ProgramId, SlotId},
+    },
+    codec::decode_versioned,
+    meta::NamespaceRecord,
+};
+use lockstep_proto::raft::v1::{CacheServedWaiter, CacheWaiter};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, interval},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::{Notice, Notices, Report};
+use crate::service::{
+    cache::{
+        coherence::{
+            home::{Blocked, BlockedStream, ShardHome, Signal, Wait, WaitStream},
+            namespaces::Namespace,
+        },
+        program::unblock,
+    },
+    context::NodeContext,
+};
+
+/// How often a home checks that a stream is still of use. The cost does not depend on the number of sleeping waiters.
+const CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// A node that is silent for so long may be frozen or cut off, and its clients are to take no more elements.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// Most waiters in one notice.
+const MAX_WOKEN: usize = 4_096;
+/// Bytes of replies after which a notice takes no more.
+const MAX_NOTICE_BYTES: usize = 1 << 20;
+
+/// The waiters of one node in one namespace.
+struct Served {
+    context: Arc<NodeContext>,
+    home: Arc<ShardHome>,
+    node: NodeId,
+    namespace: NamespaceId,
+    /// Those without a command.
+    waits: WaitStream,
+    blocked: BlockedStream,
+}
+
+/// Serves a node's stream until either side ends it.
+///
+/// # Errors
+/// If the home is not here.
+pub fn serve(
+    context: &Arc<NodeContext>,
+    first: &Report,
+    reports: impl Stream<Item = Result<Report, Status>> + Send + Unpin + 'static,
+) -> Result<Notices, Status> {
+    let (shard, namespace) = (ShardId(first.shard), NamespaceId(first.namespace));
+    let elsewhere = || Status::unavailable("this node does not lead the shard");
+    let home = context.cache.homes.get(shard).ok_or_else(elsewhere)?;
+    let (waits, wakeups) = home.open_wait_stream(namespace).ok_or_else(elsewhere)?;
+    let (blocked, signals) = home.open_blocked_stream(namespace);
+    let greeting = Notice {
+        waiters: (home.count_waiters(namespace) + home.count_blocked(namespace)) as u64,
+        ..Notice::default()
+    };
+    let record = decode_versioned::<NamespaceRecord>(&first.record).ok();
+    let served = Served {
+        context: Arc::clone(context),
+        home,
+        node: NodeId(first.node_id),
+        namespace,
+        waits,
+        blocked,
+    };
+    let (sender, notices) = mpsc::channel(1);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = served.converse(reports, (wakeups, signals), sender) => {}
+            () = served.unblock_due(record) => {}
+        }
+    });
+    let notices = tokio_stream::once(Ok(greeting)).chain(ReceiverStream::new(notices));
+    Ok(notices.boxed())
+}
+
+impl Served {
+    async fn converse(
+        &self,
+        mut reports: impl Stream<Item = Result<Report, Status>> + Send + Unpin,
+        (mut wakeups, mut signals): (
+            mpsc::UnboundedReceiver<u64>,
+            mpsc::UnboundedReceiver<Signal>,
+        ),
+        sender: mpsc::Sender<Result<Notice, Status>>,
+    ) {
+        let (mut checks, mut heard, mut is_confirmed) =
+            (interval(CHECK_PERIOD), Instant::now(), false);
+        loop {
+            let mut notice = Notice::default();
+            tokio::select! {
+                report = reports.next() => {
+                    let Some(Ok(report)) = report else { return };
+                    // A deposed leader would lack the receipts of its successor.
+                    is_confirmed = is_confirmed || self.home.confirm().await.is_some();
+                    if !is_confirmed {
+                        return;
+                    }
+                    heard = Instant::now();
+                    self.update(report, heard);
+                }
+                _ = wakeups.recv_many(&mut notice.woken, MAX_WOKEN) => {}
+                Some(signal) = signals.recv() => {
+                    let Some(gathered) = gather(signal, &mut signals) else { return };
+                    notice = gathered;
+                }
+                _ = checks.tick() => {
+                    if self.waits.is_stale() || self.is_silent(heard) {
+                        return;
+                    }
+                    // They go on to the namespace that takes its name.
+                    if self.home.memory(|memory| memory.is_gone(self.namespace)) == Some(true) {
+                        notice.woken = self.waits.clear();
+                        self.blocked.wake_all();
+                    }
+                }
+            }
+            if (!notice.woken.is_empty() || !notice.served.is_empty())
+                && sender.send_timeout(Ok(notice), CHECK_PERIOD).await.is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    fn is_silent(&self, heard: Instant) -> bool {
+        let health = &self.context.router.health;
+        let limit = health.allow(MAX_SILENCE, 2);
+        heard.elapsed() > limit && health.peer(self.node).is_some_and(|it| it.silence > limit)
+    }
+
+    fn update(&self, report: Report, now: Instant) {
+        let (mut waiting, mut blocked) = (Vec::new(), Vec::new());
+        for waiter in report.waiting {
+            let Some(wait) = decode(self.namespace, &waiter, now) else {
+                continue;
+            };
+            let Some(command) = waiter.command else {
+                waiting.push((waiter.id, wait));
+                continue;
+            };
+            blocked.push(Blocked {
+                id: waiter.id,
+                program: ProgramId {
+                    slot: SlotId(command.slot),
+                    sequence: command.sequence,
+                },
+                keys: wait.keys,
+                // Copies, or one waiter would keep its whole message in memory.
+                code: Bytes::copy_from_slice(&command.code),
+                cohort: Bytes::copy_from_slice(&command.cohort),
+                since: wait.since,
+                is_leaving: waiter.is_leaving,
+            });
+        }
+        self.waits.update(&report.left, waiting);
+        self.blocked.update(&report.left, blocked);
+    }
+
+    /// Never returns. A node of release 0.3.0 sends no record, and no commands either.
+    async fn unblock_due(&self, record: Option<NamespaceRecord>) {
+        let Some(namespace) = record.map(|it| Arc::new(Namespace::new(it))) else {
+            return pending().await;
+        };
+        loop {
+            let keys = self.blocked.next_due().await;
+            if !unblock(&self.context, (self.home.shard(), &namespace), keys.clone()).await {
+                self.blocked.wake(&keys);
+            }
+        }
+    }
+}
+
+/// A notice of the signals that wait. None if the stream has to end.
+fn gather(first: Signal, signals: &mut mpsc::UnboundedReceiver<Signal>) -> Option<Notice> {
+    let (mut notice, mut bytes) = (Notice::default(), 0);
+    let more = std::iter::from_fn(|| signals.try_recv().ok());
+    for signal in std::iter::once(first).chain(more).take(MAX_WOKEN) {
+        match signal {
+            Signal::Woken(id) => notice.woken.push(id),
+            Signal::Served(id, reply) => {
+                bytes += reply.as_ref().map_or(0, Bytes::len);
+                notice.served.push(CacheServedWaiter { id, reply });
+            }
+            Signal::InDoubt => return None,
+        }
+        if bytes >= MAX_NOTICE_BYTES {
+            break;
+        }
+    }
+    Some(notice)
+}
+
+fn decode(namespace: NamespaceId, waiter: &CacheWaiter, now: Instant) -> Option<Wait> {
+    let keys = waiter.keys.iter().map(|key| CacheKey::long(namespace, key));
+    let since = now.checked_sub(Duration::from_micros(waiter.waited_us));
+    Some(Wait {
+        keys: keys.collect::<Result<_, _>>().ok()?,
+        kind: decode_versioned(&waiter.kind).ok()?,
+        since: since.unwrap_or(now),
+    })
+}

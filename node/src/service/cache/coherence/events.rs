@@ -1,0 +1,59 @@
+//! What a program brings about beside its writes: messages, and the replies of blocked clients.
+//!
+//! Invariant: none of it leaves the home before the program is committed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lockstep_model::cache::id::CacheKey;
+use lockstep_proto::raft::v1::BrokerMessage;
+use prost::Message as _;
+
+use super::home::{Claim, ShardHome};
+
+/// Of one run of a program. The default has no blocked clients.
+#[derive(Default)]
+pub struct Events {
+    /// In their order.
+    pub messages: Vec<BrokerMessage>,
+    /// The waiters that it has served, and those that have to try by themselves.
+    pub claims: Vec<Claim>,
+    /// None if no client is blocked there.
+    home: Option<Arc<ShardHome>>,
+}
+
+impl Events {
+    /// For the programs of a batch at this home.
+    #[must_use]
+    pub fn at(home: &Arc<ShardHome>) -> Self {
+        Self {
+            home: home.has_blocked().then(|| Arc::clone(home)),
+            ..Self::default()
+        }
+    }
+
+    /// False if [`Self::claim`] finds nobody.
+    #[must_use]
+    pub const fn has_waiters(&self) -> bool {
+        self.home.is_some()
+    }
+
+    /// See [`ShardHome::claim`].
+    #[must_use]
+    pub fn claim(&self, key: &CacheKey, passed: Option<&Bytes>) -> Option<Claim> {
+        self.home.as_ref()?.claim(key, passed)
+    }
+
+    /// About the bytes of its messages and replies.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let messages = self.messages.iter().map(BrokerMessage::encoded_len);
+        messages.chain(self.claims.iter().map(Claim::bytes)).sum()
+    }
+
+    /// The run is undone, and its waiters keep their places.
+    pub fn discard(&mut self) {
+        self.messages.clear();
+        self.claims.drain(..).for_each(Claim::put_back);
+    }
+}

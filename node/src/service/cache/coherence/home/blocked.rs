@@ -1,0 +1,518 @@
+//! The blocked clients of all nodes whose commands run at this home, longest wait first.
+//!
+//! A program that has written a key *claims* the key's waiters one by one, and runs their commands after its own. Their
+//! replies are stored and released with its commit.
+//!
+//! Invariants: a waiter is here once, however many streams have named it. It is woken only if it has surely taken nothing.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::Bound,
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use lockstep_model::cache::{
+    id::{CacheKey, NamespaceId},
+    memory::receipt::{ProgramId, ProgramStatus, Receipt, SlotId},
+};
+use tokio::{
+    sync::{Notify, mpsc},
+    time::Instant,
+};
+
+use super::ShardHome;
+
+/// Most keys that one program looks at for their waiters.
+const MAX_DUE_KEYS: usize = 1_024;
+
+/// The slot and the sequence number of a waiter's command.
+type Ticket = (SlotId, u64);
+
+/// A blocked client, as its node names it.
+pub struct Blocked {
+    /// Unique in its stream.
+    pub id: u64,
+    /// Under which its reply is stored.
+    pub program: ProgramId,
+    /// A write of one of these may let its command succeed.
+    pub keys: Vec<CacheKey>,
+    /// Its command, for the interpreter.
+    pub code: Bytes,
+    /// If one waiter finds nothing in a key, neither would the others of its cohort.
+    pub cohort: Bytes,
+    /// By this node's clock. It decides only the order.
+    pub since: Instant,
+    /// It wants to wait no more.
+    pub is_leaving: bool,
+}
+
+/// What a stream has to tell its node. Each waiter gets at most one.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Signal {
+    /// It is forgotten, and has taken nothing.
+    Woken(u64),
+    /// Its command has run. The reply may not be stored any more.
+    Served(u64, Option<Bytes>),
+    /// Only its receipt can tell, so the node has to name it again, on a new stream.
+    InDoubt,
+}
+
+#[derive(Default)]
+pub(super) struct BlockedTable {
+    last_stream: u64,
+    streams: HashMap<u64, Stream>,
+    waiters: HashMap<Ticket, Waiter>,
+    /// Those that are not claimed, by cohort.
+    queues: HashMap<CacheKey, BTreeMap<Bytes, BTreeSet<(Instant, Ticket)>>>,
+}
+
+struct Waiter {
+    blocked: Blocked,
+    stream: u64,
+    is_claimed: bool,
+}
+
+struct Stream {
+    namespace: NamespaceId,
+    tickets: HashMap<u64, Ticket>,
+    signals: mpsc::UnboundedSender<Signal>,
+    /// Keys that have waiters, and whose present state no program has shown them.
+    due: BTreeSet<CacheKey>,
+    has_due: Arc<Notify>,
+}
+
+impl BlockedTable {
+    fn enqueue(&mut self, ticket: Ticket) {
+        let Some(waiter) = self.waiters.get_mut(&ticket) else {
+            return;
+        };
+        waiter.is_claimed = false;
+        for key in &waiter.blocked.keys {
+            let cohorts = self.queues.entry(key.clone()).or_default();
+            let queue = cohorts.entry(waiter.blocked.cohort.clone()).or_default();
+            queue.insert((waiter.blocked.since, ticket));
+        }
+    }
+
+    fn dequeue(&mut self, ticket: Ticket) {
+        let Some(Waiter { blocked, .. }) = self.waiters.get(&ticket) else {
+            return;
+        };
+        for key in &blocked.keys {
+            let Some(cohorts) = self.queues.get_mut(key) else {
+                continue;
+            };
+            if let Some(queue) = cohorts.get_mut(&blocked.cohort) {
+                queue.remove(&(blocked.since, ticket));
+                if queue.is_empty() {
+                    cohorts.remove(&blocked.cohort);
+                }
+            }
+            if cohorts.is_empty() {
+                self.queues.remove(key);
+            }
+        }
+    }
+
+    /// Forgets a waiter, and tells its node why.
+    fn finish(&mut self, ticket: Ticket, signal: impl FnOnce(u64) -> Signal) {
+        self.dequeue(ticket);
+        if let Some(waiter) = self.waiters.remove(&ticket)
+            && let Some(stream) = self.streams.get_mut(&waiter.stream)
+        {
+            stream.tickets.remove(&waiter.blocked.id);
+            let _ended = stream.signals.send(signal(waiter.blocked.id));
+        }
+    }
+
+    /// Wakes a waiter, or has its claim do that unless it is served.
+    fn dismiss(&mut self, ticket: Ticket) {
+        match self.waiters.get_mut(&ticket) {
+            Some(waiter) if waiter.is_claimed => waiter.blocked.is_leaving = true,
+            Some(_) | None => self.finish(ticket, Signal::Woken),
+        }
+    }
+
+    /// `status` is asked only about a waiter that is not here, for which no commit can be under way.
+    fn add(&mut self, number: u64, blocked: Blocked, status: impl FnOnce() -> ProgramStatus) {
+        let (ticket, id) = ((blocked.program.slot, blocked.program.sequence), blocked.id);
+        let earlier = self.waiters.get(&ticket).map(|waiter| waiter.stream);
+        // What is left of a stream that its node has given up.
+        if earlier > Some(number) {
+            return;
+        }
+        if let Some(stream) = earlier.and_then(|it| self.streams.get_mut(&it)) {
+            stream.tickets.remove(&id);
+        }
+        let Some(stream) = self.streams.get_mut(&number) else {
+            return;
+        };
+        stream.tickets.insert(id, ticket);
+        let is_leaving = blocked.is_leaving;
+        if !is_leaving {
+            stream.due.extend(blocked.keys.iter().cloned());
+            stream.has_due.notify_one();
+        }
+        if let Some(waiter) = self.waiters.get_mut(&ticket) {
+            (waiter.stream, waiter.blocked.is_leaving) = (number, is_leaving);
+        } else {
+            let waiter = Waiter {
+                blocked,
+                stream: number,
+                is_claimed: false,
+            };
+            self.waiters.insert(ticket, waiter);
+            match status() {
+                ProgramStatus::New => self.enqueue(ticket),
+                ProgramStatus::NoRoom => self.finish(ticket, Signal::Woken),
+                ProgramStatus::Forgotten => self.finish(ticket, |id| Signal::Served(id, None)),
+                ProgramStatus::Done(reply) => {
+                    let reply = Bytes::from_owner(reply);
+                    self.finish(ticket, |id| Signal::Served(id, Some(reply)));
+                }
+            }
+        }
+        if is_leaving {
+            self.dismiss(ticket);
+        }
+    }
+
+    /// The longest waiter of the key's first cohort after `passed`.
+    fn claim(&mut self, key: &CacheKey, passed: Option<&Bytes>) -> Option<(Ticket, &Blocked)> {
+        let after = passed.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut cohorts = self
+            .queues
+            .get(key)?
+            .range::<Bytes, _>((after, Bound::Unbounded));
+        let (_, ticket) = *cohorts.next()?.1.first()?;
+        self.dequeue(ticket);
+        let waiter = self.waiters.get_mut(&ticket)?;
+        waiter.is_claimed = true;
+        Some((ticket, &waiter.blocked))
+    }
+
+    fn put_back(&mut self, ticket: Ticket) {
+        match self.waiters.get(&ticket) {
+            Some(waiter) if !waiter.blocked.is_leaving => self.enqueue(ticket),
+            Some(_) | None => self.finish(ticket, Signal::Woken),
+        }
+    }
+
+    fn open(
+        &mut self,
+        namespace: NamespaceId,
+    ) -> (u64, Arc<Notify>, mpsc::UnboundedReceiver<Signal>) {
+        let ((signals, receiver), has_due) = (mpsc::unbounded_channel(), Arc::new(Notify::new()));
+        let stream = Stream {
+            namespace,
+            tickets: HashMap::new(),
+            signals,
+            due: BTreeSet::new(),
+            has_due: Arc::clone(&has_due),
+        };
+        self.last_stream += 1;
+        self.streams.insert(self.last_stream, stream);
+        (self.last_stream, has_due, receiver)
+    }
+
+    fn dismiss_all(&mut self, number: u64) {
+        let tickets = self.streams.get(&number).into_iter();
+        let tickets: Vec<_> = tickets
+            .flat_map(|it| it.tickets.values().copied())
+            .collect();
+        for ticket in tickets {
+            self.dismiss(ticket);
+        }
+    }
+
+    /// The node hears nothing of it: it names those that still wait on its next stream.
+    fn close(&mut self, number: u64) {
+        let streams = self.streams.remove(&number).into_iter();
+        for ticket in streams.flat_map(|it| it.tickets.into_values()) {
+            self.dismiss(ticket);
+        }
+    }
+}
+
+/// A waiter that a program has taken out of its queues. Dropping the claim wakes it.
+pub struct Claim {
+    home: Arc<ShardHome>,
+    /// None once the claim is settled.
+    ticket: Option<Ticket>,
+    /// See [`Blocked::code`].
+    pub code: Bytes,
+    /// See [`Blocked::cohort`].
+    pub cohort: Bytes,
+    /// Once its command has run: the reply, and whether the command may have written.
+    reply: Option<(Bytes, bool)>,
+}
+
+impl Claim {
+    /// Its command has run.
+    pub fn set_reply(&mut self, reply: Vec<u8>, has_written: bool) {
+        self.reply = Some((reply.into(), has_written));
+    }
+
+    /// Of its reply.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.reply.as_ref().map_or(0, |(reply, _)| reply.len())
+    }
+
+    /// What the commit has to store, so that the command runs only once.
+    #[must_use]
+    pub fn receipt(&self) -> Option<(SlotId, Receipt)> {
+        let (reply, _) = self
+            .reply
+            .as_ref()
+            .filter(|(_, has_written)| *has_written)?;
+        let (slot, sequence) = self.ticket?;
+        Some((slot, Receipt::new(sequence, reply)))
+    }
+
+    /// It has found nothing, or the run is undone. It keeps its place.
+    pub fn put_back(mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            self.home.blocked.lock().put_back(ticket);
+        }
+    }
+
+    /// The program is committed.
+    pub fn complete(mut self) {
+        if let Some((reply, _)) = self.reply.take()
+            && let Some(ticket) = self.ticket.take()
+        {
+            let mut table = self.home.blocked.lock();
+            table.finish(ticket, |id| Signal::Served(id, Some(reply)));
+        }
+    }
+
+    /// The program may or may not be committed, and this home will not commit it any more.
+    pub fn doubt(mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            self.home.blocked.lock().finish(ticket, |_| Signal::InDoubt);
+        }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            self.home.blocked.lock().finish(ticket, Signal::Woken);
+        }
+    }
+}
+
+/// The blocked clients that one node has in a namespace, until this is dropped.
+pub struct BlockedStream {
+    home: Arc<ShardHome>,
+    number: u64,
+    has_due: Arc<Notify>,
+}
+
+impl ShardHome {
+    /// Also returns what the stream has to tell its node.
+    #[must_use]
+    pub fn open_blocked_stream(
+        self: &Arc<Self>,
+        namespace: NamespaceId,
+    ) -> (BlockedStream, mpsc::UnboundedReceiver<Signal>) {
+        let (number, has_due, signals) = self.blocked.lock().open(namespace);
+        let stream = BlockedStream {
+            home: Arc::clone(self),
+            number,
+            has_due,
+        };
+        (stream, signals)
+    }
+
+    /// How many clients of all nodes have a command waiting in a namespace.
+    #[must_use]
+    pub fn count_blocked(&self, namespace: NamespaceId) -> usize {
+        let table = self.blocked.lock();
+        let streams = table.streams.values();
+        let streams = streams.filter(|stream| stream.namespace == namespace);
+        streams.map(|stream| stream.tickets.len()).sum()
+    }
+
+    /// True if any has, in any namespace.
+    #[must_use]
+    pub fn has_blocked(&self) -> bool {
+        !self.blocked.lock().waiters.is_empty()
+    }
+
+    /// Claims the longest waiter of the key's first cohort after `passed`.
+    #[must_use]
+    pub fn claim(self: &Arc<Self>, key: &CacheKey, passed: Option<&Bytes>) -> Option<Claim> {
+        let mut table = self.blocked.lock();
+        let (ticket, blocked) = table.claim(key, passed)?;
+        Some(Claim {
+            home: Arc::clone(self),
+            ticket: Some(ticket),
+            code: blocked.code.clone(),
+            cohort: blocked.cohort.clone(),
+            reply: None,
+        })
+    }
+
+    /// A key has changed, and no program has served its waiters.
+    pub fn mark_due(&self, key: &CacheKey) {
+        let mut table = self.blocked.lock();
+        if !table.queues.contains_key(key) {
+            return;
+        }
+        for stream in table.streams.values_mut() {
+            if stream.namespace == key.namespace() {
+                stream.due.insert(key.clone());
+                stream.has_due.notify_one();
+            }
+        }
+    }
+}
+
+impl BlockedStream {
+    /// Some waiters have gone, and others wait or want to leave. The home must have begun, so that it has all receipts.
+    pub fn update(&self, left: &[u64], named: Vec<Blocked>) {
+        let mut table = self.home.blocked.lock();
+        for id in left {
+            let stream = table.streams.get(&self.number);
+            if let Some(ticket) = stream.and_then(|it| it.tickets.get(id).copied()) {
+                table.dismiss(ticket);
+            }
+        }
+        for blocked in named {
+            let program = blocked.program;
+            table.add(self.number, blocked, || {
+                let status = self.home.memory(|memory| memory.program_status(program));
+                status.unwrap_or(ProgramStatus::Forgotten)
+            });
+        }
+    }
+
+    /// Waits for keys that a program has to show to their waiters, and returns them in ascending order.
+    pub async fn next_due(&self) -> Vec<CacheKey> {
+        loop {
+            let keys = self.take_due();
+            if !keys.is_empty() {
+                return keys;
+            }
+            self.has_due.notified().await;
+        }
+    }
+
+    fn take_due(&self) -> Vec<CacheKey> {
+        let table = &mut *self.home.blocked.lock();
+        let Some(stream) = table.streams.get_mut(&self.number) else {
+            return Vec::new();
+        };
+        let due = std::iter::from_fn(|| stream.due.pop_first());
+        due.take(MAX_DUE_KEYS).collect()
+    }
+
+    /// That program has failed, so the waiters of these keys try by themselves.
+    pub fn wake(&self, keys: &[CacheKey]) {
+        let mut table = self.home.blocked.lock();
+        for key in keys {
+            while let Some(ticket) = table.claim(key, None).map(|(ticket, _)| ticket) {
+                table.finish(ticket, Signal::Woken);
+            }
+        }
+    }
+
+    /// Wakes all its waiters.
+    pub fn wake_all(&self) {
+        self.home.blocked.lock().dismiss_all(self.number);
+    }
+}
+
+impl Drop for BlockedStream {
+    fn drop(&mut self) {
+        self.home.blocked.lock().close(self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use lockstep_model::cache::id::CacheValue;
+
+    use super::*;
+
+    const NAMESPACE: NamespaceId = NamespaceId(1);
+
+    fn key() -> CacheKey {
+        CacheKey::new(NAMESPACE, b"key").unwrap()
+    }
+
+    /// Those with a higher id have come later.
+    fn blocked(id: u64, cohort: &'static str, is_leaving: bool) -> Blocked {
+        Blocked {
+            id,
+            program: ProgramId {
+                slot: SlotId(u64::MAX - id),
+                sequence: 1,
+            },
+            keys: vec![key()],
+            code: Bytes::new(),
+            cohort: cohort.into(),
+            since: Instant::now() + Duration::from_secs(3_600 * id),
+            is_leaving,
+        }
+    }
+
+    fn claim(table: &mut BlockedTable, passed: Option<&'static str>) -> Option<(Ticket, u64)> {
+        let claimed = table.claim(&key(), passed.map(Bytes::from).as_ref());
+        claimed.map(|(ticket, blocked)| (ticket, blocked.id))
+    }
+
+    #[test]
+    fn each_cohort_is_served_longest_wait_first() {
+        let mut table = BlockedTable::default();
+        let (stream, _, _signals) = table.open(NAMESPACE);
+        for (id, cohort) in [(3, "a"), (1, "b"), (2, "a")] {
+            table.add(stream, blocked(id, cohort, false), || ProgramStatus::New);
+        }
+        let (ticket, first) = claim(&mut table, None).unwrap();
+        table.put_back(ticket);
+        let ids = [Some("a"), None, None, None].map(|it| claim(&mut table, it).map(|it| it.1));
+        assert_eq!((first, ids), (2, [Some(1), Some(2), Some(3), None]));
+    }
+
+    #[test]
+    fn a_claimed_waiter_that_leaves_on_a_new_stream_hears_only_the_outcome_of_its_claim() {
+        for is_served in [false, true] {
+            let mut table = BlockedTable::default();
+            let (old, _, _old_signals) = table.open(NAMESPACE);
+            table.add(old, blocked(1, "a", false), || ProgramStatus::New);
+            let (ticket, _) = claim(&mut table, None).unwrap();
+            table.close(old);
+            let (new, _, mut signals) = table.open(NAMESPACE);
+            table.add(new, blocked(1, "a", true), || ProgramStatus::New);
+            assert!(signals.is_empty());
+            let expected = if is_served {
+                table.finish(ticket, |id| Signal::Served(id, None));
+                Signal::Served(1, None)
+            } else {
+                table.put_back(ticket);
+                Signal::Woken(1)
+            };
+            assert_eq!(signals.try_recv(), Ok(expected));
+            assert!(table.waiters.is_empty() && table.queues.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_new_home_answers_a_served_waiter_from_its_receipt() {
+        let mut table = BlockedTable::default();
+        let (stream, _, mut signals) = table.open(NAMESPACE);
+        let done = || ProgramStatus::Done(CacheValue::new(b"job").unwrap());
+        table.add(stream, blocked(1, "a", true), done);
+        assert_eq!(
+            signals.try_recv(),
+            Ok(Signal::Served(1, Some("job".into())))
+        );
+        assert!(signals.is_empty() && claim(&mut table, None).is_none());
+    }
+}

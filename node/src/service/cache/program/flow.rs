@@ -1,0 +1,199 @@
+//! What a batch holds back until its commit, and how that leaves the home: messages first, then replies.
+//!
+//! Invariants: a database's messages reach the broker in the order of its commits. A program with messages is answered
+//! only once a majority of the nodes has them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lockstep_model::{
+    ShardId,
+    cache::{memory::receipt::Receipt, view::View},
+};
+use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+use parking_lot::Mutex;
+use prost::Message as _;
+use tokio::sync::oneshot;
+
+use crate::service::{
+    broker::{Broadcast, Broker},
+    cache::coherence::{
+        events::Events,
+        home::Claim,
+        programs::{Failure, Job, Language, Outcome},
+    },
+};
+
+/// Ends a stored reply that has messages with it. No output of the front end's interpreter ends like this.
+const WITH_MESSAGES: &[u8] = b"@";
+
+/// Lets a runner's commits release their events one after the other, although each has a task of its own.
+#[derive(Default)]
+pub(super) struct Line(Mutex<Option<oneshot::Receiver<()>>>);
+
+/// A commit's place in its [`Line`], until this is dropped.
+pub(super) struct Place {
+    earlier: Option<oneshot::Receiver<()>>,
+    _end: oneshot::Sender<()>,
+}
+
+impl Line {
+    pub(super) fn join(&self) -> Place {
+        let (end, ended) = oneshot::channel();
+        Place {
+            earlier: self.0.lock().replace(ended),
+            _end: end,
+        }
+    }
+}
+
+/// A program that has run.
+pub(super) struct Ran {
+    pub(super) job: Job,
+    pub(super) outcome: Outcome,
+    /// True if it has written or published.
+    pub(super) has_effect: bool,
+    /// True if it waits for the other nodes to have the batch's events.
+    pub(super) awaits_peers: bool,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) ran: Vec<Ran>,
+    claims: Vec<Claim>,
+    messages: Vec<pb::BrokerMessage>,
+}
+
+/// Gives the present program's messages their positions in the database's flow.
+pub(super) fn number(messages: &mut [pb::BrokerMessage], shard: ShardId, view: &View) {
+    let version = view.present_version();
+    for (message, index) in messages.iter_mut().zip(0..) {
+        message.order = Some(pb::BrokerOrder {
+            namespace_id: view.namespace().0,
+            shard: shard.0,
+            term: version.term.0,
+            grant: version.grant.0,
+            sequence: version.sequence,
+            index,
+            ..message.order.unwrap_or_default()
+        });
+    }
+}
+
+/// A program's receipt. It has the messages too, so that they outlive this leader.
+pub(super) fn receipt(
+    (language, sequence): (Language, u64),
+    reply: &[u8],
+    messages: &[pb::BrokerMessage],
+) -> Receipt {
+    if messages.is_empty() || language != Language::FrontEnd {
+        return Receipt::new(sequence, reply);
+    }
+    let stored = pb::BrokerReceipt {
+        reply: Bytes::copy_from_slice(reply),
+        messages: messages.to_vec(),
+    };
+    let mut bytes = stored.encode_to_vec();
+    bytes.extend_from_slice(WITH_MESSAGES);
+    Receipt::new(sequence, &bytes)
+}
+
+/// Answers a program that has come before. Its messages are sent again first: its leader may have died with them.
+pub(super) fn answer_again(broker: &Arc<Broker>, job: Job, outcome: Outcome) {
+    let stored = outcome.as_deref().ok();
+    let stored = stored.filter(|_| job.task.language == Language::FrontEnd);
+    let stored = stored.and_then(|it| it.strip_suffix(WITH_MESSAGES));
+    let Some(mut stored) = stored.and_then(|it| pb::BrokerReceipt::decode(it).ok()) else {
+        return job.answer(outcome);
+    };
+    for message in &mut stored.messages {
+        message.order.get_or_insert_default().is_repeat = true;
+    }
+    let broker = Arc::clone(broker);
+    tokio::spawn(async move {
+        let pb::BrokerReceipt { reply, messages } = stored;
+        job.answer(match broker.publish(messages).await {
+            Ok(()) => Ok(reply.into()),
+            Err(_) => Err(Failure::Unknown),
+        });
+    });
+}
+
+impl Held {
+    /// Takes the events of a program that counts.
+    pub(super) fn keep(&mut self, events: &mut Events) {
+        self.messages.append(&mut events.messages);
+        self.claims.append(&mut events.claims);
+    }
+
+    pub(super) const fn has_messages(&self) -> bool {
+        !self.messages.is_empty()
+    }
+
+    /// Hands the messages to the broker, after those of earlier commits. If the commit is in doubt, their subscribers are
+    /// closed instead.
+    pub(super) async fn broadcast(
+        &mut self,
+        broker: &Broker,
+        mut place: Place,
+        failure: Option<&Failure>,
+    ) -> Option<Broadcast> {
+        if let Some(earlier) = place.earlier.take() {
+            let _ended = earlier.await;
+        }
+        let mut messages = std::mem::take(&mut self.messages);
+        match failure {
+            None => {}
+            Some(Failure::NotDone | Failure::Refused(_)) => return None,
+            Some(Failure::Unknown) => {
+                for message in &mut messages {
+                    message.payload = Bytes::new();
+                    message.order.get_or_insert_default().is_in_doubt = true;
+                }
+            }
+        }
+        let events: Vec<_> = messages.into_iter().map(Event::Message).collect();
+        if events.is_empty() {
+            return None;
+        }
+        Some(broker.broadcast(events).await)
+    }
+
+    /// Answers all who need not wait for peers; with the `failure` if the transaction has not surely been applied.
+    pub(super) fn answer(&mut self, failure: Option<&Failure>) {
+        match failure {
+            None => self.claims.drain(..).for_each(Claim::complete),
+            Some(Failure::NotDone | Failure::Refused(_)) => self.claims.clear(),
+            // See `Self::doubt`.
+            Some(Failure::Unknown) => {}
+        }
+        let is_due = |ran: &mut Ran| failure.is_some() || !ran.awaits_peers;
+        for ran in self.ran.extract_if(.., is_due) {
+            ran.job.answer(match failure {
+                None => ran.outcome,
+                Some(Failure::Unknown) if !ran.has_effect => Err(Failure::NotDone),
+                Some(failure) => Err(failure.clone()),
+            });
+        }
+    }
+
+    /// A transaction whose outcome is unknown cannot be applied under this home any more.
+    pub(super) fn doubt(&mut self) {
+        self.claims.drain(..).for_each(Claim::doubt);
+    }
+
+    /// Answers the rest.
+    pub(super) async fn confirm(self, broker: &Broker, broadcast: Option<Broadcast>) {
+        let confirmed = match broadcast {
+            Some(broadcast) => broker.confirm(broadcast).await,
+            None => Ok(()),
+        };
+        for ran in self.ran {
+            ran.job.answer(match confirmed {
+                Ok(()) => ran.outcome,
+                Err(_) => Err(Failure::Unknown),
+            });
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Shows keys to the clients that wait for them, when no other program does: because a client has just begun to wait, or a
+//! key has expired or was written through its line.
+//!
+//! Invariant: it goes through the namespace's queue, so it sees all programs before it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lockstep_model::{ShardId, cache::id::CacheKey};
+use tokio::time::Instant;
+
+use super::submit::attempt;
+use crate::service::{
+    cache::coherence::{
+        agent::CALL_TIMEOUT,
+        namespaces::Namespace,
+        programs::{Language, Task},
+    },
+    context::NodeContext,
+};
+
+/// Serves the waiters of keys whose home is here. The keys are ascending and distinct. False if that has failed.
+pub(in crate::service::cache) async fn unblock(
+    context: &Arc<NodeContext>,
+    (shard, namespace): (ShardId, &Arc<Namespace>),
+    keys: Vec<CacheKey>,
+) -> bool {
+    let task = Task {
+        id: None,
+        is_repeat: false,
+        namespace: Arc::clone(namespace),
+        language: Language::Unblock,
+        keys,
+        code: Bytes::new(),
+        may_block: false,
+        deadline: Instant::now() + CALL_TIMEOUT,
+        // So it travels no further.
+        forwarded: Some(Arc::default()),
+    };
+    attempt(context, shard, Arc::new(task)).await.is_ok()
+}
