@@ -3,7 +3,7 @@
 # These settings only choose how Redis stores a value. Outside a test, their refusal would end the whole file.
 rename r send_command
 proc r {args} {
-    if {[lindex $args 0] eq "config" && [regexp {^(hash|list|set|zset|hll)-|^(save|sanitize-dump-payload)$} [lindex $args 2]]} {
+    if {[lindex $args 0] eq "config" && [regexp {^(hash|list|set|stream|zset|hll)-|^(save|sanitize-dump-payload)$} [lindex $args 2]]} {
         return [list [lindex $args 2] 0]
     }
     send_command {*}$args
@@ -34,7 +34,7 @@ proc test {args} {
         foreach client $::deferring_clients { catch {$client close} }
     }
     # The next test counts waiters and subscribers, so all nodes must have seen these leave.
-    if {[llength $::deferring_clients] && [regexp {list|zset|pubsub} $::curfile]} {
+    if {[llength $::deferring_clients] && [regexp {list|zset|stream|pubsub} $::curfile]} {
         wait_for_condition 1 1 {[s blocked_clients] == 0 && [r pubsub numpat] == 0 && [r pubsub channels] eq {}} else {
             fail "closed clients still wait or subscribe"
         }

@@ -34,6 +34,7 @@ WORK = Path(sys.argv[1]).resolve()
 LIMIT = 900
 TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol hyperloglog"
 TCL_COLLECTION_UNITS = "type/list type/set type/zset sort pubsub bitops bitfield"
+TCL_STREAM_UNITS = "type/stream type/stream-cgroups"
 TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -large-memory"
 # These send tens of thousands of commands, one at a time. Three nodes would take minutes, so they get a single one.
 TCL_BULK_UNITS = "type/string type/hash"
@@ -42,7 +43,7 @@ TCL_BULK = "/^(SETNX against expired volatile key|Hash fuzzing|Stress test the h
 # itself tags as slow.
 TCL_LONG = (
     "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSET skiplist order consistency"
-    "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|SCAN regression test|ZSCAN scores"
+    "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|SCAN regression test|ZSCAN scores|XDEL fuzz|XRANGE fuzz"
     "|HyperLogLog(s are promote| sparse encoding stress)|Fuzzing dense/sparse|PFCOUNT multiple-keys)"
 )
 CLIENT_ONLY = "PubSubWorker PubSubDeadlock PubSubAutoReconnect PubSubMetrics PubSubTimeout PubSubBlocking Cluster Base"
@@ -154,6 +155,7 @@ def adapt_tcl(tests: Path, *, slow: bool) -> None:
     # These assume that a command which was sent has arrived, or that the next client is served within a second.
     edit("unit/type/list.tcl", r"\$rd([12]) brpoplpush blist.* 0$", r"\g<0>; wait_for_blocked_clients_count \1")
     edit("unit/type/list.tcl", r"(bpop_command.*) ((?:0\.)?1\n(?: *wait_for_blocked_client\n)? *r rpush)", r"\1 6\2")
+    edit("unit/type/stream-cgroups.tcl", r'\$rd XREAD.* BLOCK 0 .*"(?=\n *r )', r"\g<0>; wait_for_blocked_client")
     edit("unit/pubsub.tcl", r"^ *p?unsubscribe \$rd1(?=\n *assert)", r"\g<0>; $rd1 read; $rd1 read; $rd1 read")
     edit("unit/type/list.tcl", r"(bpop_command .* foo\{t\}) 5$", r"\1 60")
     if not slow:
@@ -188,11 +190,12 @@ def tcl(
 
 
 def all_tcl(scratch: Path) -> Outcomes:
-    """Redis's tests without the slow ones, on three clusters."""
+    """Redis's tests without the slow ones, on four clusters."""
     parts = [
         (partial(tcl, TCL_UNITS, ["--skiptest", TCL_BULK, "--skiptest", TCL_LONG]), 3),
         (partial(tcl, TCL_BULK_UNITS, ["--only", TCL_BULK]), 1),
         (partial(tcl, TCL_COLLECTION_UNITS, ["--skiptest", TCL_LONG]), 3),
+        (partial(tcl, TCL_STREAM_UNITS, ["--skiptest", TCL_LONG]), 3),
     ]
     # More at once would upset the tests of expiry, which measure time.
     with ThreadPoolExecutor(2) as pool:
@@ -204,7 +207,7 @@ def all_tcl(scratch: Path) -> Outcomes:
 
 def full_tcl(scratch: Path) -> Outcomes:
     """All of Redis's tests of data types, on a single node."""
-    units = f"{TCL_COLLECTION_UNITS} type/list-2 type/list-3 type/hash type/string scan hyperloglog"
+    units = f"{TCL_COLLECTION_UNITS} {TCL_STREAM_UNITS} type/list-2 type/list-3 type/hash type/string scan hyperloglog"
     return on_own_cluster(partial(tcl, units, [], slow=True), scratch, 1)
 
 

@@ -85,6 +85,7 @@ def test_rights_are_on_databases_and_are_audited(secure: Secure) -> None:
     assert viewer.pipeline([["GET", "k"], ["EVAL_RO", "return redis.call('GET', 'k')", 0]]) == [b"1", b"1"]
     for command in [["SET", "k", 2], ["EVAL", "return 1", 0], ["FLUSHDB"], ["SCRIPT", "FLUSH"], ["GETEX", "k"]]:
         assert viewer(*command).startswith("-NOPERM"), command
+    assert viewer("XREAD", "BLOCK", 1, "STREAMS", "events", "$") == "*-1"
     assert "read-only" in viewer("EVAL_RO", "return redis.call('DEL', 'k')", 0)
     assert viewer.pipeline([["MULTI"], ["DEL", "k"], ["EXEC"]])[-1].startswith("-EXECABORT")
     assert viewer.pipeline([["SELECT", 2], ["GET", "k"]]) == ["+OK", "$-1"]

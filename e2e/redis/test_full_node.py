@@ -108,6 +108,18 @@ def test_workers_drain_a_full_database_with_scripts_and_transactions(node: Clust
     assert is_refused(wire("LPUSH", "jobs", "more"))
 
 
+def test_a_consumer_group_drains_a_full_database(node: Cluster) -> None:
+    wire = Wire(node.redis_addresses[0])
+    assert wire("XGROUP", "CREATE", "jobs", "workers", 0, "MKSTREAM") == "+OK"
+    pages = fill(wire, lambda page: ("XADD", "jobs", page + 1, *names(page, 200)))
+    ((_, entries),) = wire("XREADGROUP", "GROUP", "workers", "new", "COUNT", 2, "STREAMS", "jobs", ">")
+    assert [entry[0] for entry in entries] == [b"1-0", b"2-0"]
+    assert wire("XAUTOCLAIM", "jobs", "workers", "other", 0, 0, "JUSTID") == [b"0-0", [b"1-0", b"2-0"], []]
+    assert [wire("XACK", "jobs", "workers", 1, 2), wire("XDEL", "jobs", 1)] == [2, 1]
+    assert wire("XTRIM", "jobs", "MAXLEN", 0) == pages - 1
+    until("there is room again", lambda: not is_refused(wire("XADD", "jobs", "*", "f", 1)), 60)
+
+
 def test_short_lived_keys_do_not_fill_a_node(node: Cluster) -> None:
     def write(first: int) -> None:
         wire = Wire(node.redis_addresses[0])

@@ -14,7 +14,7 @@ from urllib.parse import quote
 import pytest
 from cluster import Cluster, program
 
-from dataset import TTL, contents, fill
+from dataset import TTL, contents, fill, fill_streams
 from import_source import interfering, redis_server
 from wire import Wire
 
@@ -100,7 +100,7 @@ def test_databases_keep_their_numbers_or_go_where_they_are_told(it: Setup) -> No
 
 def test_keys_that_do_not_fit_are_listed_and_the_others_copied(it: Setup) -> None:
     it.cluster.ctl("cache", "ns", "create", "redis-2", "--one-shard", "--max-value-bytes=100", "--default-ttl=1h")
-    it.source("XADD", "stream", "*", "a", 1)
+    it.source("XADD", "stream", "*", "a", "x" * 101)
     it.source("SETRANGE", "huge", 16 << 20, "x")
     it.source("MSET", "", "no name", "wide", "x" * 101, "good", 1)
     it.source("SET", "late", 1, "EX", 10**13)
@@ -150,6 +150,24 @@ def test_a_key_that_changes_between_two_pages_arrives_as_it_is_afterwards(it: Se
     with interfering(it.address, b"LRANGE", 2, lambda: it.source(*change.split())) as url:
         it.run(url=url)
     it.assert_same()
+
+
+def test_streams_arrive_with_their_groups_and_a_repeat_replaces_them(it: Setup) -> None:
+    fill_streams(it.source, LARGE)
+    assert counts(it.run(), "copied") == {0: 3}
+    it.assert_same()
+    it.source.pipeline([("XGROUP", "DESTROY", "stream:large", "workers"), ("XTRIM", "stream", "MAXLEN", 0)])
+    it.run()
+    it.assert_same()
+
+
+@pytest.mark.parametrize("change", ["XTRIM events MAXLEN 10", "XDEL events 7000-0", "XADD events * late 1"])
+def test_a_stream_that_changes_between_two_pages_arrives_as_it_was_at_one_moment(it: Setup, change: str) -> None:
+    it.source.pipeline([("XADD", "events", number, "n", number) for number in range(1, LARGE + 1)])
+    before = contents(it.source)
+    with interfering(it.address, b"XRANGE", 1, lambda: it.source(*change.split())) as url:
+        it.run(url=url)
+    assert contents(it.target) == (before if "XADD" in change else contents(it.source))
 
 
 def test_a_broken_connection_is_replaced(it: Setup) -> None:

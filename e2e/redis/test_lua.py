@@ -78,5 +78,5 @@ def test_a_script_leaves_no_setting_or_seed_to_the_next(wires: list[Wire]) -> No
 def test_a_limit_that_redis_lacks_cannot_be_caught(wires: list[Wire]) -> None:
     script = "redis.call('SET', 'half', 1) pcall(redis.call, 'SET', ('k'):rep(9000), 1) return 1"
     assert str(wires[0]("EVAL", script, 0)).startswith("-ERR")
-    assert "no streams" in wires[0]("EVAL", "redis.call('SET', 'half', 1) redis.call('XADD', 's', '*', 'f', 1)", 0)
+    assert "no geospatial" in wires[0]("EVAL", "redis.call('SET', 'half', 1) redis.call('GEOADD', 'g', 1, 1, 'a')", 0)
     assert wires[0]("DBSIZE") == 0

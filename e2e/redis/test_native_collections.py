@@ -13,7 +13,7 @@ from cluster import Cluster, program, until
 from lockstep import Element
 from lockstep.events import KeyDeleted, KeyWritten
 
-from dataset import BINARY, TTL, fill
+from dataset import BINARY, TTL, fill, fill_streams
 from wire import Wire
 
 
@@ -82,6 +82,31 @@ def test_lockstepctl_shows_kinds_lengths_and_pages(cluster: Cluster, wires: list
         assert process.communicate()[0] == "written  set  (set, 3 elements)\n"
 
 
+def test_lockstepctl_shows_streams_and_the_python_client_refuses_them(cluster: Cluster, wires: list[Wire]) -> None:
+    def ask(*arguments: str) -> Any:
+        return json.loads(cluster.ctl("-o", "json", "cache", *arguments))
+
+    fill_streams(wires[0], 152)
+    rows = ask("scan", "redis-0")["keys"]
+    assert [(row["kind"], row["length"]) for row in rows] == [("stream", length) for length in (2, 0, 150)]
+    page = ask("get", "redis-0", "stream:large", "--offset=149")
+    assert (page["length"], page["entries"]) == (150, [{"id": "51-1", "fields": [{"field": "n", "value": "151"}]}])
+    assert ask("get", "redis-0", "stream:empty")["entries"] == []
+    shown = cluster.ctl("cache", "get", "redis-0", "stream:large", "--limit=2")
+    assert " ".join(shown.split()) == "stream, 150 elements ID FIELD VALUE 1-2 n 2 2-0 n 3"
+    with lockstep.connect(cluster.endpoints) as client:
+        cache = client.cache("redis-0")
+        for read in (cache.get, cache.elements):
+            with pytest.raises(lockstep.LockstepError, match="the key holds"):
+                read("stream")
+        assert cache.delete("stream:empty")
+    assert wires[1]("EXISTS", "stream:empty") == 0
+
+
+def stream_of(*items: dict[str, Any]) -> dict[str, Any]:
+    return {"kind": "VALUE_KIND_STREAM", "elements": [], "streamItems": items}
+
+
 @pytest.mark.parametrize(
     "bad",
     [
@@ -93,6 +118,13 @@ def test_lockstepctl_shows_kinds_lengths_and_pages(cluster: Cluster, wires: list
         {"elements": [{"field": "YQ=="}]},
         {"elements": [{}] * 10_001},
         {"ttlMs": str(2**64 - 1)},
+        {"kind": "VALUE_KIND_STREAM"},
+        {"streamItems": [{"group": {"lastDeliveredId": "0-0"}}]},
+        stream_of({}),
+        stream_of({"entry": {"id": "1-1", "fields": ["YQ=="]}}),
+        stream_of({"entry": {"id": "soon", "fields": ["YQ==", "YQ=="]}}),
+        stream_of(*[{"entry": {"id": "1-1", "fields": ["YQ==", "YQ=="]}}] * 2),
+        stream_of({"consumer": {"group": "YQ==", "name": "YQ=="}}),
     ],
 )
 def test_a_bad_import_changes_nothing(cluster: Cluster, wires: list[Wire], bad: dict[str, Any]) -> None:

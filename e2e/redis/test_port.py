@@ -113,7 +113,7 @@ def test_bounds_are_named_and_leave_no_partial_write(wires: list[Wire]) -> None:
     assert "16777216" in wire("MSET", "small", 1, "large", b"v" * (16 * MIB + 1))
     ranges = [["SETRANGE", key, 9 * MIB, "v"] for key in "ab"]
     assert "16777216 bytes" in wire.pipeline([["MULTI"], *ranges, ["EXEC"]])[-1]
-    assert wire("XADD", "k", "*", "f", 1).startswith("-ERR unknown command 'XADD': Lockstep has no streams")
+    assert wire("GEOADD", "k", 1, 1, "a").startswith("-ERR unknown command 'GEOADD': Lockstep has no geospatial")
     assert wire("DBSIZE") == 0
     wire("MSET", many[0], 1, many[-1], 2)
     assert wire("MGET", *many) == [b"1", *["$-1"] * 4_998, b"2"]

@@ -67,6 +67,23 @@ ZUNIONSTORE z 2 z s|ZINTERSTORE z 2 z z AGGREGATE sum|ZDIFFSTORE z 2 z z|ZINTERC
 ZADD names 0 m 0 m 0 m|ZRANGEBYLEX names e e|ZREVRANGEBYLEX names e e LIMIT i i|ZRANGE names e e BYLEX how
 ZLEXCOUNT names e e|ZREMRANGEBYLEX names e e|ZSCAN z 0 MATCH p COUNT 9999
 """
+# Generated ids would depend on the clock, and approximate trims of some entries on Redis's encoding.
+STREAMS = """
+XADD q new f v|XADD q new f v f v|XADD q new f v|XADD q new f v|XADD q new f|XADD q id f v|XADD q NOMKSTREAM new f v
+XADD q MAXLEN cap new f v|XADD q MINID = id new f v|XADD q MAXLEN ~ bulk LIMIT bulk new f v|XTRIM q MAXLEN cap|XLEN q
+XTRIM q MINID id|XTRIM q MAXLEN ~ bulk|XTRIM q MAXLEN cap LIMIT n|XTRIM q MAXLEN 9 MINID 9|XDEL q id id|XRANGE q - +
+XRANGE q from from|XRANGE q from + COUNT n|XREVRANGE q + from COUNT n|XSETID q later|XREAD COUNT n STREAMS q id
+XSETID q later ENTRIESADDED cap MAXDELETEDID id|XREAD STREAMS q q id after|XREAD BLOCK ms STREAMS q after
+XGROUP CREATE q grp after|XGROUP CREATE q grp 0 MKSTREAM|XGROUP CREATE q grp after MKSTREAM ENTRIESREAD n
+XGROUP SETID q grp after|XGROUP SETID q grp from ENTRIESREAD n|XGROUP DESTROY q h|XGROUP CREATECONSUMER q grp who
+XGROUP DELCONSUMER q grp who|XREADGROUP GROUP grp who STREAMS q >|XREADGROUP GROUP grp who COUNT n STREAMS q q > after
+XREADGROUP GROUP grp who COUNT 1 STREAMS q >|XREADGROUP GROUP grp who STREAMS q 0|XPENDING q grp
+XACK q grp id id id id|XDEL q id id id id
+XREADGROUP GROUP grp who NOACK COUNT 1 BLOCK ms STREAMS q >|XPENDING q grp from + n|XPENDING q grp IDLE age - + 9 who
+XCLAIM q grp who age id id|XCLAIM q grp who 0 id id claim claim|XCLAIM q grp who 0 id FORCE IDLE 500000000 LASTID id
+XCLAIM q grp who age id RETRYCOUNT n|XAUTOCLAIM q grp who age from|XAUTOCLAIM q grp who age - COUNT n JUSTID
+XINFO STREAM q|XINFO STREAM q FULL|XINFO STREAM q FULL COUNT n|XINFO GROUPS q|XINFO GROUPS q|XINFO CONSUMERS q grp
+"""
 ANY_KIND = """
 TYPE any|EXISTS any any|DEL any|RENAME any any|RENAMENX any any|COPY any any|COPY any any REPLACE|EXPIRE any t|TTL any
 PERSIST any|GET any|MGET any any|SET any v o|KEYS p|DBSIZE|SCAN 0 COUNT 1000 TYPE kind|HRANDFIELD k all|SORT any order
@@ -76,12 +93,16 @@ MSET rank1 n rank3 n ranka i
 """
 FAMILIES = [
     family.strip().replace("\n", "|").split("|")
-    for family in [STRINGS, BITS, LARGE_STRINGS, HYPERLOGLOGS, LISTS, SETS, SORTED_SETS, ANY_KIND]
+    for family in [STRINGS, BITS, LARGE_STRINGS, HYPERLOGLOGS, LISTS, SETS, SORTED_SETS, STREAMS, ANY_KIND]
 ]
 UNORDERED = {"KEYS", "SMEMBERS", "SPOP", "SRANDMEMBER", "SUNION", "SINTER", "SDIFF", "ZRANDMEMBER", "HRANDFIELD"}
 SCANS = {"SCAN", "SSCAN", "ZSCAN"}
 # Redis 7.0 refuses most blocking commands in scripts, and later releases allow them.
 UNSCRIPTED = {"TTL", "BLPOP", "BRPOP", "BRPOPLPUSH", "BLMOVE", "BZPOPMIN", "BZPOPMAX", *UNORDERED, *SCANS}
+# Their replies have times, and estimates of Redis's encoding.
+TIMED = {"XINFO", "XPENDING"}
+# Milliseconds that no run lasts.
+LONG = 99_999_999
 # Words for each element. The larger sizes take a collection past its small form.
 BULK = {"members": 1, "scored": 2, "visitors": 2}
 BULK_SIZES = [5, 5, 40, 900]
@@ -106,7 +127,15 @@ WORDS: dict[str, list[Word]] = {
     "l": [*["l1", "l2"] * 5, "a"],
     "s": [*["s1", "s2", "s3"] * 4, "a"],
     "z": [*["z1", "z2"] * 5, "a"],
-    "any": ["a", "b", "l1", "s1", "z1"],
+    "q": [*["q1"] * 8, "q2", "q2", "a"],
+    "grp": [*["g"] * 5, "h"],
+    "who": ["ada", "bob", ""],
+    "cap": [0, 5, 9, 30, 30, 30, -1],
+    "bulk": [0, 9_999, 9_999],
+    "age": [0, 0, -1, LONG, "x"],
+    "ms": [1, 1, 1, -1, "x"],
+    "claim": ["FORCE", "JUSTID", "justid", "bad"],
+    "any": ["a", "b", "l1", "s1", "z1", "q2"],
     "h": [*["h1", "h2", "h3"] * 3, "plain"],
     "big": ["big1", "big1", "big2"],
     "far": [0, 3, 4_500, 4_503, 8_990, 9_010, 9_100],
@@ -127,7 +156,7 @@ WORDS: dict[str, list[Word]] = {
     "top": ["MIN", "MAX", "min", "max", "LEFT"],
     "wait": ["0.001", "0.001", "1e-3", -1, "x"],
     "order": ["ASC", "DESC"],
-    "kind": ["string", "hash", "list", "set", "ZSET", "bad"],
+    "kind": ["string", "hash", "list", "set", "ZSET", "stream", "bad"],
     "at": [0, 1, 7, 8, 13, 70, "#1", -1],
     "bit": [0, 1, 0, 1, 2],
     "unit": ["BIT", "bit", "BYTE", "bad"],
@@ -161,13 +190,34 @@ def real(tmp_path: Path) -> Iterator[Wire]:
         server.wait()
 
 
+def is_scriptable(command: list[Word]) -> bool:
+    # Lua visits the map of several streams in another order.
+    if "STREAMS" in command and ("BLOCK" in command or len(command) > command.index("STREAMS") + 3):
+        return False
+    return command[0] not in UNSCRIPTED | TIMED and b"\xff\x00" not in command
+
+
 class Programs:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, families: list[list[str]]) -> None:
+        self.families = families
         self.random = random.Random(seed)
         # No TTL comes twice, or GT and LT would depend on timing.
         self.ttls = self.random.sample(range(STEP, 200_000 * STEP, STEP), 100_000)
+        # Of the latest id of a stream's entry.
+        self.millisecond = 1
+
+    def stream_id(self, token: str) -> Word:
+        if token in {"new", "later"}:
+            self.millisecond += 1 if token == "later" else self.random.randrange(2)
+            return f"{self.millisecond}-{0 if token == 'later' else self.random.choice('**1')}"
+        millisecond = max(self.millisecond - self.random.randrange(8), 0)
+        recent = [millisecond, f"{millisecond}-0", f"{millisecond}-1"] * 4
+        others = {"id": ["0-0", "1-x"], "from": ["-", "-", "+", f"({millisecond}", "(0-0"], "after": ["$", ">", 0, 0]}
+        return self.random.choice([*recent, *others[token]])
 
     def word(self, token: str) -> Word:
+        if token in {"new", "later", "id", "from", "after"}:
+            return self.stream_id(token)
         if token in {"t", "t000"}:
             return f"{self.ttls.pop()}{token[1:]}"
         return self.random.choice(WORDS.get(token, [token]))
@@ -186,13 +236,13 @@ class Programs:
 
     def command(self, family: list[str]) -> list[Word]:
         command = self.plain(family)
-        if self.random.random() > 0.15 or command[0] in UNSCRIPTED or b"\xff\x00" in command:
+        if self.random.random() > 0.15 or not is_scriptable(command):
             return command
         keys = WORDS["k"][: self.random.randrange(6)]
         return ["EVAL", self.random.choice(SCRIPTS), len(keys), *keys, *command]
 
     def pipeline(self) -> list[list[Word]]:
-        families = self.random.choices(FAMILIES, [len(family) for family in FAMILIES], k=2)
+        families = self.random.choices(self.families, [len(family) for family in self.families], k=2)
         commands = [self.command(self.random.choice(families)) for _ in range(self.random.randrange(1, 24))]
         kind = self.random.random()
         if kind < 0.3:
@@ -207,7 +257,25 @@ class Programs:
         return [*commands, ["KEYS", self.word("p")], ["DBSIZE"]]
 
 
+def timeless(reply: Any) -> Any:
+    """A reply of XINFO without its times and estimates."""
+    items = [part for pair in reply.items() for part in pair] if isinstance(reply, dict) else reply
+    if not isinstance(items, list):
+        return "a time" if isinstance(reply, int) and reply > LONG else reply
+    varying = [b"idle", b"radix-tree-keys", b"radix-tree-nodes"]
+    return type(reply), [
+        timeless(it) for before, it in zip([None, *items], items, strict=False) if before not in varying
+    ]
+
+
+def untimed(command: list[Word], reply: Any) -> Any:
+    if command[0] == "XPENDING" and command[3:] and isinstance(reply, list):
+        return [(entry, consumer, idle > LONG, deliveries) for entry, consumer, idle, deliveries in reply]
+    return timeless(reply) if command[0] == "XINFO" else reply
+
+
 def comparable(command: list[Word], reply: Any) -> Any:
+    reply = untimed(command, reply)
     if command[0] == "TTL" and isinstance(reply, int) and reply > 0:
         return round(reply / STEP)
     if command[0] == "EVAL":
@@ -232,9 +300,13 @@ def replies(wire: Wire, commands: list[list[Word]]) -> list[Any]:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_random_programs_get_the_replies_of_redis(wires: list[Wire], real: Wire, protocol: int) -> None:
+# Consumer groups reach their interesting states only after many commands on one key.
+@pytest.mark.parametrize("families", [FAMILIES, [it for it in FAMILIES if "XLEN q" in it]], ids=["all", "streams"])
+def test_random_programs_get_the_replies_of_redis(
+    wires: list[Wire], real: Wire, protocol: int, families: list[list[str]]
+) -> None:
     seed = int(os.environ.get("LOCKSTEP_SEED", random.randrange(2**32)))
-    programs = Programs(seed)
+    programs = Programs(seed, families)
     for wire in [real, *wires]:
         wire("HELLO", protocol)
     for _ in range(ROUNDS):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cluster import Cluster, until
 
-from dataset import contents, fill
+from dataset import contents, fill, fill_streams
 from wire import Wire
 
 RELEASE = Path(__file__).parents[1] / "testdata/releases/38f53c1"
@@ -45,6 +45,7 @@ def test_old_hashes_and_new_collections_survive(tmp_path: Path) -> None:
         wire("DEL", "early:timed", "late:timed")
         assert wire.pipeline([("HINCRBY", "late:user", "visits", 1), ("EXPIRE", "early:large", 7_200)]) == [43, 1]
         assert "finalize" in wire("SADD", "set", "")
+        assert "streams need cluster version 5" in wire("XADD", "stream", "*", "f", 1)
         assert json.loads(cluster.ctl("-o", "json", "cache", "get", "redis-0", "early:large"))["length"] == 1_000
         cluster.ctl("upgrade", "finalize")
         until("the upgrade has reached the home", lambda: wire("SADD", "set", "") == 1)
@@ -53,6 +54,8 @@ def test_old_hashes_and_new_collections_survive(tmp_path: Path) -> None:
         assert wire("HSET", "early:large", "page", b"x" * 100_000) == 1
         assert wire("RENAME", "late:large", "moved") == "+OK"
         fill(wire, 2_000)
+        until("the home has version 5", lambda: wire("XADD", "first", "1-1", "f", 1) == b"1-1")
+        fill_streams(wire, 20_000)
         assert wire("RPUSH", "wide", *(bytes([it]) * 100_000 for it in range(50))) == 50
         expected = contents(wire)
         fields = sorted((b"field-%d" % it, b"%d" % it) for it in range(1, 1_001))
@@ -66,7 +69,7 @@ def test_old_hashes_and_new_collections_survive(tmp_path: Path) -> None:
         assert contents(connect(cluster)) == expected
 
         cluster.ctl("backup", "save", str(tmp_path / "backup"))
-        cluster.ctl("backup", "verify", str(tmp_path / "backup"))
+        assert json.loads(cluster.ctl("-o", "json", "backup", "verify", str(tmp_path / "backup")))["format"] == 4
         cluster.stop()
         (tmp_path / "restored").mkdir()
         restored = Cluster(tmp_path / "restored", 1, {"SHARDS": "1"}, front_ends=True)

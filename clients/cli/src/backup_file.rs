@@ -5,7 +5,7 @@
 //! (RFC 1950): [`PART`] and a part of the backup, or [`CONTENT`] and a piece of what the cluster holds
 //! beside its locks; then 0 (u32), the number of records (u64), and the CRC-32 of everything before (u32).
 //! Version 1 has only parts, and no byte that says so. In version 3 the parts hold the contents too; version 2 is still
-//! written for clusters that cannot send them. Version 4 adds quotas, and is written only for a cluster that has some.
+//! written for clusters that cannot send them. Version 4 adds quotas and streams, and is written only for a cluster that has either.
 //!
 //! Invariant: the last record is handed out only if the checksum of the whole file matches. A damaged byte
 //! is detected wherever it is.
@@ -22,7 +22,7 @@ use lockstep_client::{BackupContents, BackupError, BackupOrder, BackupPart, Cont
 
 /// How every backup begins. The last byte is the version.
 const MAGIC: [u8; 16] = *b"LOCKSTEP-BACKUP\x03";
-/// How a backup with quotas begins.
+/// How a backup with quotas or streams begins.
 const MAGIC_V4: [u8; 16] = *b"LOCKSTEP-BACKUP\x04";
 /// How a backup of a cluster at version 2 begins.
 const MAGIC_V2: [u8; 16] = *b"LOCKSTEP-BACKUP\x02";
@@ -50,7 +50,7 @@ pub(crate) enum FileFormat {
     V2,
     /// The parts hold the contents.
     V3,
-    /// They hold quotas too.
+    /// They hold quotas or streams too.
     V4,
 }
 

@@ -33,7 +33,7 @@ pub(crate) use self::{
         CacheWritten, Namespace, NamespaceList, NamespaceRemoved, line_state, write_policy,
     },
     certificate::{Certificate, CertificateList},
-    collection::{CacheCollection, score},
+    collection::{CacheCollection, CacheStream, score},
     compare::{ComparedReplica, ComparedReplicas},
     deadlock::DeadlockList,
     election::{Election, Leads},

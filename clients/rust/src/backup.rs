@@ -103,6 +103,8 @@ pub struct BackupContents {
     pub redis_credentials: u64,
     /// True if they are a consistent cut of all shards, as they are from cluster version 4 on.
     pub is_consistent: bool,
+    /// True if a key holds a stream.
+    pub has_streams: bool,
 }
 
 impl BackupPart {
@@ -183,6 +185,7 @@ impl BackupOrder {
                     namespaces: contents.namespaces,
                     redis_credentials: contents.redis_credentials,
                     is_consistent: contents.consistent,
+                    has_streams: contents.has_streams,
                     ..BackupContents::default()
                 });
             }

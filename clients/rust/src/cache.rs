@@ -10,6 +10,7 @@ mod import;
 mod load;
 mod namespaces;
 mod near;
+mod stream;
 mod transaction;
 mod typed;
 mod watch;
@@ -26,7 +27,7 @@ use tokio::task::coop::consume_budget;
 
 pub use self::{
     activity::CacheActivity,
-    collection::{CollectionInfo, CollectionKind, CollectionPage, Element},
+    collection::{CollectionInfo, CollectionKind, CollectionPage, CollectionSummary, Element},
     entry::{CacheEntry, CacheKeyInfo, CacheLine, CacheRow, LineState, Written},
     import::{ImportedKey, ImportedValue},
     load::LoadError,
@@ -35,6 +36,7 @@ pub use self::{
         NamespaceSettings, Namespaces, Redis, RedisStatus, WritePolicy,
     },
     near::NearCacheStats,
+    stream::{StreamEntry, StreamItem, StreamPage},
     transaction::{OperationResult, Transacted, Transaction},
     typed::{TypedCache, TypedEntry, TypedReadError},
     watch::{CacheEvent, CacheWatch},
@@ -268,7 +270,7 @@ impl Cache {
         page_token: &str,
         keys_only: bool,
     ) -> Result<Page<CacheRow>, RequestError> {
-        let page = self.scan_with_collections(prefix, page_size, page_token, keys_only);
+        let page = self.scan_with_summaries(prefix, page_size, page_token, keys_only);
         let page = page.await?;
         Ok(Page {
             items: page.items.into_iter().map(|(row, _)| row).collect(),
@@ -276,7 +278,8 @@ impl Cache {
         })
     }
 
-    /// As [`Self::scan`] or [`Self::keys`], with the kind and length of each key that holds a collection.
+    /// As [`Self::scan`] or [`Self::keys`], with the kind and length of each key that holds a collection other than a
+    /// stream.
     ///
     /// # Errors
     /// As [`Self::scan`].
@@ -287,6 +290,28 @@ impl Cache {
         page_token: &str,
         keys_only: bool,
     ) -> Result<Page<(CacheRow, Option<CollectionInfo>)>, RequestError> {
+        let page = self.scan_with_summaries(prefix, page_size, page_token, keys_only);
+        let page = page.await?;
+        let rows = page.items.into_iter();
+        Ok(Page {
+            items: rows
+                .map(|(row, summary)| (row, summary.and_then(|it| it.info)))
+                .collect(),
+            next_page_token: page.next_page_token,
+        })
+    }
+
+    /// As [`Self::scan_with_collections`], for streams too.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub async fn scan_with_summaries(
+        &self,
+        prefix: impl AsRef<[u8]>,
+        page_size: u32,
+        page_token: &str,
+        keys_only: bool,
+    ) -> Result<Page<(CacheRow, Option<CollectionSummary>)>, RequestError> {
         let request = ScanRequest {
             namespace: self.namespace.to_string(),
             prefix: Bytes::copy_from_slice(prefix.as_ref()),
@@ -297,7 +322,7 @@ impl Cache {
         let found = self.client.query(CacheServiceClient::scan, request);
         let found = found.await?;
         let rows = found.entries.into_iter().map(|row| {
-            let collection = CollectionInfo::of(&row);
+            let collection = CollectionSummary::of(&row);
             (CacheRow::new(row, !keys_only), collection)
         });
         Ok(Page {

@@ -35,7 +35,6 @@ NAMES = {
 }
 COMMANDS = {name: [*command, name] for command, names in NAMES.items() for name in names.split()}
 COMMANDS["sidekiq-7"] = [*RUBY_WITH_SIDEKIQ_7, HERE / "scenarios.rb", "sidekiq"]
-NEED_STREAMS = {"bullmq", "rq"}
 # Version 2.8 cannot use TLS for Redis.
 WITHOUT_TLS = "docker-registry"
 # Seconds for a scenario, on a loaded machine.
@@ -79,7 +78,7 @@ def works(name: str, variables: dict[str, str], directory: Path) -> bool:
     if process.returncode == 0:
         print(f"works: {name}", flush=True)
     else:
-        why = "it needs streams" if name in NEED_STREAMS else log.read_text(errors="replace")[-1500:]
+        why = log.read_text(errors="replace")[-1500:]
         print(f"FAILS: {name}, with {process.returncode}: {why}", flush=True)
     return process.returncode == 0
 
@@ -102,12 +101,11 @@ def main() -> int:
                 variables = start_without_tls(own, root / name) if name == WITHOUT_TLS and not asked.redis else shared
                 if not works(name, variables, root / name):
                     failed.add(name)
-    expected = set() if asked.redis else NEED_STREAMS & set(asked.names)
-    count, goal = len(set(asked.names) - failed), len(set(asked.names) - expected)
+    count, goal = len(set(asked.names) - failed), len(set(asked.names))
     print(f"figure programs_working {count} count goal >= {goal} {'met' if count >= goal else 'short'}")
-    if failed == expected and not asked.redis:
+    if not failed and not asked.redis:
         shutil.rmtree(root)
-    return int(failed != expected)
+    return int(bool(failed))
 
 
 if __name__ == "__main__":

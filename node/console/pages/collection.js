@@ -1,4 +1,4 @@
-// A hash, set, sorted set or list: its elements a page at a time, and one of them in full.
+// A hash, set, sorted set, list or stream: its elements a page at a time, and one of them in full.
 
 import { html, useState } from './view.js';
 import { Act, Actions } from './act.js';
@@ -21,11 +21,18 @@ const KINDS = {
   VALUE_KIND_SET: { name: 'set', caption: 'Members', columns: ['No.', 'Member'], head: ({ index }) => index + 1 },
   VALUE_KIND_SORTED_SET: { name: 'sorted set', caption: 'Members', columns: ['Score', 'Member'], head: ({ score }) => score },
   VALUE_KIND_LIST: { name: 'list', caption: 'Items', columns: ['Index', 'Value'], head: ({ index }) => index },
+  VALUE_KIND_STREAM: { name: 'stream', caption: 'Entries', columns: ['ID', 'Fields'], head: ({ id }) => id },
 };
 
 export const kindName = (kind) => KINDS[kind]?.name ?? 'string';
 
 const short = (base64) => beginning(text(base64), MAX_SHOWN);
+
+/** A stream's entry, with its fields as one value for the table and the filter. */
+export function entryAsElement({ id, fields }) {
+  const pairs = fields.flatMap((name, at) => (at % 2 === 0 ? [{ name, value: fields[at + 1] ?? '' }] : []));
+  return { id, pairs, value: toBytes(pairs.map(({ name, value }) => `${text(name)}: ${text(value)}`).join(', ')) };
+}
 
 /** Only if the field still holds what is `expected`. */
 async function write(change, done) {
@@ -61,7 +68,9 @@ const Part = ({ label, data }) => html`<${Value} label=${label} data=${data.slic
 /** `hash`: the namespace and key, if the element is a field. */
 const Element = ({ hash, element }) => html`
   ${hash && text(element.field).length > MAX_SHOWN && html`<${Part} label="Name" data=${element.field} />`}
-  <${Part} label="Value" data=${element.value} />
+  ${element.pairs
+    ? element.pairs.slice(0, MAX_LOADED).map(({ name, value }) => html`<p class="quiet">${short(name)}</p><${Part} label=${short(name) || '(empty)'} data=${value} />`)
+    : html`<${Part} label="Value" data=${element.value} />`}
   ${hash && atob(element.value).length <= MAX_EDITED_BYTES &&
   html`<${Actions}><${Act} act=${editField(hash, element)} /><${Act} act=${removeField(hash, element)} /><//>`}
 `;
@@ -84,7 +93,7 @@ export function Collection({ asked, loaded, load }) {
     ${(all.length > PAGE_SIZE || filter) &&
     html`<label class="prefix"><span>${caption}</span><input type="search" value=${filter} onInput=${(event) => show({ filter: event.target.value, skip: 0 })} placeholder=${placeholder} /></label>`}
     <${Table} caption=${caption} columns=${columns} class="collection">
-      ${rows.length === 0 && html`<${Nothing} columns="2">None of the ${count(all.length)} loaded has “${filter}”.<//>`}
+      ${rows.length === 0 && html`<${Nothing} columns="2">${filter ? `None of the ${count(all.length)} loaded has “${filter}”.` : 'No entries.'}<//>`}
       ${rows.map((element) => {
         const id = hash ? element.field : element.index;
         const isOpen = id === chosen;

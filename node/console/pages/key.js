@@ -4,7 +4,7 @@ import { html, useState } from './view.js';
 import { Act, Actions, NeedsSignIn } from './act.js';
 import { editValue, removeKey, setTtl } from './cache_actions.js';
 import { cache, cachedValue, isSignedIn } from './calls.js';
-import { Collection, MAX_LOADED, addField, kindName } from './collection.js';
+import { Collection, MAX_LOADED, addField, entryAsElement, kindName } from './collection.js';
 import { Details, Problem, Refresh, Table } from './elements.js';
 import { ONCE, useLive } from './live.js';
 import { to } from './route.js';
@@ -12,8 +12,11 @@ import { MAX_EDITED_BYTES, Value } from './value.js';
 import { bytes, constant, count, fromHex, span, text, toBase64, toBytes } from './words.js';
 
 async function loadElements(asked, offset, signal) {
-  const page = await cache('GetElements', { ...asked, offset, pageSize: MAX_LOADED }, signal);
-  if (page.elements.length > 0) return { found: { ...page, offset } };
+  const page = await cache('GetElements', { ...asked, offset, pageSize: MAX_LOADED, acceptsStream: true }, signal);
+  const isStream = kindName(page.kind) === 'stream';
+  const elements = isStream ? page.entries.map(entryAsElement) : page.elements;
+  // Only a stream can be empty.
+  if (elements.length > 0 || (isStream && offset === 0)) return { found: { ...page, elements, offset } };
   // It has shrunk, or is gone.
   return offset > 0 ? loadElements(asked, 0, signal) : {};
 }

@@ -205,6 +205,21 @@ test('sets, sorted sets and lists are shown in pages, as text', { skip }, async 
   });
 });
 
+test('a stream is shown by entry, also without any', { skip }, async () => {
+  const added = [['XADD', 'events', '1-1', 'kind', '<b>new</b>', 'user', 'ada'], ['XADD', 'drained', 'MAXLEN', '0', '1-1', 'kind', 'old']];
+  const written = await redis(['SELECT', '1'], ['EVAL', `${added.map((words) => `redis.call('${words.join("', '")}')`).join(' ')} return 1`, '0']);
+  assert.deepEqual(written, ['+OK', ':1']);
+  await as('ops', 'cache?namespace=redis-1', async (page) => {
+    const row = (name) => page.getByRole('row', { name });
+    await row('events stream (1)').getByRole('link').click();
+    await row('1-1 kind: <b>new</b>, user: ada').waitFor();
+    await page.getByRole('button', { name: '1-1', exact: true }).click();
+    await page.getByRole('group', { name: 'user' }).getByText('ada').waitFor();
+    await row(/^drained stream/).getByRole('link').click();
+    await page.getByText('No entries.').waitFor();
+  });
+});
+
 test('a hash of a Redis client is shown and changed by field', { skip }, async () => {
   const many = Array.from({ length: 600 }, (_, at) => [`sku-${at}`, at === 599 ? `${'x'.repeat(1_500)}end` : '1']);
   assert.deepEqual(await redis(['HSET', 'cart', 'apples', '2', 'pears', '5'], ['HSET', 'cart', ...many.flat()]), [':2', ':600']);

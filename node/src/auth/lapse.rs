@@ -52,12 +52,22 @@ impl Right {
     /// The right to use all these names.
     #[must_use]
     pub fn to_use<'a>(access: &Access, names: impl IntoIterator<Item = &'a str>) -> Self {
+        Self::on_names(access, Verb::Use, names)
+    }
+
+    /// The right to do this with all these names.
+    #[must_use]
+    pub fn on_names<'a>(
+        access: &Access,
+        verb: Verb,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
         if access.known().is_none() {
             return Self::default();
         }
         let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
         Self::new(access, move |access| {
-            access.may(Verb::Use, names.iter().map(String::as_str))
+            access.may(verb, names.iter().map(String::as_str))
         })
     }
 

@@ -15,7 +15,7 @@ use crate::{exit, span};
 pub(crate) enum CacheAction {
     /// Write the value of a key to standard output, as it is
     ///
-    /// Of a hash, set, sorted set or list it shows the kind, the length and the first elements.
+    /// Of a hash, set, sorted set, list or stream it shows the kind, the length and the first elements.
     #[command(after_long_help = exit::HELP)]
     Get(GetOptions),
     /// Set the value of a key

@@ -119,9 +119,15 @@ async fn save(
     }
 }
 
-async fn file_format(client: &Client, has_contents: bool) -> Result<FileFormat, RequestError> {
-    if !has_contents {
+async fn file_format(
+    client: &Client,
+    contents: Option<BackupContents>,
+) -> Result<FileFormat, RequestError> {
+    let Some(contents) = contents else {
         return Ok(FileFormat::V2);
+    };
+    if contents.has_streams {
+        return Ok(FileFormat::V4);
     }
     match client.accounts().quotas().await {
         Ok(quotas) if !quotas.is_empty() => Ok(FileFormat::V4),
@@ -145,7 +151,7 @@ async fn write<W: Write>(
     if !has_contents && let (Some(name), None) = (client.requiring_encryption().await?, keys) {
         return Err(needs_key(&name));
     }
-    let format = file_format(client, has_contents).await?;
+    let format = file_format(client, backup.contents()).await?;
     let out = BufWriter::new(Sealed::new(out, keys));
     let mut writer = Writer::new(out, format).map_err(&failed)?;
     let mut saved = BackupSaved {

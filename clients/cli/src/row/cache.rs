@@ -3,7 +3,7 @@
 //! Invariant: as in [`super`]. Keys and values are text; where bytes are none, they follow in hexadecimal.
 
 use lockstep_client::{
-    CacheEntry, CacheEvent, CacheKeyInfo, CacheRow, CollectionInfo, Eviction, LineState,
+    CacheEntry, CacheEvent, CacheKeyInfo, CacheRow, CollectionSummary, Eviction, LineState,
     NamespaceDescription, NamespaceSettings, WritePolicy, Written,
 };
 use serde::Serialize;
@@ -216,7 +216,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
 }
 
 impl CacheChange {
-    pub(crate) fn new(event: &CacheEvent, collection: Option<CollectionInfo>) -> Self {
+    pub(crate) fn new(event: &CacheEvent, collection: Option<CollectionSummary>) -> Self {
         let (event, key, entry) = match event {
             CacheEvent::Written { key, entry } => ("written", Some(key), Some(entry)),
             CacheEvent::Deleted { key } => ("deleted", Some(key), None),
@@ -252,8 +252,8 @@ impl CacheWritten {
     }
 }
 
-impl From<&(CacheRow, Option<CollectionInfo>)> for ScannedKey {
-    fn from((row, collection): &(CacheRow, Option<CollectionInfo>)) -> Self {
+impl From<&(CacheRow, Option<CollectionSummary>)> for ScannedKey {
+    fn from((row, collection): &(CacheRow, Option<CollectionSummary>)) -> Self {
         Self {
             key: text(&row.key),
             key_hex: hex_unless_text(&row.key),

@@ -2,7 +2,7 @@
 //!
 //! Invariant: as in [`super::cache`].
 
-use lockstep_client::{CollectionInfo, CollectionKind, CollectionPage};
+use lockstep_client::{CollectionKind, CollectionPage, CollectionSummary, StreamPage};
 use serde::Serialize;
 
 use super::{cache::text, hex_unless_text, millis};
@@ -27,6 +27,24 @@ pub(crate) struct CacheCollection {
     elements: Vec<Element>,
 }
 
+/// `cache get` of a stream.
+#[derive(Debug, Serialize)]
+pub(crate) struct CacheStream {
+    key: String,
+    kind: &'static str,
+    length: u64,
+    ttl_ms: Option<u64>,
+    version: String,
+    offset: u64,
+    entries: Vec<Entry>,
+}
+
+#[derive(Debug, Serialize)]
+struct Entry {
+    id: String,
+    fields: Vec<Element>,
+}
+
 #[derive(Debug, Serialize)]
 struct Element {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,11 +64,38 @@ pub(crate) fn score(score: f64) -> String {
     format!("{score:?}").trim_end_matches(".0").to_owned()
 }
 
-impl From<CollectionInfo> for Collection {
-    fn from(info: CollectionInfo) -> Self {
+impl From<CollectionSummary> for Collection {
+    fn from(summary: CollectionSummary) -> Self {
         Self {
-            kind: info.kind.as_str(),
-            length: info.length,
+            kind: summary.kind,
+            length: summary.length,
+        }
+    }
+}
+
+impl CacheStream {
+    pub(crate) fn new(key: &str, offset: u64, page: &StreamPage) -> Self {
+        let entries = page.entries.iter().map(|entry| {
+            let fields = entry.fields.iter().map(|(field, value)| Element {
+                field: Some(text(field)),
+                field_hex: hex_unless_text(field),
+                value: text(value),
+                value_hex: hex_unless_text(value),
+                score: None,
+            });
+            Entry {
+                id: entry.id.clone(),
+                fields: fields.collect(),
+            }
+        });
+        Self {
+            key: key.to_owned(),
+            kind: "stream",
+            length: page.length,
+            ttl_ms: page.ttl.map(millis),
+            version: page.version.to_string(),
+            offset,
+            entries: entries.collect(),
         }
     }
 }

@@ -11,7 +11,7 @@ use lockstep_proto::cache::v1::{self as wire, cache_service_client::CacheService
 use super::{Cache, entry::from_wire};
 use crate::{error::RequestError, millis::millis};
 
-/// What a key holds, if not a string.
+/// What a key holds, if neither a string nor a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CollectionKind {
     /// Fields with values.
@@ -38,7 +38,9 @@ impl CollectionKind {
 
     const fn from_wire(kind: wire::ValueKind) -> Option<Self> {
         match kind {
-            wire::ValueKind::Unspecified | wire::ValueKind::String => None,
+            wire::ValueKind::Unspecified | wire::ValueKind::String | wire::ValueKind::Stream => {
+                None
+            }
             wire::ValueKind::Hash => Some(Self::Hash),
             wire::ValueKind::Set => Some(Self::Set),
             wire::ValueKind::SortedSet => Some(Self::SortedSet),
@@ -65,12 +67,32 @@ pub struct CollectionInfo {
     pub length: Option<u64>,
 }
 
-impl CollectionInfo {
+/// As [`CollectionInfo`], for any kind of collection, streams included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CollectionSummary {
+    /// As Redis's `TYPE` names it.
+    pub kind: &'static str,
+    /// How many elements or entries it has; `None` for a hash that release 0.2.0 has written.
+    pub length: Option<u64>,
+    pub(super) info: Option<CollectionInfo>,
+}
+
+impl CollectionSummary {
     pub(super) fn of(row: &wire::KeyValue) -> Option<Self> {
-        row.is_hash.then(|| Self {
-            // Nodes of release 0.2.0 send no kind.
-            kind: CollectionKind::from_wire(row.kind()).unwrap_or(CollectionKind::Hash),
-            length: (row.length > 0).then_some(row.length),
+        if row.kind() == wire::ValueKind::Stream {
+            return Some(Self {
+                kind: "stream",
+                length: Some(row.length),
+                info: None,
+            });
+        }
+        // Nodes of release 0.2.0 send no kind.
+        let kind = CollectionKind::from_wire(row.kind()).unwrap_or(CollectionKind::Hash);
+        let length = (row.length > 0).then_some(row.length);
+        row.is_hash.then_some(Self {
+            kind: kind.as_str(),
+            length,
+            info: Some(CollectionInfo { kind, length }),
         })
     }
 }
@@ -107,8 +129,8 @@ impl Cache {
     /// the key has no value.
     ///
     /// # Errors
-    /// If the key holds a string ([`crate::Reason::WrongType`]), there is no such namespace, or the cluster does not
-    /// answer.
+    /// If the key holds a string or a stream ([`crate::Reason::WrongType`]), there is no such namespace, or the cluster
+    /// does not answer.
     pub async fn elements(
         &self,
         key: impl AsRef<[u8]>,
@@ -120,6 +142,7 @@ impl Cache {
             key: Bytes::copy_from_slice(key.as_ref()),
             offset,
             page_size,
+            accepts_stream: false,
         };
         let found = self.client.query(CacheServiceClient::get_elements, request);
         let found = found.await?;

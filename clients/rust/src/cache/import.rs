@@ -9,7 +9,7 @@ use lockstep_model::cache::id::Version;
 use lockstep_proto::cache::v1::{self as wire, cache_service_client::CacheServiceClient};
 
 use super::{
-    Cache, CollectionKind, Element,
+    Cache, CollectionKind, Element, StreamItem,
     entry::{from_wire, to_wire},
 };
 use crate::{client::Effect, error::RequestError, placement::Key};
@@ -32,7 +32,7 @@ pub enum ImportedValue {
 pub struct ImportedKey {
     /// The key.
     pub key: Bytes,
-    /// What it holds.
+    /// What it holds, unless it was made with [`Self::stream`].
     pub value: ImportedValue,
     /// How long it lives; `None`: for ever.
     pub ttl: Option<Duration>,
@@ -40,6 +40,7 @@ pub struct ImportedKey {
     pub append_to: Option<Version>,
     /// The key then takes the place of this one.
     pub rename_to: Option<Bytes>,
+    stream: Option<Vec<StreamItem>>,
 }
 
 impl ImportedKey {
@@ -52,11 +53,22 @@ impl ImportedKey {
             ttl,
             append_to: None,
             rename_to: None,
+            stream: None,
+        }
+    }
+
+    /// Replaces a key with a stream, from cluster version 5 on. Each item counts as an element.
+    #[must_use]
+    pub fn stream(key: Bytes, items: Vec<StreamItem>, ttl: Option<Duration>) -> Self {
+        Self {
+            stream: Some(items),
+            ..Self::new(key, ImportedValue::String(Bytes::new()), ttl)
         }
     }
 
     fn into_wire(self) -> wire::ImportedKey {
         let (kind, value, elements) = match self.value {
+            _ if self.stream.is_some() => (wire::ValueKind::Stream, Bytes::new(), Vec::new()),
             ImportedValue::String(value) => (wire::ValueKind::String, value, Vec::new()),
             ImportedValue::Collection(kind, elements) => (kind.to_wire(), Bytes::new(), elements),
         };
@@ -65,6 +77,7 @@ impl ImportedKey {
             value: it.value,
             score: it.score,
         });
+        let items = self.stream.into_iter().flatten();
         // At least 1, because 0 means for ever.
         let millis = |ttl: Duration| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
         wire::ImportedKey {
@@ -72,6 +85,7 @@ impl ImportedKey {
             kind: kind.into(),
             value,
             elements: elements.collect(),
+            stream_items: items.map(StreamItem::into_wire).collect(),
             ttl_ms: self.ttl.map_or(0, millis),
             append_to: self.append_to.map(to_wire),
             rename_to: self.rename_to.unwrap_or_default(),

@@ -13,7 +13,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Cache, CacheEntry, CollectionInfo, entry::from_wire};
+use super::{Cache, CacheEntry, CollectionInfo, CollectionSummary, entry::from_wire};
 use crate::{
     backoff,
     client::Client,
@@ -43,7 +43,7 @@ pub enum CacheEvent {
     Missed,
 }
 
-type Change = (CacheEvent, Option<CollectionInfo>);
+type Change = (CacheEvent, Option<CollectionSummary>);
 
 /// The changes of a prefix; created by [`Cache::watch`]. Dropping it ends the watch.
 #[derive(Debug)]
@@ -96,16 +96,27 @@ impl CacheWatch {
     /// If the namespace is deleted, the right to read it is lost, or no node answers within the request timeout.
     /// Call it again to go on from the same place.
     pub async fn next(&mut self) -> Result<CacheEvent, RequestError> {
-        Ok(self.next_with_collection().await?.0)
+        Ok(self.next_with_summary().await?.0)
     }
 
-    /// As [`Self::next`], with the kind and length of a collection that was written.
+    /// As [`Self::next`], with the kind and length of a collection that was written, unless it is a stream.
     ///
     /// # Errors
     /// As [`Self::next`].
     pub async fn next_with_collection(
         &mut self,
     ) -> Result<(CacheEvent, Option<CollectionInfo>), RequestError> {
+        let (event, summary) = self.next_with_summary().await?;
+        Ok((event, summary.and_then(|it| it.info)))
+    }
+
+    /// As [`Self::next_with_collection`], for streams too.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn next_with_summary(
+        &mut self,
+    ) -> Result<(CacheEvent, Option<CollectionSummary>), RequestError> {
         self.events
             .recv()
             .await
@@ -170,7 +181,7 @@ impl Follower {
 
     fn accept(&mut self, message: WatchResponse, stream: Streaming<WatchResponse>) {
         let written = message.written.into_iter().map(|row| {
-            let collection = CollectionInfo::of(&row);
+            let collection = CollectionSummary::of(&row);
             let (key, value, version) = (row.key, row.value, from_wire(row.version));
             let entry = CacheEntry { value, version };
             (CacheEvent::Written { key, entry }, collection)

@@ -33,42 +33,49 @@ const AFTERMATH: Duration = Duration::from_secs(2);
 pub struct Kind {
     name: &'static str,
     add: &'static str,
-    /// The arguments of `add` for the element `#`.
-    element: &'static str,
+    /// The arguments of `add` for the element `#`. None if it takes only one element, and is the whole command.
+    element: Option<&'static str>,
     length: &'static str,
-    /// It always writes, and keeps the length.
+    /// It always writes, and keeps the length `#`.
     operation: &'static str,
 }
 
 /// All of them.
-pub const KINDS: [Kind; 4] = [
+pub const KINDS: [Kind; 5] = [
     Kind {
         name: "hash",
         add: "HSET",
-        element: " e:# 0",
+        element: Some(" e:# 0"),
         length: "HLEN",
         operation: "HINCRBY sized e:__rand_int__ 1",
     },
     Kind {
         name: "set",
         add: "SADD",
-        element: " e:#",
+        element: Some(" e:#"),
         length: "SCARD",
         operation: "SREM sized e:__rand_int__;SADD sized e:__same__",
     },
     Kind {
         name: "zset",
         add: "ZADD",
-        element: " # e:#",
+        element: Some(" # e:#"),
         length: "ZCARD",
         operation: "ZINCRBY sized 7 e:__rand_int__",
     },
     Kind {
         name: "list",
         add: "RPUSH",
-        element: " e:#",
+        element: Some(" e:#"),
         length: "LLEN",
         operation: "LPUSH sized e:__rand_int__;RPOP sized",
+    },
+    Kind {
+        name: "stream",
+        add: "XADD sized * e __rand_int__",
+        element: None,
+        length: "XLEN",
+        operation: "XADD sized MAXLEN # * e __rand_int__",
     },
 ];
 
@@ -153,23 +160,34 @@ async fn costs_at(
     say(format_args!("a {} of {length} elements", kind.name));
     let mut connection = Connection::open(target).await?;
     connection.call("DEL sized").await?;
-    for first in (0..length).step_by(FILL_STEP as usize) {
-        let numbers = first..length.min(first + FILL_STEP);
-        let elements: String = numbers
-            .map(|it| kind.element.replace('#', &format!("{it:012}")))
-            .collect();
-        connection
-            .call(&format!("{} sized{elements}", kind.add))
-            .await?;
-    }
     let load = |connections, pipeline, turns| Load {
         connections,
         pipeline,
         turns,
         range: length,
     };
-    let alone = cost(nodes, target, load(1, 1, 600), kind.operation, rounds).await?;
-    let pipelined = cost(nodes, target, load(16, 16, 150), kind.operation, rounds).await?;
+    if let Some(element) = kind.element {
+        for first in (0..length).step_by(FILL_STEP as usize) {
+            let numbers = first..length.min(first + FILL_STEP);
+            let elements: String = numbers
+                .map(|it| element.replace('#', &format!("{it:012}")))
+                .collect();
+            connection
+                .call(&format!("{} sized{elements}", kind.add))
+                .await?;
+        }
+    } else {
+        let step = length.min(FILL_STEP);
+        own_load(
+            target,
+            load(1, step as usize, (length / step) as usize),
+            kind.add,
+        )
+        .await?;
+    }
+    let operation = kind.operation.replace('#', &length.to_string());
+    let alone = cost(nodes, target, load(1, 1, 600), &operation, rounds).await?;
+    let pipelined = cost(nodes, target, load(16, 16, 150), &operation, rounds).await?;
     let found = connection.call(&format!("{} sized", kind.length)).await?;
     ensure!(found == format!(":{length}"), "its length is {found}");
     Ok([alone, pipelined])

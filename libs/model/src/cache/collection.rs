@@ -1,4 +1,4 @@
-//! A hash, set, sorted set or list: a few packed bytes, or trees. Its clones share either.
+//! A hash, set, sorted set, list or stream: a few packed bytes, or trees. Its clones share either.
 //!
 //! Invariant: elements, order and size follow from the edits alone, so a view and all replicas agree on them.
 
@@ -8,6 +8,7 @@ mod form;
 mod leaf;
 pub(super) mod legacy;
 mod packed;
+pub mod stream;
 mod tree;
 
 use std::{
@@ -41,7 +42,7 @@ pub struct Collection(Form);
 #[derive(Clone)]
 struct Trees {
     kind: Kind,
-    /// In the order of their ranks. The tag is a sorted set's score, nothing in a list, and else the name's hash.
+    /// In the order of their ranks. The tag is a sorted set's score, nothing in a list or a stream, and else the name's hash.
     elements: Tree,
     lookup: Lookup,
 }
@@ -49,7 +50,7 @@ struct Trees {
 /// How a name is found.
 #[derive(Clone)]
 enum Lookup {
-    /// In a list, and in whatever never had more than [`MAX_SMALL`] elements.
+    /// In a list, in a stream, which keeps its own order, and in whatever never had more than [`MAX_SMALL`] elements.
     Linear,
     /// The elements are sorted by hash.
     Sorted,
@@ -57,12 +58,12 @@ enum Lookup {
     Index(Box<Tree>),
 }
 
-/// One element of a collection.
+/// One element of a collection. Those of a stream are its records: read it with [`Collection::stream`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Element<'a> {
     /// The field, the member, or a list's item.
     pub name: &'a [u8],
-    /// Empty except in a hash.
+    /// Empty except in a hash or a stream.
     pub value: &'a [u8],
     /// Zero except in a sorted set.
     pub score: f64,
@@ -71,7 +72,7 @@ pub struct Element<'a> {
 /// How large a collection is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
-    /// Its elements.
+    /// See [`Collection::counted_len`].
     pub len: u64,
     /// See [`Collection::counted_bytes`].
     pub bytes: u64,
@@ -96,7 +97,16 @@ impl Collection {
         self.0.len()
     }
 
-    /// True if it has none. No key holds such a one.
+    /// The length that clients are told: of a stream, its entries.
+    #[must_use]
+    pub fn counted_len(&self) -> usize {
+        match self.kind() == Kind::Stream {
+            true => self.stream().length(),
+            false => self.len(),
+        }
+    }
+
+    /// True if it has no element. No key holds such a one.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -294,9 +294,22 @@ pub enum Kind {
     SortedSet,
     /// Items in the order that their writers gave them.
     List,
+    /// Entries in the order of their ids, and consumer groups. From cluster version 5 on.
+    Stream,
 }
 
 impl Kind {
+    /// The oldest cluster version that keeps a collection of this kind in memory.
+    #[must_use]
+    pub const fn min_cluster_version(self) -> ClusterVersion {
+        match self {
+            Self::Bytes | Self::Hash | Self::Set | Self::SortedSet | Self::List => {
+                ClusterVersion::V4
+            }
+            Self::Stream => ClusterVersion::V5,
+        }
+    }
+
     /// The inverse of `kind as u64`, which is part of a value's encoding.
     pub(super) const fn from_number(number: u64) -> Option<Self> {
         Some(match number {
@@ -305,6 +318,7 @@ impl Kind {
             2 => Self::Set,
             3 => Self::SortedSet,
             4 => Self::List,
+            5 => Self::Stream,
             _ => return None,
         })
     }
@@ -316,6 +330,7 @@ tagged!(Kind, "kind of a value", {
     3 => Set,
     4 => SortedSet,
     5 => List,
+    21 => Stream,
 });
 
 /// A value's kind is encoded above so many bits of its length.
@@ -360,7 +375,7 @@ impl CacheValue {
     pub fn number(&self) -> Option<i64> {
         match self.1 {
             Kind::Bytes => str::from_utf8(&self.0).ok()?.parse().ok(),
-            Kind::Hash | Kind::Set | Kind::SortedSet | Kind::List => None,
+            Kind::Hash | Kind::Set | Kind::SortedSet | Kind::List | Kind::Stream => None,
         }
     }
 

@@ -123,6 +123,9 @@ pub enum WriteError {
     /// Below cluster version 4, there are no other collections.
     #[error("sets, sorted sets and lists need cluster version 4: finalize the upgrade")]
     NeedsVersion4,
+    /// Below cluster version 5, there are no streams.
+    #[error("streams need cluster version 5: finalize the upgrade")]
+    NeedsVersion5,
 }
 
 impl From<Undeclared> for WriteError {
@@ -180,6 +183,8 @@ struct Cost {
     stores: bool,
     /// True if they removed a key or an element before they stored anything.
     removes_first: bool,
+    /// Bytes that [`View::record_delivery`] has added to streams.
+    delivered: u64,
 }
 
 #[derive(Debug)]

@@ -126,7 +126,11 @@ impl Piece {
         let needs_version_4 = match self {
             Self::Messages { items, .. } => items.iter().any(Item::needs_version_4),
             Self::Values { values, .. } => values.iter().any(has_long_key),
-            Self::Collections { .. } | Self::LockRecords(_) => true,
+            Self::Collections { parts, .. } => {
+                let each = parts.iter().map(|part| part.kind.min_cluster_version());
+                return each.fold(ClusterVersion::V4, ClusterVersion::max);
+            }
+            Self::LockRecords(_) => true,
             Self::Quotas(_) => return ClusterVersion::V5,
             Self::Queues(_)
             | Self::Namespaces(_)
@@ -178,9 +182,10 @@ impl Found {
         match self {
             Self::Messages { items, .. } => bodies_of(items, &[]),
             Self::Values { values, .. } => bodies_of(&[], values),
-            Self::Summary(_) | Self::Collections { .. } | Self::LockRecords(_) => {
-                bodies_of(&[], &[])
-            }
+            Self::Summary(_)
+            | Self::Collections { .. }
+            | Self::LockRecords(_)
+            | Self::Streams { .. } => bodies_of(&[], &[]),
         }
     }
 }
@@ -357,6 +362,11 @@ pub enum BackupQuery {
         /// Where the previous page ended.
         after: Option<LockName>,
     },
+    /// Whether a page of a shard's keys has a stream, from cluster version 5 on.
+    Streams {
+        /// Where the previous page ended.
+        after: Option<CacheKey>,
+    },
 }
 
 /// The answer to a [`BackupQuery`].
@@ -398,6 +408,13 @@ pub enum Found {
     },
     /// A page of lock records; empty after the last.
     LockRecords(Vec<(LockName, LockRecord)>),
+    /// See [`BackupQuery::Streams`].
+    Streams {
+        /// True if the page has one.
+        has_any: bool,
+        /// Where the page ends; none if there is no need to go on.
+        next: Option<CacheKey>,
+    },
 }
 
 /// A shard's counters, and whether it can take a backup.
@@ -476,6 +493,7 @@ tagged!(BackupQuery, "backup query", {
     1 => Summary,
     2 => Messages { partition, after },
     3 => Values { namespace, after },
+    19 => Streams { after },
     60 => LockRecords { after },
     90 => Collections { namespace, from },
 });
@@ -484,6 +502,7 @@ tagged!(Found, "answer to a backup query", {
     1 => Summary(summary),
     2 => Messages { items, next },
     3 => Values { values, next },
+    19 => Streams { has_any, next },
     60 => LockRecords(records),
     90 => Collections { parts, next },
 });

@@ -6,4 +6,5 @@ mod naive;
 mod programs;
 mod shard;
 mod storage;
+mod streams;
 mod strings;

@@ -20,6 +20,7 @@ pub(super) mod scan;
 mod sets;
 mod sort;
 mod sorted_sets;
+mod streams;
 mod strings;
 mod unserved;
 
@@ -33,7 +34,7 @@ use self::{
     Keys::{All, Counted, First, FirstTwo, Nothing, Pairs, Second},
     expiry::Unit::{Millis, Seconds, UnixMillis, UnixSeconds},
 };
-pub(super) use self::{key_spec::Keys, keys::omit_own_database};
+pub(super) use self::{key_spec::Keys, keys::omit_own_database, streams::open_positions};
 use super::{
     number, publish,
     reply::{Error, Outcome, Reply},
@@ -214,6 +215,7 @@ pub(super) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
         sets::ROWS,
         sort::ROWS,
         sorted_sets::ROWS,
+        streams::ROWS,
     ];
     let mut commands = Vec::new();
     for (rows, is_cacheable) in [(cacheable.concat(), true), (others.concat(), false)] {
@@ -247,7 +249,7 @@ pub(super) fn find(request: &[Bytes]) -> Result<&'static Command, Error> {
     let command = named(name).ok_or_else(|| unserved::refusal(name, args))?;
     let wanted = usize::from(command.arity.unsigned_abs());
     if request.len() == wanted || (command.arity < 0 && request.len() > wanted) {
-        return Ok(command);
+        return streams::check_subcommand(command.name, args).map(|()| command);
     }
     Err(Error::arity(command.name))
 }
@@ -296,7 +298,7 @@ impl Command {
 
     /// What it waits for if it finds nothing; none if it never blocks.
     pub(super) fn blocking<'a>(&self, args: &'a [Bytes]) -> Option<Result<pops::Wait<'a>, Error>> {
-        pops::wait(self.name, args)
+        pops::wait(self.name, args).or_else(|| streams::wait(self.name, args))
     }
 
     /// What runs it in a transaction or a script, and whether that may write.

@@ -101,6 +101,8 @@ pub(super) enum Reply {
     Map(Vec<(Self, Self)>),
     /// A flat array in RESP2, and an array of arrays in RESP3.
     Pairs(Vec<(Self, Self)>),
+    /// An array of arrays in RESP2, and a map in RESP3.
+    Keyed(Vec<(Self, Self)>),
 }
 
 /// A command's reply or error.
@@ -149,7 +151,7 @@ impl Reply {
                 Self::Double(_) => MAX_DOUBLE_BYTES,
                 Self::Boolean(_) | Self::Nil | Self::NilArray => 0,
                 Self::Array(items) | Self::Set(items) => items.iter().map(Self::size).sum(),
-                Self::Map(pairs) | Self::Pairs(pairs) => pairs
+                Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => pairs
                     .iter()
                     .map(|(key, value)| key.size() + value.size())
                     .sum(),
@@ -185,9 +187,12 @@ impl Reply {
                 header(if is_set { b'~' } else { b'*' }, items.len(), to);
                 items.iter().for_each(|item| item.encode(protocol, to));
             }
-            Self::Map(pairs) | Self::Pairs(pairs) => {
-                let is_nested = is_resp3 && matches!(self, Self::Pairs(_));
-                if is_resp3 {
+            Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
+                let is_nested = match is_resp3 {
+                    true => matches!(self, Self::Pairs(_)),
+                    false => matches!(self, Self::Keyed(_)),
+                };
+                if is_resp3 || is_nested {
                     header(if is_nested { b'*' } else { b'%' }, pairs.len(), to);
                 } else {
                     header(b'*', 2 * pairs.len(), to);

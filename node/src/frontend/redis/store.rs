@@ -9,7 +9,7 @@ use bytes::Bytes;
 use lockstep_model::{
     Millis,
     cache::{
-        collection::{Collection, Edit},
+        collection::{Collection, Edit, stream::StreamEdit},
         id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, MAX_VALUE_BYTES, max_key_bytes},
         operation::Ttl,
         view::{Entry, Undeclared, View, WriteError},
@@ -262,6 +262,15 @@ impl<'a> Store<'a> {
             self.check_new_key(key)?;
         }
         self.with_view(key, |view| view.edit(key, kind, edit))
+    }
+
+    /// See [`View::record_delivery`].
+    pub(super) fn record_delivery(
+        &mut self,
+        key: &[u8],
+        edit: StreamEdit<'_>,
+    ) -> Result<(), Error> {
+        self.with_view(key, |view| view.record_delivery(key, edit).map(drop))
     }
 
     /// As [`Self::edit`], for several.

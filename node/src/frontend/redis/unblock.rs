@@ -10,7 +10,7 @@ use lockstep_model::cache::{id::CacheKey, view::View};
 use super::{
     commands::{self, arguments},
     program::{self, Call},
-    reply::{Protocol, Reply},
+    reply::{Error, Protocol, Reply},
     reply_room::ReplyRoom,
     request,
     store::Store,
@@ -21,6 +21,8 @@ use crate::service::cache::program::Events;
 const MAX_SERVED_BYTES: usize = 2 << 20;
 /// What a reply takes there beside its own bytes, about.
 const FIXED_BYTES: usize = 32;
+
+const KEY_GONE: Error = Error::fixed("UNBLOCKED the stream key no longer exists");
 
 enum Attempt {
     /// It goes on waiting.
@@ -92,7 +94,10 @@ impl<'a> Unblocker<'a> {
         let args = arguments(&request);
         let wait = command.blocking(args)?.ok()?;
         if store.kind(key.name()) != Some(wait.kind) {
-            return Some(Attempt::Nothing);
+            return Some(match wait.needs_key {
+                true => served(&Reply::Error(KEY_GONE), protocol, false),
+                false => Attempt::Nothing,
+            });
         }
         if self.bytes >= MAX_SERVED_BYTES {
             return Some(Attempt::TooMuch);

@@ -42,7 +42,7 @@ pub(super) fn wait(
     wanted: Wanted,
 ) -> Result<Waiter, Fault> {
     let directory = context.directory();
-    let (needed, present) = (ClusterVersion::V4, directory.version());
+    let (needed, present) = (wanted.kind.min_cluster_version(), directory.version());
     if present < needed {
         return Err(RouteError::VersionTooLow { needed, present }.into());
     }

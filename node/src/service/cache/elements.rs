@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lockstep_model::{
     cache::{
+        collection::{Collection, stream::Stream},
         id::Kind,
         view::{View, WriteError},
     },
@@ -58,6 +59,11 @@ fn read(
             let words = "the key holds a string: read it with get";
             Err(Fault::failed(Reason::WrongType, words.to_owned()))
         }
+        Some(Kind::Stream) if !request.accepts_stream => {
+            let words =
+                "the key holds a stream: read it with a Redis client, or lockstepctl cache get";
+            Err(Fault::failed(Reason::WrongType, words.to_owned()))
+        }
         Some(kind) => page(view, &request.key, kind, first, size).map_err(refused),
     }
 }
@@ -70,6 +76,36 @@ fn page(
     size: usize,
 ) -> Result<pb::GetElementsResponse, WriteError> {
     let collection = view.collection(key, kind)?;
+    let (elements, entries) = match kind == Kind::Stream {
+        true => (Vec::new(), entries(collection.stream(), first, size)),
+        false => (elements(&collection, first, size), Vec::new()),
+    };
+    Ok(pb::GetElementsResponse {
+        kind: wire_kind(kind).into(),
+        length: collection.counted_len() as u64,
+        elements,
+        entries,
+        version: Some(convert::version(view.version(key)?)),
+        ttl_ms: view.ttl(key)?.map_or(0, |left| left.0.max(1)),
+    })
+}
+
+fn entries(stream: Stream<'_>, first: usize, size: usize) -> Vec<pb::StreamEntry> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for entry in stream.entries_from(first).take(size) {
+        bytes += entry.fields.len();
+        if bytes > MAX_PAGE_BYTES && !entries.is_empty() {
+            break;
+        }
+        entries.push(pb::StreamEntry {
+            id: entry.id.to_string(),
+            fields: entry.parts().map(Bytes::copy_from_slice).collect(),
+        });
+    }
+    entries
+}
+
+fn elements(collection: &Collection, first: usize, size: usize) -> Vec<pb::Element> {
     let (mut elements, mut bytes) = (Vec::new(), 0);
     for element in collection.range(first..first.saturating_add(size)) {
         bytes += element.name.len() + element.value.len();
@@ -77,7 +113,7 @@ fn page(
             break;
         }
         let name = Bytes::copy_from_slice(element.name);
-        let (field, value) = match kind == Kind::Hash {
+        let (field, value) = match collection.kind() == Kind::Hash {
             true => (name, Bytes::copy_from_slice(element.value)),
             false => (Bytes::new(), name),
         };
@@ -88,13 +124,7 @@ fn page(
             score,
         });
     }
-    Ok(pb::GetElementsResponse {
-        kind: wire_kind(kind).into(),
-        length: collection.len() as u64,
-        elements,
-        version: Some(convert::version(view.version(key)?)),
-        ttl_ms: view.ttl(key)?.map_or(0, |left| left.0.max(1)),
-    })
+    elements
 }
 
 pub(super) const fn wire_kind(kind: Kind) -> pb::ValueKind {
@@ -104,5 +134,6 @@ pub(super) const fn wire_kind(kind: Kind) -> pb::ValueKind {
         Kind::Set => pb::ValueKind::Set,
         Kind::SortedSet => pb::ValueKind::SortedSet,
         Kind::List => pb::ValueKind::List,
+        Kind::Stream => pb::ValueKind::Stream,
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Invariant: a request is one program, so it is applied whole or not at all.
 
+mod stream;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -31,11 +33,20 @@ pub(super) async fn import_keys(
     context: &Arc<NodeContext>,
     request: pb::ImportKeysRequest,
 ) -> Result<pb::ImportKeysResponse, Fault> {
-    let (needed, present) = (ClusterVersion::V4, context.directory().version());
+    let has_stream = request
+        .keys
+        .iter()
+        .any(|it| it.kind() == pb::ValueKind::Stream);
+    let needed = match has_stream {
+        true => ClusterVersion::V5,
+        false => ClusterVersion::V4,
+    };
+    let present = context.directory().version();
     if present < needed {
         return Err(RouteError::VersionTooLow { needed, present }.into());
     }
-    let elements: usize = request.keys.iter().map(|it| it.elements.len()).sum();
+    let count = |it: &pb::ImportedKey| it.elements.len() + it.stream_items.len();
+    let elements: usize = request.keys.iter().map(count).sum();
     if !(1..=MAX_KEYS).contains(&request.keys.len()) || elements > MAX_ELEMENTS {
         let words = format!("must be 1 to {MAX_KEYS}, with at most {MAX_ELEMENTS} elements in all");
         return Err(Fault::invalid("keys", words));
@@ -67,7 +78,17 @@ fn checked_kind(imported: &pb::ImportedKey) -> Result<Kind, Fault> {
         pb::ValueKind::Set => Kind::Set,
         pb::ValueKind::SortedSet => Kind::SortedSet,
         pb::ValueKind::List => Kind::List,
+        pb::ValueKind::Stream => Kind::Stream,
     };
+    if kind == Kind::Stream && !imported.elements.is_empty() {
+        return Err(Fault::invalid("elements", "must be empty in a stream"));
+    }
+    if kind != Kind::Stream && !imported.stream_items.is_empty() {
+        return Err(Fault::invalid(
+            "stream_items",
+            "must be empty except in a stream",
+        ));
+    }
     if kind == Kind::Bytes && (!imported.elements.is_empty() || imported.append_to.is_some()) {
         return Err(Fault::invalid(
             "kind",
@@ -103,8 +124,13 @@ pub(super) fn run(code: Bytes, view: &mut View) -> Result<Vec<u8>, Fault> {
     }
     response.committed = true;
     for imported in &request.keys {
-        let version = write(view, imported, checked_kind(imported)?).map_err(refused)?;
-        response.versions.push(version);
+        write(view, imported, checked_kind(imported)?).map_err(refused)?;
+        for item in &imported.stream_items {
+            stream::add(view, &imported.key, item)?;
+        }
+        response
+            .versions
+            .push(finish(view, imported).map_err(refused)?);
     }
     Ok(response.encode_to_vec())
 }
@@ -117,12 +143,8 @@ fn is_as_expected(view: &mut View, imported: &pb::ImportedKey) -> Result<bool, W
     Ok(view.kind(key)?.is_some() && convert::version(view.version(key)?) == expected)
 }
 
-fn write(
-    view: &mut View,
-    imported: &pb::ImportedKey,
-    kind: Kind,
-) -> Result<pb::Version, WriteError> {
-    let mut key = &imported.key;
+fn write(view: &mut View, imported: &pb::ImportedKey, kind: Kind) -> Result<(), WriteError> {
+    let key = &imported.key;
     if kind == Kind::Bytes {
         view.put(key, kind, &imported.value, Ttl::Never)?;
     } else if imported.append_to.is_none() {
@@ -131,7 +153,7 @@ fn write(
     for element in &imported.elements {
         let (name, score) = (&*element.value, element.score);
         let edit = match kind {
-            Kind::Bytes => break,
+            Kind::Bytes | Kind::Stream => break,
             Kind::Hash => Edit::Put {
                 name: &element.field,
                 value: &element.value,
@@ -145,6 +167,12 @@ fn write(
         };
         view.edit(key, kind, edit)?;
     }
+    Ok(())
+}
+
+/// Gives a key that is written its name and its TTL.
+fn finish(view: &mut View, imported: &pb::ImportedKey) -> Result<pb::Version, WriteError> {
+    let mut key = &imported.key;
     if !imported.rename_to.is_empty() {
         view.rename(key, &imported.rename_to)?;
         key = &imported.rename_to;

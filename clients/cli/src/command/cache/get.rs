@@ -3,15 +3,15 @@
 //! Invariant: a string is written byte for byte; elements are escaped, one to a line.
 
 use lockstep_client::{
-    CacheEntry, CacheError, Client, CollectionInfo, CollectionKind, CollectionPage, Reason,
-    RequestError,
+    CacheEntry, CacheError, Client, CollectionKind, CollectionPage, CollectionSummary, Reason,
+    RequestError, StreamPage,
 };
 
 use crate::{
     args::{Format, GetOptions},
     exit::Failure,
     output::Output,
-    row::{CacheCollection, CacheValue, score},
+    row::{CacheCollection, CacheStream, CacheValue, score},
     table::{Cell, Table, printable},
 };
 
@@ -28,6 +28,13 @@ pub(super) async fn get(
     match cache.elements(key, options.offset, options.limit).await {
         Ok(Some(page)) => show_page(options, &page, output),
         Ok(None) => show(key, None, output),
+        Err(RequestError::Refused(it)) if it.reason == Reason::WrongType => {
+            let page = cache.stream_entries(key, options.offset, options.limit);
+            match Box::pin(page).await? {
+                Some(page) => show_stream(options, &page, output),
+                None => show(key, None, output),
+            }
+        }
         // The collection is in the Redis behind the namespace.
         Err(RequestError::Refused(it)) if it.reason == Reason::TransactionsUnsupported => {
             Err(RequestError::Refused(wrong_type).into())
@@ -78,19 +85,47 @@ fn show_page(options: &GetOptions, page: &CollectionPage, output: &Output) -> Re
         table.row(first.into_iter().chain([escaped(&element.value).into()]));
         index += 1;
     }
-    let (kind, length) = (page.kind, Some(page.length));
-    let summary = summary(CollectionInfo { kind, length });
+    show_table(page.kind.as_str(), page.length, &table, index, output)
+}
+
+/// One line for each field of an entry.
+fn show_stream(options: &GetOptions, page: &StreamPage, output: &Output) -> Result<(), Failure> {
+    if let Format::Json = output.format() {
+        return output.json(&CacheStream::new(&options.key, options.offset, page));
+    }
+    let mut table = Table::new(vec!["ID", "FIELD", "VALUE"]);
+    for entry in &page.entries {
+        for (field, value) in &entry.fields {
+            table.row([entry.id.clone(), escaped(field), escaped(value)].map(Cell::from));
+        }
+    }
+    let next = options.offset.saturating_add(page.entries.len() as u64);
+    show_table("stream", page.length, &table, next, output)
+}
+
+/// `next` is the offset of the next page.
+fn show_table(
+    kind: &str,
+    length: u64,
+    table: &Table,
+    next: u64,
+    output: &Output,
+) -> Result<(), Failure> {
+    let summary = describe(kind, Some(length));
     output.write(&format!("{summary}\n{}", table.render(output.has_colour())))?;
-    if index < page.length {
-        output.hint(format_args!("for the next elements, add --offset {index}"));
+    if next < length {
+        output.hint(format_args!("for the next elements, add --offset {next}"));
     }
     Ok(())
 }
 
 /// Such as `list, 3 elements`.
-pub(super) fn summary(collection: CollectionInfo) -> String {
-    let kind = collection.kind.as_str();
-    match collection.length {
+pub(super) fn summary(collection: CollectionSummary) -> String {
+    describe(collection.kind, collection.length)
+}
+
+fn describe(kind: &str, length: Option<u64>) -> String {
+    match length {
         Some(1) => format!("{kind}, 1 element"),
         Some(length) => format!("{kind}, {length} elements"),
         None => kind.to_owned(),

@@ -10,6 +10,7 @@ mod report;
 mod resp;
 mod server;
 mod source;
+mod stream;
 mod target;
 
 use lockstep_client::{Client, NamespaceOptions, Reason, RequestError, WritePolicy};

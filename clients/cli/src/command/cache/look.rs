@@ -30,7 +30,7 @@ pub(super) async fn scan(
         let (cache, prefix) = (cache.clone(), prefix.to_owned());
         async move {
             cache
-                .scan_with_collections(prefix, rows, &token, keys_only)
+                .scan_with_summaries(prefix, rows, &token, keys_only)
                 .await
         }
     };

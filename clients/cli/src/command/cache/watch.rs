@@ -2,7 +2,7 @@
 //!
 //! Invariant: one line an event.
 
-use lockstep_client::{Cache, CacheEvent, CollectionInfo};
+use lockstep_client::{Cache, CacheEvent, CollectionSummary};
 
 use super::get::summary;
 use crate::{args::Format, exit::Failure, output::Output, row::CacheChange, table::printable};
@@ -17,7 +17,7 @@ pub(super) async fn watch(
     let mut watch = cache.watch(prefix).await?;
     output.progress("watching; end with Ctrl-C");
     for _ in 0..count.unwrap_or(u64::MAX) {
-        let (event, collection) = watch.next_with_collection().await?;
+        let (event, collection) = watch.next_with_summary().await?;
         match output.format() {
             Format::Json => output.json_line(&CacheChange::new(&event, collection))?,
             Format::Table => output.write(&line(&event, collection))?,
@@ -26,7 +26,7 @@ pub(super) async fn watch(
     Ok(())
 }
 
-fn line(event: &CacheEvent, collection: Option<CollectionInfo>) -> String {
+fn line(event: &CacheEvent, collection: Option<CollectionSummary>) -> String {
     let text = |bytes: &[u8]| printable(&String::from_utf8_lossy(bytes));
     match event {
         CacheEvent::Written { key, entry } => {

@@ -2,6 +2,8 @@
 //!
 //! Invariants: a tag keeps its meaning for ever; a decoded collection is one that edits could have built.
 
+mod stream;
+
 use std::{fmt, iter, sync::Arc};
 
 use super::{
@@ -72,6 +74,7 @@ impl Encode for Edit<'_> {
             Self::Replace { rank, name } => put(out, 6, &[rank, &Blob(name)]),
             Self::RemoveRange { start, end } => put(out, 7, &[start, end]),
             Self::RemoveEqual { name, count } => put(out, 8, &[&Blob(name), count]),
+            Self::Stream(edit) => edit.encode_into(out),
         }
     }
 }
@@ -127,7 +130,7 @@ impl<'a> Parser<'a> {
                 name: self.blob()?,
                 count: self.number()?,
             },
-            tag => return Err(DecodeError::UnknownTag { what: "edit", tag }),
+            tag => Edit::Stream(self.stream_edit(tag)?),
         })
     }
 }
@@ -160,7 +163,7 @@ impl Encode for Collection {
         for record in self.0.iter() {
             Blob(record.name).encode_into(out);
             match kind {
-                Kind::Hash => Blob(record.value).encode_into(out),
+                Kind::Hash | Kind::Stream => Blob(record.value).encode_into(out),
                 Kind::SortedSet => out.extend_from_slice(&record.tag.to_le_bytes()),
                 Kind::Bytes | Kind::Set | Kind::List => {}
             }
@@ -181,7 +184,7 @@ impl Decode for Collection {
         let len = input.count()?;
         let is_possible = match kind {
             Kind::Bytes => false,
-            Kind::List => is_linear,
+            Kind::List | Kind::Stream => is_linear,
             Kind::Hash | Kind::Set | Kind::SortedSet => !is_linear || len <= MAX_SMALL,
         };
         require(is_possible && len > 0, "a collection's kind and length")?;
@@ -215,6 +218,7 @@ fn take_elements(input: &mut Reader<'_>, kind: Kind, len: usize) -> Result<Tree,
                 (tag, &[])
             }
             Kind::Bytes | Kind::List => (0, &[]),
+            Kind::Stream => (0, take_blob(input)?),
         };
         elements.push(Record { tag, name, value });
     }
@@ -229,6 +233,7 @@ impl Trees {
         };
         let has_distinct_names = match &self.lookup {
             Lookup::Linear if self.kind == Kind::List => return true,
+            Lookup::Linear if self.kind == Kind::Stream => ascends(&self.elements),
             Lookup::Linear => {
                 let mut names: Vec<_> = self.elements.iter().map(|it| it.name).collect();
                 names.sort_unstable();

@@ -8,17 +8,18 @@ use super::{
     Collection, Edits, Element, Form, Lookup, MAX_SMALL, Trees, from_index,
     leaf::Record,
     name_tag, score_tag,
+    stream::StreamEdit,
     tree::{Builder, Tree},
 };
 use crate::cache::id::Kind;
 
-/// Looking one member up in a sorted set's index costs about as much as passing over so many.
-const LOOKUP_COST: usize = 16;
+/// Looking one record up costs about as much as passing over so many.
+pub(super) const LOOKUP_COST: usize = 16;
 
 /// One change of a collection.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Edit<'a> {
-    /// Sets a field of a hash.
+    /// Sets a field of a hash. A restore also sets the records of a stream with it.
     Put {
         /// The field.
         name: &'a [u8],
@@ -70,6 +71,8 @@ pub enum Edit<'a> {
         /// At most so many from the front; if negative, from the back; all if zero.
         count: i64,
     },
+    /// Changes a stream.
+    Stream(StreamEdit<'a>),
 }
 
 impl<'a> Edit<'a> {
@@ -77,7 +80,7 @@ impl<'a> Edit<'a> {
     pub(crate) const fn append(kind: Kind, rank: usize, element: Element<'a>) -> Self {
         let Element { name, value, score } = element;
         match kind {
-            Kind::Hash => Self::Put { name, value },
+            Kind::Hash | Kind::Stream => Self::Put { name, value },
             Kind::Set => Self::Add { name },
             Kind::SortedSet => Self::Score { name, score },
             Kind::List | Kind::Bytes => Self::Insert { rank, name },
@@ -93,6 +96,7 @@ impl<'a> Edit<'a> {
             | Self::Insert { name, .. }
             | Self::Replace { name, .. } => Some(name.len()),
             Self::Remove { .. } | Self::RemoveRange { .. } | Self::RemoveEqual { .. } => None,
+            Self::Stream(edit) => edit.longest_stored(),
         }
     }
 }
@@ -103,7 +107,8 @@ const fn record(tag: u64, name: &[u8]) -> Record<'_> {
 }
 
 impl Collection {
-    /// Applies an edit, and returns how many elements it has added or removed; none if it had no effect.
+    /// Applies an edit, and returns how many elements it has added or removed; none if it had no effect. An edit
+    /// of a stream counts as one.
     pub fn apply(&mut self, edit: Edit<'_>) -> Option<usize> {
         let len = self.len();
         match (self.kind(), edit) {
@@ -131,6 +136,8 @@ impl Collection {
                 self.remove(start..end.min(len));
             }
             (Kind::List, Edit::RemoveEqual { name, count }) => self.remove_equal(name, count)?,
+            (Kind::Stream, Edit::Put { name, value }) => self.put_record(name, value),
+            (Kind::Stream, Edit::Stream(edit)) => return self.edit_stream(edit).map(|()| 1),
             _ => return None,
         }
         Some(self.len().abs_diff(len))
@@ -177,7 +184,7 @@ impl Collection {
         })))
     }
 
-    fn put(&mut self, place: Result<usize, usize>, record: Record<'_>) {
+    pub(super) fn put(&mut self, place: Result<usize, usize>, record: Record<'_>) {
         if let Form::Packed(packed) = &mut self.0
             && packed.put(place, record)
         {
@@ -217,7 +224,7 @@ impl Collection {
         Some(())
     }
 
-    fn remove(&mut self, ranks: Range<usize>) {
+    pub(super) fn remove(&mut self, ranks: Range<usize>) {
         if let Form::Packed(packed) = &mut self.0 {
             return packed.remove(ranks);
         }
@@ -270,7 +277,7 @@ fn unindex(index: &mut Tree, members: &Tree, ranks: Range<usize>) {
 impl Trees {
     /// Makes names searchable by their hash.
     pub(super) fn build_lookup(&mut self) {
-        if self.kind == Kind::List {
+        if matches!(self.kind, Kind::List | Kind::Stream) {
             return;
         }
         // Ranks, not records: a third of the memory while a large sorted set is loaded.

@@ -84,7 +84,7 @@ impl Form {
         self.range(0..usize::MAX)
     }
 
-    /// As [`Tree::seek`], in a sorted set.
+    /// As [`Tree::seek`], in a sorted set or a stream.
     pub(super) fn seek(&self, tag: Option<u64>, is_before: &impl Fn(&[u8]) -> bool) -> usize {
         match self {
             Self::Packed(packed) => packed.sections().partition_point(|record| {
@@ -113,7 +113,7 @@ impl Form {
                 tag: name_tag(record.name),
                 ..record
             },
-            Kind::Bytes | Kind::SortedSet | Kind::List => record,
+            Kind::Bytes | Kind::SortedSet | Kind::List | Kind::Stream => record,
         });
         Trees {
             kind,

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     cache::{
-        collection::{Collection, Edit, Edits},
+        collection::{Collection, Edit, Edits, stream::StreamEdit},
         id::{Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
@@ -166,9 +166,7 @@ impl Garbage {
     ) -> Option<Stored> {
         let mut collection = start.unwrap_or_else(|| Collection::new(kind));
         for edit in edits.iter() {
-            if let Edit::RemoveRange { start, end } = edit
-                && (start..end.min(collection.len())).len() > MAX_FREED_ELEMENTS
-            {
+            if most_removed(edit, collection.len()) > MAX_FREED_ELEMENTS {
                 self.0.push(collection.share_elements());
             }
             collection.apply(edit);
@@ -181,6 +179,19 @@ impl Garbage {
         let collection = value.and_then(Stored::into_collection);
         self.0
             .extend(collection.filter(|it| it.bytes() > MAX_FREED_BYTES));
+    }
+}
+
+/// How many elements an edit may drop in one piece from a collection of this length.
+fn most_removed(edit: Edit<'_>, len: usize) -> usize {
+    if let Edit::RemoveRange { start, end } = edit {
+        (start..end.min(len)).len()
+    } else if let Edit::Stream(edit @ (StreamEdit::Trim { .. } | StreamEdit::RemoveGroup { .. })) =
+        edit
+    {
+        edit.work().min(len)
+    } else {
+        0
     }
 }
 

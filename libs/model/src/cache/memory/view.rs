@@ -286,7 +286,7 @@ impl RowRef<'_> {
             body: self.body,
             patched_length: self.patched_length(),
             collection: self.collection().map(|it| Size {
-                len: it.len() as u64,
+                len: it.counted_len() as u64,
                 bytes: it.counted_bytes(),
             }),
             kind: self.kind,

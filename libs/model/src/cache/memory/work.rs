@@ -70,6 +70,7 @@ impl CollectionWrite {
         let each = self.edits.iter().take(MAX_COUNTED).map(|edit| match edit {
             Edit::RemoveRange { start, end } => end.saturating_sub(start),
             Edit::RemoveEqual { .. } => usize::MAX,
+            Edit::Stream(edit) => edit.work(),
             Edit::Put { .. }
             | Edit::Add { .. }
             | Edit::Score { .. }

@@ -5,11 +5,14 @@
 use super::{
     Change, MAX_COPIED_BYTES, MAX_WRITTEN_BYTES, Value, View, WriteError, journal::Lineage,
 };
-use crate::cache::{
-    collection::{Collection, Edit, legacy},
-    id::Kind,
-    memory::commit::Origin,
-    operation::Ttl,
+use crate::{
+    cache::{
+        collection::{Collection, Edit, legacy, stream::StreamEdit},
+        id::Kind,
+        memory::commit::Origin,
+        operation::Ttl,
+    },
+    types::cluster_version::ClusterVersion,
 };
 
 impl View {
@@ -32,6 +35,9 @@ impl View {
         let at = self.declared(key)?;
         let collection = self.collection_at(at, kind)?;
         if let Some(len) = edit.longest_stored() {
+            if kind == Kind::Stream && self.cluster_version < ClusterVersion::V5 {
+                return Err(WriteError::NeedsVersion5);
+            }
             if self.is_legacy() && kind != Kind::Hash {
                 return Err(WriteError::NeedsVersion4);
             }
@@ -43,6 +49,28 @@ impl View {
             self.journal.truncate(mark);
         }
         edited.map(Option::unwrap_or_default)
+    }
+
+    /// As [`Self::edit`], for what a stream notes when a consumer takes entries. It counts as a worker's pop, not as new
+    /// data, although the stream grows until the entries are acknowledged.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn record_delivery(
+        &mut self,
+        key: &[u8],
+        edit: StreamEdit<'_>,
+    ) -> Result<usize, WriteError> {
+        let (before, stores) = (
+            self.collection(key, Kind::Stream)?.bytes(),
+            self.cost.stores,
+        );
+        let count = self.edit(key, Kind::Stream, Edit::Stream(edit))?;
+        let after = self.collection(key, Kind::Stream)?.bytes();
+        self.cost.stores = stores;
+        self.cost.removes_first |= count > 0 && !stores;
+        self.cost.delivered += after.saturating_sub(before);
+        Ok(count)
     }
 
     /// Gives a key the value and the TTL of another. False if that has no value.

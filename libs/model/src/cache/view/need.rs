@@ -10,7 +10,7 @@ use crate::cache::{collection::legacy, id::Version, memory::footprint};
 pub enum Need {
     /// None: they only remove, or begin with a removal and free more than they take.
     Nothing,
-    /// So many bytes of a reserve: they begin with a removal, replace data with as much, or only rename and set TTLs.
+    /// So many bytes of a reserve: they begin with a removal or a delivery, replace data with as much, or only rename and set TTLs.
     Reserve(u64),
     /// They add data.
     Room,

@@ -159,11 +159,13 @@ impl View {
     }
 
     /// Holds the view to the formats of a version, before any program runs. A collection among its keys proves version 4,
-    /// which a new leader's node may not have heard of yet.
+    /// and a stream version 5, which a new leader's node may not have heard of yet.
     pub fn set_cluster_version(&mut self, version: ClusterVersion) {
-        if self.slots.iter().all(|slot| slot.state.lineage.is_none()) {
-            self.cluster_version = version;
-        }
+        let has_proof = self.slots.iter().any(|slot| slot.state.lineage.is_some());
+        self.cluster_version = match has_proof {
+            true => version.max(self.cluster_version),
+            false => version,
+        };
     }
 
     /// Stores new hashes as one value each while they fit into one, so that they take no replica's memory.
@@ -201,9 +203,10 @@ impl View {
                 sequence: 1,
                 ..self.version
             };
-        } else if matches!(found.value, Some(Value::Collection(_))) {
+        } else if let Some(Value::Collection(collection)) = &found.value {
             lineage = Some(Lineage::new(Origin::Key(at)));
-            self.cluster_version = self.cluster_version.max(ClusterVersion::V4);
+            let proven = collection.kind().min_cluster_version();
+            self.cluster_version = self.cluster_version.max(proven);
         }
         self.slots.push(Slot {
             key,
@@ -301,7 +304,14 @@ impl View {
         self.cost.stores
     }
 
-    /// By how many bytes the present program makes the namespace grow, as its limit counts them.
+    /// True if the present program has recorded deliveries that take memory.
+    #[must_use]
+    pub const fn has_delivered(&self) -> bool {
+        self.cost.delivered > 0
+    }
+
+    /// By how many bytes the present program makes the namespace grow, as its limit counts them. Deliveries are left out,
+    /// so that consumers can drain a namespace that is full.
     #[must_use]
     pub fn growth(&self) -> u64 {
         let (mut before, mut after) = (0, 0);
@@ -310,7 +320,7 @@ impl View {
             before += first.found.value.as_ref().map_or(0, size);
             after += slot.state.found.value.as_ref().map_or(0, size);
         }
-        after.saturating_sub(before)
+        after.saturating_sub(before + self.cost.delivered)
     }
 
     /// The slots that the present program has written, each with what it held before.

@@ -67,7 +67,7 @@ fn a_new_collection_is_the_same_built_in_bulk_and_edit_by_edit() {
                 fill(view, b"a", kind, count);
                 let (name, value) = (&0_usize.to_be_bytes(), b"other");
                 let again = match kind {
-                    Kind::Hash => Edit::Put { name, value },
+                    Kind::Hash | Kind::Stream => Edit::Put { name, value },
                     Kind::SortedSet => Edit::Score { name, score: 1e9 },
                     Kind::Set => Edit::Remove { name },
                     Kind::List | Kind::Bytes => Edit::Insert { rank: 0, name },

@@ -21,7 +21,7 @@ pub(super) fn fill(view: &mut View, key: &[u8], kind: Kind, count: usize) {
     for rank in 0..count {
         let (name, value, score) = (&rank.to_be_bytes(), b"value", rank as f64);
         let edit = match kind {
-            Kind::Hash => Edit::Put { name, value },
+            Kind::Hash | Kind::Stream => Edit::Put { name, value },
             Kind::Set => Edit::Add { name },
             Kind::SortedSet => Edit::Score { name, score },
             Kind::List | Kind::Bytes => Edit::Insert { rank, name },

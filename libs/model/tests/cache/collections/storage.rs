@@ -41,7 +41,7 @@ fn whole_collections_change_with_few_log_bytes_and_are_freed_by_the_caller() {
     }
 }
 
-fn export(shard: &mut Shard) -> Vec<Piece> {
+pub(super) fn export(shard: &mut Shard) -> Vec<Piece> {
     let (point, namespace) = (shard.machine.point(), NAMESPACE);
     let (mut pieces, mut cursor) = (Vec::new(), Some(None));
     while let Some(from) = cursor {
@@ -62,7 +62,7 @@ fn export(shard: &mut Shard) -> Vec<Piece> {
     pieces
 }
 
-fn restore(pieces: &[Piece]) -> Shard {
+pub(super) fn restore(pieces: &[Piece]) -> Shard {
     let mut shard = Shard::new();
     shard.apply(RestoreCommand::Begin(Begin {
         backup: BackupId(1),

@@ -6,7 +6,10 @@ use lockstep_model::{
     Reply, Serial, ShardTime,
     body::{Body, BodyRef},
     cache::{
-        collection::{Edit, Edits, Size},
+        collection::{
+            Edit, Edits, Size,
+            stream::{StreamEdit, StreamId},
+        },
         content::{self, Answers, Told},
         id::{
             AgentId, CacheKey, Change, ClientId, GrantNumber, Kind, NamespaceId, NamespaceName,
@@ -117,6 +120,7 @@ fn transaction(value: impl Strategy<Value = ValueWrite>) -> impl Strategy<Value 
             Kind::Set,
             Kind::SortedSet,
             Kind::List,
+            Kind::Stream,
         ][..],
     );
     let change = (version(), value, kind, option::of(number()));
@@ -133,13 +137,14 @@ fn transaction(value: impl Strategy<Value = ValueWrite>) -> impl Strategy<Value 
 
 fn commit() -> impl Strategy<Value = CacheCommand> {
     let edits = vec(
-        (0..8_usize, 0..3_usize, vec(0..2_u8, 0..2), any::<f64>()),
+        (0..11_usize, 0..3_usize, vec(0..2_u8, 0..2), any::<f64>()),
         0..8,
     );
     let write =
         (0..2_usize, 0..3_usize, 0..2_usize, edits).prop_map(|(step, origin, source, choices)| {
             let mut edits = Edits::default();
             for (which, rank, ref name, score) in choices {
+                let id = StreamId::new(rank as u64, 1);
                 let all = [
                     Edit::Put { name, value: name },
                     Edit::Add { name },
@@ -152,6 +157,13 @@ fn commit() -> impl Strategy<Value = CacheCommand> {
                         end: 2,
                     },
                     Edit::RemoveEqual { name, count: -1 },
+                    Edit::Stream(StreamEdit::Add { id, fields: name }),
+                    Edit::Stream(StreamEdit::Trim { count: rank }),
+                    Edit::Stream(StreamEdit::SetGroup {
+                        group: name,
+                        last_id: id,
+                        entries_read: None,
+                    }),
                 ];
                 if let Some(edit) = all.get(which) {
                     edits.push(*edit);

@@ -69,7 +69,12 @@ impl ReplyBuilder {
     }
 
     /// Accounts for an item of this size. `overhead` is what all items take beside their encoding.
-    fn admit(&mut self, store: &mut Store<'_>, size: usize, overhead: usize) -> Result<(), Error> {
+    pub(super) fn admit(
+        &mut self,
+        store: &mut Store<'_>,
+        size: usize,
+        overhead: usize,
+    ) -> Result<(), Error> {
         self.bytes += size;
         if self.bytes > MAX_REPLY_BYTES {
             return Err(store.abort(Error::reply_too_large()));

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::sort;
+use super::{sort, streams};
 use crate::frontend::redis::number;
 
 /// Which arguments are keys.
@@ -27,6 +27,8 @@ pub(in crate::frontend::redis) enum Keys {
     FirstAndCounted,
     /// The first, and the one after `STORE`.
     Sort,
+    /// The first half of those after `STREAMS`.
+    Streams,
 }
 
 fn counted(args: &[Bytes], at: usize) -> Option<&[Bytes]> {
@@ -47,6 +49,7 @@ impl Keys {
             Self::Counted => (counted(args, 1), None),
             Self::CountedByFirst => (counted(args, 0), None),
             Self::FirstAndCounted => (args.get(..1), counted(args, 1)),
+            Self::Streams => (streams::keys(args), None),
             Self::Sort => (
                 args.get(..1),
                 sort::destination(args).map(std::slice::from_ref),
@@ -60,7 +63,7 @@ impl Keys {
     /// The first key, the last key and the step, as `COMMAND` gives them.
     pub(in crate::frontend::redis) fn positions(self, arity: i8) -> (i8, i8, i8) {
         match self {
-            Self::Nothing | Self::Counted | Self::CountedByFirst => (0, 0, 0),
+            Self::Nothing | Self::Counted | Self::CountedByFirst | Self::Streams => (0, 0, 0),
             Self::First | Self::FirstAndCounted | Self::Sort => (1, 1, 1),
             Self::Second => (2, 2, 1),
             Self::FirstTwo => (1, 2, 1),
@@ -75,7 +78,11 @@ impl Keys {
     pub(in crate::frontend::redis) const fn are_movable(self) -> bool {
         matches!(
             self,
-            Self::Counted | Self::CountedByFirst | Self::FirstAndCounted | Self::Sort
+            Self::Counted
+                | Self::CountedByFirst
+                | Self::FirstAndCounted
+                | Self::Sort
+                | Self::Streams
         )
     }
 }

@@ -99,6 +99,7 @@ pub(super) fn object(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         ("encoding", [key]) => Ok(match store.kind(key) {
             None => Reply::Nil,
             Some(Kind::Bytes) => Reply::bulk("raw"),
+            Some(Kind::Stream) => Reply::bulk("stream"),
             Some(_) => Reply::bulk("btree"),
         }),
         ("refcount", [key]) => Ok(store.kind(key).map_or(Reply::Nil, |_| Reply::Integer(1))),

@@ -49,6 +49,23 @@ pub(in crate::frontend::redis) struct Wait<'a> {
     pub(in crate::frontend::redis) kind: Kind,
     /// None if it waits for ever.
     pub(in crate::frontend::redis) timeout: Option<Duration>,
+    /// If it finds nothing in a key, neither does another command for this kind that has the same arguments here.
+    pub(in crate::frontend::redis) cohort: &'a [Bytes],
+    /// True if it fails once a key holds no value of its kind.
+    pub(in crate::frontend::redis) needs_key: bool,
+}
+
+impl<'a> Wait<'a> {
+    /// For any element of these keys.
+    const fn for_element(keys: &'a [Bytes], kind: Kind, timeout: Option<Duration>) -> Self {
+        Self {
+            keys,
+            kind,
+            timeout,
+            cohort: &[],
+            needs_key: false,
+        }
+    }
 }
 
 /// None for a command that never blocks.
@@ -62,11 +79,7 @@ pub(super) fn wait<'a>(command: &str, args: &'a [Bytes]) -> Option<Result<Wait<'
         "bzmpop" => return Some(MultiPop::blocking(args, SortedSet).map(|(_, wait)| wait)),
         _ => return None,
     };
-    Some(timeout(last).map(|timeout| Wait {
-        keys,
-        kind,
-        timeout,
-    }))
+    Some(timeout(last).map(|timeout| Wait::for_element(keys, kind, timeout)))
 }
 
 fn timeout(seconds: &[u8]) -> Result<Option<Duration>, Error> {
@@ -206,11 +219,7 @@ impl<'a> MultiPop<'a> {
     fn blocking(args: &'a [Bytes], kind: Kind) -> Result<(Self, Wait<'a>), Error> {
         let ([seconds], rest) = split(args)?;
         let pop = Self::parse(rest, kind)?;
-        let wait = Wait {
-            keys: pop.keys,
-            kind,
-            timeout: timeout(seconds)?,
-        };
+        let wait = Wait::for_element(pop.keys, kind, timeout(seconds)?);
         Ok((pop, wait))
     }
 

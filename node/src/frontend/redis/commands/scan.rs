@@ -81,6 +81,7 @@ pub(super) const fn type_name(kind: Kind) -> &'static str {
         Kind::Set => "set",
         Kind::SortedSet => "zset",
         Kind::List => "list",
+        Kind::Stream => "stream",
     }
 }
 

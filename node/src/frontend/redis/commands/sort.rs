@@ -182,7 +182,7 @@ fn sort(store: &mut Store<'_>, args: &[Bytes], may_store: bool) -> Outcome {
     let ([key], options) = split(args)?;
     let mut options = Options::parse(options, may_store)?;
     let source = match store.kind(key).unwrap_or(Kind::List) {
-        Kind::Bytes | Kind::Hash => return Err(Error::WRONG_TYPE),
+        Kind::Bytes | Kind::Hash | Kind::Stream => return Err(Error::WRONG_TYPE),
         kind @ (Kind::List | Kind::Set | Kind::SortedSet) => store.collection(key, kind)?,
     };
     // A set has no order to keep. Redis sorts it as text in scripts and for `STORE`, and promises nothing otherwise.

@@ -18,10 +18,6 @@ const FAMILIES: &[(&str, &str)] = &[
         "Lockstep has no geospatial indexes; keep geohashes in a sorted set",
     ),
     (
-        "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim",
-        "Lockstep has no streams; use its queues and topics",
-    ),
-    (
         "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
         "Lockstep has no TTLs for fields; give the key a TTL, or use a key for each field",
     ),

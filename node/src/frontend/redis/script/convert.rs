@@ -95,7 +95,7 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Resul
         Reply::Boolean(is) => Ok(Value::Boolean(is)),
         Reply::Nil | Reply::NilArray if is_resp3 => Ok(Value::Nil),
         Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),
-        Reply::Map(pairs) if is_resp3 => {
+        Reply::Map(pairs) | Reply::Keyed(pairs) if is_resp3 => {
             let map = lua.create_table()?;
             for (key, value) in pairs {
                 map.raw_set(to_lua(lua, key, protocol)?, to_lua(lua, value, protocol)?)?;
@@ -109,12 +109,8 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Resul
             }
             tagged("set", Value::Table(set))
         }
-        Reply::Pairs(pairs) if is_resp3 => {
-            let nested = pairs
-                .into_iter()
-                .map(|(one, other)| Reply::Array(vec![one, other]));
-            to_lua(lua, Reply::Array(nested.collect()), protocol)
-        }
+        Reply::Pairs(pairs) if is_resp3 => to_lua(lua, nested(pairs), protocol),
+        Reply::Keyed(pairs) => to_lua(lua, nested(pairs), protocol),
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             let flat = pairs.into_iter().flat_map(|(key, value)| [key, value]);
             to_lua(lua, Reply::Array(flat.collect()), protocol)
@@ -134,6 +130,11 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Resul
             array.into_lua(lua)
         }
     }
+}
+
+fn nested(pairs: Vec<(Reply, Reply)>) -> Reply {
+    let pair = |(one, other): (Reply, Reply)| Reply::Array(vec![one, other]);
+    Reply::Array(pairs.into_iter().map(pair).collect())
 }
 
 /// What a script returned. Fails if it is too large.

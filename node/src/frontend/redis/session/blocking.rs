@@ -1,4 +1,4 @@
-//! `BLPOP` and its relatives: the form that does not block is tried, and then left with the keys' home.
+//! `BLPOP`, `XREAD BLOCK` and their relatives: the form that does not block is tried, and then left with the keys' home.
 //!
 //! Invariant: a command that the home may have run is neither tried again nor answered with nil.
 
@@ -10,12 +10,13 @@ use tokio::time::Instant;
 
 use super::Session;
 use crate::{
-    auth::{Right, Service},
+    auth::{Right, Service, Verb},
     frontend::redis::{
-        commands::arguments,
+        commands::{self, arguments, open_positions},
         frames,
         program::{self, Call, Step},
         reply::Error,
+        request,
         store::is_key,
     },
     service::cache::coherence::{
@@ -34,11 +35,28 @@ pub(in crate::frontend::redis) struct Blocked {
     call: Call,
     keys: Vec<Bytes>,
     kind: Kind,
+    /// Waiters with the same one compete for a key.
+    cohort: Bytes,
     /// None if it waits for ever. An attempt that finds nothing does not move it.
     pub(in crate::frontend::redis) deadline: Option<Instant>,
     /// None before its first attempt.
     waiter: Option<Waiter>,
     right: Right,
+}
+
+fn cohort(kind: Kind, arguments: &[Bytes]) -> Bytes {
+    let mut cohort = encode_versioned(&kind);
+    request::encode(arguments, &mut cohort);
+    cohort.into()
+}
+
+/// The id of the first entry in an encoded array of entries; `0` if it is empty, and none if it is an error.
+fn first_id(entries: &[u8]) -> Option<&[u8]> {
+    match frames::header(entries) {
+        (b'*', Some(0), _) => Some(b"0"),
+        (b'*', _, entry) => frames::bulks(frames::header(entry).2).next(),
+        _ => None,
+    }
 }
 
 impl Blocked {
@@ -54,6 +72,7 @@ impl Blocked {
                 .cloned()
                 .collect(),
             kind: wait.kind,
+            cohort: cohort(wait.kind, wait.cohort),
             deadline: wait.timeout.and_then(|it| Instant::now().checked_add(it)),
             waiter: None,
             right: Right::default(),
@@ -97,13 +116,19 @@ impl Session {
     }
 
     async fn pop_or_wait(&mut self, blocked: &mut Blocked) -> Result<Option<Vec<u8>>, Error> {
-        let name = blocked.call.command.name;
+        let (name, writes) = (blocked.call.command.name, blocked.call.command.writes());
         if let Some(caller) = self.caller() {
             let access = caller.access(Service::Cache, name);
-            blocked.right = Right::to_use(&access, [&*self.selected.namespace]);
+            let verb = if writes { Verb::Use } else { Verb::Read };
+            blocked.right = Right::on_names(&access, verb, [&*self.selected.namespace]);
         }
         // The right may have been taken away during the wait.
-        self.may(name, true)?;
+        self.may(name, writes)?;
+        if blocked.kind == Kind::Stream
+            && let Some(refusal) = Box::pin(self.fix_positions(blocked)).await?
+        {
+            return Ok(Some(refusal));
+        }
         let steps = [Step::Single(blocked.call.clone())];
         let reply = self.run(&steps).await?;
         if !frames::is_nil(&reply) {
@@ -111,9 +136,38 @@ impl Session {
         }
         let database = self.database().await?;
         let code = program::encode(&steps, self.protocol, None);
-        let command = (code.into(), encode_versioned(&blocked.kind).into());
+        let command = (code.into(), blocked.cohort.clone());
         let earlier = blocked.waiter.take();
         blocked.waiter = Some(database.wait(&blocked.keys, blocked.kind, command, earlier)?);
+        Ok(None)
+    }
+
+    /// Replaces each `$` with the id of its stream's last entry. Returns the encoded error if a key is no stream.
+    async fn fix_positions(&mut self, blocked: &mut Blocked) -> Result<Option<Vec<u8>>, Error> {
+        let Call { command, request } = &mut blocked.call;
+        let (mut steps, mut positions) = (Vec::new(), Vec::new());
+        for (key, at) in open_positions(command.name, arguments(request)) {
+            let mut request = vec![Bytes::from("xrevrange"), key.clone()];
+            request.extend(["+", "-", "count", "1"].map(Bytes::from));
+            let command = commands::find(&request)?;
+            steps.push(Step::Single(Call { command, request }));
+            positions.push(at);
+        }
+        if steps.is_empty() {
+            return Ok(None);
+        }
+        let replies = self.run(&steps).await?;
+        let mut rest = replies.as_slice();
+        for at in positions {
+            let reply = frames::next(&mut rest);
+            let Some((id, argument)) = first_id(reply).zip(request.get_mut(1 + at)) else {
+                return Ok(Some(reply.to_vec()));
+            };
+            *argument = Bytes::copy_from_slice(id);
+        }
+        if let Some(Ok(wait)) = command.blocking(arguments(request)) {
+            blocked.cohort = cohort(wait.kind, wait.cohort);
+        }
         Ok(None)
     }
 }

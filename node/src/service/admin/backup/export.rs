@@ -54,6 +54,7 @@ pub(super) struct Export {
     shards: Vec<Summary>,
     is_encrypted: bool,
     is_consistent: bool,
+    has_streams: bool,
     /// The cluster's, when the backup began.
     version: ClusterVersion,
     time: WallTime,
@@ -87,12 +88,14 @@ impl Export {
             shards,
             is_encrypted,
             is_consistent,
+            has_streams: false,
             version,
             time,
         };
         if let Some(name) = export.requiring_encryption() {
             export.check_encryption(name)?;
         }
+        export.has_streams = export.find_streams(&mut source).await?;
         // Manifests adopt them again, maybe under other names. A deletion that is under way is called off.
         for record in &mut export.queues {
             record.manager.clear();
@@ -102,6 +105,19 @@ impl Export {
             record.manager.clear();
         }
         Ok((export, source))
+    }
+
+    /// True if a key holds a stream. A client chooses the format of its file by that, before the first piece.
+    async fn find_streams(&self, source: &mut Shards<'_>) -> Result<bool, Fault> {
+        if self.version < ClusterVersion::V5 {
+            return Ok(false);
+        }
+        for (shard, ..) in self.shards.iter().skip(1) {
+            if has_stream(source, *shard).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The Unix time, by the nodes' clocks together.
@@ -152,6 +168,7 @@ impl Export {
                 .fold(0, u64::max),
             history_ms: shards().map(|(_, _, now)| now.0).fold(0, u64::max),
             consistent: self.is_consistent,
+            has_streams: self.has_streams,
         }
     }
 
@@ -335,6 +352,21 @@ impl Export {
             next = following;
         }
         Ok(count)
+    }
+}
+
+async fn has_stream(source: &mut Shards<'_>, shard: ShardId) -> Result<bool, Fault> {
+    let mut after = None;
+    loop {
+        let query = BackupQuery::Streams { after };
+        let (answer, _) = source.page(shard, &query).await?;
+        let Found::Streams { has_any, next } = answer.found else {
+            return Err(wrong_answer());
+        };
+        if next.is_none() {
+            return Ok(has_any);
+        }
+        after = next;
     }
 }
 

@@ -287,7 +287,7 @@ impl Database {
     /// Before, it is woken when a key has elements of this kind. With an `earlier` waiter it keeps its place.
     ///
     /// # Errors
-    /// If too many wait, or the cluster has no lists and sorted sets yet.
+    /// If too many wait, or the cluster does not have this kind yet.
     pub fn wait(
         &self,
         keys: &[Bytes],

@@ -273,7 +273,7 @@ fn fits(home: &ShardHome, no_room: NoRoom, view: &View) -> bool {
     match (no_room, view.memory_need()) {
         (NoRoom::Disk, _) => !view.needs_room(),
         (NoRoom::Memory, Need::Nothing) => true,
-        (NoRoom::Memory, Need::Reserve(bytes)) if view.needs_room() => {
+        (NoRoom::Memory, Need::Reserve(bytes)) if view.needs_room() || view.has_delivered() => {
             home.has_reserve(Reserve::Workers, bytes)
         }
         (NoRoom::Memory, Need::Reserve(bytes)) => home.has_reserve(Reserve::Ttls, bytes),

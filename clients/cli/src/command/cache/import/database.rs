@@ -9,9 +9,10 @@ use lockstep_client::CollectionKind;
 use lockstep_model::cache::id::MAX_LONG_KEY_BYTES;
 
 use super::{
-    key::{BATCH_WEIGHT, Content, KeyError, KeyInfo, batches},
+    key::{BATCH_WEIGHT, Content, KeyError, KeyInfo, KeyKind, Value, batches},
     report::Report,
     source::{Pages, Source},
+    stream::Snapshot,
     target::Target,
 };
 use crate::{command::PAGE_ROWS, exit::Failure};
@@ -66,11 +67,14 @@ impl DatabaseImport<'_, '_> {
             let Some(key) = self.check(name, key)? else {
                 continue;
             };
-            let Some(kind) = key.kind.filter(|_| key.weight() > max_unpaged) else {
-                small.push(key);
-                continue;
+            let copied = match (key.kind, key.weight() > max_unpaged) {
+                (KeyKind::Collection(kind), true) => self.copy_in_pages(&key, kind).await,
+                (KeyKind::Stream, true) => Box::pin(self.copy_stream(&key)).await,
+                (KeyKind::String, true) | (_, false) => {
+                    small.push(key);
+                    continue;
+                }
             };
-            let copied = self.copy_in_pages(&key, kind).await;
             self.target.discard().await;
             if self.check(key.name, copied)?.is_some() {
                 self.report.current.copied += 1;
@@ -122,7 +126,9 @@ impl DatabaseImport<'_, '_> {
         };
         let (mut first, mut second) = (Pages::new(key, kind), Pages::new(key, kind));
         while let Some(elements) = first.next(self.source).await? {
-            self.target.append(&key.name, kind, elements).await?;
+            self.target
+                .append(&key.name, Value::Collection(kind, elements))
+                .await?;
             self.report.show_progress(&detail("copying", &first));
         }
         while second.next(self.source).await?.is_some() {
@@ -133,7 +139,20 @@ impl DatabaseImport<'_, '_> {
         }
         // Read last, because it may have been renewed meanwhile.
         let ttl = self.source.ttl(&key.name).await?;
-        self.target.finish(&key.name, kind, ttl).await
+        self.target.finish(&key.name, ttl).await
+    }
+
+    /// Entries that are added meanwhile are left out, and make it no less complete.
+    async fn copy_stream(&mut self, key: &KeyInfo) -> Result<(), KeyError> {
+        let mut snapshot = Snapshot::read(&mut self.source.server, key).await?;
+        while let Some(items) = snapshot.next(&mut self.source.server, key).await? {
+            self.target.append(&key.name, Value::Stream(items)).await?;
+            let copied = key.elements.saturating_sub(snapshot.missing());
+            let detail = format!(", copying a stream: {copied}/{}", key.elements);
+            self.report.show_progress(&detail);
+        }
+        let ttl = self.source.ttl(&key.name).await?;
+        self.target.finish(&key.name, ttl).await
     }
 
     /// Passes a success on, and accounts for anything else.

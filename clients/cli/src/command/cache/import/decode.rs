@@ -5,16 +5,17 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use lockstep_client::{CollectionKind, Element, ImportedValue};
+use lockstep_client::{CollectionKind, Element};
 
 use super::{
-    key::{KeyError, Ttl},
+    key::{KeyError, KeyKind, Ttl, Value},
     resp::Reply,
 };
 
 pub(super) fn error(reply: Reply) -> KeyError {
     match reply {
         Reply::Nil => KeyError::Vanished,
+        Reply::Error(error) if error.starts_with("ERR no such key") => KeyError::Vanished,
         Reply::Error(error) if error.starts_with("WRONGTYPE") => KeyError::Changed,
         Reply::Error(error) => KeyError::NotCopied(format!("Redis says: {error}")),
         Reply::TooLarge => KeyError::not_copied("a value may have at most 16 MiB"),
@@ -22,7 +23,7 @@ pub(super) fn error(reply: Reply) -> KeyError {
     }
 }
 
-fn unexpected() -> KeyError {
+pub(super) fn unexpected() -> KeyError {
     KeyError::not_copied("Redis sent an unexpected reply")
 }
 
@@ -47,15 +48,16 @@ pub(super) fn array(reply: Reply) -> Result<Vec<Reply>, KeyError> {
     Ok(items)
 }
 
-/// Of `TYPE`; none for a string.
-pub(super) fn kind(reply: Reply) -> Result<Option<CollectionKind>, KeyError> {
+/// Of `TYPE`.
+pub(super) fn kind(reply: Reply) -> Result<KeyKind, KeyError> {
     match &*String::from_utf8_lossy(&string(reply)?) {
         "none" => Err(KeyError::Vanished),
-        "string" => Ok(None),
-        "hash" => Ok(Some(CollectionKind::Hash)),
-        "set" => Ok(Some(CollectionKind::Set)),
-        "zset" => Ok(Some(CollectionKind::SortedSet)),
-        "list" => Ok(Some(CollectionKind::List)),
+        "string" => Ok(KeyKind::String),
+        "stream" => Ok(KeyKind::Stream),
+        "hash" => Ok(KeyKind::Collection(CollectionKind::Hash)),
+        "set" => Ok(KeyKind::Collection(CollectionKind::Set)),
+        "zset" => Ok(KeyKind::Collection(CollectionKind::SortedSet)),
+        "list" => Ok(KeyKind::Collection(CollectionKind::List)),
         other => Err(KeyError::NotCopied(format!(
             "Lockstep does not have the type {other}"
         ))),
@@ -83,15 +85,13 @@ pub(super) fn page(reply: Reply) -> Result<(Option<Bytes>, Vec<Reply>), KeyError
     ))
 }
 
-pub(super) fn value(kind: Option<CollectionKind>, reply: Reply) -> Result<ImportedValue, KeyError> {
-    let Some(kind) = kind else {
-        return string(reply).map(ImportedValue::String);
-    };
+/// Of a command that returns all elements.
+pub(super) fn collection(kind: CollectionKind, reply: Reply) -> Result<Value, KeyError> {
     let elements = elements(kind, array(reply)?)?;
     if elements.is_empty() {
         return Err(KeyError::Vanished);
     }
-    Ok(ImportedValue::Collection(kind, elements))
+    Ok(Value::Collection(kind, elements))
 }
 
 pub(super) fn elements(kind: CollectionKind, items: Vec<Reply>) -> Result<Vec<Element>, KeyError> {

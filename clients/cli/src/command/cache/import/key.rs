@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use lockstep_client::{CollectionKind, Element, ImportedValue};
+use lockstep_client::{CollectionKind, Element, ImportedKey, ImportedValue, StreamItem};
 
 use crate::exit::Failure;
 
@@ -41,11 +41,18 @@ impl KeyError {
     }
 }
 
+/// What `TYPE` says.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyKind {
+    String,
+    Collection(CollectionKind),
+    Stream,
+}
+
 /// What is known of a key before it is read.
 pub(super) struct KeyInfo {
     pub(super) name: Bytes,
-    /// None for a string.
-    pub(super) kind: Option<CollectionKind>,
+    pub(super) kind: KeyKind,
     pub(super) elements: usize,
     /// An estimate.
     pub(super) bytes: usize,
@@ -57,6 +64,11 @@ impl KeyInfo {
         elements
             .saturating_add(self.bytes)
             .saturating_add(KEY_WEIGHT)
+    }
+
+    /// How many elements to read at a time. Less than a batch, because a scan returns a few more than it is asked for.
+    pub(super) fn page_size(&self) -> usize {
+        (self.elements / self.weight().div_ceil(BATCH_WEIGHT * 9 / 10)).max(1)
     }
 }
 
@@ -74,24 +86,69 @@ impl Ttl {
     }
 }
 
+/// What a key holds, or a piece of that.
+#[derive(Clone)]
+pub(super) enum Value {
+    String(Bytes),
+    Collection(CollectionKind, Vec<Element>),
+    Stream(Vec<StreamItem>),
+}
+
+impl Value {
+    /// Replaces a key with nothing, or adds nothing to it.
+    pub(super) const fn empty() -> Self {
+        Self::Collection(CollectionKind::Set, Vec::new())
+    }
+
+    pub(super) fn into_key(self, name: Bytes, ttl: Option<Duration>) -> ImportedKey {
+        match self {
+            Self::String(value) => ImportedKey::new(name, ImportedValue::String(value), ttl),
+            Self::Collection(kind, elements) => {
+                ImportedKey::new(name, ImportedValue::Collection(kind, elements), ttl)
+            }
+            Self::Stream(items) => ImportedKey::stream(name, items, ttl),
+        }
+    }
+
+    /// Pieces that each fit into a batch. A string stays whole.
+    pub(super) fn into_pieces(self) -> Vec<Self> {
+        match self {
+            Self::String(value) => vec![Self::String(value)],
+            Self::Collection(kind, elements) => {
+                let pieces = batches(elements, element_weight).into_iter();
+                pieces.map(|piece| Self::Collection(kind, piece)).collect()
+            }
+            Self::Stream(items) => {
+                let pieces = batches(items, item_weight).into_iter();
+                pieces.map(Self::Stream).collect()
+            }
+        }
+    }
+}
+
 /// A key that was read.
 pub(super) struct Content {
     pub(super) name: Bytes,
-    pub(super) value: ImportedValue,
+    pub(super) value: Value,
     pub(super) ttl: Ttl,
 }
 
 impl Content {
     pub(super) fn weight(&self) -> usize {
         let value = match &self.value {
-            ImportedValue::String(value) => value.len(),
-            ImportedValue::Collection(_, elements) => elements.iter().map(element_weight).sum(),
+            Value::String(value) => value.len(),
+            Value::Collection(_, elements) => elements.iter().map(element_weight).sum(),
+            Value::Stream(items) => items.iter().map(item_weight).sum(),
         };
         KEY_WEIGHT + self.name.len() + value
     }
 }
 
-pub(super) fn element_weight(element: &Element) -> usize {
+fn item_weight(item: &StreamItem) -> usize {
+    ELEMENT_WEIGHT + item.data_bytes()
+}
+
+fn element_weight(element: &Element) -> usize {
     ELEMENT_WEIGHT + element.field.len() + element.value.len()
 }
 

@@ -25,8 +25,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_LINE_BYTES: u64 = 64 << 10;
 /// Memory for one reply. Sizes are estimated before a read, so only a wrong estimate reaches this.
 const MAX_REPLY_BYTES: usize = 512 << 20;
-/// The deepest reply is a scan's: an array in an array.
-const MAX_DEPTH: usize = 2;
+/// The deepest reply is that of `XINFO STREAM`: it has the pending entries of each consumer of each group.
+const MAX_DEPTH: usize = 7;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Reply {

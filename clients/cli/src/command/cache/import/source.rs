@@ -8,14 +8,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use lockstep_client::{CollectionKind, Element, ImportedValue};
+use lockstep_client::{CollectionKind, Element};
 use lockstep_model::cache::id::MAX_VALUE_BYTES;
 
 use super::{
     decode,
-    key::{BATCH_WEIGHT, Content, KeyError, KeyInfo, Ttl},
+    key::{Content, KeyError, KeyInfo, KeyKind, Ttl, Value},
     resp::{Pipeline, Reply},
     server::Server,
+    stream,
 };
 use crate::exit::Failure;
 
@@ -89,26 +90,27 @@ impl Source {
         for (name, kind) in &keys {
             let Ok(kind) = kind else { continue };
             let length = match kind {
-                None => "STRLEN",
-                Some(CollectionKind::Hash) => "HLEN",
-                Some(CollectionKind::Set) => "SCARD",
-                Some(CollectionKind::SortedSet) => "ZCARD",
-                Some(CollectionKind::List) => "LLEN",
+                KeyKind::String => "STRLEN",
+                KeyKind::Stream => "XLEN",
+                KeyKind::Collection(CollectionKind::Hash) => "HLEN",
+                KeyKind::Collection(CollectionKind::Set) => "SCARD",
+                KeyKind::Collection(CollectionKind::SortedSet) => "ZCARD",
+                KeyKind::Collection(CollectionKind::List) => "LLEN",
             };
             pipeline.add(&[length.as_bytes(), name]);
-            if kind.is_some() {
+            if *kind != KeyKind::String {
                 pipeline.add(&[b"MEMORY", b"USAGE", name]);
             }
         }
         let mut replies = self.server.send(&pipeline).await?.into_iter();
         let mut next = || decode::count(replies.next().unwrap_or_default());
-        let mut info = |name: Bytes, kind: Option<CollectionKind>| -> Result<KeyInfo, KeyError> {
+        let mut info = |name: Bytes, kind: KeyKind| -> Result<KeyInfo, KeyError> {
             let (elements, bytes) = match kind {
-                None => (Ok(0), next()?),
+                KeyKind::String => (Ok(0), next()?),
                 // Some services withhold MEMORY.
-                Some(_) => (next(), next().unwrap_or(0)),
+                KeyKind::Collection(_) | KeyKind::Stream => (next(), next().unwrap_or(0)),
             };
-            if kind.is_none() && bytes > MAX_VALUE_BYTES {
+            if kind == KeyKind::String && bytes > MAX_VALUE_BYTES {
                 return Err(decode::error(Reply::TooLarge));
             }
             Ok(KeyInfo {
@@ -132,13 +134,18 @@ impl Source {
         let mut pipeline = Pipeline::default();
         for KeyInfo { name, kind, .. } in &keys {
             match kind {
-                None => pipeline.add(&[b"GET", name]),
-                Some(CollectionKind::Hash) => pipeline.add(&[b"HGETALL", name]),
-                Some(CollectionKind::Set) => pipeline.add(&[b"SMEMBERS", name]),
-                Some(CollectionKind::SortedSet) => {
+                KeyKind::String => pipeline.add(&[b"GET", name]),
+                KeyKind::Stream => {
+                    pipeline.add(&[b"XINFO", b"STREAM", name, b"FULL", b"COUNT", b"0"])
+                }
+                KeyKind::Collection(CollectionKind::Hash) => pipeline.add(&[b"HGETALL", name]),
+                KeyKind::Collection(CollectionKind::Set) => pipeline.add(&[b"SMEMBERS", name]),
+                KeyKind::Collection(CollectionKind::SortedSet) => {
                     pipeline.add(&[b"ZRANGE", name, b"0", b"-1", b"WITHSCORES"]);
                 }
-                Some(CollectionKind::List) => pipeline.add(&[b"LRANGE", name, b"0", b"-1"]),
+                KeyKind::Collection(CollectionKind::List) => {
+                    pipeline.add(&[b"LRANGE", name, b"0", b"-1"])
+                }
             }
             pipeline.add(&[b"PTTL", name]);
         }
@@ -146,12 +153,15 @@ impl Source {
         let mut replies = self.server.send(&pipeline).await?.into_iter();
         let (mut read, mut hashes, mut checks) = (Vec::new(), Vec::new(), Pipeline::default());
         for KeyInfo { name, kind, .. } in keys {
-            let value = decode::value(kind, replies.next().unwrap_or_default());
+            let reply = replies.next().unwrap_or_default();
+            let value = match kind {
+                KeyKind::String => decode::string(reply).map(Value::String),
+                KeyKind::Collection(kind) => decode::collection(kind, reply),
+                KeyKind::Stream => stream::whole(reply).map(Value::Stream),
+            };
             let ttl = decode::ttl(replies.next().unwrap_or_default(), read_at);
             let list = match &value {
-                Ok(ImportedValue::Collection(CollectionKind::Hash, fields))
-                    if self.has_field_ttls =>
-                {
+                Ok(Value::Collection(CollectionKind::Hash, fields)) if self.has_field_ttls => {
                     ask_field_ttls(&mut checks, &name, fields);
                     &mut hashes
                 }
@@ -256,8 +266,7 @@ impl<'a> Pages<'a> {
 
     async fn read(&mut self, server: &mut Server, cursor: Bytes) -> Result<Vec<Reply>, KeyError> {
         let key = self.key;
-        // Less than a batch, because a scan returns a few more than it is asked for.
-        let size = (key.elements / key.weight().div_ceil(BATCH_WEIGHT * 9 / 10)).max(1);
+        let size = key.page_size();
         let (command, option): (&[u8], Option<&[u8]>) = match self.kind {
             CollectionKind::Hash => (b"HSCAN", None),
             CollectionKind::Set => (b"SSCAN", None),

@@ -5,13 +5,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use lockstep_client::{
-    Cache, CacheVersion, CollectionKind, Element, ImportedKey, ImportedValue, Reason, RequestError,
-};
+use lockstep_client::{Cache, CacheVersion, ImportedKey, Reason, RequestError};
 use ring::digest::{SHA256, digest};
 use tokio::time::timeout;
 
-use super::key::{BATCH_WEIGHT, Content, KeyError, Ttl, batches, element_weight};
+use super::key::{BATCH_WEIGHT, Content, KeyError, Ttl, Value};
 use crate::exit::Failure;
 
 /// How long a temporary key outlives its last piece. That covers a second pass over the largest collection.
@@ -45,51 +43,39 @@ impl Target {
     /// Replaces a batch of keys, all or none.
     pub(super) async fn replace(&mut self, batch: &[Content]) -> Result<(), KeyError> {
         if let [only] = batch
-            && let ImportedValue::Collection(kind, elements) = &only.value
+            && !matches!(only.value, Value::String(_))
             && only.weight() > BATCH_WEIGHT
         {
-            self.append(&only.name, *kind, elements.clone()).await?;
-            return self.finish(&only.name, *kind, only.ttl).await;
+            self.append(&only.name, only.value.clone()).await?;
+            return self.finish(&only.name, only.ttl).await;
         }
         let keys = batch
             .iter()
-            .map(|it| ImportedKey::new(it.name.clone(), it.value.clone(), it.ttl.left()));
+            .map(|it| it.value.clone().into_key(it.name.clone(), it.ttl.left()));
         self.write(keys.collect()).await.map(drop)
     }
 
     /// Adds elements to what [`Self::finish`] will put in the place of a key.
-    pub(super) async fn append(
-        &mut self,
-        name: &[u8],
-        kind: CollectionKind,
-        elements: Vec<Element>,
-    ) -> Result<(), KeyError> {
+    pub(super) async fn append(&mut self, name: &[u8], value: Value) -> Result<(), KeyError> {
         // The same in every run, so that the next one replaces what a killed one has left.
         let temporary = Bytes::from(format!(
             "lockstep-import:{}",
             hex::encode(digest(&SHA256, name))
         ));
         self.temporary = Some(temporary.clone());
-        for elements in batches(elements, element_weight) {
-            let value = ImportedValue::Collection(kind, elements);
-            let mut piece = ImportedKey::new(temporary.clone(), value, Some(TEMPORARY_TTL));
+        for piece in value.into_pieces() {
+            let mut piece = piece.into_key(temporary.clone(), Some(TEMPORARY_TTL));
             piece.append_to = self.version;
             self.version = self.write(vec![piece]).await?.pop();
         }
         Ok(())
     }
 
-    pub(super) async fn finish(
-        &mut self,
-        name: &Bytes,
-        kind: CollectionKind,
-        ttl: Ttl,
-    ) -> Result<(), KeyError> {
+    pub(super) async fn finish(&mut self, name: &Bytes, ttl: Ttl) -> Result<(), KeyError> {
         let (Some(temporary), Some(version)) = (self.temporary.clone(), self.version) else {
             return Err(KeyError::Vanished);
         };
-        let nothing = ImportedValue::Collection(kind, Vec::new());
-        let mut piece = ImportedKey::new(temporary, nothing, ttl.left());
+        let mut piece = Value::empty().into_key(temporary, ttl.left());
         (piece.append_to, piece.rename_to) = (Some(version), Some(name.clone()));
         self.write(vec![piece]).await?;
         (self.temporary, self.version) = (None, None);
@@ -99,10 +85,9 @@ impl Target {
     /// Replaces keys by empty collections: that is one log entry, and takes longer keys than [`Cache::delete`].
     pub(super) async fn delete(&self, names: Vec<Bytes>) -> Result<(), Failure> {
         if !names.is_empty() {
-            let empty = || ImportedValue::Collection(CollectionKind::Set, Vec::new());
             let keys = names
                 .into_iter()
-                .map(|name| ImportedKey::new(name, empty(), None));
+                .map(|name| Value::empty().into_key(name, None));
             Box::pin(self.cache.import(keys.collect())).await?;
         }
         Ok(())

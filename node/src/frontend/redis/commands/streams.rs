@@ -1,0 +1,209 @@
+//! The commands of streams, and what they share: ids, entries in replies, and the lookup of groups.
+//!
+//! Invariant: a command checks all its arguments before its first edit, so an error leaves the stream as it was.
+
+mod append;
+mod claim;
+mod groups;
+mod info;
+mod progress;
+mod read;
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use lockstep_model::cache::{
+    collection::{
+        Collection, Edit,
+        stream::{Group, StreamEdit, StreamEntry, StreamId},
+    },
+    id::Kind,
+};
+
+pub(in crate::frontend::redis) use self::read::open_positions;
+pub(super) use self::read::{keys, wait};
+use super::{
+    Action::{Read, Write},
+    Keys::{First, Second, Streams},
+    Row,
+    elements::ReplyBuilder,
+    split, word,
+};
+use crate::frontend::redis::{
+    reply::{self, Error, Outcome, Reply, quote},
+    store::Store,
+};
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[Row] = &[
+    ("xack", -4, First, Write(groups::xack)),
+    ("xadd", -5, First, Write(append::xadd)),
+    ("xautoclaim", -6, First, Write(claim::xautoclaim)),
+    ("xclaim", -6, First, Write(claim::xclaim)),
+    ("xdel", -3, First, Write(append::xdel)),
+    ("xgroup", -2, Second, Write(groups::xgroup)),
+    ("xinfo", -2, Second, Read(info::xinfo)),
+    ("xlen", 2, First, Read(read::xlen)),
+    ("xpending", -3, First, Read(groups::xpending)),
+    ("xrange", -4, First, Read(|store, args| read::xrange(store, args, false))),
+    ("xread", -4, Streams, Read(|store, args| read::xread(store, args, false))),
+    ("xreadgroup", -7, Streams, Write(|store, args| read::xread(store, args, true))),
+    ("xrevrange", -4, First, Read(|store, args| read::xrange(store, args, true))),
+    ("xsetid", -3, First, Write(append::xsetid)),
+    ("xtrim", -4, First, Write(append::xtrim)),
+];
+
+/// Most entries in one of the nodes in which Redis keeps a stream. Programs see them in approximate trims and in `XINFO`.
+const NODE_ENTRIES: usize = 100;
+/// Longest text of an id that Redis reads.
+const MAX_ID_BYTES: usize = 127;
+
+const INVALID_ID: Error =
+    Error::fixed("ERR Invalid stream ID specified as stream command argument");
+
+/// Checks the subcommand of `XGROUP` or `XINFO` and its arity. Redis does that before it queues the command.
+pub(super) fn check_subcommand(command: &str, args: &[Bytes]) -> Result<(), Error> {
+    if !matches!(command, "xgroup" | "xinfo") {
+        return Ok(());
+    }
+    let ([name], args) = split(args)?;
+    let subcommand = word(name);
+    let fits = match (command, subcommand.as_str()) {
+        (_, "help") => args.is_empty(),
+        ("xgroup", "create" | "setid") => args.len() >= 3,
+        ("xgroup", "createconsumer" | "delconsumer") => args.len() == 3,
+        ("xgroup", "destroy") | ("xinfo", "consumers") => args.len() == 2,
+        ("xinfo", "groups") => args.len() == 1,
+        ("xinfo", "stream") => !args.is_empty(),
+        _ => {
+            let (name, command) = (quote(name), command.to_uppercase());
+            return Err(Error::new(format_args!(
+                "unknown subcommand '{name}'. Try {command} HELP."
+            )));
+        }
+    };
+    match fits {
+        true => Ok(()),
+        false => Err(Error::arity(&format!("{command}|{subcommand}"))),
+    }
+}
+
+fn bad_subcommand(command: &str, name: &[u8]) -> Error {
+    let name = quote(name);
+    Error::new(format_args!(
+        "unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP."
+    ))
+}
+
+fn help(lines: &[&'static str]) -> Reply {
+    Reply::Array(lines.iter().copied().map(Reply::status).collect())
+}
+
+/// An id whose sequence may be missing.
+fn parse_id(text: &[u8], missing_sequence: u64) -> Result<StreamId, Error> {
+    let id = StreamId::parse(text, missing_sequence);
+    id.filter(|_| text.len() <= MAX_ID_BYTES).ok_or(INVALID_ID)
+}
+
+fn parse_ids(texts: &[Bytes]) -> Result<Vec<StreamId>, Error> {
+    texts.iter().map(|text| parse_id(text, 0)).collect()
+}
+
+/// As [`parse_id`], or `-` and `+` for the least and the greatest.
+fn parse_position(text: &[u8], missing_sequence: u64) -> Result<StreamId, Error> {
+    match text {
+        b"-" => Ok(StreamId::MIN),
+        b"+" => Ok(StreamId::MAX),
+        _ => parse_id(text, missing_sequence),
+    }
+}
+
+/// The first id of a range. `(` excludes the one that it precedes.
+fn parse_start(text: &[u8]) -> Result<StreamId, Error> {
+    let Some(excluded) = text.strip_prefix(b"(") else {
+        return parse_position(text, 0);
+    };
+    let first = parse_id(excluded, 0)?.next();
+    first.ok_or(Error::fixed("ERR invalid start ID for the interval"))
+}
+
+fn parse_range(start: &[u8], end: &[u8]) -> Result<RangeInclusive<StreamId>, Error> {
+    let start = parse_start(start)?;
+    let Some(excluded) = end.strip_prefix(b"(") else {
+        return Ok(start..=parse_position(end, u64::MAX)?);
+    };
+    let last = parse_id(excluded, u64::MAX)?.previous();
+    Ok(start..=last.ok_or(Error::fixed("ERR invalid end ID for the interval"))?)
+}
+
+/// Empty if there is no such key. An edit is cheaper once it is dropped.
+fn load(store: &mut Store<'_>, key: &[u8]) -> Result<Collection, Error> {
+    store.collection(key, Kind::Stream)
+}
+
+/// True if it had an effect.
+fn edit(store: &mut Store<'_>, key: &[u8], change: StreamEdit<'_>) -> Result<bool, Error> {
+    Ok(store.edit(key, Kind::Stream, Edit::Stream(change))? > 0)
+}
+
+/// The Unix time in milliseconds.
+fn now(store: &Store<'_>) -> u64 {
+    store.unix_ms().unsigned_abs()
+}
+
+/// Creates a consumer that takes entries, or notes that it was seen.
+fn see_consumer(
+    store: &mut Store<'_>,
+    key: &[u8],
+    group: &[u8],
+    consumer: &[u8],
+) -> Result<(), Error> {
+    let seen = now(store);
+    let change = StreamEdit::SetConsumer {
+        group,
+        consumer,
+        seen,
+    };
+    store.record_delivery(key, change)
+}
+
+/// The group with a name, for a command that does not tell a missing key from a missing group.
+fn find_group<'a>(stream: &'a Collection, key: &[u8], name: &'a [u8]) -> Result<Group<'a>, Error> {
+    let group = stream.stream().group(name);
+    group.ok_or_else(|| no_key_or_group(key, name, ""))
+}
+
+fn no_key_or_group(key: &[u8], group: &[u8], context: &str) -> Error {
+    let (key, group) = (quote(key), quote(group));
+    Error(format!("NOGROUP No such key '{key}' or consumer group '{group}'{context}").into())
+}
+
+fn no_group(key: &[u8], group: &[u8]) -> Error {
+    let (key, group) = (quote(key), quote(group));
+    Error(format!("NOGROUP No such consumer group '{group}' for key name '{key}'").into())
+}
+
+fn id_reply(id: StreamId) -> Reply {
+    Reply::bulk(id.to_string())
+}
+
+fn entry_reply(entry: StreamEntry<'_>) -> Reply {
+    let (mut count, mut encoded) = (0, Vec::new());
+    for part in entry.parts() {
+        reply::bulk(part, &mut encoded);
+        count += 1;
+    }
+    Reply::Array(vec![id_reply(entry.id), Reply::Bulks(count, encoded)])
+}
+
+/// An array within a reply. All arrays of one reply share its builder, and so its bound.
+fn array(
+    store: &mut Store<'_>,
+    builder: &mut ReplyBuilder,
+    items: impl Iterator<Item = Reply>,
+) -> Outcome {
+    for item in items {
+        builder.push(store, item)?;
+    }
+    Ok(Reply::Array(std::mem::take(&mut builder.items)))
+}
