@@ -236,9 +236,9 @@ test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's o
 
 REDIS_PROGRAMS := $(CARGO_TARGET_DIR)/redis-programs
 WITH_REDIS_PROGRAMS := $(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' REDIS_PROGRAMS='$(REDIS_PROGRAMS)' \
-	PATH="$(REDIS_PROGRAMS)/bookworm/usr/bin:$$PATH" \
+	PATH="$(REDIS_PROGRAMS)/bookworm/usr/bin:$(REDIS_PROGRAMS)/traefik/bin:$$PATH" \
 	PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(REDIS_PROGRAMS)/venv/bin/python'
-.PHONY: redis-programs e2e-redis-programs e2e-redis-jobs
+.PHONY: redis-programs e2e-redis-programs e2e-redis-jobs e2e-redis-reconnects
 redis-programs: build
 	@.ci/setup.sh python node redis-programs
 	e2e/redis/programs/prepare '$(REDIS_PROGRAMS)'
@@ -246,8 +246,11 @@ redis-programs: build
 e2e-redis-programs: redis-programs ## Run well-known Python, Node.js, Ruby and PHP programs on the Redis port (ARGS="sidekiq bull")
 	@$(WITH_REDIS_PROGRAMS) e2e/redis/programs/uses.py $(ARGS)
 
-e2e-redis-jobs: redis-programs ## Have Sidekiq and Celery finish 10,000 jobs each while nodes are killed and restarted (ARGS="--jobs 900 celery")
+e2e-redis-jobs: redis-programs ## Have Sidekiq, Celery, BullMQ and a consumer group finish 10,000 jobs each while nodes are killed and restarted (ARGS="--jobs 900 celery")
 	@$(WITH_REDIS_PROGRAMS) e2e/redis/programs/jobs.py $(ARGS)
+
+e2e-redis-reconnects: redis-programs ## Check in twenty runs that Celery keeps its speed after reconnecting (ARGS="--runs 4")
+	@$(WITH_REDIS_PROGRAMS) e2e/redis/programs/reconnects.py $(ARGS)
 
 # An environment of its own, because the outside suites pin their packages.
 SQS_PYTHON := $(CARGO_TARGET_DIR)/sqs-python

@@ -116,6 +116,7 @@ part_redis_programs() {
     need python node redis-programs
     step redis-programs make e2e-redis-programs
     step redis-jobs make e2e-redis-jobs
+    step redis-reconnects make e2e-redis-reconnects
 }
 
 part_sqs_programs() {

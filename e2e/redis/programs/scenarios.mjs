@@ -11,6 +11,11 @@ const url = process.env.REDIS_URL;
 const { hostname, port, password, protocol } = new URL(url);
 const connection = { host: hostname, port: Number(port), password, tls: protocol === 'rediss:' ? {} : undefined };
 
+// The caller ends a scenario that takes too long.
+async function until(holds) {
+  while (!(await holds())) await sleep(50);
+}
+
 const scenarios = {
   async 'socket.io'() {
     const { Server } = await import('socket.io');
@@ -75,10 +80,65 @@ const scenarios = {
   },
 
   async bullmq() {
+    const { Queue, QueueEvents, Worker } = await import('bullmq');
+    const [queue, heard] = [new Queue('jobs', { connection }), []];
+    const events = new QueueEvents('jobs', { connection, lastEventId: '0' });
+    for (const name of ['waiting', 'active', 'progress', 'completed']) {
+      events.on(name, ({ jobId }) => jobId === '1' && heard.push(name));
+    }
+    const double = async (job) => {
+      if (job.attemptsMade + 1 < job.opts.attempts) throw new Error('not yet');
+      await job.updateProgress(50);
+      return 2 * job.data.number;
+    };
+    const options = [{}, { delay: 500 }, { priority: 1 }, { attempts: 2, backoff: 100 }];
+    const jobs = await queue.addBulk(options.map((opts, number) => ({ name: 'double', data: { number }, opts })));
+    for (let count = 0; count < 3; count++) new Worker('jobs', double, { connection }).on('error', assert.ifError);
+    assert.deepEqual(await Promise.all(jobs.map((job) => job.waitUntilFinished(events))), [0, 2, 4, 6]);
+    await until(() => heard.includes('completed'));
+    assert.deepEqual(heard, ['waiting', 'active', 'progress', 'completed']);
+    // The workers are on different nodes.
+    await until(async () => (await queue.getWorkers()).length === 3);
+  },
+
+  async 'bullmq-flows'() {
+    const { FlowProducer, QueueEvents, Worker } = await import('bullmq');
+    const events = new QueueEvents('sums', { connection, lastEventId: '0' });
+    const sum = async (job) => Object.values(await job.getChildrenValues()).reduce((all, part) => all + part);
+    new Worker('sums', sum, { connection }).on('error', assert.ifError);
+    new Worker('squares', async (job) => job.data.number ** 2, { connection }).on('error', assert.ifError);
+    const square = (number) => ({ name: 'square', queueName: 'squares', data: { number } });
+    const add = (...children) => ({ name: 'sum', queueName: 'sums', children });
+    const { job } = await new FlowProducer({ connection }).add(add(square(1), add(square(2), square(3))));
+    assert.equal(await job.waitUntilFinished(events), 14);
+  },
+
+  async 'bullmq-schedulers'() {
     const { Queue, Worker } = await import('bullmq');
-    await new Queue('jobs', { connection }).add('double', { number: 2 });
-    const [, result] = await once(new Worker('jobs', async (job) => 2 * job.data.number, { connection }), 'completed');
-    assert.equal(result, 4);
+    const [queue, runs] = [new Queue('ticks', { connection }), { interval: 0, cron: 0 }];
+    new Worker('ticks', async (job) => runs[job.name]++, { connection }).on('error', assert.ifError);
+    await queue.upsertJobScheduler('interval', { every: 300 });
+    await queue.upsertJobScheduler('cron', { pattern: '* * * * * *' });
+    await until(() => runs.interval >= 3 && runs.cron >= 2);
+    assert.equal(await queue.removeJobScheduler('interval'), true);
+    assert.deepEqual((await queue.getJobSchedulers()).map(({ key }) => key), ['cron']);
+  },
+
+  async 'node-redis-cache'() {
+    const { BasicClientSideCache, createClient } = await import('redis');
+    const [writer, caches] = [new Redis(url), [1, 2, 3].map(() => new BasicClientSideCache())];
+    const readers = [];
+    for (const clientSideCache of caches) readers.push(await createClient({ url, RESP: 3, clientSideCache }).connect());
+    for (const value of ['first', 'second', null]) {
+      const write = writer.multi();
+      await (value ? write.set('string', value).hset('hash', 'field', value) : write.del('string', 'hash')).exec();
+      for (const [at, reader] of readers.entries()) {
+        const read = async () => [await reader.get('string'), await reader.hGet('hash', 'field')];
+        await until(async () => (await read()).every((found) => found === value));
+        const { hitCount } = caches[at].stats();
+        await until(async () => (await read()) && caches[at].stats().hitCount > hitCount);
+      }
+    }
   },
 };
 

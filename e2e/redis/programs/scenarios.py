@@ -11,8 +11,11 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 from urllib.parse import urlparse
 from urllib.request import Request, urlopen
 
@@ -244,12 +247,39 @@ def huey() -> None:
 
 
 def rq() -> None:
-    from rq import Queue, Worker
+    from rq import Queue, Retry, Worker
 
     jobs = Queue(connection=client)
     job = jobs.enqueue("operator.add", 1, 2)
+    dependent = jobs.enqueue("operator.mul", 2, 3, depends_on=job)
+    failing = jobs.enqueue("operator.truediv", 1, 0, retry=Retry(1))
+    waited = []
+    waiter = threading.Thread(target=lambda: waited.append(dependent.latest_result(timeout=LIMIT)))
+    waiter.start()
     Worker([jobs], connection=client).work(burst=True)
-    assert (job.get_status(), job.return_value()) == ("finished", 3)
+    waiter.join()
+    assert (job.get_status(), job.return_value(), waited[0].return_value) == ("finished", 3, 6)
+    assert "ZeroDivisionError" in failing.latest_result().exc_string
+    assert jobs.failed_job_registry.get_job_ids() == [failing.id]
+
+
+async def taskiq() -> None:
+    from taskiq.api import run_receiver_task
+    from taskiq_redis import RedisAsyncResultBackend, RedisStreamBroker
+
+    broker = RedisStreamBroker(URL).with_result_backend(RedisAsyncResultBackend(URL))
+
+    @broker.task(task_name="double")
+    async def double(number: int) -> int:
+        return 2 * number
+
+    await broker.startup()
+    worker = asyncio.create_task(run_receiver_task(broker))
+    tasks = [await double.kiq(number) for number in range(10)]
+    assert [(await task.wait_result(timeout=LIMIT)).return_value for task in tasks] == list(range(0, 20, 2))
+    group = (broker.queue_name, broker.consumer_group_name)
+    await asyncio.to_thread(until, "all are acknowledged", lambda: client.xpending(*group)["pending"] == 0)
+    worker.cancel()
 
 
 def redis_cli() -> None:
@@ -303,6 +333,36 @@ def docker_registry() -> None:
         urlopen(Request(f"{upload}&digest={digest}", blob, {"Content-Type": "application/octet-stream"}, method="PUT"))
         assert urlopen(f"{blobs}/{digest}").read() == blob
     assert sorted(client.type(key) for key in client.scan_iter()) == [b"hash", b"hash", b"set"]
+
+
+def traefik() -> None:
+    port, url = free_port(), urlparse(URL)
+
+    def router(name: str) -> dict[str, str]:
+        # This service answers with 418.
+        settings = {"rule": f"Path(`/{name}`)", "service": "noop@internal"}
+        return {f"traefik/http/routers/{name}/{key}": value for key, value in settings.items()}
+
+    def has_route(name: str) -> bool:
+        try:
+            urlopen(f"http://127.0.0.1:{port}/{name}")
+        except HTTPError as answer:
+            return answer.code == HTTPStatus.IM_A_TEAPOT
+        return False
+
+    options = ["--global.checkNewVersion=false", f"--entryPoints.web.address=127.0.0.1:{port}"]
+    options.append(f"--providers.redis.endpoints={url.hostname}:{url.port}")
+    if url.scheme == "rediss":
+        ca = os.environ["SSL_CERT_FILE"]
+        options += [f"--providers.redis.password={url.password}", f"--providers.redis.tls.ca={ca}"]
+    client.mset(router("first"))
+    with running("traefik", *options):
+        until("Traefik has the first route", lambda: listens(port) and has_route("first"), LIMIT)
+        for name in ("second", "third"):
+            client.mset(router(name))
+            until("Traefik has the new route", partial(has_route, name), LIMIT)
+        client.delete(*router("second"))
+        until("Traefik has dropped the route", lambda: not has_route("second"), LIMIT)
 
 
 if __name__ == "__main__":

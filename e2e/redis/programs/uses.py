@@ -1,33 +1,31 @@
 """Runs a scenario for each well-known program, on three nodes behind one address, with TLS and only `cache use`.
 
-Exits with 1 unless exactly those that need streams fail.
+Exits with 1 if any fails.
 """
 
 import argparse
 import contextlib
-import os
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-import redis
 from balancer import Balancer
-from cluster import Cluster, until
+from cluster import Cluster
 from deployment import Deployment
 
 import database
-from processes import HERE, RUBY_WITH_SIDEKIQ_7, access, background
+from processes import HERE, RUBY_WITH_SIDEKIQ_7, access, background, connect, start_redis
 
 NAMES = {
     (sys.executable, HERE / "scenarios.py"): """
         django-redis django-cacheops django-channels flask-caching flask-session flask-limiter
         flask-limiter-moving-window dogpile-cache fastapi-cache2 python-redis-lock celery-broker celery-results
-        dramatiq huey rq redis-cli redis-exporter docker-registry""",
+        dramatiq huey rq taskiq redis-cli redis-exporter docker-registry traefik""",
     ("node", HERE.parent / "libraries.mjs"): "keyv connect-redis rate-limiter-flexible rate-limit-redis redlock",
-    ("node", HERE / "scenarios.mjs"): "socket.io redis-semaphore bottleneck bull bullmq",
+    ("node", HERE / "scenarios.mjs"): """
+        socket.io redis-semaphore bottleneck bull bullmq bullmq-flows bullmq-schedulers node-redis-cache""",
     ("ruby", HERE / "scenarios.rb"): "rails-cache rack-attack sidekiq",
     ("php", HERE / "scenarios.php"): """
         phpredis-sessions symfony-cache symfony-cache-tags symfony-lock
@@ -56,21 +54,17 @@ def start_without_tls(stack: contextlib.ExitStack, directory: Path) -> dict[str,
     return {"REDIS_URL": f"redis://{balancer.address}"}
 
 
-def start_redis(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
+def start_monitored(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
     """The same with a real Redis, whose commands go to monitor.log."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = str(listener.getsockname()[1])
-    log = directory / "redis.log"
-    stack.enter_context(background([os.environ["LOCKSTEP_REDIS"], "--bind", "127.0.0.1", "--port", port], {}, log))
-    until("Redis listens", lambda: "Ready to accept" in log.read_text())
-    stack.enter_context(background(["redis-cli", "-p", port, "monitor"], {}, directory / "monitor.log"))
-    return {"REDIS_URL": f"redis://127.0.0.1:{port}"}
+    variables = start_redis(stack, directory)
+    monitor = ["redis-cli", "-u", variables["REDIS_URL"], "monitor"]
+    stack.enter_context(background(monitor, {}, directory / "monitor.log"))
+    return variables
 
 
 def works(name: str, variables: dict[str, str], directory: Path) -> bool:
     """Run a scenario on an empty database."""
-    trust = {"ssl_ca_certs": variables["SSL_CERT_FILE"]} if "SSL_CERT_FILE" in variables else {}
-    with redis.from_url(variables["REDIS_URL"], socket_timeout=LIMIT, **trust) as client:
+    with connect(variables) as client:
         client.flushdb()
     log = directory / "output.log"
     with background(COMMANDS[name], variables, log) as process, contextlib.suppress(subprocess.TimeoutExpired):
@@ -91,10 +85,13 @@ def main() -> int:
     asked = parser.parse_args()
     if unknown := set(asked.names) - COMMANDS.keys():
         parser.error(f"no such scenario: {', '.join(unknown)}; see --help")
+    if "traefik" in asked.names and not shutil.which("traefik"):
+        print("SKIPPED redis: traefik (it needs Traefik, or micromamba to install it)")
+        asked.names = [name for name in asked.names if name != "traefik"]
     root, failed = Path(tempfile.mkdtemp(prefix="lockstep-programs-")), set()
     print(f"logs are in {root}", flush=True)
     with contextlib.ExitStack() as stack:
-        shared = (start_redis if asked.redis else start_lockstep)(stack, root)
+        shared = (start_monitored if asked.redis else start_lockstep)(stack, root)
         for name in dict.fromkeys(asked.names):
             (root / name).mkdir()
             with contextlib.ExitStack() as own:
