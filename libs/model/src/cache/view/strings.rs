@@ -127,6 +127,7 @@ impl View {
             && let Some(place) = Arc::make_mut(&mut value.0).get_mut(range)
         {
             place.copy_from_slice(bytes);
+            self.changes.push(at, true);
             return Ok(true);
         }
         Ok(false)

@@ -142,3 +142,14 @@ fn a_string_is_put_whole_if_it_is_short_or_grows_much_or_there_is_no_room() {
         assert_eq!((lengths, finished.collections.len()), (vec![length], 0));
     }
 }
+
+#[test]
+fn a_write_in_place_is_listed_as_a_change() {
+    let mut view = view_with_room(&Shard::new(), 0);
+    view.record_changes();
+    view.put(b"a", Kind::Bytes, b"old", Ttl::Never).unwrap();
+    let mark = view.mark_changes();
+    view.write_range(b"a", 0, b"new").unwrap();
+    assert_eq!(view.changes_since(mark).len(), 1);
+    assert_eq!(view.read_range(b"a", 0..9).unwrap(), b"new");
+}
