@@ -76,7 +76,7 @@ def test_library_calls_that_cannot_be_interrupted_are_refused(wires: list[Wire])
 
 
 def test_a_transaction_without_scripts_has_a_time_limit_too(wires: list[Wire]) -> None:
-    costly = [["SETRANGE", "big", 16_000_000, "x"], *[["BITOP", "NOT", "big", "big"]] * 20_000]
+    costly = [["SETRANGE", "big", 16_000_000, "x"], *[["APPEND", "big", "x"]] * 20_000]
     assert "CPU time" in wires[0].pipeline([["MULTI"], *costly, ["EXEC"]])[-1]
     assert wires[0]("DBSIZE") == 0
 
