@@ -1,9 +1,9 @@
 # Adapts the runner of Redis's own tests to another server. It changes no test's commands on data, and no assertion on them.
 
-# These settings only choose how Redis stores a value. Outside a test, their refusal would end the whole file.
+# These settings only choose how Redis stores things. Outside a test, their refusal would end the whole file.
 rename r send_command
 proc r {args} {
-    if {[lindex $args 0] eq "config" && [regexp {^(hash|list|set|stream|zset|hll)-|^(save|sanitize-dump-payload)$} [lindex $args 2]]} {
+    if {[lindex $args 0] eq "config" && [regexp {^(hash|list|set|stream|zset|hll)-|^(save|sanitize-dump-payload|tracking-table-max-keys)$} [lindex $args 2]]} {
         return [list [lindex $args 2] 0]
     }
     send_command {*}$args
@@ -18,7 +18,8 @@ proc wait_for_condition {tries delay args} {
     uplevel 1 [list wait_briefly [expr {max($tries * $delay, 10000) / 10}] 10 {*}$args]
 }
 
-# A test that fails leaves its clients blocked, and they would take the elements of later tests.
+# A test that fails leaves its clients blocked, and they would take the elements of later tests. Those of tracking
+# hand their clients on.
 set ::deferring_clients {}
 rename redis_deferring_client open_deferring_client
 proc redis_deferring_client {args} {
@@ -30,7 +31,7 @@ proc test {args} {
     set ::deferring_clients {}
     set failures $::num_failed
     uplevel 1 [list run_test {*}$args]
-    if {$::num_failed > $failures} {
+    if {$::num_failed > $failures && ![regexp {tracking} $::curfile]} {
         foreach client $::deferring_clients { catch {$client close} }
     }
     # The next test counts waiters and subscribers, so all nodes must have seen these leave.

@@ -14,6 +14,7 @@ mod frames;
 mod glob;
 pub(super) mod hash_field;
 mod lru;
+mod notifications;
 mod number;
 mod program;
 mod publish;

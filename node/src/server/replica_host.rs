@@ -34,6 +34,7 @@ use crate::{
     raft::types::PeerAddress,
     replica::Replica,
     service::{
+        broker::Broker,
         cache::coherence::{Cache, home},
         context::NodeContext,
         queues::chores,
@@ -64,6 +65,7 @@ pub struct ReplicaHost {
     storage: Arc<Storage>,
     router: Arc<Router>,
     cache: Arc<Cache>,
+    broker: Arc<Broker>,
     stop: CancellationToken,
     /// Stops what looks after each replica.
     tending: Mutex<BTreeMap<ShardId, CancellationToken>>,
@@ -102,6 +104,7 @@ impl ReplicaHost {
             storage,
             router,
             cache: Arc::clone(&node.cache),
+            broker: Arc::clone(&node.broker),
             stop,
             tending: Mutex::default(),
             closed_at: Mutex::default(),
@@ -308,6 +311,7 @@ impl ReplicaHost {
             Arc::clone(&replica),
             Arc::clone(&self.cache),
             Arc::clone(&self.router),
+            Arc::clone(&self.broker),
             one.clone(),
         );
         let clock = clock_sync::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());

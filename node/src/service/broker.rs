@@ -1,4 +1,5 @@
-//! What the Redis ports of all nodes share in memory: published messages, subscriptions and the sources of scripts.
+//! What the Redis ports of all nodes share in memory: published messages, subscriptions, the sources of scripts, and what
+//! clients hear about keys.
 //!
 //! Each change is an event. A node applies its own at once and appends them to its `backlog`, from which a `link` sends
 //! them to each peer. See `docs/internals/pubsub.md`.
@@ -8,18 +9,24 @@
 
 mod backlog;
 pub mod glob;
+mod keyspace;
 pub mod link;
 mod mailbox;
+mod notifications;
 mod order;
 mod patterns;
 mod scope;
 mod scripts;
 mod state;
 mod subscriptions;
+mod tracking;
 
 use std::{
     collections::BTreeSet,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::{Duration, Instant},
 };
 
@@ -34,10 +41,12 @@ use tokio::{
 
 pub use self::{
     mailbox::{Closed, Content, Delivery, Mailbox},
+    notifications::{Classes, Notifier},
     patterns::{Candidates, MAX_WORKER_STEPS},
-    scope::{Databases, Scope, TenantId},
+    scope::{DatabaseId, Databases, Scope, TenantId},
     scripts::{MAX_SOURCE_BYTES, Sha},
     subscriptions::{Kind, MAX_SUBSCRIPTION_BYTES, Topic},
+    tracking::{Invalidation, MAX_PREFIXES, Tracker},
 };
 use self::{state::State, subscriptions::Matches};
 use crate::{net::directory::Directory, process::memory::Buffers, telemetry::metrics};
@@ -58,6 +67,8 @@ pub struct Message {
     pub topic: Topic,
     /// Its content.
     pub payload: Bytes,
+    /// True if its database has published it, and no client.
+    pub is_notification: bool,
 }
 
 /// The connection that has published a message.
@@ -107,6 +118,8 @@ pub struct Broker {
     progress: Notify,
     room: Arc<Semaphore>,
     heavy_matches: Semaphore,
+    /// [`Self::send`] keeps it up to date.
+    has_listeners: AtomicBool,
     /// [`PEER_WAIT`], and more on a slow cluster. The links keep it up to date.
     peer_wait: Mutex<Duration>,
     buffers: Buffers,
@@ -123,6 +136,7 @@ impl Broker {
             progress: Notify::new(),
             room: Arc::new(Semaphore::new(MAX_AWAITED_BYTES)),
             heavy_matches: Semaphore::new(MAX_HEAVY_MATCHES),
+            has_listeners: AtomicBool::new(false),
             peer_wait: Mutex::new(PEER_WAIT),
             buffers,
         }
@@ -152,7 +166,8 @@ impl Broker {
             let count = state.subscriptions.add(topic, mailbox);
             state.append(Event::Subscribers(count));
         }
-        self.work.notify_waiters();
+        drop(state);
+        self.send();
         true
     }
 
@@ -164,7 +179,8 @@ impl Broker {
                 state.append(Event::Subscribers(count));
             }
         }
-        self.work.notify_waiters();
+        drop(state);
+        self.send();
     }
 
     /// How many subscriptions in the cluster a message would reach: those to its channel, and those to each pattern
@@ -188,7 +204,7 @@ impl Broker {
             else {
                 continue;
             };
-            if topic.is_sharded || matches.contains_key(&topic.name) {
+            if topic.is_sharded || topic.is_tracking || matches.contains_key(&topic.name) {
                 continue;
             }
             let candidates = self.state.lock().subscriptions.candidates(&topic.name);
@@ -296,7 +312,7 @@ impl Broker {
             state.apply(me, &event, Instant::now(), &matches);
             state.append(event);
         }
-        self.work.notify_waiters();
+        self.send();
         self.state.lock().backlog.end()
     }
 
@@ -352,8 +368,19 @@ impl Broker {
         }
     }
 
-    fn wake(&self) {
+    /// Follows every change of the state.
+    fn send(&self) {
+        let mut state = self.state.lock();
+        if let Some(has_listeners) = state.tend_listeners() {
+            self.has_listeners.store(has_listeners, SeqCst);
+        }
+        drop(state);
         self.work.notify_waiters();
+    }
+
+    /// The same, if clients may have waited for the change.
+    fn wake(&self) {
+        self.send();
         self.progress.notify_waiters();
     }
 }

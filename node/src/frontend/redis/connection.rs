@@ -157,6 +157,7 @@ impl Link {
             () = self.stop.cancelled() => return Ok(false),
             read = receive(&mut self.reader, &mut self.input) => read?,
             () = self.session.subscriptions.ready() => return Ok(true),
+            () = self.session.tracking.ready() => return Ok(true),
             () = self.session.charge.overstay() => return Err(too_slow()),
         };
         self.session.charge.progress(read);
@@ -169,6 +170,8 @@ impl Link {
         if !self.session.replies.is_empty() || self.session.is_closing {
             return false;
         }
+        // A client that has seen a write acknowledged, and then sends a command, has the invalidation before the reply.
+        self.session.push_invalidations();
         if !self.parser.is_inside_command() && self.session.answer_gets(&mut self.input).await {
             return self.input.is_empty();
         }

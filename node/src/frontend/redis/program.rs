@@ -24,6 +24,7 @@ use super::{
         self, Action, Command, Keys, SessionCommand, arguments,
         scan::{Cursors, cursor_of},
     },
+    notifications,
     publish::{self, Publisher},
     reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
     reply_room::ReplyRoom,
@@ -308,8 +309,12 @@ impl Interpreter for RedisInterpreter {
         let mut charge = self.broker.as_ref().map(|it| it.buffers().charge());
         let mut store = Store::of_view(view, ReplyRoom::of_leader(charge.as_mut()));
         store.is_on_worker = thread == Thread::Worker;
-        let unblocker = Unblocker::new(events, deadline(thread));
-        unblocker.map_or(Some(()), |mut it| it.serve(&mut store, keys))
+        store.outbox.notifier = events.notifier;
+        if let Some(mut unblocker) = Unblocker::new(events, deadline(thread)) {
+            unblocker.serve(&mut store, keys)?;
+        }
+        publish::hand_over(store.outbox.messages, None, events);
+        Some(())
     }
 }
 
@@ -347,27 +352,32 @@ impl RedisInterpreter {
             .broker
             .as_ref()
             .and_then(|it| Publisher::decode(it, rest));
-        let sender = publisher
-            .as_ref()
-            .and_then(|it| Some((it.scope, it.origin?)));
+        let (origin, steps) = (
+            publisher.as_ref().and_then(|it| it.origin),
+            decode(requests)?,
+        );
+        events.client = origin.map_or(0, |it| it.client);
+        events.is_flush = steps
+            .iter()
+            .flat_map(Step::calls)
+            .any(|it| it.command.name == "flushdb");
         let mut charge = self.broker.as_ref().map(|it| it.buffers().charge());
         let mut finished = run(
-            &decode(requests)?,
+            &steps,
             view,
             protocol(first),
             Some((self, &mut *events)),
-            publisher,
+            publisher.clone(),
             ReplyRoom::of_leader(charge.as_mut()),
             thread,
         );
-        match (&mut finished, sender) {
-            (Some(Finished::Replies(_, messages)), Some((scope, origin))) => {
-                let messages = messages.drain(..).map(|it| it.encode(scope, Some(origin)));
-                events.messages.extend(messages);
-            }
+        match &mut finished {
             // Below cluster version 5, the client's node publishes.
-            (Some(Finished::Replies(..)), None) => {}
-            (Some(Finished::Needs(_) | Finished::TooLarge(_)) | None, _) => events.discard(),
+            Some(Finished::Replies(..)) if origin.is_none() && events.notifier.is_none() => {}
+            Some(Finished::Replies(_, messages)) => {
+                publish::hand_over(std::mem::take(messages), publisher.as_ref(), events);
+            }
+            Some(Finished::Needs(_) | Finished::TooLarge(_)) | None => events.discard(),
         }
         Some(finished.map(Finished::encode))
     }
@@ -389,6 +399,7 @@ pub(super) fn run(
     thread: Thread,
 ) -> Option<Finished> {
     let ((leader, events), deadline) = (leader.unzip(), deadline(thread));
+    let notifier = events.as_ref().and_then(|it| it.notifier);
     let mut runner = Runner {
         protocol,
         database: view.namespace(),
@@ -399,7 +410,7 @@ pub(super) fn run(
     };
     let (mut store, mut replies) = (Store::of_view(view, room), Vec::new());
     store.cursors = leader.map(|it| &it.cursors);
-    store.outbox.publisher = publisher;
+    (store.outbox.publisher, store.outbox.notifier) = (publisher, notifier);
     store.is_on_worker = thread == Thread::Worker;
     let ran = runner.steps(steps, &mut store, &mut replies);
     let missing = store.missing();
@@ -551,7 +562,9 @@ impl Runner<'_> {
             | (_, None) => {
                 let function = call.command.function().ok_or(Error::NOT_IN_TRANSACTION);
                 return Ok(function
-                    .and_then(|(function, _)| function(store, args))
+                    .and_then(|(function, _)| {
+                        notifications::execute(store, call.command, function, args)
+                    })
                     .into());
             }
         };

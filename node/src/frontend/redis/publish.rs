@@ -14,8 +14,12 @@ use super::{
     request,
     store::Store,
 };
-use crate::service::broker::{
-    Broker, Databases, Kind, MAX_WORKER_STEPS, Message, Origin, Scope, TenantId, Topic,
+use crate::service::{
+    broker::{
+        Broker, Databases, Kind, MAX_WORKER_STEPS, Message, Notifier, Origin, Scope, TenantId,
+        Topic,
+    },
+    cache::program::Events,
 };
 
 /// Longest channel or pattern. Matching may take the product of their lengths in steps.
@@ -98,6 +102,8 @@ impl Publisher {
 pub(super) struct Outbox {
     /// None below cluster version 4.
     pub(super) publisher: Option<Publisher>,
+    /// None if the database publishes no notifications, or the program only reads on the client's node.
+    pub(super) notifier: Option<Notifier>,
     pub(super) messages: Vec<Message>,
     /// Including those of messages that were taken back.
     pub(super) bytes: usize,
@@ -106,9 +112,38 @@ pub(super) struct Outbox {
 impl Outbox {
     pub(super) const EMPTY: Self = Self {
         publisher: None,
+        notifier: None,
         messages: Vec::new(),
         bytes: 0,
     };
+}
+
+impl Store<'_> {
+    /// Publishes a keyspace notification of the class with this letter, if the database does. Too many fail the program.
+    pub(super) fn notify(&mut self, class: u8, event: &str, key: &[u8]) {
+        let notifier = self.outbox.notifier.filter(|_| self.overflow.is_none());
+        for message in notifier
+            .into_iter()
+            .flat_map(|it| it.messages(class, event, key))
+        {
+            if self
+                .count_message(&message.topic.name, &message.payload)
+                .is_ok()
+            {
+                self.outbox.messages.push(message);
+            }
+        }
+    }
+
+    fn count_message(&mut self, channel: &[u8], payload: &[u8]) -> Result<(), Error> {
+        self.outbox.bytes += channel.len() + payload.len() + FIXED_BYTES;
+        if self.outbox.bytes > MAX_OUTBOX_BYTES {
+            return Err(self.abort(Error::new(format_args!(
+                "a command, transaction or script may publish {MAX_OUTBOX_BYTES} bytes: split it"
+            ))));
+        }
+        Ok(())
+    }
 }
 
 fn publisher(store: &mut Store<'_>) -> Result<Publisher, Error> {
@@ -128,12 +163,7 @@ fn collect(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
     let ([channel, payload], _) = split(args)?;
     let Publisher { broker, scope, .. } = publisher(store)?;
     check_name(channel).map_err(|error| store.abort(error))?;
-    store.outbox.bytes += channel.len() + payload.len() + FIXED_BYTES;
-    if store.outbox.bytes > MAX_OUTBOX_BYTES {
-        return Err(store.abort(Error::new(format_args!(
-            "a command, transaction or script may publish {MAX_OUTBOX_BYTES} bytes: split it"
-        ))));
-    }
+    store.count_message(channel, payload)?;
     let message = message(kind, channel, payload);
     let (subscribers, patterns) = broker.receivers(scope, &message.topic);
     if patterns.steps() > MAX_WORKER_STEPS {
@@ -149,6 +179,7 @@ fn message(kind: Kind, channel: &[u8], payload: &[u8]) -> Message {
     Message {
         topic: Topic::new(kind, channel),
         payload: Bytes::copy_from_slice(payload),
+        is_notification: false,
     }
 }
 
@@ -190,10 +221,25 @@ pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     }
 }
 
+/// Leaves a program's messages to its leader, with the scope and the origin of their `publisher`.
+pub(super) fn hand_over(
+    messages: Vec<Message>,
+    publisher: Option<&Publisher>,
+    events: &mut Events,
+) {
+    for message in messages {
+        let encoded = match message.is_notification {
+            true => events.notifier.map(|it| it.encode(message)),
+            false => publisher.map(|it| message.encode(it.scope, it.origin)),
+        };
+        events.messages.extend(encoded);
+    }
+}
+
 /// Appends messages to a program's replies: as commands, and then where they begin.
 pub(super) fn attach(messages: &[Message], output: &mut Vec<u8>) {
     let start = output.len() as u64;
-    for Message { topic, payload } in messages {
+    for Message { topic, payload, .. } in messages {
         let name = if topic.kind == Kind::ShardChannel {
             "spublish"
         } else {

@@ -13,6 +13,7 @@ mod pipeline;
 mod pubsub;
 mod scripts;
 mod tenant;
+mod tracking;
 mod transaction;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use self::{
     pubsub::Subscriptions,
     scripts::SeenScripts,
     tenant::Tenant,
+    tracking::Tracking,
     transaction::Transaction,
 };
 use super::{
@@ -61,6 +63,7 @@ pub(super) struct Session {
     transaction: Transaction,
     scripts: SeenScripts,
     pub(super) subscriptions: Subscriptions,
+    pub(super) tracking: Tracking,
     batch: Batch,
     deferred: Option<(Deferred, Option<Charge>)>,
     /// For the connection to take, which alone sees its client leave.
@@ -88,6 +91,7 @@ impl Session {
             transaction: Transaction::default(),
             scripts: SeenScripts::default(),
             subscriptions: Subscriptions::default(),
+            tracking: Tracking::default(),
             batch: Batch::default(),
             deferred: None,
             blocked: None,
@@ -142,6 +146,9 @@ impl Session {
 
     fn dispatch(&mut self, mut call: Call, charge: Option<Charge>) {
         let command = call.command;
+        if self.batch.is_empty() && !self.transaction.is_open() && command.name != "client" {
+            self.tracking.begin_step();
+        }
         if command.name == "copy" && !self.transaction.selects {
             commands::omit_own_database(&mut call.request, self.selected.number);
         }
@@ -234,6 +241,7 @@ impl Session {
         let (function, entry) = match (call.command.action, call.command.keys, args) {
             _ if !self.batch.is_empty() || call.command.needs_leader() => return None,
             (Action::Pure(function), _, _) => (function, Entry::default()),
+            _ if self.tracking.is_on() => return None,
             (Action::Read(function), Keys::First, [key, ..])
             | (Action::Read(function), Keys::All, [key]) => {
                 (function, self.selected.fresh()?.hit(key)?)
@@ -272,7 +280,11 @@ impl Session {
             SessionCommand::Reset => Ok(self.reset().await),
             SessionCommand::Role => Ok(info::role()),
             SessionCommand::Scan => self.scan(args).await,
-            SessionCommand::Select => self.select(args),
+            SessionCommand::Select => {
+                let outcome = self.select(args);
+                self.follow_selected().await;
+                outcome
+            }
             SessionCommand::Unwatch => Ok(self.transaction.unwatch()),
             SessionCommand::Wait => self.wait(args),
             SessionCommand::Watch => self.watch(call).await,

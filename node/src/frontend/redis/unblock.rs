@@ -9,6 +9,7 @@ use lockstep_model::cache::{id::CacheKey, view::View};
 
 use super::{
     commands::{self, arguments},
+    notifications,
     program::{self, Call},
     reply::{Error, Protocol, Reply},
     reply_room::ReplyRoom,
@@ -103,11 +104,12 @@ impl<'a> Unblocker<'a> {
             return Some(Attempt::TooMuch);
         }
         let (mut charge, is_on_worker) = (store.room.passive_charge(), store.is_on_worker);
+        let notifier = store.outbox.notifier;
         let (view, (function, writes)) = (store.view()?, command.function()?);
         let savepoint = view.savepoint();
         let mut own = Store::of_view(view, ReplyRoom::of_leader(charge.as_mut()));
-        own.is_on_worker = is_on_worker;
-        let reply = Reply::from(function(&mut own, args));
+        (own.is_on_worker, own.outbox.notifier) = (is_on_worker, notifier);
+        let reply = Reply::from(notifications::execute(&mut own, command, function, args));
         let fits = reply.size() <= MAX_SERVED_BYTES && own.room.encode(reply.size()).is_ok();
         if !fits || own.overflow.is_some() || !own.missing().is_empty() {
             own.view()?.rollback(savepoint);
@@ -116,6 +118,9 @@ impl<'a> Unblocker<'a> {
         if matches!(reply, Reply::Nil | Reply::NilArray) {
             return Some(Attempt::Nothing);
         }
+        let messages = std::mem::take(&mut own.outbox.messages);
+        drop(own);
+        store.outbox.messages.extend(messages);
         Some(served(&reply, protocol, writes))
     }
 }

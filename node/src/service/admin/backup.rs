@@ -281,6 +281,7 @@ pub async fn restore(
             delays: expired.delays,
         });
         import::finish(&router, begin.backup).await?;
+        router.broker.invalidate_all().await;
         (response.complete, response.repeated) = (true, claim.was_finished);
     } else if router.directory().version() >= ClusterVersion::V3 {
         // Such a backup has no id, but no cluster takes two in one millisecond.

@@ -21,6 +21,11 @@ pub(super) fn weight(event: &Event) -> usize {
     event.encoded_len() + size_of::<(Instant, Event)>()
 }
 
+/// True if a peer that never gets it has to close its subscribers. A snapshot makes up for the others.
+pub(super) const fn is_message(event: &Event) -> bool {
+    matches!(event, Event::Message(_) | Event::Invalidation(_))
+}
+
 /// How long ago a moment was, for another node. 5 % are taken off for clocks that run at different rates.
 pub(super) fn age_ms(moment: Instant) -> u64 {
     u64::try_from(moment.elapsed().as_millis() * 95 / 100).unwrap_or(u64::MAX)
@@ -49,7 +54,7 @@ impl Backlog {
     }
 
     pub(super) fn push(&mut self, event: Event) {
-        if matches!(event, Event::Message(_)) {
+        if is_message(&event) {
             self.messages_end = self.end() + 1;
         }
         self.bytes += weight(&event);

@@ -57,6 +57,45 @@ impl Databases {
     }
 }
 
+/// A database of one tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DatabaseId {
+    /// Whose it is.
+    pub tenant: TenantId,
+    /// Below 64.
+    pub number: u8,
+}
+
+impl DatabaseId {
+    /// None unless the namespace is named `redis-N` or `TENANT.redis-N`.
+    #[must_use]
+    pub fn of_namespace(name: &str) -> Option<Self> {
+        let (tenant, digits) = match name.rsplit_once(".redis-") {
+            Some((tenant, digits)) => (TenantId::of(tenant), digits),
+            None => (TenantId::SHARED, name.strip_prefix("redis-")?),
+        };
+        let number: u8 = digits.parse().ok()?;
+        let is_database = u32::from(number) < u64::BITS && number.to_string() == digits;
+        is_database.then_some(Self { tenant, number })
+    }
+
+    /// The set of only this one.
+    #[must_use]
+    pub fn only(self) -> Databases {
+        Databases::only(self.number.into())
+    }
+
+    /// What it says about its keys reaches all who may read it.
+    #[must_use]
+    pub fn scope(self) -> Scope {
+        Scope {
+            tenant: self.tenant,
+            selected: self.only(),
+            allowed: Databases(u64::MAX),
+        }
+    }
+}
+
 /// A publisher's or subscriber's place among the databases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
@@ -79,5 +118,32 @@ impl Scope {
         self.tenant == other.tenant
             && self.allowed.overlaps(other.selected)
             && other.allowed.overlaps(self.selected)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_names_that_the_port_gives_are_databases() {
+        let names = [
+            "redis-7",
+            "shop.redis-63",
+            "redis-64",
+            "redis-07",
+            "redis-",
+            "xredis-1",
+        ];
+        let of = |tenant, number| Some(DatabaseId { tenant, number });
+        let expected = [
+            of(TenantId::SHARED, 7),
+            of(TenantId::of("shop"), 63),
+            None,
+            None,
+            None,
+            None,
+        ];
+        assert_eq!(names.map(DatabaseId::of_namespace), expected);
     }
 }

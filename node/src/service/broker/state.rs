@@ -11,9 +11,12 @@ use lockstep_model::NodeId;
 use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
 
 use super::{
-    backlog::{Backlog, age_ms, moment},
+    DatabaseId, Kind, Topic,
+    backlog::{Backlog, age_ms, is_message, moment},
+    notifications::Settings,
     scripts::Scripts,
     subscriptions::{Counts, Matches, Subscriptions},
+    tracking::Trackers,
 };
 use crate::{process::memory::Buffers, telemetry::metrics};
 
@@ -52,6 +55,8 @@ pub(super) struct Peer {
     pub(super) is_late: bool,
     /// Its subscribers are not counted.
     is_down: bool,
+    /// It does not know which databases are tracked until it has this node's events below this number.
+    unaware_until: Option<u64>,
 }
 
 impl Peer {
@@ -71,6 +76,8 @@ pub(super) struct State {
     pub(super) backlog: Backlog,
     pub(super) subscriptions: Subscriptions,
     pub(super) scripts: Scripts,
+    pub(super) notifications: Settings,
+    pub(super) trackers: Trackers,
     buffers: Buffers,
 }
 
@@ -90,6 +97,8 @@ impl State {
             backlog: Backlog::default(),
             subscriptions: Subscriptions::new(buffers.clone()),
             scripts: Scripts::default(),
+            notifications: Settings::default(),
+            trackers: Trackers::new(buffers.clone()),
             buffers,
         }
     }
@@ -99,6 +108,54 @@ impl State {
         let up = self.peers.values().filter(|peer| !peer.is_down);
         up.map(|peer| &peer.received.counts)
             .chain([&self.subscriptions.counts])
+    }
+
+    /// Those of a node that is down count too, because it may only be cut off.
+    fn all_counts(&self) -> impl Iterator<Item = &Counts> {
+        let peers = self.peers.values().map(|peer| &peer.received.counts);
+        peers.chain([&self.subscriptions.counts])
+    }
+
+    pub(super) fn is_tracked(&self, database: DatabaseId) -> bool {
+        let topic = Topic::of_database(database);
+        self.all_counts().any(|counts| counts.has(&topic))
+    }
+
+    pub(super) fn has_trackers(&self) -> bool {
+        self.all_counts()
+            .any(|counts| counts.has_any(Kind::Tracking))
+    }
+
+    /// Has this node's trackers flushed whenever a peer gets the events below `end` that it lacks now.
+    pub(super) fn flush_when_acknowledged(&mut self, end: u64) {
+        for peer in self.peers.values_mut().filter(|it| it.acknowledged < end) {
+            peer.unaware_until = peer.unaware_until.max(Some(end));
+        }
+    }
+
+    /// Delivers what the trackers have to say. Returns whether anybody listens to keys, if that may have changed.
+    pub(super) fn tend_listeners(&mut self) -> Option<bool> {
+        let has_news = std::mem::take(&mut self.trackers.has_news);
+        if has_news {
+            let up = self.peers.values().filter(|peer| !peer.is_down);
+            let mut counts: Vec<_> = up.map(|peer| &peer.received.counts).collect();
+            counts.push(&self.subscriptions.counts);
+            self.trackers.check_targets(|target| {
+                let topic = Topic::of_client(target);
+                counts.iter().any(|counts| counts.has(&topic))
+            });
+        }
+        for message in std::mem::take(&mut self.trackers.outbox) {
+            let name = message.topic.as_ref().map(|it| &it.name[..]);
+            let topic = Topic::new(Kind::Tracking, name.unwrap_or_default());
+            if self.subscriptions.counts.has(&topic) {
+                self.subscriptions
+                    .deliver(&message, Instant::now(), &Matches::new());
+            } else {
+                self.append(Event::Message(message));
+            }
+        }
+        has_news.then(|| self.notifications.active > 0 || self.has_trackers())
     }
 
     /// The peers that a client waits for, if its events are below `end`.
@@ -120,7 +177,10 @@ impl State {
     }
 
     pub(super) fn apply(&mut self, origin: NodeId, event: &Event, at: Instant, matches: &Matches) {
+        self.trackers.has_news |= concerns_listeners(event);
         match event {
+            Event::Invalidation(changed) => self.trackers.invalidate(changed),
+            Event::Notifications(setting) => self.notifications.set(setting),
             Event::Message(message) => self.subscriptions.deliver(message, at, matches),
             Event::Subscribers(count) => self.peer(origin).received.counts.set(count),
             Event::Script(script) => self.scripts.load(script, at, self.buffers.is_node_full()),
@@ -129,6 +189,7 @@ impl State {
     }
 
     pub(super) fn append(&mut self, event: Event) {
+        self.trackers.has_news |= concerns_listeners(&event);
         self.backlog.push(event);
         self.trim();
     }
@@ -144,7 +205,7 @@ impl State {
     fn trim(&mut self) {
         while let Some((at, event)) = self.backlog.pop(self.needed()) {
             for peer in self.peers.values_mut() {
-                if peer.acknowledged < self.backlog.start && matches!(event, Event::Message(_)) {
+                if peer.acknowledged < self.backlog.start && is_message(&event) {
                     peer.lose(at);
                 }
             }
@@ -198,6 +259,7 @@ impl State {
             request.snapshot = Some(pb::BrokerSnapshot {
                 subscribers: self.subscriptions.counts.snapshot(),
                 scripts: self.scripts.snapshot(),
+                notifications: self.notifications.snapshot(),
             });
         }
         request
@@ -226,13 +288,15 @@ impl State {
                 self.subscriptions.close_missed(Instant::now());
             }
             self.report_lost_backlog(node);
+            self.trackers.has_news = true;
             let peer = self.peer(node);
             peer.previous_incarnation = std::mem::take(&mut peer.received).incarnation;
             peer.received.incarnation = header.incarnation;
             (peer.has_our_snapshot, peer.is_late) = (false, false);
         }
+        let was_down = std::mem::take(&mut self.peer(node).is_down);
+        self.trackers.has_news |= was_down;
         let peer = self.peer(node);
-        peer.is_down = false;
         if header.losses > peer.received.losses {
             peer.received.losses = header.losses;
             self.subscriptions.close_missed(moment(header.loss_age_ms));
@@ -281,6 +345,10 @@ impl State {
                 .scripts
                 .iter()
                 .for_each(|script| self.scripts.load(script, Instant::now(), false));
+            for setting in &snapshot.notifications {
+                self.notifications.set(setting);
+            }
+            self.trackers.has_news = true;
         }
         let has_snapshot = received.has_snapshot;
         for (sent, number) in request.events.into_iter().zip(request.first..) {
@@ -311,21 +379,42 @@ impl State {
         let peer = self.peer(node);
         peer.acknowledged = sent.end;
         peer.told_behind = sent.behind;
+        let was_unaware = peer.unaware_until.take_if(|end| *end <= sent.end).is_some()
+            || !(peer.has_our_snapshot || response.needs_snapshot);
         peer.has_our_snapshot = !response.needs_snapshot;
         peer.is_late &= !(is_quick && sent.is_all && peer.received.has_snapshot);
+        // It may have led a shard, and sent no invalidations.
+        if was_unaware {
+            self.trackers.flush(None);
+        }
         self.trim();
     }
 
     /// No route leads to a peer.
     pub(super) fn unreachable(&mut self, node: NodeId) {
         let peer = self.peer(node);
-        (peer.is_down, peer.is_late) = (true, true);
+        peer.is_late = true;
+        // Its invalidations may not come for long.
+        if !std::mem::replace(&mut peer.is_down, true) {
+            self.trackers.flush(None);
+            self.trackers.has_news = true;
+        }
         self.report_lost_backlog(node);
         self.trim();
     }
 
     pub(super) fn is_down(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.is_down)
+    }
+}
+
+fn concerns_listeners(event: &Event) -> bool {
+    match event {
+        Event::Subscribers(count) => count.topic.as_ref().is_some_and(|it| it.is_tracking),
+        Event::Notifications(_) => true,
+        Event::Message(_) | Event::Script(_) | Event::FlushScripts(_) | Event::Invalidation(_) => {
+            false
+        }
     }
 }
 
@@ -361,7 +450,7 @@ mod tests {
     use super::*;
     use crate::{
         process::memory::Memory,
-        service::broker::{Databases, Kind, Mailbox, Scope, TenantId, Topic},
+        service::broker::{Databases, Mailbox, Scope, TenantId, Tracker},
     };
 
     const SCOPE: Scope = Scope {
@@ -461,6 +550,18 @@ mod tests {
             exchange(&mut publisher, &mut receiver);
             assert_eq!(mailbox.is_closed(), !silence.is_zero());
         }
+    }
+
+    #[test]
+    fn caches_are_flushed_once_a_late_peer_knows_that_they_exist() {
+        let ([mut tracking, mut leader, _], _) = cluster();
+        assert!(tracking.trackers.set(1, Tracker::default()));
+        tracking.flush_when_acknowledged(tracking.backlog.end());
+        let flushes = [(); 2].map(|()| {
+            exchange(&mut tracking, &mut leader);
+            std::mem::take(&mut tracking.trackers.outbox).len()
+        });
+        assert_eq!(flushes, [1, 0]);
     }
 
     /// A node that uses so many percent of its 100 MiB, and has one peer.

@@ -36,6 +36,8 @@ pub enum Kind {
     Channel,
     /// `SSUBSCRIBE`: names of their own, which no pattern matches.
     ShardChannel,
+    /// What client tracking subscribes to. No client can name these.
+    Tracking,
     /// `PSUBSCRIBE`. It sorts last.
     Pattern,
 }
@@ -74,6 +76,7 @@ impl Topic {
             name: self.name.clone(),
             is_pattern: self.kind == Kind::Pattern,
             is_sharded: self.kind == Kind::ShardChannel,
+            is_tracking: self.kind == Kind::Tracking,
             selected: scope.selected.0,
             allowed: scope.allowed.0,
             tenant: scope.tenant.encode(),
@@ -82,6 +85,7 @@ impl Topic {
 
     fn decode(topic: &pb::BrokerTopic) -> (Self, Scope) {
         let kind = match (topic.is_pattern, topic.is_sharded) {
+            _ if topic.is_tracking => Kind::Tracking,
             (true, _) => Kind::Pattern,
             (false, true) => Kind::ShardChannel,
             (false, false) => Kind::Channel,
@@ -105,6 +109,15 @@ pub(super) struct Counts(BTreeMap<Topic, Vec<(Scope, u64)>>);
 impl Counts {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn has(&self, topic: &Topic) -> bool {
+        self.0.contains_key(topic)
+    }
+
+    pub(super) fn has_any(&self, kind: Kind) -> bool {
+        let first = self.0.range(Topic::new(kind, b"")..).next();
+        first.is_some_and(|(topic, _)| topic.kind == kind)
     }
 
     pub(super) fn set(&mut self, subscribers: &pb::BrokerSubscribers) {

@@ -229,6 +229,7 @@ impl CacheServer {
         // Whoever has a lease then has heard of it. So no node shows an old key in a new namespace of the same name.
         let lease = Timing::surely(context.cache.agent.timing.agent_lease);
         sleep(Duration::from_millis(lease.0)).await;
+        context.broker.invalidate_all().await;
         Ok(pb::DeleteNamespaceResponse {})
     }
 

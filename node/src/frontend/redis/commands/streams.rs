@@ -158,6 +158,15 @@ fn see_consumer(
     group: &[u8],
     consumer: &[u8],
 ) -> Result<(), Error> {
+    if store.outbox.notifier.is_some() {
+        let collection = load(store, key)?;
+        if find_group(&collection, key, group)?
+            .consumer(consumer)
+            .is_none()
+        {
+            store.notify(b't', "xgroup-createconsumer", key);
+        }
+    }
     let seen = now(store);
     let change = StreamEdit::SetConsumer {
         group,

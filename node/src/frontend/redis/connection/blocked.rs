@@ -75,6 +75,10 @@ impl Link {
                     self.session.take_pushes().await;
                     self.send().await?;
                 }
+                () = self.session.tracking.ready() => {
+                    self.session.push_invalidations();
+                    self.send().await?;
+                }
                 () = self.session.charge.overstay() => return Err(too_slow()),
             }
         }

@@ -19,7 +19,7 @@ use super::{
     json, msgpack, sha1,
 };
 use crate::frontend::redis::{
-    commands,
+    commands, notifications,
     reply::{Error, Outcome, Protocol, Reply, quote},
     store::Store,
 };
@@ -286,7 +286,7 @@ fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
         Some((_, true)) if !may_write => Err(Error::new(
             "Write commands are not allowed from read-only scripts.",
         )),
-        Some((function, _)) => function(store, args),
+        Some((function, _)) => notifications::execute(store, command, function, args),
         None if ONLY_REDIS_ALLOWS.contains(&command.name) => Err(store.abort(NOT_ALLOWED)),
         None => Err(NOT_ALLOWED),
     }

@@ -37,6 +37,7 @@ impl Session {
             && self.caller.is_some()
             && !self.is_refusing()
             && !self.transaction.is_open()
+            && !self.tracking.is_on()
             && self.subscriptions.count() == 0;
         let Some(keys) = is_plain.then(|| leading_gets(input)).flatten() else {
             return false;

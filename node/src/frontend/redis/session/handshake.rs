@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use tonic::Code;
 
-use super::{Selected, Session, Subscriptions, Tenant, describe::REDIS_VERSION};
+use super::{Selected, Session, Subscriptions, Tenant, Tracking, describe::REDIS_VERSION};
 use crate::{
     auth::Caller,
     error::fault::Fault,
@@ -195,6 +195,7 @@ impl Session {
         self.protocol = Protocol::Resp2;
         self.selected = Selected::new(&self.tenant, 0);
         self.subscriptions = Subscriptions::default();
+        self.tracking = Tracking::default();
         self.transaction.unwatch();
         self.client.with_profile(|it| *it = Profile::default());
         self.begin().await;
@@ -228,6 +229,9 @@ impl Session {
             }
             ("info", []) => Ok(Reply::Text(client.info())),
             ("list", filter) => Box::pin(self.list_clients(filter)).await,
+            (name @ ("tracking" | "caching" | "getredir" | "trackinginfo"), _) => {
+                Box::pin(self.tracking_command(name, args)).await
+            }
             // Clients are never evicted.
             ("no-evict", [mode]) => match word(mode).as_str() {
                 "on" | "off" => Ok(Reply::OK),

@@ -1,4 +1,4 @@
-//! `INFO`, `CONFIG GET`, `ROLE` and `WAIT`: the state of the server, in Redis's terms.
+//! `INFO`, `CONFIG`, `ROLE` and `WAIT`: the state of the server, in Redis's terms.
 //!
 //! Invariant: they show only databases that the caller may read, and create none. A plain `INFO` is answered also
 //! without the cluster, because clients ask before they use a connection.
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{Session, describe::REDIS_VERSION, tenant::DATABASES};
 use crate::{
-    auth::Service,
+    auth::{Service, Verb},
     error::fault::Fault,
     frontend::redis::{
         commands::{split, word},
@@ -21,7 +21,10 @@ use crate::{
         reply::{Error, Outcome, Reply},
         request::Limits,
     },
-    service::cache::{definitions, program::Database},
+    service::{
+        broker::Classes,
+        cache::{definitions, program::Database},
+    },
 };
 
 /// How long `INFO` waits for the cluster before it leaves out what only that knows. Clients' handshakes allow 5 s.
@@ -36,6 +39,8 @@ const SECTIONS: [&str; 8] = [
     "Cluster",
     "Keyspace",
 ];
+/// The one setting that `CONFIG SET` changes.
+const NOTIFICATIONS: &str = "notify-keyspace-events";
 const SECONDS_PER_DAY: u64 = 86_400;
 
 impl Session {
@@ -139,14 +144,21 @@ impl Session {
 
     pub(super) async fn config(&self, args: &[Bytes]) -> Outcome {
         let ([name], patterns) = split(args)?;
-        if word(name) != "get" {
-            return Err(Error::subcommand("CONFIG", name));
+        match (word(name).as_str(), patterns) {
+            ("get", _) => {}
+            ("set", [setting, value]) if word(setting) == NOTIFICATIONS => {
+                return self.set_notifications(value).await;
+            }
+            _ => return Err(Error::subcommand("CONFIG", name)),
         }
         if patterns.is_empty() {
             return Err(Error::arity("config|get"));
         }
         let policy = self.eviction_policy().await?;
         let node = self.services.entry.resources().unwrap_or_default();
+        let context = self.services.entry.context()?;
+        context.broker.wait_for_snapshots().await;
+        let notifications = context.broker.notifications(self.database_id());
         let mut settings = vec![
             ("appendfsync", Reply::bulk("always")),
             ("appendonly", Reply::bulk("yes")),
@@ -157,7 +169,7 @@ impl Session {
                 Reply::bulk(node.memory_watermark_bytes.to_string()),
             ),
             ("maxmemory-policy", Reply::bulk(policy)),
-            ("notify-keyspace-events", Reply::bulk("")),
+            (NOTIFICATIONS, Reply::bulk(notifications.to_string())),
             (
                 "proto-max-bulk-len",
                 Reply::bulk(Limits::CLIENT.bytes.to_string()),
@@ -173,6 +185,24 @@ impl Session {
             found.extend(matching.map(|(name, value)| (Reply::bulk(name), value)));
         }
         Ok(Reply::Map(found))
+    }
+
+    /// Redis has one setting for all databases. Here it reaches those that the caller may use.
+    async fn set_notifications(&self, value: &[u8]) -> Outcome {
+        let classes = Classes::parse(value).ok_or(Error::fixed(
+            "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
+        ))?;
+        self.may("config", true)?;
+        let broker = self.keyspace_broker()?;
+        match broker
+            .set_notifications(self.scope(Verb::Use), classes)
+            .await
+        {
+            true => Ok(Reply::OK),
+            false => Err(Error::new(
+                "too many databases of this cluster have a setting for notifications",
+            )),
+        }
     }
 
     /// `WAIT`, or with three arguments `WAITAOF`. An acknowledged write is on a majority's disks, so neither waits.

@@ -140,7 +140,10 @@ impl Session {
     async fn run_batch(&mut self) {
         let mut batch = std::mem::take(&mut self.batch);
         let count = batch.part().len();
-        match self.run(batch.part()).await {
+        let ran = self.run(batch.part()).await;
+        // The first step runs again after a split.
+        self.tracking.is_marked &= matches!(ran, Err(Failure::TooMuch(_))) && count > 1;
+        match ran {
             Ok(replies) => batch.answer(replies, &mut self.replies),
             Err(Failure::TooMuch(_)) if count > 1 => batch.split(),
             Err(failure) => {
@@ -164,6 +167,9 @@ impl Session {
 
     /// Runs steps together on the selected database, and returns their replies.
     pub(super) async fn run(&mut self, steps: &[Step]) -> Result<Vec<u8>, Failure> {
+        if self.tracking.is_on() {
+            Box::pin(self.track(steps)).await;
+        }
         let any = |is: fn(&Command) -> bool| {
             steps
                 .iter()
@@ -171,7 +177,7 @@ impl Session {
                 .any(|call| is(call.command))
         };
         let uses_lua = any(Command::uses_lua);
-        if !uses_lua && !any(Command::uses_channels) {
+        if !uses_lua && !any(Command::uses_channels) && !self.tracking.skips_own() {
             return self.run_resolved(steps, None).await;
         }
         let context = self.services.entry.context()?;

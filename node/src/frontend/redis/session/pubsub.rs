@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use lockstep_model::ClusterVersion;
 
-use super::Session;
+use super::{Session, tracking};
 use crate::{
     auth::{Access, Right, Service, Verb},
     error::fault::Fault,
@@ -35,7 +35,7 @@ use crate::{
 /// The subscriptions of one connection: Celery has one for each of up to some 100,000 pending results.
 const MAX_CONNECTION_BYTES: usize = MAX_SUBSCRIPTION_BYTES / 2;
 /// Messages that are encoded for one write. The rest stay in the mailbox, where subscribers share them.
-const PUSH_BYTES: usize = 64 << 10;
+pub(super) const PUSH_BYTES: usize = 64 << 10;
 
 /// They end when this is dropped.
 #[derive(Default)]
@@ -76,7 +76,7 @@ impl Subscriptions {
     }
 }
 
-fn push_header(protocol: Protocol, length: usize, name: &str, to: &mut Vec<u8>) {
+pub(super) fn push_header(protocol: Protocol, length: usize, name: &str, to: &mut Vec<u8>) {
     reply::header(
         if protocol == Protocol::Resp3 {
             b'>'
@@ -156,6 +156,9 @@ impl Session {
         } else {
             self.may(command, false)?;
             names.iter().try_for_each(|name| check_name(name))?;
+            if kind == Kind::Channel && names.iter().any(|name| name == tracking::CHANNEL) {
+                self.accept_redirects()?;
+            }
             self.subscribe(&context.broker, command, topics)?;
         }
         context.broker.sync().await;
@@ -236,7 +239,7 @@ impl Session {
         let own = &self.subscriptions;
         let count = match kind {
             Kind::ShardChannel => own.shard_channels,
-            Kind::Channel | Kind::Pattern => own.count() - own.shard_channels,
+            Kind::Channel | Kind::Pattern | Kind::Tracking => own.count() - own.shard_channels,
         };
         push_header(self.protocol, 3, command, &mut self.replies);
         name.map_or(Reply::Nil, Reply::Bulk)
@@ -247,6 +250,7 @@ impl Session {
     /// Adds waiting messages to the replies, or ends a connection that has missed one. That gets no error: clients
     /// subscribe again after a broken connection, but not after an error.
     pub(in crate::frontend::redis) async fn take_pushes(&mut self) {
+        self.push_invalidations();
         if std::mem::take(&mut self.subscriptions.has_lapsed) {
             self.watch_right();
         }
@@ -264,6 +268,18 @@ impl Session {
         self.push_messages(self.replies.len() + PUSH_BYTES, next.max(UNCHARGED_BYTES));
     }
 
+    /// Closes a mailbox whose messages the caller may not see any more.
+    pub(super) fn check_right(&self, mailbox: &Mailbox) {
+        let has_right = || {
+            self.scope(Verb::Read)
+                .allowed
+                .includes(mailbox.scope.allowed)
+        };
+        if mailbox.scope.tenant != self.tenant.id || (mailbox.waiting() > 0 && !has_right()) {
+            mailbox.close(Closed::Revoked);
+        }
+    }
+
     /// Stops once the replies have `max_bytes`, and before a message of more than `largest` bytes.
     fn push_messages(&mut self, max_bytes: usize, largest: usize) {
         let Some((_, mailbox)) = self
@@ -275,19 +291,11 @@ impl Session {
             return;
         };
         let waiting = mailbox.waiting();
-        let has_lost_right = || {
-            !self
-                .scope(Verb::Read)
-                .allowed
-                .includes(mailbox.scope.allowed)
-        };
-        if mailbox.scope.tenant != self.tenant.id || (waiting > 0 && has_lost_right()) {
-            mailbox.close(Closed::Revoked);
-        }
+        self.check_right(mailbox);
         let to = &mut self.replies;
         for delivery in std::iter::from_fn(|| mailbox.pop(largest)).take(waiting) {
             match delivery.topic.kind {
-                Kind::Channel => push_header(self.protocol, 3, "message", to),
+                Kind::Channel | Kind::Tracking => push_header(self.protocol, 3, "message", to),
                 Kind::ShardChannel => push_header(self.protocol, 3, "smessage", to),
                 Kind::Pattern => {
                     push_header(self.protocol, 4, "pmessage", to);

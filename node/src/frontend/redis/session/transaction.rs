@@ -14,7 +14,7 @@ use crate::{
     error::fault::Fault,
     frontend::redis::{
         batch::{self, MAX_KEYS},
-        commands::{Action, SessionCommand, arguments},
+        commands::{Action, SessionCommand, arguments, word},
         frames,
         program::{Call, Step, Watched},
         reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
@@ -117,7 +117,13 @@ impl Transaction {
 
     fn queue(&mut self, call: &Call) -> Outcome {
         use SessionCommand::{Auth, FlushAll, Hello, PubSub};
-        if let Action::Session(Auth | FlushAll | Hello | PubSub) = call.command.action {
+        // These would run after the reads that they are meant for.
+        let is_tracking = |name: &Bytes| matches!(word(name).as_str(), "tracking" | "caching");
+        if matches!(
+            call.command.action,
+            Action::Session(Auth | FlushAll | Hello | PubSub)
+        ) || (call.command.name == "client" && call.request.get(1).is_some_and(is_tracking))
+        {
             self.spoil();
             return Err(Error::NOT_IN_TRANSACTION);
         }

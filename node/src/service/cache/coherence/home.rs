@@ -10,6 +10,7 @@ mod departures;
 mod expiry;
 mod leases;
 mod limits;
+mod listeners;
 mod proposals;
 mod reads;
 mod saving;
@@ -48,6 +49,7 @@ use self::{
     departures::Departures,
     leases::EarlierLeases,
     limits::Limits,
+    listeners::DatabaseNames,
     proposals::ProposalTask,
     saving::{Loaded, Savers},
     transactions::Reservations,
@@ -66,7 +68,7 @@ use crate::{
     net::directory::Directory,
     process::long_lock::LongMutex,
     replica::{Replica, proposer::Proposer, room::Room},
-    service::cache::coherence::message::Letter,
+    service::{broker::Broker, cache::coherence::message::Letter},
 };
 
 /// How often leases and ages are looked at: a writer waits for so much longer, and an expired value keeps its room.
@@ -87,6 +89,8 @@ pub struct Homes {
 pub struct ShardHome {
     replica: Arc<Replica>,
     router: Arc<Router>,
+    broker: Arc<Broker>,
+    database_names: DatabaseNames,
     directory: Arc<Directory>,
     downlinks: Arc<Downlinks>,
     timing: Timing,
@@ -160,6 +164,7 @@ pub async fn run(
     replica: Arc<Replica>,
     cache: Arc<Cache>,
     router: Arc<Router>,
+    broker: Arc<Broker>,
     stop: CancellationToken,
 ) {
     let shard = replica.shard;
@@ -180,6 +185,8 @@ pub async fn run(
         savers: Savers::default(),
         directory: Arc::clone(router.directory()),
         router,
+        broker,
+        database_names: DatabaseNames::default(),
         limits: Limits::default(),
         proposals: ProposalTask::start(),
         reservations: Reservations::default(),
@@ -288,6 +295,8 @@ impl ShardHome {
         self.limits.reset(Some(term));
         self.dismiss_departed(term);
         self.changed.notify_waiters();
+        // The last leader may have died between a commit and its invalidations.
+        self.broker.invalidate_all().await;
         tracing::debug!(shard = %self.replica.shard, %term, "the home of its keys is here");
     }
 
@@ -471,7 +480,7 @@ impl ShardHome {
 
     /// Has a change committed, and tells the home.
     async fn propose(self: Arc<Self>, term: Term, proposal: Proposal) {
-        let mut written = None;
+        let (mut written, notification) = (None, self.notification(&proposal));
         let (event, command, value) = match proposal {
             Proposal::Write(key, write) => {
                 written = Some(key.clone());
@@ -503,7 +512,7 @@ impl ShardHome {
                 Ok(Reply::Cache(_)) => {
                     if let HomeEvent::Applied(key) = &event {
                         self.applied(key);
-                        self.mark_due(key);
+                        self.announce(key, notification).await;
                     }
                     self.step(term, event);
                     self.changed.notify_waiters();

@@ -60,9 +60,10 @@ impl Execution {
         source: Arc<Source>,
         reservation: Reservation,
         commits: Arc<RwLock<()>>,
+        events: Events,
     ) -> Self {
         Self {
-            events: Events::at(&source.home),
+            events,
             source,
             late: Vec::new(),
             size: (reservation.keys().len(), name_bytes(reservation.keys())),

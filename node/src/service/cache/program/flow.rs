@@ -1,4 +1,5 @@
-//! What a batch holds back until its commit, and how that leaves the home: messages first, then replies.
+//! What a batch holds back until its commit, and how that leaves the home: messages and invalidations first,
+//! then replies.
 //!
 //! Invariants: a database's messages reach the broker in the order of its commits. A program with messages is answered
 //! only once a majority of the nodes has them.
@@ -8,7 +9,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lockstep_model::{
     ShardId,
-    cache::{memory::receipt::Receipt, view::View},
+    cache::{
+        id::CacheKey,
+        memory::receipt::Receipt,
+        view::{Found, View},
+    },
 };
 use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
 use parking_lot::Mutex;
@@ -16,10 +21,10 @@ use prost::Message as _;
 use tokio::sync::oneshot;
 
 use crate::service::{
-    broker::{Broadcast, Broker},
+    broker::{Broadcast, Broker, DatabaseId},
     cache::coherence::{
         events::Events,
-        home::Claim,
+        home::{Claim, ShardHome},
         programs::{Failure, Job, Language, Outcome},
     },
 };
@@ -63,6 +68,12 @@ pub(super) struct Held {
     pub(super) ran: Vec<Ran>,
     claims: Vec<Claim>,
     messages: Vec<pb::BrokerMessage>,
+    /// None if the namespace is no Redis database.
+    database: Option<DatabaseId>,
+    /// The connections of programs, by the ascending sequence numbers of their versions.
+    writers: Vec<(u64, u64)>,
+    has_flush: bool,
+    invalidation: Option<Event>,
 }
 
 /// Gives the present program's messages their positions in the database's flow.
@@ -121,10 +132,59 @@ pub(super) fn answer_again(broker: &Arc<Broker>, job: Job, outcome: Outcome) {
 }
 
 impl Held {
-    /// Takes the events of a program that counts.
-    pub(super) fn keep(&mut self, events: &mut Events) {
+    pub(super) fn new(database: Option<DatabaseId>) -> Self {
+        Self {
+            database,
+            ..Self::default()
+        }
+    }
+
+    /// Takes note of the values that the view has found expired, before the events of the program that has just run.
+    pub(super) fn expire(&mut self, home: &ShardHome, events: &Events, view: &mut View) {
+        for key in view.take_expired() {
+            home.mark_due(&key);
+            if let Some(notifier) = events.notifier {
+                let messages = notifier.messages(b'x', "expired", key.name());
+                self.messages.extend(messages.map(|it| notifier.encode(it)));
+            }
+        }
+    }
+
+    /// Takes the events of the present program, which counts.
+    pub(super) fn keep(&mut self, events: &mut Events, view: &View) {
+        // What its waiters have written has its version too, and is news to its client.
+        if events.client > 0 && events.claims.is_empty() {
+            self.writers
+                .push((view.present_version().sequence, events.client));
+        }
+        self.has_flush |= events.is_flush;
         self.messages.append(&mut events.messages);
         self.claims.append(&mut events.claims);
+        events.discard();
+    }
+
+    /// The batch's writes are applied. If clients track their database, the writers wait until those have been told.
+    pub(super) fn invalidate(&mut self, broker: &Broker, written: &[(CacheKey, Found)]) {
+        let Some(database) = self.database.filter(|_| !written.is_empty()) else {
+            return;
+        };
+        let writer = |found: &Found| {
+            let at = self
+                .writers
+                .binary_search_by_key(&found.version.sequence, |it| it.0);
+            at.ok()
+                .and_then(|at| self.writers.get(at))
+                .map_or(0, |it| it.1)
+        };
+        let named: &[_] = if self.has_flush { &[] } else { written };
+        let keys = named.iter().map(|(key, found)| (key.name(), writer(found)));
+        let invalidation = broker.invalidation(database, keys);
+        if invalidation.is_some() {
+            for ran in &mut self.ran {
+                ran.awaits_peers |= ran.has_effect;
+            }
+        }
+        self.invalidation = invalidation;
     }
 
     pub(super) const fn has_messages(&self) -> bool {
@@ -153,7 +213,8 @@ impl Held {
                 }
             }
         }
-        let events: Vec<_> = messages.into_iter().map(Event::Message).collect();
+        let mut events: Vec<_> = messages.into_iter().map(Event::Message).collect();
+        events.extend(self.invalidation.take());
         if events.is_empty() {
             return None;
         }
@@ -179,8 +240,11 @@ impl Held {
     }
 
     /// A transaction whose outcome is unknown cannot be applied under this home any more.
-    pub(super) fn doubt(&mut self) {
+    pub(super) async fn doubt(&mut self, broker: &Broker) {
         self.claims.drain(..).for_each(Claim::doubt);
+        if self.database.is_some() {
+            broker.invalidate_all().await;
+        }
     }
 
     /// Answers the rest.

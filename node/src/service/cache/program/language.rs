@@ -63,6 +63,11 @@ pub(super) fn interpret(
             Ok(Vec::new())
         }
     };
+    events.is_flush = task.language == Language::Flush;
+    // Neither a flush nor its deletions have notifications, as in Redis.
+    if matches!(task.language, Language::Transact | Language::Import) {
+        notify(task.language, view, events);
+    }
     if let Some(interpreter) = interpreter.filter(|_| outcome.is_ok() && events.has_waiters()) {
         let keys = match task.language == Language::Unblock {
             true => task.keys.clone(),
@@ -71,6 +76,20 @@ pub(super) fn interpret(
         interpreter.unblock(keys, view, events, thread)?;
     }
     Some(outcome)
+}
+
+/// Publishes the notifications of a program that has no commands of Redis.
+fn notify(language: Language, view: &View, events: &mut Events) {
+    for change in view.changes_since(0) {
+        match (change.had_value, change.has_value) {
+            (_, true) if language == Language::Import => {
+                events.notify(b'g', "restore", &change.key)
+            }
+            (_, true) => events.notify(b'$', "set", &change.key),
+            (true, false) => events.notify(b'g', "del", &change.key),
+            (false, false) => {}
+        }
+    }
 }
 
 /// Unlike a scan, it finds the keys that only have a load's mark: their loaders must not store what they read before.

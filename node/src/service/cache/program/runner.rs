@@ -45,10 +45,11 @@ use crate::{
         memory::{MemoryUser, QuotaUse},
     },
     service::{
-        broker::Broker,
+        broker::{Broker, DatabaseId},
         cache::{
             coherence::{
                 agent::CallError,
+                events::Events,
                 home::{Claim, Reservation, ShardHome},
                 lease::NoRoom,
                 programs::{Failure, Job, Outcome, Task},
@@ -68,6 +69,8 @@ const MAX_BATCH_TIME: Duration = Duration::from_millis(50);
 /// Of one namespace in one shard.
 pub(super) struct Runner {
     namespace: NamespaceId,
+    /// None if it is no Redis database.
+    database: Option<DatabaseId>,
     pending: Arc<LongMutex<Pending>>,
     /// Each transaction under way holds it for reading, so a writer waits for all of them.
     commits: Arc<RwLock<()>>,
@@ -90,9 +93,10 @@ struct Batch {
 }
 
 impl Runner {
-    pub(super) fn new(namespace: NamespaceId) -> Self {
+    pub(super) fn new(namespace: NamespaceId, database: Option<DatabaseId>) -> Self {
         Self {
             namespace,
+            database,
             pending: Arc::default(),
             commits: Arc::default(),
             account: Account::new(namespace),
@@ -115,7 +119,7 @@ impl Runner {
         let reserved = home.reserve(keys).await.ok_or(Failure::NotDone);
         let name = jobs.front().map(|job| &job.task.namespace.record.name);
         let tenant = name.and_then(|name| tenant::of_name(name.as_str()));
-        let opened = reserved.and_then(|it| self.open(it, tenant));
+        let opened = reserved.and_then(|it| self.open(&context.broker, it, tenant));
         let (mut batch, mut view) = match opened {
             Ok(opened) => opened,
             Err(failure) => {
@@ -166,6 +170,7 @@ impl Runner {
 
     fn open(
         &self,
+        broker: &Broker,
         reservation: Reservation,
         tenant: Option<&str>,
     ) -> Result<(Batch, View), Failure> {
@@ -189,18 +194,19 @@ impl Runner {
         if home.saves_memory() {
             view.save_memory();
         }
+        let events = Events::at(home, self.database.and_then(|it| broker.notifier(it)));
+        if events.has_waiters() || events.notifier.is_some() {
+            view.record_changes();
+        }
         let batch = Batch {
             budget: (definition.max_bytes < MAX_BYTES).then(|| self.account.open(home)),
             no_room: home.no_room_for(namespace, tenant),
             quota: home.quota_stopping(namespace, tenant),
             bytes: 0,
-            held: Held::default(),
+            held: Held::new(self.database),
             receipts: BTreeMap::new(),
-            execution: Execution::new(source, reservation, Arc::clone(&self.commits)),
+            execution: Execution::new(source, reservation, Arc::clone(&self.commits), events),
         };
-        if batch.execution.events.has_waiters() {
-            view.record_changes();
-        }
         Ok((batch, view))
     }
 
@@ -246,25 +252,33 @@ impl Runner {
         let number = self.pending.lock().add(finished.written);
         let (broker, place) = (Arc::clone(broker), self.line.join());
         tokio::spawn(async move {
-            let failure = match proposed.wait().await {
-                Ok(Reply::Cache(_)) => None,
-                Ok(Reply::Refused(Refusal::Cache(refusal))) => Some(refused(refusal)),
-                Err(RequestError::NotLeader { .. }) => Some(Failure::NotDone),
-                Ok(_) | Err(_) => Some(Failure::Unknown),
-            };
+            let failure = failure_of(proposed.wait().await);
             let written = batch.execution.source.pending.lock().remove(number);
             let mut held = std::mem::take(&mut batch.held);
+            if let (None, Some(written)) = (&failure, &written) {
+                held.invalidate(&broker, written);
+            }
             let broadcast = held.broadcast(&broker, place, failure.as_ref()).await;
             held.answer(failure.as_ref());
             drop((turn, under_way, written));
             if matches!(failure, Some(Failure::Unknown)) {
                 batch.execution.reservation.settle().await;
-                held.doubt();
+                held.doubt(&broker).await;
             }
             // All of it lives until here: the budget and the reservations.
             drop(batch);
             held.confirm(&broker, broadcast).await;
         });
+    }
+}
+
+/// None if the transaction is applied.
+fn failure_of(proposed: Result<Reply, RequestError>) -> Option<Failure> {
+    match proposed {
+        Ok(Reply::Cache(_)) => None,
+        Ok(Reply::Refused(Refusal::Cache(refusal))) => Some(refused(refusal)),
+        Err(RequestError::NotLeader { .. }) => Some(Failure::NotDone),
+        Ok(_) | Err(_) => Some(Failure::Unknown),
     }
 }
 
@@ -332,6 +346,7 @@ impl Batch {
             view.discard();
             events.discard();
         }
+        self.held.expire(home, events, view);
         let awaits_peers = !events.messages.is_empty();
         let has_effect = view.has_written() || awaits_peers;
         if let Ok(reply) = &outcome {
@@ -344,10 +359,7 @@ impl Batch {
             }
             let served = events.claims.iter().filter_map(Claim::receipt);
             self.receipts.extend(served);
-            self.held.keep(events);
-        }
-        for key in view.take_expired() {
-            home.mark_due(&key);
+            self.held.keep(events, view);
         }
         self.held.ran.push(Ran {
             job,

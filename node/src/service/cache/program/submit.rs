@@ -23,6 +23,7 @@ use crate::{
     cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
     service::{
+        broker::DatabaseId,
         cache::{
             coherence::{
                 agent::{CALL_TIMEOUT, CallError},
@@ -127,9 +128,13 @@ pub(super) fn attempt(
     task: Arc<Task>,
 ) -> impl Future<Output = Outcome> + use<> {
     let name = (shard, task.namespace.record.namespace);
-    let answered = context.cache.programs.enqueue(shard, task, |queue| {
-        tokio::spawn(serve_queue(Arc::clone(context), name, queue));
-    });
+    let answered = context
+        .cache
+        .programs
+        .enqueue(shard, Arc::clone(&task), |queue| {
+            let database = DatabaseId::of_namespace(task.namespace.record.name.as_str());
+            tokio::spawn(serve_queue(Arc::clone(context), name, database, queue));
+        });
     async move {
         let Some(answered) = answered else {
             return Err(Failure::Refused(CallError::Busy.into()));
@@ -138,10 +143,15 @@ pub(super) fn attempt(
     }
 }
 
-async fn serve_queue(context: Arc<NodeContext>, name: (ShardId, NamespaceId), mut queue: Queue) {
+async fn serve_queue(
+    context: Arc<NodeContext>,
+    name: (ShardId, NamespaceId),
+    database: Option<DatabaseId>,
+    mut queue: Queue,
+) {
     let (shard, namespace) = name;
     let window = Arc::<Window>::default();
-    let runner = Runner::new(namespace);
+    let runner = Runner::new(namespace, database);
     let mut waiting = VecDeque::new();
     loop {
         if waiting.is_empty() {

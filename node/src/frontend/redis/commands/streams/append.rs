@@ -209,7 +209,10 @@ pub(super) fn xadd(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         &encode_fields(parts),
     );
     edit(store, key, StreamEdit::Add { id, fields })?;
-    options.trim(store, key)?;
+    store.notify(b't', "xadd", key);
+    if options.trim(store, key)? > 0 {
+        store.notify(b't', "xtrim", key);
+    }
     Ok(id_reply(id))
 }
 

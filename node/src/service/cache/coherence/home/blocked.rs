@@ -28,6 +28,8 @@ const MAX_DUE_KEYS: usize = 1_024;
 
 /// The slot and the sequence number of a waiter's command.
 type Ticket = (SlotId, u64);
+/// The waiters of one cohort at one key, by when they began.
+type Queue = BTreeSet<(Instant, Ticket)>;
 
 /// A blocked client, as its node names it.
 pub struct Blocked {
@@ -64,7 +66,7 @@ pub(super) struct BlockedTable {
     streams: HashMap<u64, Stream>,
     waiters: HashMap<Ticket, Waiter>,
     /// Those that are not claimed, by cohort.
-    queues: HashMap<CacheKey, BTreeMap<Bytes, BTreeSet<(Instant, Ticket)>>>,
+    queues: HashMap<CacheKey, BTreeMap<Bytes, Queue>>,
 }
 
 struct Waiter {
