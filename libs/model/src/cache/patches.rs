@@ -102,7 +102,7 @@ impl Patches {
 
     /// The rank of the first patch that ends after an offset.
     fn first_after(&self, offset: usize) -> usize {
-        let (mut low, mut high) = (0, self.0.len());
+        let (mut low, mut high) = (0_usize, self.0.len());
         while low < high {
             let middle = low.midpoint(high);
             match self.0.at(middle).map_or(0, end_of) <= offset {

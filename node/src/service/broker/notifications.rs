@@ -68,7 +68,12 @@ pub struct Notifier {
 
 impl Notifier {
     /// The messages about an event of the class with this letter.
-    pub fn messages(self, class: u8, event: &str, key: &[u8]) -> impl Iterator<Item = Message> {
+    pub fn messages<'a>(
+        self,
+        class: u8,
+        event: &'a str,
+        key: &'a [u8],
+    ) -> impl Iterator<Item = Message> {
         let forms = [
             (b'K', "keyspace", key, event.as_bytes()),
             (b'E', "keyevent", event.as_bytes(), key),

@@ -105,7 +105,7 @@ impl View {
                 return Ok(state.decoded.get_or_insert_with(decode).clone());
             }
             Some(Value::Loaded(_) | Value::Stored(..) | Value::Patched(..)) => {
-                self.note_unloaded(at)
+                self.note_unloaded(at);
             }
         }
         Ok(Collection::new(kind))

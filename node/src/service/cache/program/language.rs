@@ -83,7 +83,7 @@ fn notify(language: Language, view: &View, events: &mut Events) {
     for change in view.changes_since(0) {
         match (change.had_value, change.has_value) {
             (_, true) if language == Language::Import => {
-                events.notify(b'g', "restore", &change.key)
+                events.notify(b'g', "restore", &change.key);
             }
             (_, true) => events.notify(b'$', "set", &change.key),
             (true, false) => events.notify(b'g', "del", &change.key),

@@ -136,7 +136,7 @@ impl Source {
             match kind {
                 KeyKind::String => pipeline.add(&[b"GET", name]),
                 KeyKind::Stream => {
-                    pipeline.add(&[b"XINFO", b"STREAM", name, b"FULL", b"COUNT", b"0"])
+                    pipeline.add(&[b"XINFO", b"STREAM", name, b"FULL", b"COUNT", b"0"]);
                 }
                 KeyKind::Collection(CollectionKind::Hash) => pipeline.add(&[b"HGETALL", name]),
                 KeyKind::Collection(CollectionKind::Set) => pipeline.add(&[b"SMEMBERS", name]),
@@ -144,7 +144,7 @@ impl Source {
                     pipeline.add(&[b"ZRANGE", name, b"0", b"-1", b"WITHSCORES"]);
                 }
                 KeyKind::Collection(CollectionKind::List) => {
-                    pipeline.add(&[b"LRANGE", name, b"0", b"-1"])
+                    pipeline.add(&[b"LRANGE", name, b"0", b"-1"]);
                 }
             }
             pipeline.add(&[b"PTTL", name]);

@@ -110,7 +110,7 @@ impl ShardHome {
             }
             Arc::clone(names.entry(namespace).or_default())
         };
-        let found = known.get_or_try_init(|| self.look_up_database(namespace));
+        let found = known.get_or_try_init(|| Box::pin(self.look_up_database(namespace)));
         let limit = self.router.health.allow(NAME_TIMEOUT, 2);
         timeout(limit, found).await.ok()?.ok().copied()
     }
