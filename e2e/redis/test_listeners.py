@@ -1,6 +1,7 @@
 """Keyspace notifications and client tracking, across nodes."""
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -74,7 +75,13 @@ def test_expiry_and_native_writes_are_announced(
 
 def test_notifications_stay_within_the_rights(secure: Secure) -> None:  # noqa: F811
     shop, viewer, ops = secure.connect("shop"), secure.connect("viewer"), secure.connect("ops")
-    assert viewer("CONFIG", "SET", SETTING, "KEA").startswith("-NOPERM")
+    assert viewer("CONFIG", "SET", SETTING, "KEA") == "+OK"
+    assert viewer("CONFIG", "SET", SETTING, "KE$").startswith("-NOPERM")
+    assert viewer.pipeline([["CONFIG", "GET", SETTING], ["SELECT", 1], ["CONFIG", "GET", SETTING]]) == [
+        [SETTING.encode(), b"AKE"],
+        "+OK",
+        [SETTING.encode(), b""],
+    ]
     assert "Invalid event class" in shop("CONFIG", "SET", SETTING, "K?")
     assert shop("CONFIG", "SET", SETTING, "E$") == "+OK"
     assert ops.pipeline([["SELECT", 1], ["CONFIG", "GET", SETTING]])[-1] == [SETTING.encode(), b""]
@@ -82,6 +89,37 @@ def test_notifications_stay_within_the_rights(secure: Secure) -> None:  # noqa: 
     shop("PSUBSCRIBE", "__key*")
     ops.pipeline([["SET", "secret", 1], ["SELECT", 0], ["SET", "open", 1], ["CONFIG", "SET", SETTING, ""]])
     assert shop.read()[2:] == [b"__keyevent@0__:set", b"open"]
+
+
+def test_a_new_leader_closes_only_the_listeners_of_keys(
+    cluster: Cluster, wires: list[Wire], notify: Callable[[str], None]
+) -> None:
+    wires[0]("SET", "k", 1)
+    notify("xE")
+    keys, news = (listener(cluster.redis_addresses[0], pattern) for pattern in ("__keyevent@0__:*", "news.*"))
+    change_leader(cluster)
+    assert keys.read() is None
+    assert news("PING") == [b"pong", b""]
+    news("QUIT")
+
+
+def test_the_setting_outlives_all_nodes(tmp_path: Path) -> None:
+    node = Cluster(tmp_path, 1, {"SHARDS": "1"}, front_ends=True)
+    try:
+        assert Wire(node.redis_addresses[0])("CONFIG", "SET", SETTING, "$E") == "+OK"
+        node.kill(0)
+        node.restart(0)
+        wire = Wire(node.redis_addresses[0])
+        until("the setting is back", lambda: wire("CONFIG", "GET", SETTING) == [SETTING.encode(), b"$E"])
+
+        def heard() -> Any:
+            """None if the new leader has closed the listener."""
+            keys = Wire(node.redis_addresses[0])
+            return keys("SUBSCRIBE", "__keyevent@0__:set") and wire("SET", "k", 1) and keys.read()
+
+        assert until("a notification comes", heard) == [b"message", b"__keyevent@0__:set", b"k"]
+    finally:
+        node.stop()
 
 
 def tracker(address: str, *options: Word) -> Wire:

@@ -12,6 +12,7 @@ mod declare;
 pub(crate) mod declared;
 pub mod move_tasks;
 pub(crate) mod namespaces;
+pub mod notifications;
 pub mod placement;
 pub(crate) mod query;
 pub(crate) mod queues;
@@ -40,6 +41,7 @@ pub use reply::{MetaRefusal, MetaReply};
 
 use move_tasks::{MoveTaskChange, MoveTasks};
 use namespaces::NamespaceTable;
+use notifications::{NotificationChange, Notifications};
 use queues::QueueTable;
 use quotas::{QuotaChange, Quotas};
 
@@ -98,6 +100,8 @@ struct Founded {
     /// The machines of the nodes that have named one.
     machines: BTreeMap<NodeId, String>,
     quotas: Quotas,
+    /// From cluster version 5 on.
+    notifications: Notifications,
 }
 
 impl Meta {
@@ -178,6 +182,7 @@ impl Meta {
                 MetaAnswer::Declared(shown.map(|it| it.declared.clone()).unwrap_or_default())
             }
             MetaQuery::Quotas => MetaAnswer::Quotas(self.quotas()),
+            MetaQuery::Notifications => MetaAnswer::Notifications(self.notifications()),
             MetaQuery::Names { queues, namespaces } => {
                 MetaAnswer::Names(self.names(queues, namespaces))
             }
@@ -187,6 +192,11 @@ impl Meta {
     fn quotas(&self) -> Quotas {
         let founded = self.founded.as_ref();
         founded.map(|it| it.quotas.clone()).unwrap_or_default()
+    }
+
+    fn notifications(&self) -> Notifications {
+        let table = self.founded.as_ref().map(|it| &it.notifications);
+        table.cloned().unwrap_or_default()
     }
 
     fn names(&self, queues: &[QueueId], namespaces: &[NamespaceId]) -> Names {
@@ -297,6 +307,7 @@ impl Meta {
             MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
             MetaCommand::MoveTasks(change) => self.change(|it| Ok(it.change_move_tasks(change))),
             MetaCommand::SetQuota(change) => self.change(|founded| founded.set_quota(change)),
+            MetaCommand::SetNotifications(new) => self.change(|it| it.set_notifications(&new)),
             MetaCommand::DefineQueue {
                 name,
                 manager,
@@ -431,6 +442,7 @@ impl Founded {
             declared: Declared::default(),
             machines: BTreeMap::new(),
             quotas: Quotas::default(),
+            notifications: Notifications::default(),
         };
         founded.check()?;
         Ok(founded)
@@ -464,6 +476,18 @@ impl Founded {
         }
         self.quotas.apply(change).map_err(MetaRefusal::Quotas)?;
         Ok(Reply::Done)
+    }
+
+    fn set_notifications(&mut self, change: &NotificationChange) -> Result<Reply, Refusal> {
+        let what = if self.version < ClusterVersion::V5 {
+            "before cluster version 5, there is no place for keyspace notifications"
+        } else if let Some(revision) = self.notifications.apply(change) {
+            return Ok(Reply::Meta(MetaReply::Changed { revision }));
+        } else {
+            "too many databases have keyspace notifications: turn some off"
+        };
+        let what = what.to_owned();
+        Err(Refusal::Malformed { what })
     }
 
     fn set_layout(&mut self, layout: Layout) -> Reply {

@@ -34,6 +34,7 @@ const MODEL: Crate = Crate {
             "meta/accounts",
             "meta/declared",
             "meta/move_tasks",
+            "meta/notifications",
             "meta/quotas",
             "meta/record",
         ],

@@ -21,6 +21,7 @@ const FENCE_SECTION: u8 = 50;
 const DECLARED_SECTION: u8 = 51;
 const MACHINES_SECTION: u8 = 52;
 const QUOTAS_SECTION: u8 = 60;
+const NOTIFICATIONS_SECTION: u8 = 65;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -78,6 +79,7 @@ impl Encode for Founded {
         sections::encode(DECLARED_SECTION, &self.declared, out);
         sections::encode(MACHINES_SECTION, &self.machines, out);
         sections::encode(QUOTAS_SECTION, &self.quotas, out);
+        sections::encode(NOTIFICATIONS_SECTION, &self.notifications, out);
     }
 }
 
@@ -105,6 +107,7 @@ impl Founded {
             declared: sections::decode(DECLARED_SECTION, input)?,
             machines: sections::decode(MACHINES_SECTION, input)?,
             quotas: sections::decode(QUOTAS_SECTION, input)?,
+            notifications: sections::decode(NOTIFICATIONS_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

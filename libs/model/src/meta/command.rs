@@ -10,7 +10,10 @@ use crate::{
         self,
         id::{NamespaceId, NamespaceName},
     },
-    meta::{accounts::AccountChange, move_tasks::MoveTaskChange, quotas::QuotaChange},
+    meta::{
+        accounts::AccountChange, move_tasks::MoveTaskChange, notifications::NotificationChange,
+        quotas::QuotaChange,
+    },
     queue::{
         Definition,
         id::{QueueId, QueueName},
@@ -109,6 +112,8 @@ pub enum MetaCommand {
     MoveTasks(MoveTaskChange),
     /// Sets or deletes a tenant's quota. It must work on a full cluster, so it never counts as growth.
     SetQuota(QuotaChange),
+    /// Sets the keyspace notifications of Redis databases. The table is small, so it never counts as growth.
+    SetNotifications(NotificationChange),
     /// Makes a queue, or changes one.
     DefineQueue {
         /// Its name.
@@ -197,6 +202,7 @@ properties!(MetaCommand, {
     Topics(change)                     => V3,   change.grows(), true,      None, WEIGHT;
     MoveTasks(_)                       => V4,   false, true,      None, WEIGHT;
     SetQuota(_)                        => V5,   false, true,      None, DEFINITION_WEIGHT;
+    SetNotifications(_)                => V5,   false, true,      None, DEFINITION_WEIGHT;
     DefineQueue { definition, .. }     => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
     DeleteQueue { .. }                 => V2,   false, true,      None, DEFINITION_WEIGHT;
     CloseQueue { .. }                  => V2,   false, true,      None, DEFINITION_WEIGHT;

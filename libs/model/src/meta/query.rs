@@ -6,6 +6,7 @@ use super::{
     declared::Declared,
     move_tasks::MoveTask,
     namespaces::{NamespaceRecord, UntoldNamespace},
+    notifications::Notifications,
     queues::{QueueRecord, Untold},
     quotas::Quotas,
     record::{Lifecycle, NodeRecord, Placement, Settings},
@@ -111,6 +112,8 @@ pub enum MetaQuery {
     Declared,
     /// The tenants' quotas. From cluster version 5 on.
     Quotas,
+    /// The keyspace notifications of Redis databases. From cluster version 5 on.
+    Notifications,
     /// The names of queues and namespaces, of which data shards know only the ids. From cluster version 5 on.
     Names {
         /// At most [`MAX_NAMES`].
@@ -151,6 +154,8 @@ pub enum MetaAnswer {
     Declared(Declared),
     /// The tenants' quotas.
     Quotas(Quotas),
+    /// See [`MetaQuery::Notifications`].
+    Notifications(Notifications),
     /// See [`MetaQuery::Names`].
     Names(Names),
 }
@@ -220,6 +225,7 @@ tagged!(MetaQuery, "meta query", {
         queues: count_within("number of queues", 0..=MAX_NAMES),
         namespaces: count_within("number of namespaces", 0..=MAX_NAMES),
     },
+    165 => Notifications,
 });
 
 impl Encode for MetaAnswer {
@@ -241,6 +247,7 @@ impl Encode for MetaAnswer {
             Self::Declared(declared) => put(out, 130, &[declared]),
             Self::Quotas(quotas) => put(out, 140, &[quotas]),
             Self::Names(names) => put(out, 141, &[names]),
+            Self::Notifications(table) => put(out, 165, &[table]),
             Self::Topic(topic) => put(out, 100, &[topic]),
             Self::Topics(page) => put(out, 101, &[page]),
         }
@@ -265,6 +272,7 @@ impl Decode for MetaAnswer {
             130 => Self::Declared(Decode::decode_from(input)?),
             140 => Self::Quotas(Decode::decode_from(input)?),
             141 => Self::Names(Decode::decode_from(input)?),
+            165 => Self::Notifications(Decode::decode_from(input)?),
             10 => {
                 let version = Decode::decode_from(input)?;
                 let Tables(view) = Decode::decode_from(input)?;

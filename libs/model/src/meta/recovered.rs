@@ -81,6 +81,7 @@ impl Meta {
             declared: old.declared.clone(),
             machines,
             quotas: old.quotas.clone(),
+            notifications: old.notifications.clone(),
         };
         founded.check()?;
         Ok(Self {

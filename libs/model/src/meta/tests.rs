@@ -523,6 +523,7 @@ fn the_tables_of_survivors_name_nobody_else() {
 }
 
 mod namespaces;
+mod notifications;
 mod queues;
 mod quotas;
 mod versions;

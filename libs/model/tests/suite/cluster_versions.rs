@@ -36,6 +36,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V5, 5, 100..=101),
     (ClusterVersion::V5, META, 130..=130),
     (ClusterVersion::V5, META, 140..=141),
+    (ClusterVersion::V5, META, 165..=165),
     (ClusterVersion::V5, 8, 4..=7),
     (ClusterVersion::V5, 6, 100..=101),
 ];

@@ -23,7 +23,10 @@ pub(super) fn weight(event: &Event) -> usize {
 
 /// True if a peer that never gets it has to close its subscribers. A snapshot makes up for the others.
 pub(super) const fn is_message(event: &Event) -> bool {
-    matches!(event, Event::Message(_) | Event::Invalidation(_))
+    matches!(
+        event,
+        Event::Message(_) | Event::Invalidation(_) | Event::MissedNotifications(_)
+    )
 }
 
 /// How long ago a moment was, for another node. 5 % are taken off for clocks that run at different rates.

@@ -5,12 +5,22 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
 };
 
 use bytes::Bytes;
+use lockstep_model::{
+    Answer, ClusterVersion, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Query, Reply, ShardId,
+    meta::notifications::NotificationChange,
+};
 use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+use tokio::time::sleep;
 
-use super::{Broker, Classes, DatabaseId, Mailbox, Notifier, Scope, Topic, Tracker};
+use super::{Broker, Classes, DatabaseId, Databases, Mailbox, Notifier, TenantId, Topic, Tracker};
+use crate::{
+    cluster::router::{RouteError, Router},
+    error::fault::Fault,
+};
 
 /// Most bytes of keys in an invalidation. Beyond them, clients are told to drop all that they have cached.
 const MAX_INVALIDATED_BYTES: usize = 256 << 10;
@@ -18,6 +28,8 @@ const MAX_INVALIDATED_BYTES: usize = 256 << 10;
 const KEY_BYTES: usize = 16;
 /// Keys that are tracked under the lock at a time.
 const TRACKED_AT_ONCE: usize = 1_024;
+/// The pause before a node that has started asks for the stored settings again.
+const LOAD_PAUSE: Duration = Duration::from_millis(250);
 
 impl Broker {
     /// False if no database has notifications, and no client of any node tracks keys.
@@ -36,19 +48,88 @@ impl Broker {
         self.state.lock().notifications.get(database)
     }
 
-    /// Sets that on all nodes, for the databases that the scope allows. False if too many have a setting.
-    pub async fn set_notifications(&self, scope: Scope, classes: Classes) -> bool {
-        self.wait_for_snapshots().await;
-        let setting = self
+    /// True if any database publishes notifications.
+    pub fn has_notifications(&self) -> bool {
+        self.has_listeners() && self.state.lock().notifications.active > 0
+    }
+
+    /// Stores `notify-keyspace-events` for these databases in the meta shard, and tells all nodes.
+    ///
+    /// # Errors
+    /// If too many databases have a setting, or the meta shard does not answer.
+    pub async fn set_notifications(
+        &self,
+        router: &Router,
+        (tenant, databases): (TenantId, Databases),
+        classes: Classes,
+    ) -> Result<(), Fault> {
+        if !self
             .state
             .lock()
             .notifications
-            .next(scope.tenant, scope.allowed, classes);
-        let Some(setting) = setting else {
-            return false;
+            .has_room_for(tenant, databases)
+        {
+            let words = "is set for too many databases of this cluster";
+            return Err(Fault::invalid("notify-keyspace-events", words));
+        }
+        let command = MetaCommand::SetNotifications(NotificationChange {
+            tenant: tenant.encode().to_vec(),
+            databases: databases.0,
+            classes: classes.0,
+        });
+        let reply = router.command(ShardId::META, command.into()).await?;
+        if let Reply::Refused(refusal) = reply {
+            return Err(refusal.into());
+        }
+        let Reply::Meta(MetaReply::Changed { revision }) = reply else {
+            let what = "a wrong kind of reply".to_owned();
+            return Err(RouteError::Incompatible { what }.into());
+        };
+        let setting = pb::BrokerNotifications {
+            tenant: tenant.encode(),
+            databases: databases.0,
+            classes: classes.0,
+            stamp: revision,
         };
         self.share(Event::Notifications(setting)).await;
-        true
+        Ok(())
+    }
+
+    /// Reads the stored settings once. After all nodes have stopped, no peer's snapshot has them.
+    pub(super) async fn load_notifications(&self, router: &Router) {
+        let stored = loop {
+            // An older leader could not read the question.
+            if router.directory().version() >= ClusterVersion::V5 {
+                let answer = router.query(ShardId::META, Query::Meta(MetaQuery::Notifications));
+                if let Ok(Answer::Meta(MetaAnswer::Notifications(stored))) = answer.await {
+                    break stored;
+                }
+            }
+            sleep(LOAD_PAUSE).await;
+        };
+        if stored.classes.is_empty() {
+            return;
+        }
+        self.wait_for_snapshots().await;
+        let is_news = {
+            let mut state = self.state.lock();
+            state.trackers.has_news = true;
+            state.notifications.load(&stored)
+        };
+        self.send();
+        if is_news {
+            // This node may have led a database meanwhile.
+            self.miss_notifications(None).await;
+        }
+    }
+
+    /// Notifications of a database, or of any without one, may be lost. So all nodes close their subscribers.
+    pub async fn miss_notifications(&self, database: Option<DatabaseId>) {
+        let missed = pb::BrokerMissedNotifications {
+            tenant: database.map_or_else(Bytes::new, |it| it.tenant.encode()),
+            database: database.map(|it| it.number.into()),
+        };
+        self.emit(vec![Event::MissedNotifications(missed)]).await;
     }
 
     /// Makes a connection track keys, or changes its options. False if the node has no room for its prefixes.

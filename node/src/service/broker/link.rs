@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{NodeId, ShardId};
 use lockstep_proto::raft::v1::{SendBrokerEventsRequest, SendBrokerEventsResponse};
 use tokio::time::{sleep, timeout};
@@ -31,11 +31,12 @@ const QUICK_ANSWER: Duration = Duration::from_millis(250);
 /// The nodes that are asked to relay before a peer counts as down.
 const MAX_RELAYS: usize = 2;
 
-/// Keeps a link to every other node until `stop`.
+/// Keeps a link to every other node until `stop`, and reads the stored settings for notifications.
 pub async fn run(broker: Arc<Broker>, router: Arc<Router>, stop: CancellationToken) {
     let directory = router.directory();
     let mut changes = directory.watch_changes();
     let (mut linked, mut links) = (BTreeSet::from([directory.me]), FuturesUnordered::new());
+    let mut loading = broker.load_notifications(&router).boxed().fuse();
     loop {
         let mut nodes: Vec<NodeId> = broker.state.lock().peers.keys().copied().collect();
         nodes.extend(directory.nodes().iter().map(|record| record.node));
@@ -48,6 +49,7 @@ pub async fn run(broker: Arc<Broker>, router: Arc<Router>, stop: CancellationTok
             () = stop.cancelled() => return,
             _ = changes.changed() => {}
             Some(()) = links.next() => {}
+            () = &mut loading => {}
         }
     }
 }

@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
+use lockstep_model::meta::notifications::{MAX_NOTIFYING_DATABASES, Notifications};
 use lockstep_proto::raft::v1 as pb;
 
 use super::{DatabaseId, Databases, Kind, Message, TenantId, Topic};
@@ -13,14 +14,10 @@ use super::{DatabaseId, Databases, Kind, Message, TenantId, Topic};
 const LETTERS: &[u8] = b"g$lshzxetdnKEm";
 /// The letter `A`: those up to `d`.
 const ALL: u32 = (1 << 10) - 1;
-/// Most databases with a setting: those of a thousand tenants.
-const MAX_SETTINGS: usize = 65_536;
-/// The low bits of a stamp are random, so that two nodes rarely give the same one.
-const RANDOM_BITS: u32 = 16;
 
 /// A value of `notify-keyspace-events`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Classes(u32);
+pub struct Classes(pub(super) u32);
 
 fn bit(letter: u8) -> Option<u32> {
     let at = LETTERS.iter().position(|it| *it == letter)?;
@@ -35,6 +32,12 @@ impl Classes {
             .iter()
             .map(|&it| if it == b'A' { Some(ALL) } else { bit(it) });
         bits.try_fold(0, |all, bits| Some(all | bits?)).map(Self)
+    }
+
+    /// True if it has all of the other's letters.
+    #[must_use]
+    pub const fn includes(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
     }
 
     fn has(self, letter: u8) -> bool {
@@ -57,6 +60,12 @@ impl fmt::Display for Classes {
         let letters: String = letters.map(|it| char::from(*it)).collect();
         write!(f, "{all}{letters}")
     }
+}
+
+/// How the channels of a database's notifications begin; without one, those of all databases.
+pub(super) fn channel_prefixes(database: Option<DatabaseId>) -> [String; 2] {
+    let rest = database.map_or_else(String::new, |it| format!("{}__:", it.number));
+    ["keyspace", "keyevent"].map(|space| format!("__{space}@{rest}"))
 }
 
 /// Makes the notifications of a database that publishes some.
@@ -101,11 +110,10 @@ impl Notifier {
     }
 }
 
-/// Each database's, with its stamp.
+/// Each database's, with a revision of the meta shard's table in which it had them.
 #[derive(Default)]
 pub(super) struct Settings {
     by_database: BTreeMap<DatabaseId, (u64, Classes)>,
-    greatest_stamp: u64,
     /// So many publish something.
     pub(super) active: usize,
 }
@@ -123,29 +131,29 @@ impl Settings {
             .then_some(Notifier { database, classes })
     }
 
-    /// A setting that replaces all known ones. None if there is no room for it.
-    pub(super) fn next(
-        &self,
-        tenant: TenantId,
-        databases: Databases,
-        classes: Classes,
-    ) -> Option<pb::BrokerNotifications> {
+    /// False if too many databases have ever had a setting for these to get one.
+    pub(super) fn has_room_for(&self, tenant: TenantId, databases: Databases) -> bool {
         let is_new = |it: &DatabaseId| !self.by_database.contains_key(it);
         let new = members(tenant, databases).filter(is_new).count();
-        let count = (self.greatest_stamp >> RANDOM_BITS) + 1;
-        (new == 0 || self.by_database.len() + new <= MAX_SETTINGS).then(|| {
-            pb::BrokerNotifications {
-                tenant: tenant.encode(),
-                databases: databases.0,
-                classes: classes.0,
-                stamp: (count << RANDOM_BITS) | u64::from(rand::random::<u16>()),
-            }
-        })
+        new == 0 || self.by_database.len() + new <= MAX_NOTIFYING_DATABASES
+    }
+
+    /// Takes in the meta shard's table. True if that turns notifications on.
+    pub(super) fn load(&mut self, stored: &Notifications) -> bool {
+        let before = self.active;
+        for ((tenant, number), classes) in &stored.classes {
+            self.set(&pb::BrokerNotifications {
+                tenant: Bytes::copy_from_slice(tenant),
+                databases: Databases::only(u32::from(*number)).0,
+                classes: *classes,
+                stamp: stored.revision,
+            });
+        }
+        self.active > before
     }
 
     pub(super) fn set(&mut self, setting: &pb::BrokerNotifications) {
         let new = (setting.stamp, Classes(setting.classes));
-        self.greatest_stamp = self.greatest_stamp.max(setting.stamp);
         for database in members(
             TenantId::decode(&setting.tenant),
             Databases(setting.databases),
@@ -191,13 +199,23 @@ mod tests {
     #[test]
     fn a_later_setting_wins_in_any_order() {
         let (tenant, mut settings) = (TenantId::SHARED, Settings::default());
-        let on = settings.next(tenant, Databases(0b11), Classes::parse(b"KA").unwrap());
-        settings.set(on.as_ref().unwrap());
-        let off = settings.next(tenant, Databases(0b01), Classes::default());
-        settings.set(off.as_ref().unwrap());
+        let classes = Classes::parse(b"KA").unwrap().0;
+        let stored = Notifications {
+            revision: 1,
+            classes: BTreeMap::from([((Vec::new(), 0), classes), ((Vec::new(), 1), classes)]),
+        };
+        let off = pb::BrokerNotifications {
+            tenant: Bytes::new(),
+            databases: 0b01,
+            classes: 0,
+            stamp: 2,
+        };
+        assert!(settings.load(&stored));
+        settings.set(&off);
+        assert!(!settings.load(&stored));
         let mut other = Settings::default();
-        other.set(&off.unwrap());
-        other.set(&on.unwrap());
+        other.set(&off);
+        other.load(&stored);
         assert_eq!((other.snapshot(), other.active), (settings.snapshot(), 1));
         assert!(other.notifier(DatabaseId { tenant, number: 0 }).is_none());
     }

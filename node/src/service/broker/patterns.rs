@@ -78,6 +78,12 @@ impl<T> Candidates<T> {
     }
 }
 
+/// False if a pattern surely matches no name that begins with the prefix.
+pub(super) fn may_match_prefix(pattern: &[u8], prefix: &[u8]) -> bool {
+    let literal = pattern.iter().take_while(|it| !SPECIAL.contains(it));
+    literal.zip(prefix).all(|(own, other)| own == other)
+}
+
 /// The first possible candidate after a pattern that has `shared` bytes of the channel, and then another `byte`.
 fn successor(channel: &[u8], shared: usize, byte: u8) -> Option<Vec<u8>> {
     (0..=shared).rev().find_map(|length| {

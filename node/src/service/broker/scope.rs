@@ -79,6 +79,14 @@ impl DatabaseId {
         is_database.then_some(Self { tenant, number })
     }
 
+    /// From its form between nodes; none without a number.
+    pub(super) fn decode(tenant: &[u8], number: Option<u32>) -> Option<Self> {
+        Some(Self {
+            tenant: TenantId::decode(tenant),
+            number: u8::try_from(number?).ok()?,
+        })
+    }
+
     /// The set of only this one.
     #[must_use]
     pub fn only(self) -> Databases {

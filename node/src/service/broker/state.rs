@@ -181,6 +181,10 @@ impl State {
         match event {
             Event::Invalidation(changed) => self.trackers.invalidate(changed),
             Event::Notifications(setting) => self.notifications.set(setting),
+            Event::MissedNotifications(missed) => {
+                let database = DatabaseId::decode(&missed.tenant, missed.database);
+                self.subscriptions.close_listeners(database, at);
+            }
             Event::Message(message) => self.subscriptions.deliver(message, at, matches),
             Event::Subscribers(count) => self.peer(origin).received.counts.set(count),
             Event::Script(script) => self.scripts.load(script, at, self.buffers.is_node_full()),
@@ -412,9 +416,11 @@ fn concerns_listeners(event: &Event) -> bool {
     match event {
         Event::Subscribers(count) => count.topic.as_ref().is_some_and(|it| it.is_tracking),
         Event::Notifications(_) => true,
-        Event::Message(_) | Event::Script(_) | Event::FlushScripts(_) | Event::Invalidation(_) => {
-            false
-        }
+        Event::Message(_)
+        | Event::Script(_)
+        | Event::FlushScripts(_)
+        | Event::Invalidation(_)
+        | Event::MissedNotifications(_) => false,
     }
 }
 
@@ -562,6 +568,33 @@ mod tests {
             std::mem::take(&mut tracking.trackers.outbox).len()
         });
         assert_eq!(flushes, [1, 0]);
+    }
+
+    #[test]
+    fn missed_notifications_close_only_those_who_would_have_had_them() {
+        let mut state = using(10);
+        let mailboxes = [
+            (Kind::Channel, "__keyevent@0__:expired"),
+            (Kind::Pattern, "__keyspace@0__:routes/*"),
+            (Kind::Pattern, "__key*"),
+            (Kind::Channel, "__keyevent@1__:expired"),
+            (Kind::Pattern, "__keyspace@1__:*"),
+            (Kind::Pattern, "news.*"),
+            (Kind::Channel, "news"),
+        ]
+        .map(|(kind, name)| {
+            let mailbox = Arc::new(Mailbox::new(SCOPE));
+            let topic = Topic::new(kind, name.as_bytes());
+            state.subscriptions.add(&topic, &mailbox);
+            mailbox
+        });
+        let missed = Event::MissedNotifications(pb::BrokerMissedNotifications {
+            tenant: Bytes::new(),
+            database: Some(0),
+        });
+        state.apply(NodeId(2), &missed, Instant::now(), &Matches::new());
+        let closed = mailboxes.map(|it| it.is_closed());
+        assert_eq!(closed, [true, true, true, false, false, false, false]);
     }
 
     /// A node that uses so many percent of its 100 MiB, and has one peer.

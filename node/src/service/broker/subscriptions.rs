@@ -13,8 +13,10 @@ use bytes::Bytes;
 use lockstep_proto::raft::v1 as pb;
 
 use super::{
-    Candidates, Closed, Content, Databases, Delivery, Mailbox, Scope, TenantId,
+    Candidates, Closed, Content, DatabaseId, Databases, Delivery, Mailbox, Scope, TenantId,
+    notifications::channel_prefixes,
     order::{Order, Verdict},
+    patterns::may_match_prefix,
 };
 use crate::{process::memory::Buffers, telemetry::metrics};
 
@@ -346,6 +348,24 @@ impl Subscriptions {
             .take_while(|_| waiting.load(Relaxed) > most / 4 * 3)
             .filter(|it| it.mailbox.bytes() > 0)
             .for_each(|it| it.mailbox.close(Closed::Slow));
+    }
+
+    /// Closes those who had subscribed at that moment to a database's keyspace notifications; without one, to any.
+    pub(super) fn close_listeners(&self, database: Option<DatabaseId>, missed: Instant) {
+        let may_hear = |scope: Scope| database.is_none_or(|it| it.scope().reaches(scope));
+        for prefix in channel_prefixes(database) {
+            let prefix = prefix.as_bytes();
+            let channels = self.topics.range(Topic::new(Kind::Channel, prefix)..);
+            let channels = channels
+                .take_while(|(it, _)| it.kind == Kind::Channel && it.name.starts_with(prefix));
+            let patterns = self.topics.range(Topic::new(Kind::Pattern, b"")..);
+            let patterns = patterns.filter(|(it, _)| may_match_prefix(&it.name, prefix));
+            for Subscription { mailbox, since } in channels.chain(patterns).flat_map(|it| it.1) {
+                if *since <= missed && may_hear(mailbox.scope) {
+                    mailbox.close(Closed::Missed);
+                }
+            }
+        }
     }
 
     /// Closes those who had subscribed when a message was published that never came.

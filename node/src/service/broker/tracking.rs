@@ -261,9 +261,7 @@ impl Trackers {
     }
 
     pub(super) fn invalidate(&mut self, changed: &pb::BrokerInvalidation) {
-        let number = changed.database.and_then(|it| u8::try_from(it).ok());
-        let tenant = TenantId::decode(&changed.tenant);
-        let database = number.map(|number| DatabaseId { tenant, number });
+        let database = DatabaseId::decode(&changed.tenant, changed.database);
         match database {
             _ if self.clients.is_empty() => {}
             Some(database) if !changed.keys.is_empty() => {

@@ -161,6 +161,12 @@ impl Memory {
         definition.ok_or(CacheRefusal::NoNamespace { namespace })
     }
 
+    /// The namespaces that the shard was told of, also those whose keys are in another shard.
+    pub fn definitions(&self) -> impl Iterator<Item = (NamespaceId, &Definition)> {
+        let all = self.namespaces.iter();
+        all.map(|(namespace, known)| (*namespace, &known.definition))
+    }
+
     /// The rows with a prefix after a name, ascending. Those without a value are among them.
     pub fn scan<'a>(
         &'a self,

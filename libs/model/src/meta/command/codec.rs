@@ -42,6 +42,7 @@ tagged!(MetaCommand, "meta command", {
     130 => Declare(command: decode_defining),
     140 => SetQuota(change),
     141 => SetMachine { node, machine: decode_machine },
+    165 => SetNotifications(change),
 });
 
 /// Only a definition, so that damaged input cannot nest commands without end.

@@ -18,7 +18,7 @@ fn set(tenant: &str, memory_bytes: Option<u64>, manager: &str) -> MetaCommand {
     })
 }
 
-fn at_version_5() -> Meta {
+pub(super) fn at_version_5() -> Meta {
     let mut meta = founded();
     let raise = MetaCommand::RaiseVersion {
         version: ClusterVersion::V5,

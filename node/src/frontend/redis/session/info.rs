@@ -187,22 +187,29 @@ impl Session {
         Ok(Reply::Map(found))
     }
 
-    /// Redis has one setting for all databases. Here it reaches those that the caller may use.
+    /// Redis has one setting for all databases. Here it reaches those that the caller may use. A caller that may only read
+    /// the selected database, such as Traefik, can add classes to it, but take none from other listeners.
     async fn set_notifications(&self, value: &[u8]) -> Outcome {
         let classes = Classes::parse(value).ok_or(Error::fixed(
             "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
         ))?;
-        self.may("config", true)?;
-        let broker = self.keyspace_broker()?;
-        match broker
-            .set_notifications(self.scope(Verb::Use), classes)
-            .await
-        {
-            true => Ok(Reply::OK),
-            false => Err(Error::new(
-                "too many databases of this cluster have a setting for notifications",
-            )),
-        }
+        self.may("config", false)?;
+        let (broker, router) = (self.keyspace_broker()?, self.services.entry.router()?);
+        broker.wait_for_snapshots().await;
+        let (scope, present) = (
+            self.scope(Verb::Use),
+            broker.notifications(self.database_id()),
+        );
+        let databases = if scope.allowed.overlaps(scope.selected) || !classes.includes(present) {
+            self.may("config", true)?;
+            scope.allowed
+        } else if classes == present {
+            return Ok(Reply::OK);
+        } else {
+            scope.selected
+        };
+        Box::pin(broker.set_notifications(&router, (scope.tenant, databases), classes)).await?;
+        Ok(Reply::OK)
     }
 
     /// `WAIT`, or with three arguments `WAITAOF`. An acknowledged write is on a majority's disks, so neither waits.

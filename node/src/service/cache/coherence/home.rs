@@ -295,8 +295,7 @@ impl ShardHome {
         self.limits.reset(Some(term));
         self.dismiss_departed(term);
         self.changed.notify_waiters();
-        // The last leader may have died between a commit and its invalidations.
-        self.broker.invalidate_all().await;
+        self.report_lost_events().await;
         tracing::debug!(shard = %self.replica.shard, %term, "the home of its keys is here");
     }
 

@@ -1,5 +1,5 @@
 //! Tells those who listen to a Redis database's keys about changes that no program makes: expiry, eviction, and writes
-//! through a line.
+//! through a line. A new home also tells them that they may have missed something.
 //!
 //! Invariant: a change is announced before its key is free for the next one, so a key's events keep the log's order.
 
@@ -71,6 +71,37 @@ impl ShardHome {
         })
     }
 
+    /// The home begins. The last one may have ended between a commit and its invalidations or notifications.
+    pub(super) async fn report_lost_events(self: &Arc<Self>) {
+        self.broker.invalidate_all().await;
+        if self.broker.has_notifications() {
+            tokio::spawn(Arc::clone(self).report_lost_notifications());
+        }
+    }
+
+    fn namespaces_with_keys_here(&self) -> Vec<NamespaceId> {
+        let namespaces = self.memory(|memory| {
+            let here = memory.definitions().filter(|(namespace, definition)| {
+                !definition.one_shard
+                    || self.directory.shard_of_namespace(*namespace) == self.shard()
+            });
+            here.map(|(namespace, _)| namespace).collect::<Vec<_>>()
+        });
+        namespaces.unwrap_or_default()
+    }
+
+    async fn report_lost_notifications(self: Arc<Self>) {
+        for namespace in self.namespaces_with_keys_here() {
+            match self.database(namespace).await {
+                Some(Some(database)) if self.broker.notifier(database).is_some() => {
+                    self.broker.miss_notifications(Some(database)).await;
+                }
+                Some(_) => {}
+                None => return self.broker.miss_notifications(None).await,
+            }
+        }
+    }
+
     /// A proposal for a key is applied.
     pub(super) async fn announce(&self, key: &CacheKey, notification: Option<Notification>) {
         self.mark_due(key);
@@ -83,7 +114,12 @@ impl ShardHome {
         let database = match self.database(key.namespace()).await {
             Some(Some(database)) => database,
             Some(None) => return,
-            None => return self.broker.invalidate_all().await,
+            None => {
+                if notification.is_some() && self.broker.has_notifications() {
+                    self.broker.miss_notifications(None).await;
+                }
+                return self.broker.invalidate_all().await;
+            }
         };
         let mut events = Vec::new();
         if let Some((notifier, it)) = self.broker.notifier(database).zip(notification)
