@@ -4,6 +4,7 @@ import signal
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from typing import Any
 
 import pytest
@@ -85,8 +86,24 @@ def test_only_what_is_committed_is_published(cluster: Cluster, wires: list[Wire]
         assert "stopped" in wire("EVAL", publish + "return ('x'):rep(2^27)", 0, channel, "never")
         assert wire.pipeline([["MULTI"], ["SET", "k", 1], ["PUBLISH", channel, "multi"], ["EXEC"]])[-1] == ["+OK", 3]
         assert wire("EVAL", publish + "redis.call('INCR', 'k' .. math.random()) return n", 0, channel, "script") == 3
+        assert [payloads(listener, 2) for listener in listeners] == [[b"multi", b"script"]] * 3
         wire("PUBLISH", channel, "last")
-        assert [payloads(listener, 3) for listener in listeners] == [[b"multi", b"script", b"last"]] * 3
+        assert [payloads(listener, 1) for listener in listeners] == [[b"last"]] * 3
+
+
+@pytest.mark.parametrize("node", range(3))
+def test_a_connections_plain_and_scripted_messages_keep_their_order(cluster: Cluster, node: int) -> None:
+    def heard() -> list[list[bytes]] | None:
+        """None if a node has been so late that it had to close its subscriber."""
+        wire, channel = Wire(cluster.redis_addresses[node]), uuid.uuid4().hex.encode()
+        listeners = subscribers(cluster, channel)
+        wire("PUBLISH", channel, "first")
+        wire("EVAL", "redis.call('PUBLISH', ARGV[1], 'script')", 0, channel)
+        wire("PUBLISH", channel, "last")
+        got = [[message[-1] for message in islice(iter(it.read, None), 3)] for it in listeners]
+        return got if all(len(it) == 3 for it in got) else None
+
+    assert until("all subscribers get them", heard) == [[b"first", b"script", b"last"]] * 3
 
 
 def test_scripts_of_all_nodes_publish_in_commit_order(cluster: Cluster, wires: list[Wire], channel: bytes) -> None:

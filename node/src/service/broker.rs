@@ -100,7 +100,7 @@ impl Message {
 pub struct Broadcast {
     /// The number after the last.
     end: u64,
-    has_messages: bool,
+    needs_majority: bool,
     _room: Option<OwnedSemaphorePermit>,
 }
 
@@ -295,10 +295,12 @@ impl Broker {
         let bytes: usize = events.iter().map(backlog::weight).sum();
         let permits = u32::try_from(bytes.min(MAX_AWAITED_BYTES)).unwrap_or_default();
         let room = Arc::clone(&self.room).acquire_many_owned(permits).await;
-        let has_messages = events.iter().any(|it| matches!(it, Event::Message(_)));
+        // Only from cluster version 5 on does a message have an order.
+        let is_ordered = |it: &Event| matches!(it, Event::Message(it) if it.order.is_some());
+        let needs_majority = events.iter().any(is_ordered);
         Broadcast {
             end: self.emit(events).await,
-            has_messages,
+            needs_majority,
             _room: room.ok(),
         }
     }
@@ -316,8 +318,8 @@ impl Broker {
         self.state.lock().backlog.end()
     }
 
-    /// Waits until every peer that answers has the events. Messages must also be on a majority of the nodes, which then
-    /// know who lacks them: so they outlive this node, or their loss is reported.
+    /// Waits until every peer that answers has the events. From cluster version 5 on, messages must also be on a majority
+    /// of the nodes, which then know who lacks them: so they outlive this node, or their loss is reported.
     ///
     /// # Errors
     /// If no majority has them in time.
@@ -326,7 +328,7 @@ impl Broker {
         loop {
             self.wait_for_peers(broadcast.end).await;
             let progress = self.progress.notified();
-            if !broadcast.has_messages || self.state.lock().has_majority(broadcast.end) {
+            if !broadcast.needs_majority || self.state.lock().has_majority(broadcast.end) {
                 return Ok(());
             }
             if began.elapsed() > peer_wait * MAJORITY_WAITS {
