@@ -117,6 +117,24 @@ def test_a_group_drains_a_database_that_is_at_its_limit(tmp_path: Path) -> None:
         node.stop()
 
 
+def test_new_consumers_cannot_grow_a_full_database_without_end(tmp_path: Path) -> None:
+    def history(consumer: str | int) -> list[Any]:
+        return ["XREADGROUP", "GROUP", "g", consumer, "STREAMS", "s", 0]
+
+    node = Cluster(tmp_path, 1, {"SHARDS": "1"}, front_ends=True)
+    try:
+        node.ctl("cache", "ns", "create", "redis-0", "--one-shard", "--max-bytes=20000", "--max-value-bytes=1000")
+        wire, nothing = Wire(node.redis_addresses[0]), [[b"s", []]]
+        assert wire("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM") == "+OK"
+        assert wire.pipeline([history(number) for number in range(1_023)]) == [nothing] * 1_023
+        assert wire(*history("n" * 257)).startswith("-OOM")
+        assert wire(*history("last")) == nothing
+        assert wire(*history("one more")).startswith("-OOM")
+        assert wire(*history(0)) == nothing
+    finally:
+        node.stop()
+
+
 def test_ids_and_deliveries_go_on_whichever_node_dies(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, 3, {"SHARDS": "1"}, front_ends=True)
     try:

@@ -171,7 +171,10 @@ class Cache:
         return self._missed(key, await self._caller.read(request, at_own_node=self._near is not None))
 
     async def elements(self, key: bytes | str, *, offset: int = 0, page_size: int = 100) -> CollectionPage | None:
-        """A page of a hash, set, sorted set or list: at most 1,000 elements, and 1 MiB. None if the key is absent."""
+        """A page of a hash, set, sorted set or list: at most 1,000 elements, and 1 MiB. None if the key is absent.
+
+        A stream is refused, as a string is: read it with a Redis client.
+        """
         request = cache.GetElementsRequest(
             namespace=self.namespace,
             key=_key(key),

@@ -25,8 +25,8 @@ __all__ = [
 ]
 
 LineState = Literal["modified", "exclusive", "shared", "invalid", "unspecified"]
-Kind = Literal["string", "hash", "set", "zset", "list", "unspecified"]
-_KINDS: dict[int, Kind] = {1: "string", 2: "hash", 3: "set", 4: "zset", 5: "list"}
+Kind = Literal["string", "hash", "set", "zset", "list", "stream", "unspecified"]
+_KINDS: dict[int, Kind] = {1: "string", 2: "hash", 3: "set", 4: "zset", 5: "list", 21: "stream"}
 
 
 class Version(NamedTuple):

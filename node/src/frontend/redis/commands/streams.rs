@@ -57,6 +57,11 @@ pub(super) const ROWS: &[Row] = &[
 const NODE_ENTRIES: usize = 100;
 /// Longest text of an id that Redis reads.
 const MAX_ID_BYTES: usize = 127;
+/// A new worker must be able to drain a full database. But nothing removes a consumer, so those beyond this many in a group
+/// count as new data.
+const MAX_EXEMPT_CONSUMERS: usize = 1_024;
+/// So does one with a longer name.
+const MAX_EXEMPT_NAME_BYTES: usize = 256;
 
 const INVALID_ID: Error =
     Error::fixed("ERR Invalid stream ID specified as stream command argument");
@@ -158,14 +163,15 @@ fn see_consumer(
     group: &[u8],
     consumer: &[u8],
 ) -> Result<(), Error> {
-    if store.outbox.notifier.is_some() {
-        let collection = load(store, key)?;
-        if find_group(&collection, key, group)?
-            .consumer(consumer)
-            .is_none()
-        {
-            store.notify(b't', "xgroup-createconsumer", key);
-        }
+    let collection = load(store, key)?;
+    let found = find_group(&collection, key, group)?;
+    let is_new = found.consumer(consumer).is_none();
+    let is_data = is_new
+        && (consumer.len() > MAX_EXEMPT_NAME_BYTES
+            || found.consumers().len() >= MAX_EXEMPT_CONSUMERS);
+    drop(collection);
+    if is_new {
+        store.notify(b't', "xgroup-createconsumer", key);
     }
     let seen = now(store);
     let change = StreamEdit::SetConsumer {
@@ -173,7 +179,10 @@ fn see_consumer(
         consumer,
         seen,
     };
-    store.record_delivery(key, change)
+    match is_data {
+        true => edit(store, key, change).map(drop),
+        false => store.record_delivery(key, change),
+    }
 }
 
 /// The group with a name, for a command that does not tell a missing key from a missing group.
