@@ -317,9 +317,7 @@ impl Meta {
             MetaCommand::DeleteQueue { queue, manager } => {
                 self.change_queues(|queues| queues.delete(queue, &manager))
             }
-            MetaCommand::CloseQueue { queue, manager } => {
-                self.change_queues(|queues| queues.close(queue, &manager))
-            }
+            MetaCommand::CloseQueue { queue, manager } => self.close_queue(queue, &manager),
             MetaCommand::ConcludeQueue {
                 queue,
                 closed_by,
@@ -354,6 +352,10 @@ impl Meta {
 
     fn set_machine(&mut self, node: NodeId, machine: String) -> Reply {
         self.change(|founded| founded.set_machine(node, machine))
+    }
+
+    fn close_queue(&mut self, queue: QueueId, manager: &str) -> Reply {
+        self.change_queues(|queues| queues.close(queue, manager))
     }
 
     fn change_queues(
