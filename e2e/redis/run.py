@@ -39,9 +39,9 @@ TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-reset
 # These send tens of thousands of commands, one at a time. Three nodes would take minutes, so they get a single one.
 TCL_BULK_UNITS = "type/string type/hash"
 TCL_BULK = "/^(SETNX against expired volatile key|Hash fuzzing|Stress test the hash)"
-# These need Redis's settings for memory and its table of tracked keys, or that a script which reads nothing is not
-# tracked. Their failure would leave replies behind for the tests after them.
-TCL_TRACKING_SKIPPED = "/(only occurs for scripts|eviction|able to evacuate)"
+# These need Redis's settings for memory and its table of tracked keys, that a script which reads nothing is not
+# tracked, or a target of REDIRECT that has not subscribed. Their failure would hang, or leave replies behind.
+TCL_TRACKING_SKIPPED = "/(only occurs for scripts|eviction|able to evacuate|basic redirect invalidation)"
 # These send thousands too, or test randomness and so fail by chance. They are left to `tcl-full`, with those that Redis
 # itself tags as slow.
 TCL_LONG = (
@@ -160,8 +160,6 @@ def adapt_tcl(tests: Path, *, slow: bool) -> None:
     edit("unit/type/list.tcl", r"(bpop_command.*) ((?:0\.)?1\n(?: *wait_for_blocked_client\n)? *r rpush)", r"\1 6\2")
     edit("unit/type/stream-cgroups.tcl", r'\$rd XREAD.* BLOCK 0 .*"(?=\n *r )', r"\g<0>; wait_for_blocked_client")
     edit("unit/pubsub.tcl", r"^ *p?unsubscribe \$rd1(?=\n *assert)", r"\g<0>; $rd1 read; $rd1 read; $rd1 read")
-    # CLIENT REPLY is not served, and not what the tests of notifications are about.
-    edit("unit/pubsub.tcl", r"^ *\$rd1 CLIENT REPLY \w+ ;#.*(\n *assert_equal \{OK\}.*)?", "")
     edit("unit/type/list.tcl", r"(bpop_command .* foo\{t\}) 5$", r"\1 60")
     if not slow:
         # Their data is written outside the tests, so skipping them would save nothing.

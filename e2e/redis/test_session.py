@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from cluster import Cluster, until
 
-from wire import Wire
+from wire import Wire, encode
 
 MIB = 1 << 20
 
@@ -88,3 +88,14 @@ def test_clients_are_listed_until_they_leave(cluster: Cluster, wires: list[Wire]
         assert line.count(b"\n") == 1
     other("QUIT")
     until("it is gone", lambda: all(b"name=worker " not in wire("CLIENT", "LIST") for wire in wires))
+
+
+def test_a_client_gets_only_the_replies_that_it_wants(wires: list[Wire]) -> None:
+    commands = (
+        "ECHO first; CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY SKIP; BLPOP absent 0.001; ECHO second;"
+        "CLIENT REPLY OFF; INCR n; PING; NONSENSE; CLIENT REPLY SKIP; GET n; GET n; UNSUBSCRIBE; PING; CLIENT REPLY ON;"
+        "GET n; CLIENT REPLY OFF; PING; RESET; ECHO last"
+    )
+    expected = [b"first", 2, b"second", [b"unsubscribe", "$-1", 0], "+OK", b"3", "+RESET", b"last"]
+    wires[0].socket.sendall(b"".join(encode(*command.split()) for command in commands.split(";")))
+    assert [wires[0].read() for _ in expected] == expected

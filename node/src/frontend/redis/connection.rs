@@ -120,6 +120,7 @@ impl Link {
             if self.session.is_refusing() {
                 Box::pin(self.refuse_pipeline()).await?;
             }
+            self.session.finish_replies();
             self.session.take_pushes().await;
             let has_read = self.send().await?;
             if self.session.is_closing || self.stop.is_cancelled() {
@@ -172,6 +173,7 @@ impl Link {
         }
         // A client that has seen a write acknowledged, and then sends a command, has the invalidation before the reply.
         self.session.push_invalidations();
+        self.session.keep_replies();
         if !self.parser.is_inside_command() && self.session.answer_gets(&mut self.input).await {
             return self.input.is_empty();
         }

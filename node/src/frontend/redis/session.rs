@@ -9,6 +9,7 @@ mod gets;
 mod handshake;
 mod info;
 mod keyspace;
+mod muting;
 mod pipeline;
 mod pubsub;
 mod scripts;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 pub(super) use self::blocking::Blocked;
 use self::{
     keyspace::Selected,
+    muting::Muting,
     pipeline::{Deferred, Refusal},
     pubsub::Subscriptions,
     scripts::SeenScripts,
@@ -64,6 +66,7 @@ pub(super) struct Session {
     scripts: SeenScripts,
     pub(super) subscriptions: Subscriptions,
     pub(super) tracking: Tracking,
+    muting: Muting,
     batch: Batch,
     deferred: Option<(Deferred, Option<Charge>)>,
     /// For the connection to take, which alone sees its client leave.
@@ -92,6 +95,7 @@ impl Session {
             scripts: SeenScripts::default(),
             subscriptions: Subscriptions::default(),
             tracking: Tracking::default(),
+            muting: Muting::default(),
             batch: Batch::default(),
             deferred: None,
             blocked: None,
@@ -113,6 +117,7 @@ impl Session {
 
     /// Answers a command, adds it to the batch, or defers it. Only while [`Self::takes_commands`].
     pub(super) async fn handle(&mut self, request: Args) {
+        self.muting.begin_command();
         if self.is_refusing() {
             return self.refuse_follower();
         }

@@ -38,6 +38,7 @@ impl Session {
             && !self.is_refusing()
             && !self.transaction.is_open()
             && !self.tracking.is_on()
+            && !self.muting.is_muted()
             && self.subscriptions.count() == 0;
         let Some(keys) = is_plain.then(|| leading_gets(input)).flatten() else {
             return false;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use tonic::Code;
 
-use super::{Selected, Session, Subscriptions, Tenant, Tracking, describe::REDIS_VERSION};
+use super::{Muting, Selected, Session, Subscriptions, Tenant, Tracking, describe::REDIS_VERSION};
 use crate::{
     auth::Caller,
     error::fault::Fault,
@@ -196,6 +196,7 @@ impl Session {
         self.selected = Selected::new(&self.tenant, 0);
         self.subscriptions = Subscriptions::default();
         self.tracking = Tracking::default();
+        self.muting = Muting::default();
         self.transaction.unwatch();
         self.client.with_profile(|it| *it = Profile::default());
         self.begin().await;
@@ -232,14 +233,16 @@ impl Session {
             (name @ ("tracking" | "caching" | "getredir" | "trackinginfo"), _) => {
                 Box::pin(self.tracking_command(name, args)).await
             }
+            ("reply", [mode]) => self.set_reply_mode(mode),
             // Clients are never evicted.
             ("no-evict", [mode]) => match word(mode).as_str() {
                 "on" | "off" => Ok(Reply::OK),
                 _ => Err(Error::SYNTAX),
             },
-            (known @ ("id" | "getname" | "setname" | "setinfo" | "info" | "no-evict"), _) => {
-                Err(Error::arity(&format!("client|{known}")))
-            }
+            (
+                known @ ("id" | "getname" | "setname" | "setinfo" | "info" | "reply" | "no-evict"),
+                _,
+            ) => Err(Error::arity(&format!("client|{known}"))),
             _ => Err(Error::subcommand("CLIENT", name)),
         }
     }

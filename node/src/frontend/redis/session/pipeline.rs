@@ -55,6 +55,7 @@ impl Session {
         self.deferred.is_none()
             && self.blocked.is_none()
             && self.batch.is_open()
+            && !self.muting.is_skipping()
             && !self.is_closing
     }
 
@@ -71,9 +72,15 @@ impl Session {
         let Some((deferred, charge)) = self.deferred.take() else {
             return;
         };
+        // This command may turn replies on, or push messages behind them.
+        self.drop_muted_replies();
         let done = match deferred {
             Deferred::Step(step) => return self.batch.push(step, charge),
-            Deferred::Control(SessionCommand::PubSub, call) => Box::pin(self.pubsub(&call)).await,
+            Deferred::Control(SessionCommand::PubSub, call) => {
+                let done = Box::pin(self.pubsub(&call)).await;
+                self.keep_replies();
+                done
+            }
             Deferred::Control(what, call) => {
                 let outcome = Box::pin(self.control(what, &call)).await;
                 return self.answer(outcome);

@@ -117,12 +117,13 @@ impl Transaction {
 
     fn queue(&mut self, call: &Call) -> Outcome {
         use SessionCommand::{Auth, FlushAll, Hello, PubSub};
-        // These would run after the reads that they are meant for.
-        let is_tracking = |name: &Bytes| matches!(word(name).as_str(), "tracking" | "caching");
+        // These would run after the commands that they are meant for.
+        let is_mode =
+            |name: &Bytes| matches!(word(name).as_str(), "tracking" | "caching" | "reply");
         if matches!(
             call.command.action,
             Action::Session(Auth | FlushAll | Hello | PubSub)
-        ) || (call.command.name == "client" && call.request.get(1).is_some_and(is_tracking))
+        ) || (call.command.name == "client" && call.request.get(1).is_some_and(is_mode))
         {
             self.spoil();
             return Err(Error::NOT_IN_TRANSACTION);
