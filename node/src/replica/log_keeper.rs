@@ -252,11 +252,15 @@ impl LogKeeper {
     }
 
     /// A log may be as large as its snapshot, so that snapshots cost no more than twice what is written, however large
-    /// the state grows. While the disk is low the log is to take no more than the snapshot that would free it.
+    /// the state grows. Half of it also holds the [spacing](SnapshotUse::spacing) of snapshots. While the disk is low the
+    /// log is to take no more than the snapshot that would free it.
     fn share(&self, space: &Space, replicas: usize) -> u64 {
         let share = space.budget().share(replicas);
         match space.level() {
-            Level::Ample => share.max(self.snapshots.bytes()),
+            Level::Ample => {
+                let spaced = self.snapshots.spacing(space).saturating_mul(2);
+                share.max(self.snapshots.bytes()).max(spaced)
+            }
             Level::Low | Level::Full => {
                 let least = space.budget().share(usize::MAX);
                 self.snapshots.bytes().saturating_mul(2).clamp(least, share)

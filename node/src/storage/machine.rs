@@ -358,7 +358,7 @@ impl MachineStore {
             }
             None => (empty(shard), Applied::default()),
         };
-        snapshots.refers_to(machine.live_bytes());
+        snapshots.refers_to(machine.live_bytes(), machine.cached_keys());
         // An empty machine has no time yet: that starts with the first entry.
         if applied.last.is_some() {
             sink.time(times(&machine));

@@ -135,6 +135,15 @@ impl Machine {
         }
     }
 
+    /// How many keys of the cache have a value, or answers that are still remembered.
+    #[must_use]
+    pub fn cached_keys(&self) -> u64 {
+        match self {
+            Self::Meta(_) => 0,
+            Self::Data(shard) => shard.cache.row_count() as u64,
+        }
+    }
+
     /// Answers a question from the present state.
     #[must_use]
     pub fn query(&self, query: &crate::shard::query::Query) -> crate::shard::query::Answer {

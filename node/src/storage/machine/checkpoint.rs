@@ -50,6 +50,7 @@ struct Planned {
     /// The bodies that it refers to, and the bytes that its state needs with them.
     alive: LiveBodies,
     live_bytes: u64,
+    cached_keys: u64,
 }
 
 /// Takes and keeps a snapshot while the machine goes on.
@@ -78,7 +79,8 @@ impl Core {
         // A link would leave a damaged chunk in the chain.
         let before = before.filter(|_| !self.shared.records.damage.is_in_snapshot(self.shard));
         self.grown.store(0, Ordering::Relaxed);
-        let (live_bytes, checkpoint) = (machine.live_bytes(), machine.checkpoint(MIN_ROWS));
+        let (live_bytes, cached_keys) = (machine.live_bytes(), machine.cached_keys());
+        let checkpoint = machine.checkpoint(MIN_ROWS);
         drop(machine);
         let alive = checkpoint.point.live_bodies();
         let (content, chain) = checkpoint.plan(before.map(|before| before.chain), CHUNK_BYTES);
@@ -89,6 +91,7 @@ impl Core {
             chain,
             alive,
             live_bytes,
+            cached_keys,
         }
     }
 }
@@ -128,7 +131,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 });
                 counted.built();
                 counted.kept(core.shard, usize::try_from(size).unwrap_or(usize::MAX));
-                core.snapshots.refers_to(planned.live_bytes);
+                core.snapshots
+                    .refers_to(planned.live_bytes, planned.cached_keys);
                 let covers = meta.last_log_id.map(|last| last.index);
                 let dead = core.kept.snapshot(core.shard, covers, planned.alive);
                 core.snapshots.delete(dead).await?;

@@ -49,7 +49,8 @@ impl MachineStore {
         metrics::get().snapshots.kept(core.shard, size);
         let covers = meta.last_log_id.map(|last| last.index);
         core.kept.restored(covers, bodies, true);
-        core.snapshots.refers_to(machine.live_bytes());
+        core.snapshots
+            .refers_to(machine.live_bytes(), machine.cached_keys());
         let (revision, now) = (revision(&machine), times(&machine));
         let applied = Applied {
             last: meta.last_log_id,

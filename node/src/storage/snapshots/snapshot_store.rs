@@ -14,6 +14,7 @@
 mod chunks;
 mod decoding;
 mod incoming;
+mod spacing;
 mod worker;
 
 use std::{
@@ -33,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::incoming::{Incoming, SnapshotId};
 pub(crate) use self::{chunks::Content, worker::SnapshotWorker};
-use self::{chunks::add_chunks, incoming::Partial};
+use self::{chunks::add_chunks, incoming::Partial, spacing::spacing};
 use super::{
     sending::Sending,
     snapshot_record::{
@@ -60,7 +61,7 @@ use crate::{
             records::{ReadError, Records, shard_range},
         },
         log::{log_entry, log_mark::LogMark},
-        volume::space::Level,
+        volume::space::{Level, Space},
     },
 };
 
@@ -96,13 +97,6 @@ impl Origin {
     }
 }
 
-/// A snapshot of at most this size is made as often as the number of log entries says: it costs little.
-const SMALL_BYTES: u64 = 16 << 20;
-/// A larger one is made again only when the log has grown by this share of its size. So snapshots write at
-/// most twice as much as the log does, however large the state is, until the log has reached its share of the
-/// disk.
-const GROWTH_SHARE: u64 = 2;
-
 /// Whether a snapshot became the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kept {
@@ -122,6 +116,8 @@ pub(crate) struct SnapshotStore {
     bytes: Arc<AtomicU64>,
     /// What its state needs on disk, with the bodies that it refers to.
     live_bytes: Arc<AtomicU64>,
+    /// How many cached keys it has.
+    keys: Arc<AtomicU64>,
     /// Whether the last one could not be written.
     failed: Arc<AtomicBool>,
     /// One snapshot is written at a time. Between two transfers, this holds what the first has brought.
@@ -140,6 +136,7 @@ impl SnapshotStore {
             sending: Arc::default(),
             bytes: Arc::default(),
             live_bytes: Arc::default(),
+            keys: Arc::default(),
             failed: Arc::default(),
             writing: Arc::default(),
             transfer: parking_lot::Mutex::default(),
@@ -255,9 +252,10 @@ impl SnapshotStore {
         Ok(Kept::Yes)
     }
 
-    /// The state of the current snapshot needs so many bytes, with its bodies.
-    pub(crate) fn refers_to(&self, bytes: u64) {
+    /// The state of the current snapshot needs so many bytes with its bodies, and has so many cached keys.
+    pub(crate) fn refers_to(&self, bytes: u64, keys: u64) {
         self.live_bytes.store(bytes, Ordering::Relaxed);
+        self.keys.store(keys, Ordering::Relaxed);
     }
 
     /// Deletes what a snapshot does not refer to any more. If a crash comes first, the trimmer does it.
@@ -274,6 +272,7 @@ impl SnapshotStore {
             sending: Arc::clone(&self.sending),
             bytes: Arc::clone(&self.bytes),
             live_bytes: Arc::clone(&self.live_bytes),
+            keys: Arc::clone(&self.keys),
             failed: Arc::clone(&self.failed),
         }
     }
@@ -283,7 +282,8 @@ impl SnapshotStore {
     /// a new snapshot frees the room of bodies that are not needed any more.
     pub(crate) fn may_wait(&self, grown: u64, last_link: Option<u64>) -> bool {
         let size = last_link.unwrap_or_else(|| self.bytes.load(Ordering::Relaxed));
-        let repeats = size > SMALL_BYTES && grown < size / GROWTH_SHARE;
+        let keys = self.keys.load(Ordering::Relaxed);
+        let repeats = grown < spacing(size, keys, self.shared.space.spare());
         let has_room = self.shared.space.level() == Level::Ample;
         self.sending.holds() || (repeats && has_room && !self.sending.is_overruled())
     }
@@ -382,6 +382,7 @@ pub struct SnapshotUse {
     sending: Arc<Sending>,
     bytes: Arc<AtomicU64>,
     live_bytes: Arc<AtomicU64>,
+    keys: Arc<AtomicU64>,
     failed: Arc<AtomicBool>,
 }
 
@@ -402,6 +403,13 @@ impl SnapshotUse {
     #[must_use]
     pub fn live_bytes(&self) -> u64 {
         self.live_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Bytes by which the log should grow before the next one; 0 if the current one is small.
+    #[must_use]
+    pub fn spacing(&self, space: &Space) -> u64 {
+        let keys = self.keys.load(Ordering::Relaxed);
+        spacing(self.bytes(), keys, space.spare())
     }
 
     /// True while no new one should be made, because one is on its way to a follower.

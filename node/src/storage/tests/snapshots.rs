@@ -221,6 +221,20 @@ async fn a_large_snapshot_is_made_again_only_when_the_log_has_grown() {
     storage.space().with_room(Writes::Tables, write).unwrap();
 }
 
+#[tokio::test]
+async fn a_snapshot_of_many_keys_waits_for_more_log_than_its_size_asks() {
+    const KEYS: u64 = 60_000;
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let store = store(&storage);
+    store.save(meta(10), content(3, 17)).await.unwrap();
+    assert!(!store.may_wait(KEYS * 255, None));
+    store.refers_to(0, KEYS);
+    let waits = [255, 256].map(|bytes| store.may_wait(KEYS * bytes, None));
+    assert_eq!(waits, [true, false]);
+    assert_eq!(store.usage().spacing(&storage.space()), KEYS * 256);
+}
+
 /// What counts is what was applied since the state was set aside.
 #[tokio::test]
 async fn a_machine_with_a_large_state_puts_its_next_snapshot_off() {

@@ -115,6 +115,12 @@ impl Space {
         self.free.load(Ordering::Relaxed)
     }
 
+    /// Those of them that can be taken while the level stays [`Level::Ample`], with a margin.
+    #[must_use]
+    pub fn spare(&self) -> u64 {
+        self.free().saturating_sub(self.budget.ample)
+    }
+
     /// The volume's size in bytes at the last look.
     #[must_use]
     pub fn total(&self) -> u64 {
