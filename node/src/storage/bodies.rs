@@ -2,6 +2,7 @@
 
 pub(super) mod body_store;
 pub(super) mod collector;
+mod count_pause;
 pub(super) mod entry_ranges;
 pub(super) mod garbage;
 pub(super) mod inline;

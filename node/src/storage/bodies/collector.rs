@@ -23,6 +23,7 @@ use lockstep_model::ShardId;
 use parking_lot::Mutex;
 
 use super::{
+    count_pause::count_pause,
     garbage::{Deleted, Garbage},
     kept_entries::KeptEntries,
     trim::Step,
@@ -129,6 +130,7 @@ impl Collector {
             tables: StaleTables::default(),
             window: (Instant::now(), 0),
             is_quiet: false,
+            next_count: Instant::now(),
             has_trimmed: false,
             unflushed: 0,
             unreadable: BTreeSet::new(),
@@ -182,6 +184,8 @@ struct Collecting {
     window: (Instant, u64),
     /// True if little was written in the last one.
     is_quiet: bool,
+    /// Until then, a busy node with ample space begins no round.
+    next_count: Instant,
     /// True if something was trimmed in the present one.
     has_trimmed: bool,
     /// Bytes in tables whose deletion may not be flushed yet.
@@ -215,7 +219,8 @@ impl Collecting {
 
     /// Does a part of each kind of work, and says how long to pause.
     fn turn(&mut self, level: Level) -> io::Result<Duration> {
-        let pause = match self.garbage.take() {
+        let is_due = level != Level::Ample || self.is_quiet || Instant::now() >= self.next_count;
+        let pause = match is_due.then(|| self.garbage.take()).flatten() {
             Some(deleted) => self.round(level, &deleted)?,
             None => PAUSE,
         };
@@ -306,10 +311,9 @@ impl Collecting {
             self.tables.add(*family, bytes);
             self.unflushed += bytes;
         }
-        let (unused, mut used): (Vec<_>, Vec<_>) = self
-            .count()?
-            .into_iter()
-            .partition(|(_, usage)| usage.needed == 0);
+        let (kept, places) = self.count()?;
+        let (unused, mut used): (Vec<_>, Vec<_>) =
+            kept.into_iter().partition(|(_, usage)| usage.needed == 0);
         let pause = (begun.elapsed() * REST).max(PAUSE);
         for (segment, _) in unused {
             self.records.segments.retire(segment)?;
@@ -325,6 +329,10 @@ impl Collecting {
             Level::Low => sparse(used, 0, 1),
             Level::Full => return Ok(pause),
         };
+        // A round that empties all that it may has more to do.
+        if sparse.len() < MAX_EMPTIED {
+            self.next_count = Instant::now() + count_pause(places, self.space.spare());
+        }
         if self.unflushed >= segment {
             self.records.engine.flush()?;
             self.unflushed = 0;
@@ -336,18 +344,21 @@ impl Collecting {
         Ok(pause)
     }
 
-    /// The segments are listed first: one that is kept later may have places that the scan does not see.
-    fn count(&self) -> io::Result<BTreeMap<Generation, Usage>> {
+    /// Also says how many places there are. The segments are listed first: one that is kept later may have places that the
+    /// scan does not see.
+    fn count(&self) -> io::Result<(BTreeMap<Generation, Usage>, u32)> {
         let kept = self.records.segments.kept()?.into_iter();
         let mut kept: BTreeMap<_, _> = kept
             .map(|(segment, size)| (segment, Usage { size, needed: 0 }))
             .collect();
+        let mut places = 0_u32;
         self.scan(|_, place| {
+            places = places.saturating_add(1);
             if let Some(usage) = kept.get_mut(&place.segment) {
                 usage.needed += u64::from(place.length);
             }
         })?;
-        Ok(kept)
+        Ok((kept, places))
     }
 
     /// Shows every place of one moment, or fails.
