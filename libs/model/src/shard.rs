@@ -33,7 +33,7 @@ use crate::{
         reply::{Refusal, Reply},
     },
     types::{
-        body::{BodySource, NoBodies},
+        body::{BodyRef, BodySource, NoBodies},
         clock::{Clock, ClockCommand},
         id::{LogIndex, ShardId, ShardTime},
     },
@@ -273,6 +273,23 @@ impl Shard {
     }
 
     pub(crate) fn encode_link(&self, scope: Scope, out: &mut dyn Sink) {
+        self.encode_link_with(scope, out, |out| self.cache.encode_into(out));
+    }
+
+    /// As [`Self::encode_link`], but it lets go of the cache's rows as it passes them, and shows their bodies.
+    pub(crate) fn drain_link(mut self, scope: Scope, out: &mut dyn Sink, see: impl FnMut(BodyRef)) {
+        let rows = self.cache.take_rows();
+        self.encode_link_with(scope, out, |out| {
+            self.cache.encode_with(out, |out| rows.drain_into(out, see));
+        });
+    }
+
+    fn encode_link_with(
+        &self,
+        scope: Scope,
+        out: &mut dyn Sink,
+        put_cache: impl FnOnce(&mut dyn Sink),
+    ) {
         let Self {
             kernel,
             locks,
@@ -285,7 +302,7 @@ impl Shard {
         kernel.encode_into(scope, out);
         locks.encode_into(scope, out);
         queues.encode_into(out);
-        cache.encode_into(out);
+        put_cache(out);
         sections::encode(CLOCK_SECTION, clock, out);
         queues.encode_failures(out);
         sections::encode(RESTORE_SECTION, restore, out);

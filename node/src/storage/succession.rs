@@ -125,7 +125,7 @@ impl Storage {
             last_log_id: Some(last),
             last_membership: membership,
         };
-        let store = move || store_chunks(&records, shard, meta, &state, &scratch, Origin::Received);
+        let store = move || store_chunks(&records, shard, meta, state, &scratch, Origin::Received);
         let head = spawn_blocking(store).await.map_err(io::Error::other)??;
         Ok(Staged {
             shard,

@@ -130,6 +130,21 @@ impl<T: Keyed + Clone> CowTree<T> {
         }
         Leaves { first, path }
     }
+
+    /// Shows all items, ascending, a leaf at a time, and lets go of each node as soon as it is done with it. So a clone
+    /// copies no node that was shown, and those that it has replaced are freed one by one.
+    pub(crate) fn drain(self, mut see: impl FnMut(&[T])) {
+        let mut ahead = vec![self.root];
+        while let Some(node) = ahead.pop() {
+            match &*node {
+                Node::Leaf(page) => see(page.items()),
+                Node::Branch(page) => {
+                    let children = page.items().iter().rev();
+                    ahead.extend(children.map(|child| Arc::clone(&child.node)));
+                }
+            }
+        }
+    }
 }
 
 impl<T: Keyed + Clone> Node<T> {

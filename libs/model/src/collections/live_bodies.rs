@@ -24,54 +24,57 @@ struct Run {
 #[derive(Clone, Copy, Debug)]
 pub struct EntryBodies<'a>(&'a [Run]);
 
-/// The runs among bodies, in the order in which these come.
-fn runs_of(bodies: impl Iterator<Item = BodyRef>) -> impl Iterator<Item = Run> {
-    let mut bodies = bodies.peekable();
-    std::iter::from_fn(move || {
-        let body = bodies.next()?;
-        let mut run = Run {
-            index: body.index,
-            first: body.ordinal,
-            count: 1,
-            bytes: body.length,
-        };
-        while let Some(next) = bodies.next_if(|it| it.index == run.index && it.ordinal == run.end())
-        {
-            run.count += 1;
-            run.bytes = run.bytes.saturating_add(next.length);
+/// [`LiveBodies`] that are still being listed, in any order.
+#[derive(Debug, Default)]
+pub struct UnsortedBodies(Vec<Run>);
+
+impl UnsortedBodies {
+    /// An empty list with just enough room for these, if they are added in this order. Every key of a cache may be a run until
+    /// they are sorted, and a list that grew by doubling would take up to three times the memory.
+    pub(crate) fn with_room_for(bodies: impl Iterator<Item = BodyRef>) -> Self {
+        let (mut last, mut count) = (None::<Run>, 0);
+        for run in bodies.map(Run::of) {
+            if !last.as_mut().is_some_and(|last| last.absorb(&run)) {
+                last = Some(run);
+                count += 1;
+            }
         }
-        Some(run)
-    })
+        Self(Vec::with_capacity(count))
+    }
+
+    pub(crate) fn add(&mut self, body: BodyRef) {
+        let run = Run::of(body);
+        if !self.0.last_mut().is_some_and(|last| last.absorb(&run)) {
+            self.0.push(run);
+        }
+    }
+
+    /// The finished list.
+    #[must_use]
+    pub fn sorted(self) -> LiveBodies {
+        let mut runs = self.0;
+        runs.sort_unstable();
+        // The cache's values come by key, so neighbours in an entry meet only now.
+        runs.dedup_by(|next, run| run.absorb(next));
+        runs.shrink_to_fit();
+        LiveBodies(runs)
+    }
 }
 
 impl FromIterator<BodyRef> for LiveBodies {
     fn from_iter<I: IntoIterator<Item = BodyRef>>(bodies: I) -> Self {
-        Self::sorted(runs_of(bodies.into_iter()).collect())
+        let mut list = UnsortedBodies::default();
+        bodies.into_iter().for_each(|body| list.add(body));
+        list.sorted()
     }
 }
 
 impl LiveBodies {
-    /// Like collecting them, but it counts first. Every key of a cache may be a run until they are sorted, and a list that grew
-    /// by doubling would take up to three times the memory.
+    /// Like collecting them, but it counts first: see [`UnsortedBodies::with_room_for`].
     pub(crate) fn counted<I: Iterator<Item = BodyRef>>(bodies: impl Fn() -> I) -> Self {
-        let mut runs = Vec::with_capacity(runs_of(bodies()).count());
-        runs.extend(runs_of(bodies()));
-        Self::sorted(runs)
-    }
-
-    fn sorted(mut runs: Vec<Run>) -> Self {
-        runs.sort_unstable();
-        // The cache's values come by key, so neighbours in an entry meet only now.
-        runs.dedup_by(|next, run| {
-            let follows = run.index == next.index && run.end() == next.first;
-            if follows {
-                run.count = run.count.saturating_add(next.count);
-                run.bytes = run.bytes.saturating_add(next.bytes);
-            }
-            follows
-        });
-        runs.shrink_to_fit();
-        Self(runs)
+        let mut list = UnsortedBodies::with_room_for(bodies());
+        bodies().for_each(|body| list.add(body));
+        list.sorted()
     }
 }
 
@@ -99,8 +102,27 @@ impl Decode for LiveBodies {
 }
 
 impl Run {
+    const fn of(body: BodyRef) -> Self {
+        Self {
+            index: body.index,
+            first: body.ordinal,
+            count: 1,
+            bytes: body.length,
+        }
+    }
+
     const fn end(&self) -> u32 {
         self.first.saturating_add(self.count)
+    }
+
+    /// Takes in the next run if that begins where this one ends.
+    fn absorb(&mut self, next: &Self) -> bool {
+        let follows = self.index == next.index && self.end() == next.first;
+        if follows {
+            self.count = self.count.saturating_add(next.count);
+            self.bytes = self.bytes.saturating_add(next.bytes);
+        }
+        follows
     }
 }
 
@@ -181,5 +203,8 @@ mod tests {
         let expected = LiveBodies(vec![run(5, 0, 1), run(5, 2, 1), run(7, 0, 4)]);
         assert_eq!(LiveBodies::counted(|| bodies.into_iter()), expected);
         assert_eq!(bodies.into_iter().collect::<LiveBodies>(), expected);
+        let mut list = UnsortedBodies::with_room_for(bodies.into_iter());
+        bodies.into_iter().for_each(|body| list.add(body));
+        assert_eq!((list.0.len(), list.0.capacity()), (5, 5));
     }
 }

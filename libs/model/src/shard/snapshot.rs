@@ -12,14 +12,17 @@ pub use self::chain::{Chain, Checkpoint, Written};
 use crate::{
     cache::{id::CacheKey, patches::Patches},
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, Sink, Summed},
-    collections::live_bodies::LiveBodies,
+    collections::{live_bodies::LiveBodies, rows::Scope},
     meta::Meta,
     shard::{
         Shard,
         machine::Machine,
         query::{Answer, Query},
     },
-    types::id::{LogIndex, ShardId},
+    types::{
+        body::BodyRef,
+        id::{LogIndex, ShardId},
+    },
 };
 
 /// Bytes of the checksum at the end.
@@ -37,6 +40,22 @@ impl Point {
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
         self.0.snapshot()
+    }
+
+    /// Appends what [`Self::snapshot`] gives, without holding it. Cached keys are let go of as soon as they are encoded, so
+    /// the machine copies none of those when it changes them.
+    pub fn drain_into(self, out: &mut dyn Sink) {
+        self.drain(out, |_| {});
+    }
+
+    /// Also shows the bodies of the cached keys.
+    fn drain(self, out: &mut dyn Sink, see: impl FnMut(BodyRef)) {
+        match self.0 {
+            Machine::Meta(meta) => put_snapshot(out, META, |out| meta.encode_into(out)),
+            Machine::Data(shard) => {
+                put_snapshot(out, DATA, |out| shard.drain_link(Scope::All, out, see));
+            }
+        }
     }
 
     /// As [`Machine::entries_with_bodies`], at that moment.
@@ -73,11 +92,14 @@ impl Point {
     }
 }
 
-/// What [`Point::snapshot`] gives, without holding it.
-impl Encode for Point {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.0.write_snapshot(out);
-    }
+/// Appends a state with what comes before and after it.
+fn put_snapshot(out: &mut dyn Sink, kind: u8, put_state: impl FnOnce(&mut dyn Sink)) {
+    let mut state = Summed::new(out);
+    state.push(FORMAT_VERSION);
+    state.push(kind);
+    put_state(&mut state);
+    let checksum = state.finish().finalize();
+    out.extend_from_slice(&checksum.to_le_bytes());
 }
 
 /// Checks that an input is a whole snapshot, of whatever machine, as far as its checksum tells.
@@ -128,25 +150,11 @@ impl Machine {
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        self.write_snapshot(&mut out);
-        out
-    }
-
-    fn write_snapshot(&self, out: &mut dyn Sink) {
-        let mut state = Summed::new(out);
-        state.push(FORMAT_VERSION);
         match self {
-            Self::Meta(meta) => {
-                state.push(META);
-                meta.encode_into(&mut state);
-            }
-            Self::Data(shard) => {
-                state.push(DATA);
-                shard.encode_into(&mut state);
-            }
+            Self::Meta(meta) => put_snapshot(&mut out, META, |out| meta.encode_into(out)),
+            Self::Data(shard) => put_snapshot(&mut out, DATA, |out| shard.encode_into(out)),
         }
-        let checksum = state.finish().finalize();
-        out.extend_from_slice(&checksum.to_le_bytes());
+        out
     }
 
     /// The machine of which this is the [`Machine::snapshot`], or the chain of its checkpoints.

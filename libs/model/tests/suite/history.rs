@@ -13,7 +13,7 @@ use lockstep_model::{
     Applied, Batch, Command, Effect, FencingToken, LockAnswer, LockCommand, LockName, LockQuery,
     LockRefusal, LockReply, LogIndex, Machine, Millis, Outcome, Owner, Refusal, Reply, Revision,
     Serial, SessionCommand, SessionId, ShardId, ShardTime, TouchNumber, Value,
-    codec::{Encode as _, Reader, Source},
+    codec::{Reader, Source},
     locks::{
         change::{Change, ChangeKind},
         command::{GiveBack, HoldRef, LimitId, LockSpec},
@@ -532,8 +532,9 @@ impl Run {
         let (written, chain) = self.plain.checkpoint(2).plan(self.chain, 8);
         self.chain = chain;
         let mut bytes = Vec::new();
-        written.encode_into(&mut bytes);
-        match written.appended_bytes() {
+        let appended = written.appended_bytes();
+        written.drain_into(&mut bytes);
+        match appended {
             None => self.disk = bytes,
             Some(size) => {
                 prop_assert_eq!(bytes.len(), size);

@@ -10,12 +10,14 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
+    codec::Sink,
     live_bodies::LiveBodies,
     snapshot::{self, Chain},
 };
 use openraft::RaftSnapshotBuilder;
+use tokio::sync::oneshot;
 
-use super::Core;
+use super::{Core, captures::Capture};
 use crate::{
     process::blocking::spawn_blocking,
     raft::{
@@ -24,7 +26,10 @@ use crate::{
     },
     storage::{
         commit::writer::WriteFailed,
-        snapshots::{snapshot_record::CHUNK_BYTES, snapshot_store::Kept},
+        snapshots::{
+            snapshot_record::CHUNK_BYTES,
+            snapshot_store::{Content, Kept},
+        },
     },
     telemetry::metrics,
 };
@@ -45,12 +50,29 @@ pub(super) struct Written {
 struct Planned {
     meta: SnapshotMeta,
     before: Option<Written>,
-    content: snapshot::Written,
+    content: Captured,
     chain: Option<Chain>,
-    /// The bodies that it refers to, and the bytes that its state needs with them.
-    alive: LiveBodies,
+    /// The bodies that it refers to, once it is written, and the bytes that its state needs with them.
+    alive: oneshot::Receiver<LiveBodies>,
     live_bytes: u64,
     cached_keys: u64,
+}
+
+/// The state of a checkpoint, which is released as it is written.
+struct Captured {
+    state: snapshot::Written,
+    capture: Capture,
+    alive: oneshot::Sender<LiveBodies>,
+}
+
+impl Content for Captured {
+    fn write(self, out: &mut dyn Sink) {
+        let bodies = self.state.drain_into(out);
+        // Changes copy nothing any more, so the shard waits neither for the sorting nor for the disk.
+        drop(self.capture);
+        // An error means that the builder has stopped.
+        let _ = self.alive.send(bodies.sorted());
+    }
 }
 
 /// Takes and keeps a snapshot while the machine goes on.
@@ -74,6 +96,7 @@ fn is_shutdown(error: &io::Error) -> bool {
 impl Core {
     /// The machine is locked only until its state is set aside.
     fn plan(&self) -> Planned {
+        let capture = self.captures.begin();
         let mut machine = self.machine.write();
         let (meta, before) = (self.applied.lock().meta(), self.written.lock().take());
         // A link would leave a damaged chunk in the chain.
@@ -82,8 +105,13 @@ impl Core {
         let (live_bytes, cached_keys) = (machine.live_bytes(), machine.cached_keys());
         let checkpoint = machine.checkpoint(MIN_ROWS);
         drop(machine);
-        let alive = checkpoint.point.live_bodies();
-        let (content, chain) = checkpoint.plan(before.map(|before| before.chain), CHUNK_BYTES);
+        let (state, chain) = checkpoint.plan(before.map(|before| before.chain), CHUNK_BYTES);
+        let (sender, alive) = oneshot::channel();
+        let content = Captured {
+            state,
+            capture,
+            alive: sender,
+        };
         Planned {
             meta,
             before,
@@ -102,12 +130,12 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (core, planning) = (&self.core, Arc::clone(&self.core));
         let turn = core.shared.capturing.lock().await;
-        let capture = core.captures.begin();
         let planned = spawn_blocking(move || planning.plan())
             .await
             .map_err(io::Error::other)?;
         let Planned { meta, before, .. } = planned;
-        let appended = planned.content.appended_bytes().map(|size| size as u64);
+        let appended = planned.content.state.appended_bytes();
+        let appended = appended.map(|size| size as u64);
         let saved = if appended.is_some() {
             let after = before.and_then(|before| before.covers);
             core.snapshots
@@ -116,10 +144,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         } else {
             core.snapshots.save(meta.clone(), planned.content).await
         };
-        drop((turn, capture));
+        drop(turn);
         let counted = &metrics::get().snapshots;
         match saved {
             Ok(Kept::Yes) => {
+                let alive = planned.alive.await.map_err(io::Error::other)?;
                 let size = core.snapshots.usage().bytes();
                 // After a whole one: the changes may have been too many for a link.
                 let guess = before.and_then(|before| before.last_link);
@@ -134,7 +163,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 core.snapshots
                     .refers_to(planned.live_bytes, planned.cached_keys);
                 let covers = meta.last_log_id.map(|last| last.index);
-                let dead = core.kept.snapshot(core.shard, covers, planned.alive);
+                let dead = core.kept.snapshot(core.shard, covers, alive);
                 core.snapshots.delete(dead).await?;
             }
             // One that was received meanwhile stays the current one. Raft must purge nothing for this one.

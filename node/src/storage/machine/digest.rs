@@ -18,9 +18,7 @@ use std::{
 
 use lockstep_model::{
     Batch, CacheCommand, Command, LogIndex, Machine, ShardId, ShardTime, Timestamp,
-    cache::id::NamespaceId,
-    codec::{Encode as _, Sink},
-    snapshot::Point,
+    cache::id::NamespaceId, codec::Sink, snapshot::Point,
 };
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
@@ -188,7 +186,7 @@ impl MachineHandle {
         let hash = move || {
             let _held = (turn, capture);
             let mut hasher = Hasher(Xxh3::new());
-            point.encode_into(&mut hasher);
+            point.drain_into(&mut hasher);
             hasher.0.digest128()
         };
         let digest = spawn_blocking(hash).await?;

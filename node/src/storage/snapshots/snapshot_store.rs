@@ -173,7 +173,7 @@ impl SnapshotStore {
                 &shared.records,
                 shard,
                 meta,
-                &content,
+                content,
                 &shared.scratch,
                 Origin::Built,
             )
@@ -208,7 +208,7 @@ impl SnapshotStore {
                         &shared.records,
                         shard,
                         SnapshotHead { meta, ..head },
-                        &link,
+                        link,
                         &shared.scratch,
                         Origin::Built,
                     )
@@ -430,7 +430,7 @@ pub(crate) fn store_chunks(
     records: &Records,
     shard: ShardId,
     meta: SnapshotMeta,
-    content: &impl Content,
+    content: impl Content,
     scratch: &Path,
     origin: Origin,
 ) -> Result<Option<SnapshotHead>, ReadError> {

@@ -76,7 +76,7 @@ async fn a_crash_before_the_switch_leaves_the_old_snapshot_whole() {
             &shared.records,
             SHARD,
             meta(20),
-            &content(5, 4),
+            content(5, 4),
             &shared.scratch,
             Origin::Built,
         );

@@ -3,7 +3,7 @@
 //! Invariants: each fact is written once, and the index is rebuilt; a state that is restored keeps every
 //! invariant of [`Memory`], or it is refused.
 
-use super::{Due, Eviction, Known, Memory, define::AT_ONCE, row::Indexed};
+use super::{Due, Eviction, Known, Memory, define::AT_ONCE, row::Indexed, table::RowTable};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
     types::number::LAST_COUNT,
@@ -16,10 +16,22 @@ fields!(Known {
 
 impl Encode for Memory {
     fn encode_into(&self, out: &mut dyn Sink) {
+        self.encode_with(out, |out| self.rows.encode_into(out));
+    }
+}
+
+impl Memory {
+    /// Takes the rows out of a [point](Self::point), so that they can be freed while it is [encoded](Self::encode_with).
+    pub(crate) fn take_rows(&mut self) -> RowTable {
+        std::mem::take(&mut self.rows)
+    }
+
+    /// Appends its encoding, of which `put_rows` appends the rows.
+    pub(crate) fn encode_with(&self, out: &mut dyn Sink, put_rows: impl FnOnce(&mut dyn Sink)) {
         let Self {
             namespaces,
             gone,
-            rows,
+            rows: _,
             agents,
             floor,
             terms_before,
@@ -36,7 +48,7 @@ impl Encode for Memory {
         } = self;
         namespaces.encode_into(out);
         gone.encode_into(out);
-        rows.encode_into(out);
+        put_rows(out);
         agents.encode_into(out);
         floor.encode_into(out);
         terms_before.encode_into(out);

@@ -19,12 +19,12 @@ use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
     codec::{Decode, DecodeError, Encode, Reader, Sink, put_count},
     collections::cow_tree::CowTree,
-    types::id::ShardTime,
+    types::{body::BodyRef, id::ShardTime},
 };
 
 /// A clone shares all rows.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RowTable {
+pub(crate) struct RowTable {
     trees: BTreeMap<NamespaceId, CowTree<PackedRow>>,
     /// The first end of a TTL in each namespace that has one.
     deadlines: BTreeSet<(u64, NamespaceId)>,
@@ -176,17 +176,31 @@ impl RowTable {
         }
         (before, after)
     }
+
+    /// Appends its encoding, and shows the body of each row that has one. It [lets go](CowTree::drain) of the rows as it
+    /// passes them.
+    pub(crate) fn drain_into(self, out: &mut dyn Sink, mut see: impl FnMut(BodyRef)) {
+        put_count(out, self.len);
+        for (namespace, tree) in self.trees {
+            tree.drain(|leaf| {
+                PackedRow::prefetch(leaf);
+                for row in leaf.iter().map(PackedRow::read) {
+                    namespace.encode_into(out);
+                    put_count(out, row.name.len());
+                    out.extend_from_slice(row.name);
+                    row.encode_row(out);
+                    if let Some(body) = row.body {
+                        see(body);
+                    }
+                }
+            });
+        }
+    }
 }
 
 impl Encode for RowTable {
     fn encode_into(&self, out: &mut dyn Sink) {
-        put_count(out, self.len);
-        for (namespace, row) in self.iter() {
-            namespace.encode_into(out);
-            put_count(out, row.name.len());
-            out.extend_from_slice(row.name);
-            row.encode_row(out);
-        }
+        self.clone().drain_into(out, |_| {});
     }
 }
 

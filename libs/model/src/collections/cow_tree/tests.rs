@@ -1,6 +1,6 @@
 //! The tree against a `BTreeMap`, growing to three levels and shrinking to nothing.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -154,6 +154,38 @@ fn it_and_its_clones_agree_with_a_plain_map() {
             clone.compare_from(Bound::Unbounded, usize::MAX);
         }
     }
+}
+
+fn leaves<'a>(node: &'a Arc<Node<Item>>, found: &mut Vec<&'a Arc<Node<Item>>>) {
+    match &**node {
+        Node::Leaf(_) => found.push(node),
+        Node::Branch(page) => page.items().iter().for_each(|it| leaves(&it.node, found)),
+    }
+}
+
+#[test]
+fn a_drained_clone_keeps_only_the_leaves_that_it_has_yet_to_show() {
+    let mut both = Both::default();
+    for nth in 0..KEYS {
+        both.set(&mix(nth).to_be_bytes(), Some(nth));
+    }
+    assert_eq!(height(&both.0.root), 3);
+    let Both(clone, expected) = both.clone();
+    let mut shared = Vec::new();
+    leaves(&clone.root, &mut shared);
+    let watched: Vec<_> = shared.into_iter().map(Arc::downgrade).collect();
+    for key in expected.keys() {
+        both.set(key, Some(KEYS));
+    }
+    let (mut shown, mut left) = (Vec::new(), watched.len());
+    clone.drain(|leaf| {
+        let alive = watched.iter().filter(|it| it.strong_count() > 0);
+        assert_eq!(alive.count(), left);
+        left -= 1;
+        shown.extend_from_slice(leaf);
+    });
+    assert_eq!(shown, Vec::from_iter(expected));
+    both.compare_from(Bound::Unbounded, usize::MAX);
 }
 
 /// A row has 24 bytes in its tree, and a key in the order of eviction 32.

@@ -10,9 +10,13 @@
 
 use super::{CHECKSUM_BYTES, Point};
 use crate::{
-    codec::{DecodeError, Discard, Encode, FORMAT_VERSION, Reader, Sink, Summed},
-    collections::rows::{Scope, last},
+    codec::{DecodeError, Discard, FORMAT_VERSION, Reader, Sink, Summed},
+    collections::{
+        live_bodies::UnsortedBodies,
+        rows::{Scope, last},
+    },
     shard::{Shard, machine::Machine},
+    types::id::LogIndex,
 };
 
 /// Where a snapshot has its version.
@@ -30,7 +34,7 @@ pub struct Chain {
     checksum: u32,
 }
 
-/// What a checkpoint writes: its encoding.
+/// What a checkpoint writes.
 #[derive(Debug)]
 pub struct Written {
     point: Point,
@@ -96,17 +100,26 @@ impl Written {
         let changes = self.link.filter(|link| link.scope == Scope::Changed);
         changes.map(Link::bytes)
     }
-}
 
-impl Encode for Written {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        let (Machine::Data(shard), Some(link)) = (&self.point.0, self.link) else {
-            return self.point.0.write_snapshot(out);
-        };
-        out.extend_from_slice(&head(link.length));
-        shard.encode_link(link.scope, out);
-        pad(link.padding, out);
-        out.extend_from_slice(&link.checksum.to_le_bytes());
+    /// Appends its bytes, letting go of cached keys as [`Point::drain_into`] does. Returns the bodies that were alive, to be
+    /// sorted once the state is released.
+    pub fn drain_into(self, out: &mut dyn Sink) -> UnsortedBodies {
+        let mut bodies = UnsortedBodies::default();
+        if let Machine::Data(shard) = &self.point.0 {
+            bodies = UnsortedBodies::with_room_for(shard.bodies_after(LogIndex(0)));
+            let messages = shard.queues().bodies_after(LogIndex(0));
+            messages.for_each(|body| bodies.add(body));
+        }
+        match (self.point.0, self.link) {
+            (Machine::Data(shard), Some(link)) => {
+                out.extend_from_slice(&head(link.length));
+                shard.drain_link(link.scope, out, |body| bodies.add(body));
+                pad(link.padding, out);
+                out.extend_from_slice(&link.checksum.to_le_bytes());
+            }
+            (machine, _) => Point(machine).drain(out, |body| bodies.add(body)),
+        }
+        bodies
     }
 }
 

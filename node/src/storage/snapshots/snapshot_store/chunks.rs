@@ -6,11 +6,7 @@
 use std::{fs, path::Path};
 
 use bytes::Bytes;
-use lockstep_model::{
-    ShardId,
-    codec::{Encode as _, Sink},
-    snapshot::Written,
-};
+use lockstep_model::{ShardId, codec::Sink};
 
 use super::Origin;
 use crate::{
@@ -28,18 +24,12 @@ use crate::{
 /// The bytes of a snapshot, or of a link of one. Never empty.
 pub(crate) trait Content: Send + 'static {
     /// Appends them.
-    fn write(&self, out: &mut dyn Sink);
+    fn write(self, out: &mut dyn Sink);
 }
 
 impl Content for Bytes {
-    fn write(&self, out: &mut dyn Sink) {
-        out.extend_from_slice(self);
-    }
-}
-
-impl Content for Written {
-    fn write(&self, out: &mut dyn Sink) {
-        self.encode_into(out);
+    fn write(self, out: &mut dyn Sink) {
+        out.extend_from_slice(&self);
     }
 }
 
@@ -48,7 +38,7 @@ pub(super) fn add_chunks(
     records: &Records,
     shard: ShardId,
     mut head: SnapshotHead,
-    content: &impl Content,
+    content: impl Content,
     scratch: &Path,
     origin: Origin,
 ) -> Result<SnapshotHead, ReadError> {

@@ -135,7 +135,7 @@ impl Incoming {
         let head = partial.head.clone();
         let stored = self.store.shared.snapshot_worker.run(move || {
             let (records, scratch) = (&shared.records, &shared.scratch);
-            add_chunks(records, shard, head, &table, scratch, Origin::Received)
+            add_chunks(records, shard, head, table, scratch, Origin::Received)
         });
         match stored.await.and_then(|stored| Ok(stored?)) {
             Ok(head) => {
