@@ -47,6 +47,7 @@ pub mod freeze;
 pub mod handover;
 pub mod history;
 pub mod leader_contact;
+mod leading;
 pub mod log_keeper;
 pub mod members;
 pub mod memory_users;
@@ -64,6 +65,7 @@ use consumers::Consumers;
 pub use effects::Effects;
 use eligibility::Eligibility;
 use expiry_clock::ExpiryClock;
+pub use leading::Leading;
 use log_keeper::LogKeeper;
 use proposer::Proposer;
 use shard_clock::ShardClock;
@@ -549,44 +551,6 @@ pub struct Storing {
     pub memory: Arc<Memory>,
     /// Cancelled once the state machine has ended.
     pub inert: CancellationToken,
-}
-
-/// What applying leads to; made before the Raft group, because effects go there.
-pub struct Leading {
-    /// The shard.
-    pub shard: ShardId,
-    /// The shard's time, for locks.
-    pub shard_time: Arc<ShardClock>,
-    /// The time of its queues and its cache.
-    pub time: Arc<ExpiryClock>,
-    /// Blocked requests.
-    pub waiters: Arc<Waiters>,
-    /// Consumers of queues.
-    pub consumers: Arc<Consumers>,
-    /// Session deadlines.
-    pub clock: Arc<SessionClock>,
-    /// Changes of holders, on every replica.
-    pub history: Arc<History>,
-    /// When followers confirmed the leader.
-    pub confirmations: Arc<Confirmations>,
-}
-
-impl Leading {
-    /// Empty: nothing is led yet.
-    #[must_use]
-    pub fn new(shard: ShardId, lock_shards: usize) -> Self {
-        let shard_time = Arc::<ShardClock>::default();
-        Self {
-            shard,
-            time: Arc::new(ExpiryClock::new(Arc::clone(&shard_time))),
-            shard_time,
-            waiters: Arc::new(Waiters::default()),
-            consumers: Arc::default(),
-            clock: Arc::new(SessionClock::default()),
-            history: Arc::new(History::new(lock_shards)),
-            confirmations: Arc::default(),
-        }
-    }
 }
 
 /// All replicas on this node.
