@@ -13,4 +13,5 @@ pub mod reload;
 pub mod repoll;
 pub mod signals;
 pub(crate) mod text_file;
+pub mod ticks;
 pub mod version;

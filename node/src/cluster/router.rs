@@ -32,6 +32,7 @@ use crate::{
         peer::Peers,
         request::{Request, RequestError, Response},
     },
+    process::ticks::Ticks,
     replica::{Replica, Replicas, closed::Closed, copy_check::CopyCheck, state_turns::Turns},
 };
 use tries::{Next, Tries};
@@ -72,6 +73,8 @@ pub struct Router {
     pub copy_check: CopyCheck,
     /// Why the cluster's tables were not reached since the start, in words, if they were not.
     pub unheard: Mutex<Option<String>>,
+    /// The origin of the node's periodic timers.
+    pub ticks: Ticks,
 }
 
 impl Router {
@@ -90,6 +93,7 @@ impl Router {
             closed: Closed::default(),
             copy_check: CopyCheck::default(),
             unheard: Mutex::default(),
+            ticks: Ticks::default(),
         }
     }
 
