@@ -417,6 +417,6 @@ async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
     let measure = || meter.measure(&node.replicas(), &node.memory);
     let memory = Arc::clone(&node.memory);
     let following = tenants::follow(Arc::clone(&node.router), Arc::clone(&memory), stop.clone());
-    let watching = memory::watch(memory, fit, forget_old, measure, stop);
+    let watching = memory::watch(memory, fit, forget_old, measure, node.router.ticks, stop);
     tokio::join!(watching, following);
 }

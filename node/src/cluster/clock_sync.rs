@@ -17,7 +17,6 @@ use lockstep_model::{
 };
 use lockstep_proto::raft::v1 as pb;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -62,8 +61,7 @@ pub fn reading(replica: &Replica) -> pb::ReadClockResponse {
 
 async fn keep(replica: &Replica, router: &Router) {
     let mut metrics = replica.role();
-    let mut ticks = interval(RETRY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = router.ticks.every(RETRY);
     let mut checked: Option<Instant> = None;
     loop {
         tokio::select! {

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use lockstep_model::{NodeId, ShardId, meta::NodeRecord};
 use lockstep_proto::raft::v1 as pb;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::Code;
 
 use super::{router::Router, status};
@@ -59,8 +59,7 @@ pub async fn start(router: &Router, storage: &Arc<Storage>) -> Option<String> {
 
 /// Goes on with the check, and helps others with theirs. Returns only if this node is an older copy, with the verdict.
 pub async fn watch(router: &Router, storage: &Storage) -> String {
-    let mut ticks = interval(RETRY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = router.ticks.every(RETRY);
     let mut exchanges = FuturesUnordered::new();
     // When each peer's last exchange ended; none while one runs.
     let mut ended: BTreeMap<NodeId, Option<Instant>> = BTreeMap::new();

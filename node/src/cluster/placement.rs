@@ -26,7 +26,6 @@ use lockstep_model::{
     placement::planner::{Observed, Plan, Step, next_layout, plan},
 };
 use observe::{Observation, Witness};
-use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -53,8 +52,7 @@ pub async fn drive(
     replace_lost_after: Option<Duration>,
     stop: CancellationToken,
 ) {
-    let mut rounds = interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds = router.ticks.every(ROUND);
     let mut driver: Option<Driver> = None;
     loop {
         tokio::select! {

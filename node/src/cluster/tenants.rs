@@ -10,7 +10,7 @@ use lockstep_model::{
     Answer, ClusterVersion, MetaAnswer, MetaQuery, NodeId, Query, ShardId, meta::MAX_NAMES,
 };
 use lockstep_proto::raft::v1 as pb;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -33,7 +33,7 @@ pub async fn follow(router: Arc<Router>, memory: Arc<Memory>, stop: Cancellation
                 read_quotas(&router, &memory).await;
                 read_names(&router, &memory).await;
             }
-            sleep(META_PERIOD).await;
+            router.ticks.sleep(META_PERIOD).await;
         }
     };
     let shards = async {
@@ -41,7 +41,7 @@ pub async fn follow(router: Arc<Router>, memory: Arc<Memory>, stop: Cancellation
             if memory.has_quotas() {
                 read_other_shards(&router, &memory).await;
             }
-            sleep(SHARDS_PERIOD).await;
+            router.ticks.sleep(SHARDS_PERIOD).await;
         }
     };
     let both = async { tokio::join!(meta, shards) };

@@ -23,7 +23,6 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use self::gaps::Gaps;
@@ -35,6 +34,7 @@ pub use self::{
     tenants::{QuotaUse, TenantBytes},
     users::{MemoryUser, NamedUser, ShardSizes, Users},
 };
+use super::ticks::Ticks;
 
 /// How often it is looked at: little is taken on in that time beside what is left above the mark.
 const LOOK: Duration = Duration::from_millis(100);
@@ -337,12 +337,12 @@ pub async fn watch(
     fit: impl Fn(&Memory, &mut Share),
     forget_old: impl Fn(),
     mut measure: impl FnMut() -> Users,
+    ticks: Ticks,
     stop: CancellationToken,
 ) {
     let (mut share, mut gaps) = (Share::default(), Gaps::default());
     let mut has_grown = false;
-    let mut looks = interval(LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut looks = ticks.every(LOOK);
     for look in 0_u64.. {
         tokio::select! {
             () = stop.cancelled() => return,

@@ -6,7 +6,6 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lockstep_model::{Answer, Machine, MetaAnswer, MetaQuery, Query, ShardId};
-use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::{cluster::router::Router, error::fault::Fault};
@@ -36,8 +35,7 @@ pub trait Told: Sized + Send + Sync {
 
 /// Finishes what other nodes have begun, while this one leads the meta shard, until cancelled.
 pub async fn keep_telling<T: Told>(router: Arc<Router>, stop: CancellationToken) {
-    let mut ticks = interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = router.ticks.every(PERIOD);
     // A change is left to the node that made it for one round.
     let mut seen = BTreeSet::new();
     loop {

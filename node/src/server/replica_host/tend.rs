@@ -18,7 +18,7 @@ use lockstep_model::{
 };
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::reaper::Reaper;
@@ -50,8 +50,7 @@ pub async fn tend(
     } else {
         replica.role()
     };
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = router.ticks.every(TICK);
     let mut lead = Lead::Follows;
     let reaper = Reaper::new(Arc::clone(&replica), Arc::clone(&router));
     let directory = router.directory();

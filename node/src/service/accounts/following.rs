@@ -10,7 +10,7 @@ use lockstep_model::{
     Answer, ClusterVersion, MetaAnswer, MetaQuery, Query, ShardId, accounts::Accounts,
 };
 use lockstep_proto::raft::v1::RefreshAccountsRequest;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -81,7 +81,7 @@ pub async fn follow(router: Arc<Router>, authorizer: Authorizer, stop: Cancellat
                 warned = warnings;
             }
             refresh(&router, &authorizer).await;
-            sleep(PERIOD).await;
+            router.ticks.sleep(PERIOD).await;
         }
     };
     stop.run_until_cancelled(following).await;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use lockstep_model::{ClusterVersion, Machine, QueueCommand, ShardTime};
-use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{absent::Absent, moves::Moves, partition::head_of};
@@ -37,7 +37,7 @@ pub async fn run(replica: Arc<Replica>, router: Arc<Router>, stop: CancellationT
 }
 
 async fn look_after(replica: &Replica, router: &Router) {
-    let mut ticks = ticks();
+    let mut ticks = router.ticks.every(PERIOD);
     let mut leads_since: Option<(u64, Instant)> = None;
     let mut retried = Instant::now();
     let mut absent = Absent::default();
@@ -77,7 +77,7 @@ async fn look_after(replica: &Replica, router: &Router) {
 }
 
 async fn move_messages(replica: &Replica, router: &Router) {
-    let mut ticks = ticks();
+    let mut ticks = router.ticks.every(PERIOD);
     let mut moves = Moves::default();
     loop {
         tokio::select! {
@@ -88,12 +88,6 @@ async fn move_messages(replica: &Replica, router: &Router) {
             moves.carry_out(replica, router).await;
         }
     }
-}
-
-fn ticks() -> Interval {
-    let mut ticks = interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
 }
 
 fn next_due(replica: &Replica) -> Option<ShardTime> {

@@ -38,10 +38,7 @@ use lockstep_model::{
 };
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use parking_lot::{Mutex, RwLock};
-use tokio::{
-    sync::Notify,
-    time::{MissedTickBehavior, interval, sleep},
-};
+use tokio::{sync::Notify, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
@@ -197,8 +194,7 @@ pub async fn run(
     });
     homes.homes.write().insert(shard, Arc::clone(&home));
     let mut metrics = home.replica.role();
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = home.router.ticks.every(TICK);
     loop {
         tokio::select! {
             () = stop.cancelled() => break,

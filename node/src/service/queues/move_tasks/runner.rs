@@ -23,7 +23,7 @@ use lockstep_model::{
         query::{MessageState, MessageView},
     },
 };
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{change, moved, tasks_in};
@@ -54,8 +54,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn run(router: Arc<Router>, authorizer: Authorizer, stop: CancellationToken) {
     let (router, authorizer) = (&*router, &authorizer);
     let (mut runs, mut running) = (FuturesUnordered::new(), HashSet::new());
-    let mut ticks = interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = router.ticks.every(PERIOD);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
