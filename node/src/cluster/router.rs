@@ -22,7 +22,10 @@ use lockstep_model::{
 };
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng as _, seq::IndexedRandom as _};
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::{Notify, watch},
+    time::sleep,
+};
 
 pub use crate::error::route_error::RouteError;
 use crate::{
@@ -75,6 +78,9 @@ pub struct Router {
     pub unheard: Mutex<Option<String>>,
     /// The origin of the node's periodic timers.
     pub ticks: Ticks,
+    /// Wakes its waiters after a replica has applied an entry, installed a snapshot, or been added. A task that calls
+    /// `notified` before it reads the replicas' states misses no change.
+    pub state_changed: Arc<Notify>,
 }
 
 impl Router {
@@ -94,12 +100,14 @@ impl Router {
             copy_check: CopyCheck::default(),
             unheard: Mutex::default(),
             ticks: Ticks::default(),
+            state_changed: Arc::default(),
         }
     }
 
     /// Adds a replica: from now on it is reached.
     pub fn add(&self, replica: Arc<Replica>) {
         self.replicas.write().insert(replica.shard, replica);
+        self.state_changed.notify_waiters();
     }
 
     /// Of the replicas that the node starts with, each is open, or known to stay closed.

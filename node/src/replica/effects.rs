@@ -8,6 +8,7 @@ use lockstep_model::{
     Effect, Refusal, Reply, Revision, SessionId, SessionRefusal, ShardTime, locks::change::Change,
     session::EndReason,
 };
+use tokio::sync::Notify;
 
 use super::{
     Leading,
@@ -28,6 +29,7 @@ pub struct Effects {
     consumers: Arc<Consumers>,
     clock: Arc<SessionClock>,
     history: Arc<History>,
+    state_changed: Arc<Notify>,
 }
 
 impl Effects {
@@ -41,6 +43,7 @@ impl Effects {
             consumers: Arc::clone(&leading.consumers),
             clock: Arc::clone(&leading.clock),
             history: Arc::clone(&leading.history),
+            state_changed: Arc::clone(&leading.state_changed),
         }
     }
 
@@ -91,6 +94,8 @@ impl EffectSink for Effects {
         if let Some(reported) = reported {
             self.time.raise(reported);
         }
+        // The time is reported after every entry and every snapshot, whatever they contain.
+        self.state_changed.notify_waiters();
     }
 
     fn stalled(&self, since: BootTime) {

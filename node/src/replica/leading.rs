@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use lockstep_model::ShardId;
+use tokio::sync::Notify;
 
 use super::{
     clock::SessionClock, consumers::Consumers, expiry_clock::ExpiryClock, history::History,
@@ -28,12 +29,14 @@ pub struct Leading {
     pub history: Arc<History>,
     /// When followers confirmed the leader.
     pub confirmations: Arc<Confirmations>,
+    /// Notified after every change of the state; shared by the node's replicas.
+    pub state_changed: Arc<Notify>,
 }
 
 impl Leading {
     /// Empty: nothing is led yet.
     #[must_use]
-    pub fn new(shard: ShardId, lock_shards: usize) -> Self {
+    pub fn new(shard: ShardId, lock_shards: usize, state_changed: Arc<Notify>) -> Self {
         let shard_time = Arc::<ShardClock>::default();
         Self {
             shard,
@@ -44,6 +47,7 @@ impl Leading {
             clock: Arc::new(SessionClock::default()),
             history: Arc::new(History::new(lock_shards)),
             confirmations: Arc::default(),
+            state_changed,
         }
     }
 }

@@ -50,7 +50,8 @@ impl Opener {
 
     async fn try_open(&self, shard: ShardId) -> anyhow::Result<Replica> {
         let floor = Arc::<LogFloor>::default();
-        let leading = Leading::new(shard, self.router.directory().lock_shards().count());
+        let lock_shards = self.router.directory().lock_shards().count();
+        let leading = Leading::new(shard, lock_shards, Arc::clone(&self.router.state_changed));
         let network = Network {
             router: Arc::clone(&self.router),
             shard,

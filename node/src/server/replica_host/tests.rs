@@ -305,6 +305,18 @@ impl Alone {
     }
 }
 
+/// The search for deadlocks and the timer of hold limits sleep until then.
+#[tokio::test]
+async fn an_entry_and_a_new_replica_wake_a_task_that_has_not_begun_to_wait() {
+    let alone = Alone::start().await;
+    let changed = alone.router.state_changed.notified();
+    alone.open_session(SessionId(1)).await;
+    assert_eq!(changed.now_or_never(), Some(()));
+    let changed = alone.router.state_changed.notified();
+    alone.router.add(Arc::clone(&alone.replica));
+    assert_eq!(changed.now_or_never(), Some(()));
+}
+
 /// One task serves all requests of a peer, so one that blocked it would hold up the keep-alives behind it.
 #[tokio::test]
 async fn a_heavy_entry_blocks_no_request_and_delays_no_keep_alive() {

@@ -27,7 +27,7 @@ use crate::cluster::router::Router;
 
 /// Waits that last longer are looked at: most are over by then.
 const LONG_WAIT: Millis = Millis(100);
-/// How often a node looks for waits that have become long.
+/// How often a node looks for waits that have become long, while it has any waits.
 const TICK: Duration = Duration::from_millis(20);
 /// How often all long waits are looked at again: what a walk has missed, because a leader was lost
 /// or more waited than it takes, is found then.
@@ -62,28 +62,35 @@ struct Chaser {
 
 impl Chaser {
     async fn run(&mut self) {
+        let state_changed = Arc::clone(&self.router.state_changed);
         loop {
-            sleep(TICK).await;
+            let changed = state_changed.notified();
             self.turn = self.turn.wrapping_add(1);
             let suspects = self.suspects();
-            if !suspects.is_empty() {
+            let is_idle = suspects.is_none();
+            if let Some(suspects) = suspects.filter(|it| !it.is_empty()) {
                 self.walk(suspects).await;
+            }
+            sleep(TICK).await;
+            if is_idle {
+                changed.await;
             }
         }
     }
 
-    /// The holders for whom somebody has come to wait long.
-    fn suspects(&mut self) -> BTreeSet<Party> {
+    /// The holders for whom somebody has come to wait long. None if no replica here has a wait, whoever leads it.
+    fn suspects(&mut self) -> Option<BTreeSet<Party>> {
         if Instant::now() >= self.again {
             self.again = Instant::now() + AGAIN;
             self.seen.clear();
         }
-        let mut suspects = BTreeSet::new();
+        let (mut suspects, mut has_waits) = (BTreeSet::new(), false);
         for replica in self.router.replicas() {
             let machine = replica.machine.read();
             let Machine::Data(shard) = &*machine else {
                 continue;
             };
+            has_waits |= shard.has_waits();
             if !shard.has_waits() || !replica.is_followed() {
                 continue;
             }
@@ -93,7 +100,7 @@ impl Chaser {
             *seen = last;
             suspects.extend(parties);
         }
-        suspects
+        has_waits.then_some(suspects)
     }
 
     /// Walks from the suspects, and breaks the circles that it comes upon.

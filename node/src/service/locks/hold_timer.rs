@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::router::Router;
 
-/// How often limits are looked at. A hold may end two ticks late.
+/// How often limits are looked at, while there are any. A hold may end two ticks late.
 const TICK: Duration = Duration::from_millis(50);
 /// Most holds of a shard that are ended in one tick, so that clients' commands find room.
 const MAX_PER_TICK: usize = 1_000;
@@ -35,13 +35,16 @@ pub async fn run(router: Arc<Router>, stop: CancellationToken) {
 async fn expire_holds(router: &Router) {
     let mut timers: BTreeMap<ShardId, Deadlines> = BTreeMap::new();
     loop {
-        sleep(TICK).await;
-        let mut expiries = Vec::new();
+        let changed = router.state_changed.notified();
+        let (mut expiries, mut has_limits) = (Vec::new(), false);
         let mut previous = std::mem::take(&mut timers);
         for replica in router.replicas() {
             let mut deadlines = previous.remove(&replica.shard).unwrap_or_default();
             let due = match &*replica.machine.read() {
-                Machine::Data(shard) => deadlines.due(shard.hold_limits(), Instant::now()),
+                Machine::Data(shard) => {
+                    has_limits |= shard.hold_limits().count() > 0;
+                    deadlines.due(shard.hold_limits(), Instant::now())
+                }
                 Machine::Meta(_) => continue,
             };
             timers.insert(replica.shard, deadlines);
@@ -55,6 +58,12 @@ async fn expire_holds(router: &Router) {
         // What fails is still due at the next tick.
         let limit = router.health.allow(COMMIT_TIMEOUT, 2);
         let _ = timeout(limit, join_all(expiries)).await;
+        sleep(TICK).await;
+        if !has_limits {
+            // A replica may be opened anew meanwhile.
+            timers.clear();
+            changed.await;
+        }
     }
 }
 
