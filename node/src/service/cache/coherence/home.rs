@@ -198,7 +198,7 @@ pub async fn run(
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
-            _ = ticks.tick() => {}
+            _ = ticks.tick(), if !home.is_dormant(&metrics) => {}
             changed = metrics.changed() => if changed.is_err() { break },
         }
         home.look().await;

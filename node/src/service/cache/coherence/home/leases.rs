@@ -16,10 +16,14 @@ use lockstep_model::{
         message::ToHome,
     },
 };
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use tokio::time::{Instant, timeout_at};
 
 use super::ShardHome;
-use crate::service::cache::coherence::{lease::NoRoom, now};
+use crate::{
+    replica::role::RoleWatch,
+    service::cache::coherence::{lease::NoRoom, now},
+};
 
 /// How long the renewal of an open lease waits for the shard's usual traffic to confirm the leader. So all agents together
 /// cause at most eight extra heartbeats a second.
@@ -96,6 +100,13 @@ impl EarlierLeases {
 }
 
 impl ShardHome {
+    /// True if nothing is due before `role` changes: the replica follows, its last home has ended, and
+    /// [`EarlierLeases`] has seen the cluster version that it waits for.
+    pub(super) fn is_dormant(&self, role: &RoleWatch) -> bool {
+        let leads = role.borrow_watched().state == ServerState::Leader;
+        !leads && self.term().is_none() && self.earlier.lock().raised.is_some()
+    }
+
     /// Shortens the wait of a new home. Votes that come after the election may shorten it further.
     pub(super) fn bound_earlier_leases(self: &Arc<Self>, term: Term) {
         let is_waiting = (self.home.lock().as_ref()).is_some_and(|home| home.is_waiting(now()));
