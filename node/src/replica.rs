@@ -24,7 +24,7 @@ use openraft::{
     errors::Fatal,
 };
 use tokio::{sync::oneshot, time::timeout};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::{history::History, staleness::LeaderProgress};
 use crate::{
@@ -45,6 +45,7 @@ pub mod eligibility;
 pub mod expiry_clock;
 pub mod freeze;
 pub mod handover;
+pub mod heartbeats;
 pub mod history;
 pub mod leader_contact;
 mod leading;
@@ -129,6 +130,7 @@ pub struct Replica {
     confirmations: Arc<Confirmations>,
     opened: Instant,
     caught_up: AtomicBool,
+    _heartbeats: DropGuard,
 }
 
 impl Replica {
@@ -141,11 +143,14 @@ impl Replica {
         leading: &Leading,
         eligibility: Eligibility,
         lease: Duration,
+        schedule: heartbeats::Schedule,
     ) -> Self {
+        let role = role::watch(raft.server_metrics());
         Self {
             shard,
             proposer: Proposer::start(shard, raft.clone(), leading, &storing),
-            role: role::watch(raft.server_metrics()),
+            _heartbeats: heartbeats::start(raft.clone(), role.clone(), schedule),
+            role,
             raft,
             machine: storing.machine,
             keeper: storing.keeper,

@@ -40,6 +40,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const MIN_SLOW_ANSWER: Duration = Duration::from_millis(100);
 /// A disk that has had nothing to sync for this long is probed.
 const IDLE_DISK: Duration = Duration::from_secs(2);
+/// Samples come so much early. In step with the heartbeats, they would always or never meet a gap between two leases.
+const DRIFT: Duration = Duration::from_millis(2);
 
 /// The health monitor of a node.
 pub struct Monitor {
@@ -84,7 +86,7 @@ impl Monitor {
 
     /// Runs until cancelled.
     pub async fn run(mut self, stop: CancellationToken) {
-        let mut ticks = interval(TICK);
+        let mut ticks = interval(TICK.saturating_sub(DRIFT));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last = Instant::now();
         while let Some(_tick) = stop.run_until_cancelled(ticks.tick()).await {

@@ -33,6 +33,8 @@ pub fn config(
     let config = openraft::Config {
         cluster_name: format!("shard-{shard}"),
         heartbeat_interval: heartbeat,
+        // `replica::heartbeats` triggers them.
+        enable_heartbeat: false,
         // The leader lease is openraft's `election_timeout_max`; see `Timing::leader_lease`.
         // Its minimum has to be above the heartbeat, which may be as long as this.
         election_timeout_min: (lease * 2 / 5).max(heartbeat + 1),

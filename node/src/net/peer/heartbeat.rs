@@ -11,7 +11,8 @@ use lockstep_model::NodeId;
 use lockstep_proto::raft::v1 as pb;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{sleep, timeout},
+    task::yield_now,
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -22,6 +23,8 @@ use crate::net::peer::liveness::Liveness;
 /// The least time between two messages, in which heartbeats gather. A single one, such as a
 /// ReadIndex confirmation, goes at once.
 const GAP: Duration = Duration::from_millis(1);
+/// After so long without a message, the next heartbeat is probably a periodic one, and those of other shards are due too.
+const QUIET: Duration = Duration::from_millis(50);
 /// How long one exchange may take before its heartbeats count as failed: as long as a broken connection goes unnoticed.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Most heartbeats queued, and most in a message: one per shard, of which there are at most 1,024.
@@ -96,6 +99,24 @@ fn hand_out(
     }
 }
 
+/// Adds the heartbeats that can share a message with `beats`.
+async fn gather(
+    waiting: &mut mpsc::Receiver<Beat>,
+    beats: &mut Vec<Beat>,
+    last_sent: Option<Instant>,
+) {
+    match last_sent {
+        Some(sent) if sent.elapsed() < GAP => sleep_until(sent + GAP).await,
+        Some(sent) if sent.elapsed() < QUIET => {}
+        Some(_) | None => yield_now().await,
+    }
+    while beats.len() < MAX_WAITING
+        && let Ok(beat) = waiting.try_recv()
+    {
+        beats.push(beat);
+    }
+}
+
 async fn run(
     node: NodeId,
     own: PeerClient,
@@ -104,7 +125,9 @@ async fn run(
     mut waiting: mpsc::Receiver<Beat>,
 ) {
     let (mut beats, mut was_silent) = (Vec::new(), false);
+    let mut last_sent = None;
     while waiting.recv_many(&mut beats, MAX_WAITING).await > 0 {
+        gather(&mut waiting, &mut beats, last_sent).await;
         // openraft's own warnings are thinned out, and may all be spent on another peer.
         let is_silent = liveness.is_silent();
         match (std::mem::replace(&mut was_silent, is_silent), is_silent) {
@@ -135,7 +158,7 @@ async fn run(
             // Callers without an answer learn it when their sender is dropped.
             let _ = timeout(TIMEOUT, exchange).await;
         });
-        sleep(GAP).await;
+        last_sent = Some(Instant::now());
     }
 }
 
@@ -144,6 +167,22 @@ mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_of_one_tick_share_a_message_without_waiting_for_a_timer() {
+        let (lane, mut waiting) = mpsc::channel(MAX_WAITING);
+        let (mut beats, began) = (Vec::new(), Instant::now());
+        let other_shards = async {
+            for _ in 0..2 {
+                let (request, answer) = (pb::AppendRequest::default(), oneshot::channel().0);
+                assert!(lane.try_send(Beat { request, answer }).is_ok());
+            }
+        };
+        tokio::join!(biased; gather(&mut waiting, &mut beats, None), other_shards);
+        assert_eq!((beats.len(), began.elapsed()), (2, Duration::ZERO));
+        gather(&mut waiting, &mut beats, Some(began)).await;
+        assert!(began.elapsed() >= GAP);
+    }
 
     /// A deaf leader's heartbeats would keep its followers from electing another.
     #[test]

@@ -14,6 +14,7 @@ use crate::{
     replica::{
         Effects, Leading, Replica, Storing,
         eligibility::{Eligibility, Promise},
+        heartbeats::Schedule,
         log_keeper::LogKeeper,
     },
     storage::{MachineStore, Storage},
@@ -92,9 +93,13 @@ impl Opener {
             memory: Arc::clone(&self.memory),
             inert,
         };
+        let schedule = Schedule {
+            ticks: self.router.ticks,
+            interval: timing.heartbeat,
+        };
         Ok(task_group::start(|| {
             raft.run();
-            Replica::new(shard, raft, storing, &leading, eligibility, lease)
+            Replica::new(shard, raft, storing, &leading, eligibility, lease, schedule)
         }))
     }
 }
