@@ -133,6 +133,62 @@ async fn a_watch_outlives_its_node_and_the_leaders() -> anyhow::Result<()> {
     .await
 }
 
+/// One of the four nodes has no replica of the shard.
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_that_share_a_node_get_their_keys_and_end_with_their_namespace()
+-> anyhow::Result<()> {
+    const PREFIXES: [&str; 4] = ["on/", "on/1", "on/2", "off/"];
+    const KEYS: [&str; 4] = ["other", "on/1", "off/1", "on/2"];
+    let options = ClusterOptions {
+        nodes: 4,
+        founders: 4,
+        ..ClusterOptions::new("cache-watches").with_shards(1)
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        cluster.wait_settled("the leaders are placed", 4).await?;
+        let (mut clients, mut watches) = (Vec::new(), Vec::new());
+        for at in 0..4 {
+            let client = with_namespace(cluster, at).await?;
+            for prefix in PREFIXES {
+                watches.push((prefix, client.cache(NAMESPACE).watch(prefix).await?));
+            }
+            clients.push(client);
+        }
+        let cache = clients[0].cache(NAMESPACE);
+        for key in KEYS {
+            cache.put(key, "value").await?;
+            for (prefix, watch) in watches.iter_mut().filter(|(it, _)| key.starts_with(*it)) {
+                // An event may be repeated, so those of earlier keys are skipped.
+                loop {
+                    match watch.next().await? {
+                        CacheEvent::Written { key: found, .. } if found == key => break,
+                        CacheEvent::Written { key: earlier, .. } => {
+                            ensure!(earlier.starts_with(prefix.as_bytes()), "{earlier:?}");
+                        }
+                        event @ (CacheEvent::Deleted { .. } | CacheEvent::Missed) => {
+                            bail!("{event:?}")
+                        }
+                    }
+                }
+            }
+        }
+        clients[0].namespaces().delete(NAMESPACE).await?;
+        for (_, watch) in &mut watches {
+            let ended = loop {
+                if let Err(error) = watch.next().await {
+                    break error;
+                }
+            };
+            ensure!(
+                matches!(&ended, RequestError::Refused(it) if it.reason == Reason::NamespaceGone),
+                "{ended}"
+            );
+        }
+        Ok(())
+    })
+    .await
+}
+
 /// After a restart the shards may know their state only from snapshots.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_watches_a_restarted_cluster() -> anyhow::Result<()> {

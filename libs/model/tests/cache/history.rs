@@ -84,6 +84,26 @@ fn changes_of_a_prefix_coalesce() {
 }
 
 #[test]
+fn changed_keys_are_complete_or_unknown() {
+    assert_eq!(Memory::new().changed_keys(LogIndex(0)), None);
+    let mut memory = memory(None);
+    for (index, name) in (2..).zip(["a", "b", "c"]) {
+        write(&mut memory, index, name, PUT);
+    }
+    let last = LogIndex(4);
+    let changed = [2, 4, 5].map(|after| memory.changed_keys(LogIndex(after)));
+    let keys = vec![key("b"), key("c")];
+    assert_eq!(
+        changed,
+        [Some((last, keys)), Some((last, Vec::new())), None]
+    );
+    for _ in 0..MAX_HISTORY {
+        write(&mut memory, 5, "a", PUT);
+    }
+    assert_eq!(memory.changed_keys(LogIndex(3)), None);
+}
+
+#[test]
 fn pages_cover_the_history_and_what_is_older_is_missed() {
     let mut memory = memory(None);
     // Three keys an entry. One of the first entry's drops out.

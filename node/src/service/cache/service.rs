@@ -31,7 +31,7 @@ use super::{
     scan::scan,
     stream::Executing,
     transact::transact,
-    watch::{Messages, watch},
+    watch::{Feeds, Messages, watch},
 };
 use crate::{
     auth::Call,
@@ -64,17 +64,19 @@ pub struct CacheServer {
     write_policy: pb::WritePolicy,
     /// The setting of that name.
     pub(super) declare_needs_admin: bool,
+    feeds: Feeds,
     stop: CancellationToken,
 }
 
 impl CacheServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub const fn new(entry: EntryPoint, config: &Config, stop: CancellationToken) -> Self {
+    pub fn new(entry: EntryPoint, config: &Config, stop: CancellationToken) -> Self {
         Self {
             entry,
             write_policy: config.cache_write_policy,
             declare_needs_admin: config.declare_needs_admin,
+            feeds: Feeds::new(stop.clone()),
             stop,
         }
     }
@@ -477,6 +479,7 @@ impl CacheServer {
         let messages = watch(
             call.access().clone(),
             self.entry.context()?,
+            &self.feeds,
             request,
             self.stop.clone(),
         );

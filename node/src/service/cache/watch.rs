@@ -3,10 +3,12 @@
 //! Invariants: events come from linearizable reads, one after another for each key, so a key never goes back; and no
 //! cursor is sent before the events that it covers.
 //!
-//! A watch polls each shard's history. It keeps nothing but its cursor, so a slow client delays nobody, and it goes on
-//! under any leader and on any node.
+//! A watch reads a shard's history when the shard's `feed` wakes it. It keeps nothing but its cursor, so a slow client
+//! delays nobody, and it goes on under any leader and on any node.
 
 mod cursor;
+mod feed;
+mod index;
 
 use std::{convert::Infallible, mem::take, sync::Arc, time::Duration};
 
@@ -17,7 +19,8 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use lockstep_model::{
-    Answer, CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, LogIndex, Query, ShardId,
+    Answer, CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, ClusterId, LogIndex, Query,
+    ShardId,
     cache::{
         id::{NamespaceId, NamespaceName},
         memory::query::Changes,
@@ -25,16 +28,16 @@ use lockstep_model::{
     page::{MAX_PAGE, MAX_PAGE_BYTES},
 };
 use lockstep_proto::cache::v1 as pb;
-use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, mpsc},
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use self::cursor::Cursor;
+pub(super) use self::feed::Feeds;
+use self::{cursor::Cursor, feed::Subscription};
 use super::{
     definitions,
     scan::{Row, check_prefix, entry, reads_at_once},
@@ -45,13 +48,11 @@ use crate::{
     service::context::NodeContext,
 };
 
-/// How often a watch looks at a shard. The changes of a key in between make one event.
+/// How often a shard is checked for changes. The changes of a key in between make one event.
 const POLL: Duration = Duration::from_millis(100);
-/// How long a replica on this node is believed that has no news: it may be cut off.
-const TRUST: Duration = Duration::from_secs(3);
 /// How often a client hears from its watch at least.
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Most watches of a node: each looks at every shard ten times a second. One caller gets half of them.
+/// Most watches of a node: each may ask every shard ten times a second. One caller gets half of them.
 const MAX_WATCHES: usize = 1_024;
 /// Messages that wait for the connection: few, because they hold values.
 const MESSAGES_AHEAD: usize = 2;
@@ -67,9 +68,11 @@ pub(super) type Messages = ReceiverStream<Result<pb::WatchResponse, Status>>;
 
 struct Watch {
     context: Arc<NodeContext>,
+    cluster: ClusterId,
     namespace: NamespaceId,
     prefix: Bytes,
-    cursor: Mutex<Cursor>,
+    /// One for each shard.
+    subscriptions: Vec<Subscription>,
     messages: mpsc::Sender<Result<pb::WatchResponse, Status>>,
 }
 
@@ -77,6 +80,7 @@ struct Watch {
 pub(super) async fn watch(
     access: Access,
     context: Arc<NodeContext>,
+    feeds: &Feeds,
     request: pb::WatchRequest,
     stop: CancellationToken,
 ) -> Result<Messages, Fault> {
@@ -93,15 +97,20 @@ pub(super) async fn watch(
     let namespace = definitions::look_up(&context, &name).await?.namespace;
     // Also when resuming: a node that is cut off refuses, and the client finds another.
     let present = present(&context, namespace).await?;
-    let missed = resumed
-        .as_ref()
-        .is_some_and(|it| !it.is_comparable(&present));
+    let missed = resumed.as_ref().is_some_and(|it| !it.precedes(&present));
+    let start = resumed.as_ref().filter(|_| !missed).unwrap_or(&present);
+    let mut subscriptions = Vec::new();
+    for ((shard, now), after) in present.positions.iter().zip(start.positions.values()) {
+        let keys = (namespace, request.prefix.clone());
+        subscriptions.push(feeds.subscribe(&context, (*shard, *now), keys, *after));
+    }
     let (messages, outgoing) = mpsc::channel(MESSAGES_AHEAD);
     let watch = Watch {
         context,
+        cluster: present.origin.0,
         namespace,
         prefix: request.prefix,
-        cursor: Mutex::new(resumed.filter(|_| !missed).unwrap_or(present)),
+        subscriptions,
         messages,
     };
     watch
@@ -165,11 +174,10 @@ async fn ask(
 
 impl Watch {
     async fn serve(&self, stop: CancellationToken) {
-        let positions = self.cursor.lock().positions.clone();
-        let shards = positions
-            .into_iter()
-            .map(|(shard, after)| self.follow(shard, after));
-        let mut shards: FuturesUnordered<_> = shards.collect();
+        let mut shards = FuturesUnordered::new();
+        for subscription in &self.subscriptions {
+            shards.push(self.follow(subscription));
+        }
         let fault = tokio::select! {
             Some(Err(fault)) = shards.next() => fault,
             never = self.beat() => match never {},
@@ -184,48 +192,35 @@ impl Watch {
     }
 
     async fn beat(&self) -> Infallible {
+        let ticks = self.context.router.ticks;
         loop {
-            sleep(HEARTBEAT).await;
+            // On a tick, so that the heartbeats of a connection's watches leave together.
+            sleep_until(ticks.round_down(Instant::now() + HEARTBEAT, POLL)).await;
             self.send(pb::WatchResponse::default()).await;
         }
     }
 
-    async fn follow(&self, shard: ShardId, mut after: LogIndex) -> Result<Infallible, Fault> {
-        let mut asked = Instant::now();
+    async fn follow(&self, subscription: &Subscription) -> Result<Infallible, Fault> {
+        let (context, shard) = (&*self.context, subscription.shard);
         loop {
-            let mut has_more = false;
-            if asked.elapsed() < TRUST
-                && let Some(to) = self.quiet_until(shard, after)
-            {
-                after = to;
-            } else {
-                let (to, rows) = ask(
-                    &self.context,
-                    shard,
-                    self.namespace,
-                    &self.prefix,
-                    Some(after),
-                )
-                .await?;
-                (after, asked) = (to, Instant::now());
-                has_more = rows
-                    .as_ref()
-                    .is_some_and(|rows| rows.len() >= MAX_PAGE as usize);
-                self.tell(rows).await?;
-            }
-            self.cursor.lock().positions.insert(shard, after);
+            let after = subscription.changed().await?;
+            let (to, rows) = ask(context, shard, self.namespace, &self.prefix, Some(after)).await?;
+            let has_more = rows
+                .as_ref()
+                .is_some_and(|rows| rows.len() >= MAX_PAGE as usize);
+            self.tell(rows).await?;
+            subscription.set_reported(to);
             if !has_more {
                 sleep(POLL).await;
             }
         }
     }
 
-    /// Up to where a replica on this node has nothing for the watch. That saves asking the leader.
-    fn quiet_until(&self, shard: ShardId, after: LogIndex) -> Option<LogIndex> {
-        let here = self.context.cache.homes.get(shard)?;
-        match here.memory(|memory| memory.changes(self.namespace, &self.prefix, Some(after)))? {
-            Changes::Keys { to, keys } => keys.is_empty().then_some(to),
-            Changes::Missed { .. } | Changes::NoPosition | Changes::Gone => None,
+    fn cursor(&self) -> Cursor {
+        let positions = self.subscriptions.iter();
+        Cursor {
+            origin: (self.cluster, self.namespace),
+            positions: positions.map(|it| (it.shard, it.position())).collect(),
         }
     }
 
@@ -267,7 +262,7 @@ impl Watch {
     async fn send(&self, message: pb::WatchResponse) {
         // If the client is gone, `serve` ends.
         if let Ok(room) = self.messages.reserve().await {
-            let cursor = self.cursor.lock().to_bytes();
+            let cursor = self.cursor().to_bytes();
             room.send(Ok(pb::WatchResponse { cursor, ..message }));
         }
     }

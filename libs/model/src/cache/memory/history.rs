@@ -69,6 +69,19 @@ impl History {
 }
 
 impl Memory {
+    /// The present position, and the keys of all namespaces that changed after an entry, once for each change. None if
+    /// the history does not cover that entry.
+    #[must_use]
+    pub fn changed_keys(&self, after: LogIndex) -> Option<(LogIndex, Vec<CacheKey>)> {
+        let (first, last) = self.history.span?;
+        if !(first..=last).contains(&after) {
+            return None;
+        }
+        let records = &self.history.records;
+        let unseen = records.range(records.partition_point(|it| it.index <= after)..);
+        Some((last, unseen.map(|record| record.key.clone()).collect()))
+    }
+
     /// The keys with a prefix that changed after an entry, as they are now; without an entry, only the position.
     #[must_use]
     pub fn changes(

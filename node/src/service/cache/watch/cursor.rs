@@ -34,8 +34,11 @@ impl Cursor {
         encode_versioned(&(self.origin, self.positions.clone())).into()
     }
 
-    /// True if both count in the same logs.
-    pub(super) fn is_comparable(&self, other: &Self) -> bool {
-        self.origin == other.origin && self.positions.keys().eq(other.positions.keys())
+    /// True if both count in the same logs, and this one is ahead in none.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        let mut positions = self.positions.values().zip(other.positions.values());
+        self.origin == other.origin
+            && self.positions.keys().eq(other.positions.keys())
+            && positions.all(|(mine, theirs)| mine <= theirs)
     }
 }
