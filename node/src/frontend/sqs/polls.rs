@@ -1,11 +1,14 @@
-//! Lets only a few long polls of an idle queue ask its partitions; the others wait here, where they cost nothing.
+//! Lets only as many long polls ask a queue's partitions as its messages need; the others wait here, where they cost nothing.
 //!
-//! A poll that asks is a consumer of every partition, and keeping one alive takes log entries. The limit grows by one
-//! with every poll that returns messages while others wait, and halves with every one that returns none.
+//! A poll that asks is a consumer of every partition: keeping it alive takes log entries, and it competes for every
+//! message. So the limit follows the [`Outcome`] of each poll.
 //!
 //! Invariant: while a poll waits here, another one of its queue asks the partitions, so no message waits for a poll.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use lockstep_model::queue::id::QueueId;
 use parking_lot::Mutex;
@@ -13,8 +16,32 @@ use tokio::sync::oneshot;
 
 /// The limit of a queue at which nobody has polled yet.
 const FIRST_LIMIT: usize = 16;
+/// The lowest limit while messages come: one poll asks while the other passes its turn on.
+const ACTIVE_LIMIT: usize = 2;
 /// The highest limit: as many consumers as a node keeps between calls.
 const MAX_LIMIT: usize = 1_024;
+
+/// What a poll has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// No message. The limit halves.
+    Empty,
+    /// Messages that it had to wait for, so enough polls ask. The limit moves by one towards [`ACTIVE_LIMIT`].
+    Fresh,
+    /// Messages that were waiting for a poll. The limit grows by one if other polls wait.
+    Backlog,
+}
+
+impl Outcome {
+    /// Of a poll that has asked for so long, by the age of its oldest message.
+    pub(super) fn of(asked_for: Duration, oldest: Option<Duration>) -> Self {
+        match oldest {
+            None => Self::Empty,
+            Some(age) if age < asked_for => Self::Fresh,
+            Some(_) => Self::Backlog,
+        }
+    }
+}
 
 /// The long polls of a node.
 #[derive(Default)]
@@ -79,16 +106,17 @@ impl Line {
 
 impl Turn<'_> {
     /// The partitions have answered.
-    pub(super) fn finish(self, got_messages: bool) {
+    pub(super) fn finish(self, outcome: Outcome) {
         let mut queues = self.polls.queues.lock();
         let Some(line) = queues.get_mut(&self.queue) else {
             return;
         };
-        if !got_messages {
-            line.limit = line.limit.div_ceil(2);
-        } else if !line.waiting.is_empty() {
-            line.limit = MAX_LIMIT.min(line.limit + 1);
-        }
+        line.limit = match outcome {
+            Outcome::Empty => line.limit.div_ceil(2),
+            Outcome::Fresh => ACTIVE_LIMIT.max(line.limit.saturating_sub(1)),
+            Outcome::Backlog if line.waiting.is_empty() => line.limit,
+            Outcome::Backlog => MAX_LIMIT.min(line.limit + 1),
+        };
     }
 }
 
@@ -130,14 +158,46 @@ mod tests {
             .collect();
         let mut waiting: Vec<_> = (0..4).map(|_| Box::pin(polls.turn(QUEUE))).collect();
         assert!(waiting.iter_mut().all(|poll| poll.now_or_never().is_none()));
-        asking.into_iter().for_each(|turn| turn.finish(false));
+        asking
+            .into_iter()
+            .for_each(|turn| turn.finish(Outcome::Empty));
         assert_eq!(counts(), Some((1, 3)));
-        waiting.pop().unwrap().now_or_never().unwrap().finish(true);
+        waiting
+            .pop()
+            .unwrap()
+            .now_or_never()
+            .unwrap()
+            .finish(Outcome::Backlog);
         assert_eq!(counts(), Some((2, 1)));
         // A client that hangs up passes its turn on, whether it has noticed it or not.
         drop(waiting.pop());
         assert_eq!(counts(), Some((2, 0)));
         drop(waiting);
         assert_eq!(counts(), None);
+    }
+
+    #[test]
+    fn only_a_backlog_lets_more_polls_ask() {
+        let polls = Polls::default();
+        let mut waiting: Vec<_> = (0..300).map(|_| Box::pin(polls.turn(QUEUE))).collect();
+        let mut asking: Vec<Turn<'_>> = Vec::new();
+        // So many polls get a message of this age, after a second. Returns how many ask then.
+        let mut deliver = |count: usize, age_ms: u64| {
+            let age = Some(Duration::from_millis(age_ms));
+            for _ in 0..count {
+                waiting.retain_mut(|poll| {
+                    let turn = poll.now_or_never();
+                    let waits = turn.is_none();
+                    asking.extend(turn);
+                    waits
+                });
+                let turn = asking.pop().unwrap();
+                turn.finish(Outcome::of(Duration::from_secs(1), age));
+            }
+            polls.queues.lock()[&QUEUE].asking
+        };
+        assert_eq!(deliver(50, 5), ACTIVE_LIMIT);
+        assert_eq!(deliver(50, 2_000), ACTIVE_LIMIT + 50);
+        assert_eq!(deliver(50, 5), ACTIVE_LIMIT);
     }
 }

@@ -17,7 +17,9 @@ use super::{
     ACCOUNT, Call, Reply, arn,
     attributes::{self, MAX_VISIBILITY_SECONDS, MAX_WAIT_SECONDS},
     error::{Kind, bounded},
-    handle, is_fifo, message, reply,
+    handle, is_fifo, message,
+    polls::Outcome,
+    reply,
     request::{Attribute, Attributes, Receive},
     settle::hide_for,
 };
@@ -26,7 +28,10 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     process::clock,
     service::queues::{
-        consumer::Delivered, definitions::Queue, receipt::Receipt, receive::cut_at_gaps,
+        consumer::Delivered,
+        definitions::Queue,
+        receipt::Receipt,
+        receive::{cut_at_gaps, limits_consumers},
     },
 };
 
@@ -154,7 +159,8 @@ impl Call<'_> {
             };
             turn = Some(given?);
         }
-        let left = until.saturating_duration_since(Instant::now());
+        let began = Instant::now();
+        let left = until.saturating_duration_since(began);
         let request = pb::ReceiveRequest {
             queue: queue.record.name.as_str().to_owned(),
             max_messages: most,
@@ -171,7 +177,12 @@ impl Call<'_> {
             .receive_for_sqs(self.caller, request, mode)
             .await?;
         if let Some(turn) = turn {
-            turn.finish(!deliveries.is_empty());
+            let oldest = deliveries.iter().map(|one| one.delivery.age_ms).max();
+            turn.finish(match oldest {
+                // This poll's consumer may be full now, so the next message needs another.
+                Some(_) if limits_consumers(queue) => Outcome::Backlog,
+                Some(_) | None => Outcome::of(began.elapsed(), oldest.map(Duration::from_millis)),
+            });
         }
         Ok(deliveries)
     }

@@ -281,7 +281,8 @@ impl Receiver {
 }
 
 /// True if a consumer may get nothing although messages are ready.
-const fn limits_consumers(queue: &Queue) -> bool {
+#[must_use]
+pub const fn limits_consumers(queue: &Queue) -> bool {
     let definition = &queue.record.definition;
     definition.single_active || definition.max_in_flight < MAX_IN_FLIGHT
 }
