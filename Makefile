@@ -380,10 +380,15 @@ WITH_ETCD := LOCKSTEP_ETCD="$${LOCKSTEP_ETCD:-$$(e2e/bench/peer etcd '$(PEERS)')
 WITH_REDIS_8 := LOCKSTEP_REDIS="$${LOCKSTEP_REDIS:-$$(e2e/bench/redis8 '$(PEERS)')}"
 WITH_BROKERS := LOCKSTEP_NATS="$${LOCKSTEP_NATS:-$$(e2e/bench/peer nats '$(PEERS)')}" \
 	LOCKSTEP_RABBITMQ="$${LOCKSTEP_RABBITMQ:-$$(e2e/bench/peer rabbitmq '$(PEERS)')}" PATH="$$PATH:$(PEERS)/usr/lib/erlang/bin"
+WITH_ZOOKEEPER := LOCKSTEP_ZOOKEEPER="$${LOCKSTEP_ZOOKEEPER:-$$(e2e/bench/peer zookeeper '$(PEERS)')}"
+# Other nodes that take turns in `make bench-table`, each a file or a commit.
+BASELINE =
+RELEASE =
+OTHER_NODES = $(if $(BASELINE),--baseline "$$(e2e/bench/node-of '$(BASELINE)')") $(if $(RELEASE),--release "$$(e2e/bench/node-of '$(RELEASE)')")
 BENCHMARKS := $(notdir $(basename $(wildcard e2e/bench/src/bin/*.rs)))
 
 # Only those that are asked for. The harness looks for lockstepctl beside the node.
-.PHONY: benchmarks test-bench bench-table
+.PHONY: benchmarks test-bench bench-clients bench-table
 benchmarks: rocksdb
 	@[ '$(PROFILE)' = release ] || { echo 'benchmarks measure the optimized build: leave ASSERTIONS out'; exit 2; }
 	$(ONLY) $(foreach name,lockstepctl $(or $(filter $(BENCHMARKS),$(MAKECMDGOALS)),$(BENCHMARKS)),--bin $(name))
@@ -392,8 +397,14 @@ ifeq ($(LOCKSTEP_NODE_BIN),)
 	@ln -sf ../release/lockstepctl '$(SHIPPED)/lockstepctl'
 endif
 
-bench-table: benchmarks ## Measure the headline figures against their goals, about 10 minutes (ZONES=1; ARGS="--rows locks --rounds 1")
-	@$(WITH_ETCD) $(WITH_REDIS_8) $(WITH_BROKERS) $(BENCH)
+# The libraries of the rows `python` and `jobs`.
+bench-clients: python-environment
+	@.ci/setup.sh node
+	'$(PYTHON)/bin/pip' install --quiet --disable-pip-version-check ./clients/python redis --constraint e2e/redis/requirements.txt
+	npm --prefix e2e/bench/clients install --silent --no-package-lock --ignore-scripts --no-audit --no-fund --legacy-peer-deps
+
+bench-table: benchmarks bench-clients ## Measure the headline figures against their goals, over an hour (ZONES=1; BASELINE=main; ARGS="--rows locks --quick")
+	@$(WITH_ETCD) $(WITH_ZOOKEEPER) $(WITH_REDIS_8) $(WITH_BROKERS) BENCH_PYTHON="$${BENCH_PYTHON:-$(PYTHON)/bin/python}" $(BENCH) $(OTHER_NODES)
 
 test-bench: setup ## Test the benchmarks' own code
 	cargo test --locked --package lockstep-bench --lib $(ARGS)

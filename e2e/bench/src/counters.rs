@@ -22,6 +22,16 @@ pub struct Counters {
 }
 
 impl Counters {
+    /// Of a peer that counts none of them.
+    pub const UNKNOWN: Self = Self {
+        syncs: f64::NAN,
+        sync_seconds: f64::NAN,
+        entries: f64::NAN,
+        batches: f64::NAN,
+        commands: f64::NAN,
+        snapshots: f64::NAN,
+    };
+
     /// What one node of Lockstep says.
     ///
     /// # Errors
@@ -68,10 +78,7 @@ impl Counters {
         Ok(Self {
             syncs: get("etcd_disk_wal_fsync_duration_seconds_count")?,
             sync_seconds: get("etcd_disk_wal_fsync_duration_seconds_sum")?,
-            entries: f64::NAN,
-            batches: f64::NAN,
-            commands: f64::NAN,
-            snapshots: f64::NAN,
+            ..Self::UNKNOWN
         })
     }
 

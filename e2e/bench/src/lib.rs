@@ -9,7 +9,7 @@
 //! - [`state`]: what it costs to keep much, with Lockstep alone.
 //! - [`load`]: how the clients of every benchmark are run and timed.
 //! - [`sqs`]: what Amazon SQS's protocol costs.
-//! - [`servers`]: the processes of other systems.
+//! - [`servers`]: the processes of other systems. `resp`: Redis's protocol and servers.
 //! - [`usage`] and [`counters`]: the cost, as the system and the servers themselves count it.
 //! - [`program`]: how a benchmark ends. [`quantity`]: what is reported of a run; [`report`]: the table and the figures; [`picture`].
 //!
@@ -28,6 +28,7 @@ pub mod quantity;
 pub mod queues;
 pub mod redis_port;
 pub mod report;
+mod resp;
 pub mod scenario;
 pub mod scrape;
 pub mod servers;

@@ -61,6 +61,14 @@ impl Window {
         }
     }
 
+    /// In which of so many equal parts of the measured time `now` lies, from 0.
+    pub(crate) fn part_at(self, now: Instant, parts: usize) -> Option<usize> {
+        (self.begin..self.end).contains(&now).then(|| {
+            let (passed, whole) = (now - self.begin, self.end - self.begin);
+            (passed.as_nanos() * parts as u128 / whole.as_nanos()) as usize
+        })
+    }
+
     /// Lets the clients run. The measured seconds, and a `sample` from before and from after them.
     pub(crate) async fn measure<T>(
         self,
@@ -68,7 +76,7 @@ impl Window {
         sample: impl AsyncFn() -> anyhow::Result<T>,
     ) -> anyhow::Result<(f64, T, T)> {
         undisturbed(clients, self.begin).await?;
-        let seconds = (self.end - Instant::now()).as_secs_f64();
+        let seconds = (self.end - self.begin).as_secs_f64();
         let before = sample().await?;
         undisturbed(clients, self.end).await?;
         Ok((seconds, before, sample().await?))
@@ -105,4 +113,20 @@ pub(crate) fn times() -> anyhow::Result<Times> {
 
 pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_before_and_after_the_window_do_not_count() {
+        let window = Window::from_now(Span {
+            warmup: Duration::from_secs(1),
+            measured: Duration::from_secs(3),
+        });
+        let parts = [999, 1_000, 2_000, 3_999, 4_000]
+            .map(|millis| window.part_at(window.start + Duration::from_millis(millis), 3));
+        assert_eq!(parts, [None, Some(0), Some(1), Some(2), None]);
+    }
 }

@@ -4,13 +4,15 @@
 
 pub mod etcd;
 pub mod lockstep;
+pub mod zookeeper;
 
 use std::future::Future;
 
-pub use self::{etcd::Etcd, lockstep::Lockstep};
+pub use self::{etcd::Etcd, lockstep::Lockstep, zookeeper::ZooKeeper};
 use crate::{counters::Counters, usage::ProcessId};
 
-/// Clients that share connections, as the sessions of one busy program do. The same for all peers.
+/// Clients that share connections, as the sessions of one busy program do. The same for all peers whose
+/// sessions can share one.
 pub const CLIENTS_PER_CONNECTION: usize = 64;
 /// Locks that each client has to itself and takes in turn. The same for all peers.
 pub const OWN_LOCKS: u32 = 8;

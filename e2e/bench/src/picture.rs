@@ -4,6 +4,7 @@
 
 mod axis;
 pub mod locks;
+pub mod timeline;
 
 use std::fmt::Write as _;
 
@@ -47,27 +48,12 @@ pub struct Point {
 /// Draws panels of these peers, those that have points; `note` says how they came about.
 #[must_use]
 pub fn draw(panels: &[Panel], peers: &[&str], note: &str) -> String {
-    let mut svg = Svg::default();
-    let (width, height) = SIZE;
-    svg.line(format_args!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" font-family="sans-serif" font-size="13" fill="#222">"##
-    ));
-    svg.line(format_args!(
-        r##"<rect width="{width}" height="{height}" fill="#fff"/>"##
-    ));
-    svg.text(
-        LEFT[0],
-        34.0,
-        r##"font-size="20" font-weight="bold""##,
-        "Latency against throughput",
-    );
-    svg.text(LEFT[0], 56.0, r##"fill="#555""##, note);
+    let mut svg = Svg::new(SIZE, "Latency against throughput", note);
     legend(&mut svg, panels, peers);
     for (panel, left) in panels.iter().zip(LEFT) {
         draw_panel(&mut svg, panel, left);
     }
-    svg.line(format_args!("</svg>"));
-    svg.text
+    svg.finish()
 }
 
 fn legend(svg: &mut Svg, panels: &[Panel], peers: &[&str]) {
@@ -204,12 +190,32 @@ fn shown(value: f64) -> String {
 }
 
 /// The text of the picture.
-#[derive(Default)]
 struct Svg {
     text: String,
 }
 
 impl Svg {
+    /// A white picture of this size in pixels, with a title and a note below that.
+    fn new((width, height): (f64, f64), title: &str, note: &str) -> Self {
+        let mut svg = Self {
+            text: String::new(),
+        };
+        svg.line(format_args!(
+            r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" font-family="sans-serif" font-size="13" fill="#222">"##
+        ));
+        svg.line(format_args!(
+            r##"<rect width="{width}" height="{height}" fill="#fff"/>"##
+        ));
+        svg.text(LEFT[0], 34.0, r#"font-size="20" font-weight="bold""#, title);
+        svg.text(LEFT[0], 56.0, r##"fill="#555""##, note);
+        svg
+    }
+
+    fn finish(mut self) -> String {
+        self.line(format_args!("</svg>"));
+        self.text
+    }
+
     fn line(&mut self, line: std::fmt::Arguments<'_>) {
         let _infallible = writeln!(self.text, "{line}");
     }

@@ -47,11 +47,17 @@ pub fn is_in_zones() -> bool {
     env::var_os("BENCH_ZONES").is_some()
 }
 
-/// No figures yet. Those of three zones get a file of their own.
+/// The name of a file of results. Those of three zones get files of their own.
+#[must_use]
+pub fn file_stem(name: &str) -> String {
+    let suffix = if is_in_zones() { "-zones" } else { "" };
+    format!("{name}{suffix}")
+}
+
+/// No figures yet.
 #[must_use]
 pub fn figures(name: &str) -> Figures {
-    let suffix = if is_in_zones() { "-zones" } else { "" };
-    Figures::new(&format!("{name}{suffix}"))
+    Figures::new(&file_stem(name))
 }
 
 async fn stopped() -> anyhow::Result<()> {

@@ -89,7 +89,7 @@ struct Cli {
     )]
     policies: Vec<Policy>,
     /// What to measure, as MIX:CLIENTS/NODES: reads, writes (of 16 keys), hot (writes of one), mix95 or mix50 (zipf),
-    /// or uniform95 (100,000 keys).
+    /// uniform95 (100,000 keys), or puts (writes of those).
     /// With @RATE so many requests are due a second, whether or not earlier ones are answered. The cluster has as many
     /// nodes as the largest NODES, 3 to 9.
     #[arg(

@@ -49,6 +49,8 @@ pub enum Mix {
     Half,
     /// 95 reads to 5 writes, of many keys alike.
     Uniform,
+    /// Only to write, many keys alike.
+    Puts,
 }
 
 /// One request.
@@ -69,13 +71,14 @@ pub struct Keys {
 }
 
 impl Mix {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Reads,
         Self::Writes,
         Self::Hot,
         Self::Mostly,
         Self::Half,
         Self::Uniform,
+        Self::Puts,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -86,6 +89,7 @@ impl Mix {
             Self::Mostly => "mix95",
             Self::Half => "mix50",
             Self::Uniform => "uniform95",
+            Self::Puts => "puts",
         }
     }
 
@@ -99,6 +103,7 @@ impl Mix {
             Self::Mostly => "95 reads : 5 writes, zipf",
             Self::Half => "50 reads : 50 writes, zipf",
             Self::Uniform => "95 reads : 5 writes, 100,000 keys",
+            Self::Puts => "writes of 100,000 keys",
         }
     }
 
@@ -112,6 +117,7 @@ impl Mix {
             Self::Mostly => (0.95, MIXED_KEYS, SKEW),
             Self::Half => (0.5, MIXED_KEYS, SKEW),
             Self::Uniform => (0.95, UNIFORM_KEYS, 0.0),
+            Self::Puts => (0.0, UNIFORM_KEYS, 0.0),
         };
         let weights = (1..=count).map(|rank| (rank as f64).powf(-skew));
         let sums = weights.scan(0.0, |sum, weight| {
@@ -188,7 +194,7 @@ impl FromStr for Scenario {
                 rate,
             })
         };
-        let help = "write MIX:CLIENTS/NODES or MIX:CLIENTS/NODES@RATE; MIX is reads, writes, hot, mix95, mix50 or uniform95, and \
+        let help = "write MIX:CLIENTS/NODES or MIX:CLIENTS/NODES@RATE; MIX is reads, writes, hot, mix95, mix50, uniform95 or puts, and \
                     NODES 1 to 9";
         parse().ok_or_else(|| help.to_owned())
     }

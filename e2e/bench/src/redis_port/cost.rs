@@ -16,9 +16,9 @@ use tokio::time::sleep;
 
 use super::{
     Lockstep,
-    load::{Connection, Load, Target, own_load},
+    load::{Load, Target, own_load},
 };
-use crate::usage::Usage;
+use crate::{resp::Connection, usage::Usage};
 
 const RATIO_GOAL: Goal = Goal::at_most(3.0);
 const DELAY_GOAL_MS: Goal = Goal::at_most(100.0);
@@ -158,7 +158,7 @@ async fn costs_at(
     rounds: usize,
 ) -> anyhow::Result<[Cost; 2]> {
     say(format_args!("a {} of {length} elements", kind.name));
-    let mut connection = Connection::open(target).await?;
+    let mut connection = Connection::open(target.address).await?;
     connection.call("DEL sized").await?;
     let load = |connections, pipeline, turns| Load {
         connections,
@@ -248,7 +248,8 @@ fn compare(
 async fn longest_write(home: Target, other: Target, command: &str) -> anyhow::Result<f64> {
     let is_over = &Cell::new(false);
     let probe = |target: Target| async move {
-        let (mut connection, mut longest) = (Connection::open(target).await?, Duration::ZERO);
+        let (mut connection, mut longest) =
+            (Connection::open(target.address).await?, Duration::ZERO);
         while !is_over.get() {
             let began = Instant::now();
             connection
@@ -259,7 +260,7 @@ async fn longest_write(home: Target, other: Target, command: &str) -> anyhow::Re
         anyhow::Ok(longest)
     };
     let run = async {
-        let reply = Connection::open(home).await?.call(command).await?;
+        let reply = Connection::open(home.address).await?.call(command).await?;
         ensure!(reply == ":1", "{command} gives {reply}");
         sleep(AFTERMATH).await;
         is_over.set(true);

@@ -12,10 +12,11 @@ use lockstep_harness::{
 
 use super::{
     Lockstep, Peers,
-    load::{Connection, Load, Target, own_load, redis_benchmark},
+    load::{Load, Target, own_load, redis_benchmark},
 };
 use crate::{
     program::tolerate,
+    resp::Connection,
     usage::{ProcessId, Usage},
 };
 
@@ -93,10 +94,10 @@ pub async fn measure(
         };
         for sequence in sequences {
             let [home, other] = nodes.targets().await?;
-            for (server, waits) in [(&peers.single, false), (&peers.primary, true)] {
+            for (server, waits) in [(&peers.single, false), (&peers.replicated, true)] {
                 let redis = Target::redis("redis", server);
                 for (target, processes) in [
-                    (redis, &peers.processes),
+                    (redis, &server.processes),
                     (home, &nodes.processes),
                     (other, &nodes.processes),
                 ] {
@@ -140,7 +141,10 @@ impl Rates {
         sequence: Sequence,
         waits: bool,
     ) -> anyhow::Result<()> {
-        Connection::open(target).await?.call("FLUSHDB").await?;
+        Connection::open(target.address)
+            .await?
+            .call("FLUSHDB")
+            .await?;
         for (command, request) in sequence {
             let before = Usage::now(processes)?;
             let (prefix, rate) = match waits {

@@ -1,61 +1,66 @@
 //! The cache beside a replicated Redis.
 //!
-//! Invariant: a run is measured from its first request, right after all keys were written.
-
-use std::time::Duration;
+//! Invariant: all keys are written before each run, so that no run inherits cached lines.
 
 use anyhow::Context as _;
-use lockstep_harness::cluster::ClusterOptions;
 
 use super::{Options, samples::Samples};
-use crate::cache::{
-    scenario::{Mix, Scenario},
-    store::{
-        Store,
-        lockstep::{Lockstep, Policy},
-        redis::{self, Durability, Redis},
+use crate::{
+    cache::{
+        scenario::{Mix, Scenario},
+        store::{
+            Store,
+            lockstep::{Lockstep, Policy},
+            redis::{self, Durability, Redis},
+        },
+        workload::{self, Measured},
     },
-    workload::{self, Measured},
+    program::tolerate,
 };
 
 pub(super) async fn measure(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
-    let program =
-        redis::program().context("there is no Redis: name its server in LOCKSTEP_REDIS")?;
-    samples
-        .versions
-        .insert("redis", redis::version(&program).await?);
-    let redis = Redis::start(&program, Durability::Replicated).await?;
-    let lockstep = Lockstep::start(ClusterOptions::new("bench-cache")).await?;
-    let [one_shard, spread] = [Policy::OneShard, Policy::Lockstep].map(|it| lockstep.namespace(it));
-    for round in 0..options.rounds {
-        for mix in [Mix::Mostly, Mix::Half] {
-            run(&one_shard, mix, round, options, samples).await?;
-            run(&redis, mix, round, options, samples).await?;
-            run(&spread, mix, round, options, samples).await?;
+    for turn in options.turns(&[Durability::Replicated]) {
+        samples.prefix = turn.prefix;
+        if let Some(durability) = turn.peer {
+            let started = Box::pin(start_redis(durability, samples)).await;
+            if let Some(redis) = tolerate("Redis", started) {
+                Box::pin(run(&redis, turn.round, options, samples)).await?;
+            }
+            continue;
+        }
+        let mut nodes = Box::pin(Lockstep::start(turn.cluster)).await?;
+        for policy in [Policy::OneShard, Policy::Lockstep] {
+            let ran = Box::pin(run(&nodes.namespace(policy), turn.round, options, samples)).await;
+            ran.map_err(|error| nodes.explain(error))?;
         }
     }
     Ok(())
 }
 
+async fn start_redis(durability: Durability, samples: &mut Samples) -> anyhow::Result<Redis> {
+    let program = redis::program().context("name its server in LOCKSTEP_REDIS")?;
+    let version = redis::version(&program).await?;
+    samples.versions.insert("redis", version);
+    Redis::start(&program, durability).await
+}
+
 async fn run(
     store: &impl Store,
-    mix: Mix,
     round: u32,
     options: &Options,
     samples: &mut Samples,
 ) -> anyhow::Result<()> {
-    let scenario = Scenario {
-        mix,
-        clients: 64,
-        nodes: 3,
-        rate: None,
-    };
-    let run = workload::run(store, scenario, options.span(Duration::ZERO), seed(round)).await?;
-    record(
-        samples,
-        &format!("cache_{}_{}", mix.name(), store.name()),
-        &run,
-    );
+    for mix in [Mix::Mostly, Mix::Half] {
+        let scenario = Scenario {
+            mix,
+            clients: 64,
+            nodes: 3,
+            rate: None,
+        };
+        let run = workload::run(store, scenario, options.span(), seed(round)).await?;
+        let name = format!("cache_{}_{}", mix.name(), store.name());
+        record(samples, &name, &run);
+    }
     Ok(())
 }
 

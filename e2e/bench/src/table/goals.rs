@@ -4,75 +4,120 @@
 
 use lockstep_harness::figure::{Figures, Goal};
 
-use super::{Row, Setup, samples::Samples};
+use super::{
+    Options, Row, Setup, commands,
+    libraries::{JOB_LIBRARIES, PYTHON_LOADS},
+    options::RELEASE,
+    samples::Samples,
+};
 
 pub(super) const FIRST_READ_US: Goal = Goal::at_most(35.0 / 3.0);
 pub(super) const SCAN_US: Goal = Goal::at_most(5.0);
 pub(super) const KEY_BYTES: Goal = Goal::at_most(300.0);
+/// For the rates of locks, queues and the cache, against the release's.
+const NO_SLOWER: Goal = Goal::at_least(0.95);
+const REPLICATED: &str = "redis_replicated";
 
-pub(super) fn add_figures(row: Row, samples: &Samples, setups: &[Setup], figures: &mut Figures) {
-    let mut ratios = Ratios { samples, figures };
+pub(super) fn add_figures(row: Row, samples: &Samples, options: &Options, figures: &mut Figures) {
+    let mut ratios = Ratios {
+        samples,
+        figures,
+        has_peers: !options.no_peers,
+    };
     match row {
-        Row::Get => {
-            for node in ["home", "other"] {
-                ratios.rate("get_p1", node, "redis", 0.8);
-                ratios.rate("get_p16", node, "redis", 0.6);
+        Row::Reads | Row::Mixed | Row::Writes | Row::Scripts | Row::Large => {
+            let peer = commands::peer_of(row).name();
+            for load in commands::of(row).filter(|load| options.wants(load.name)) {
+                ratios.rate(load.name, "lockstep", peer, Some(load.goal));
             }
         }
-        Row::Set => {
-            for load in ["set_p1", "set_p16", "incr_p1", "incr_p16"] {
-                ratios.rate(load, "home", "redis_replicated", 1.0);
-                ratios.rate(load, "other", "redis_replicated", 1.0);
+        Row::Jobs => {
+            for library in JOB_LIBRARIES.into_iter().filter(|it| options.wants(it)) {
+                for step in ["add", "finish"] {
+                    let load = format!("{library}_{step}");
+                    ratios.rate(&load, "lockstep", REPLICATED, Some(0.7));
+                }
             }
         }
-        Row::Keys => {}
-        Row::Locks => {
-            ratios.rate("locks_256", "lockstep", "etcd", 5.5);
-            ratios.p50(
-                "locks_paced_256_2000_lockstep",
-                "idle",
-                "locks_1_lockstep",
-                1.5,
-            );
-            ratios.p50("locks_1_lockstep", "etcd", "locks_1_etcd", 0.7);
+        Row::Python => {
+            for (load, least) in PYTHON_LOADS.into_iter().filter(|it| options.wants(it.0)) {
+                let load = format!("python_{load}");
+                ratios.rate(&load, "lockstep", "redis_py", Some(least));
+            }
         }
-        Row::Cache => {
-            ratios.rate("cache_mix95", "one_shard", "redis_replicated", 1.0);
-            ratios.rate("cache_mix50", "one_shard", "redis_replicated", 1.0);
-            ratios.rate("cache_mix95", "lockstep", "redis_replicated", 0.6);
-            ratios.rate("cache_mix50", "lockstep", "redis_replicated", 0.55);
+        Row::Watches => {
+            let goal = Goal::at_least(0.9);
+            ratios.judge("watches_1000_rate", "none", "watches_0_rate", goal);
         }
+        Row::Polls => ratios.judge("polls_300_cpu", "6", "polls_6_cpu", Goal::at_most(1.2)),
+        Row::Idle => ratios.release("idle_cpu", Goal::at_most(0.3)),
+        Row::Locks => ratios.locks(),
+        Row::Cache => ratios.cache(),
         Row::Queue => {
-            ratios.rate("queue", "lockstep", "jetstream_synced", 3.5);
-            ratios.rate("queue", "lockstep", "rabbitmq", 5.0);
+            ratios.rate("queue", "lockstep", "jetstream_synced", Some(3.5));
+            ratios.rate("queue", "lockstep", "rabbitmq", Some(5.0));
+            ratios.release("queue_lockstep_rate", NO_SLOWER);
         }
-        Row::ScaleQueues => ratios.scale("scale_queues", setups),
-        Row::ScaleCache => ratios.scale("scale_cache", setups),
+        Row::Keys | Row::Soak => {}
+        Row::ScaleQueues => ratios.scale("scale_queues", &options.setups),
+        Row::ScaleCache => ratios.scale("scale_cache", &options.setups),
     }
 }
 
 struct Ratios<'a> {
     samples: &'a Samples,
     figures: &'a mut Figures,
+    has_peers: bool,
 }
 
 impl Ratios<'_> {
+    fn locks(&mut self) {
+        self.rate("locks_256", "lockstep", "etcd", Some(5.5));
+        self.rate("locks_256", "lockstep", "zookeeper", None);
+        self.rate("locks_1", "lockstep", "zookeeper", None);
+        let (alone, paced) = ("locks_1_lockstep_p50", "locks_paced_256_2000_lockstep_p50");
+        self.judge(paced, "idle", alone, Goal::at_most(1.5));
+        if self.has_peers {
+            self.judge(alone, "etcd", "locks_1_etcd_p50", Goal::at_most(0.7));
+        }
+        self.release("locks_256_lockstep_rate", NO_SLOWER);
+        self.release("locks_1_lockstep_rate", NO_SLOWER);
+    }
+
+    fn cache(&mut self) {
+        for (load, namespace, least) in [
+            ("cache_mix95", "one_shard", 1.0),
+            ("cache_mix50", "one_shard", 1.0),
+            ("cache_mix95", "lockstep", 0.6),
+            ("cache_mix50", "lockstep", 0.55),
+        ] {
+            self.rate(load, namespace, REPLICATED, Some(least));
+            self.release(&format!("{load}_{namespace}_rate"), NO_SLOWER);
+        }
+    }
+
     /// Also compares their capacities: the inverses of the busiest nodes' CPU times.
-    fn rate(&mut self, load: &str, ours: &str, peer: &str, least: f64) {
+    fn rate(&mut self, load: &str, ours: &str, peer: &str, least: Option<f64>) {
+        if !self.has_peers {
+            return;
+        }
         let of = |system: &str, what: &str| self.samples.median(&format!("{load}_{system}_{what}"));
         let rate = of(ours, "rate") / of(peer, "rate");
         let capacity = of(peer, "busiest_cpu") / of(ours, "busiest_cpu");
         let name = |what: &str| format!("{load}_{ours}_{what}_over_{peer}");
         self.figures
-            .judge(&name("rate"), rate, "x", Goal::at_least(least));
+            .push(&name("rate"), rate, "x", least.map(Goal::at_least));
         self.figures.note(&name("capacity"), capacity, "x");
     }
 
-    fn p50(&mut self, run: &str, label: &str, base: &str, most: f64) {
-        let [p50, base] = [run, base].map(|run| self.samples.median(&format!("{run}_p50")));
-        let name = format!("{run}_p50_over_{label}");
-        self.figures
-            .judge(&name, p50 / base, "x", Goal::at_most(most));
+    fn release(&mut self, figure: &str, goal: Goal) {
+        self.judge(figure, "release", &format!("{RELEASE}{figure}"), goal);
+    }
+
+    fn judge(&mut self, figure: &str, label: &str, base: &str, goal: Goal) {
+        let ratio = self.samples.median(figure) / self.samples.median(base);
+        let name = format!("{figure}_over_{label}");
+        self.figures.judge(&name, ratio, "x", goal);
     }
 
     fn scale(&mut self, load: &str, setups: &[Setup]) {
@@ -91,14 +136,14 @@ impl Ratios<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::table::options::tests::parse;
 
-    fn judged(row: Row, values: &[(&str, f64)]) -> Vec<String> {
+    fn judged(row: Row, arguments: &str, values: &[(&str, f64)]) -> Vec<String> {
         let (mut samples, mut figures) = (Samples::default(), Figures::new("table"));
         for (name, value) in values {
             samples.record((*name).to_owned(), *value, "");
         }
-        let setups = ["3:1", "3:8", "9:9"].map(|text| text.parse().unwrap());
-        add_figures(row, &samples, &setups, &mut figures);
+        add_figures(row, &samples, &parse(arguments), &mut figures);
         let judged = figures.all().iter().filter(|figure| figure.goal.is_some());
         judged.map(ToString::to_string).collect()
     }
@@ -111,7 +156,7 @@ mod tests {
             ("scale_cache_9_nodes_9_shards_busiest_cpu", 4.0),
         ];
         assert_eq!(
-            judged(Row::ScaleCache, &values),
+            judged(Row::ScaleCache, "--setups 3:1,3:8,9:9", &values),
             ["figure scale_cache_9_nodes_capacity_over_best_of_3 2 x goal >= 2.4 short"]
         );
     }
@@ -121,13 +166,27 @@ mod tests {
         let values = [
             ("queue_lockstep_rate", 8.0),
             ("queue_jetstream_synced_rate", 2.0),
+            ("release_queue_lockstep_rate", 10.0),
         ];
         assert_eq!(
-            judged(Row::Queue, &values),
+            judged(Row::Queue, "", &values),
             [
                 "figure queue_lockstep_rate_over_jetstream_synced 4 x goal >= 3.5 met",
-                "figure queue_lockstep_rate_over_rabbitmq NaN x goal >= 5 short"
+                "figure queue_lockstep_rate_over_rabbitmq NaN x goal >= 5 short",
+                "figure queue_lockstep_rate_over_release 0.8 x goal >= 0.95 short"
             ]
+        );
+    }
+
+    #[test]
+    fn only_chosen_loads_are_judged() {
+        let values = [
+            ("hgetall_lockstep_rate", 3.0),
+            ("hgetall_redis_synced_rate", 4.0),
+        ];
+        assert_eq!(
+            judged(Row::Reads, "--loads hgetall", &values),
+            ["figure hgetall_lockstep_rate_over_redis_synced 0.75 x goal >= 0.7 met"]
         );
     }
 }

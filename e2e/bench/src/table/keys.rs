@@ -7,62 +7,66 @@ use std::time::Instant;
 use anyhow::ensure;
 
 use super::{
-    Options, goals,
+    Options,
+    commands::{KEYS, VALUE_BYTES},
+    goals,
     samples::Samples,
-    strings::{BATCH, KEYS, fill, value},
 };
 use crate::{
-    redis_port::{Lockstep, load::Connection},
+    redis_port::Lockstep,
+    resp::{BATCH, Connection, Request, fill},
     usage::{Usage, resident},
 };
 
-/// Memory is the growth from [`KEYS`] to so many, which leaves out buffers of a fixed size. Tables that double are
-/// equally full at both ends.
-const ALL_KEYS: u32 = 4 * KEYS;
-/// The name of a run of `SCAN`, its `COUNT`, and after how many keys it ends.
-const SCANS: [(&str, usize, usize); 2] = [
-    ("key_scan", 1_000, KEYS as usize),
-    ("key_scan_default_count", 10, 30_000),
-];
+/// Memory is the growth from [`KEYS`] to so many times more, which leaves out buffers of a fixed size. Tables that double
+/// are equally full at both ends.
+const GROWTH: u32 = 4;
+/// The name of a run of `SCAN`, its `COUNT`, and after how many tenths of [`KEYS`] it ends.
+const SCANS: [(&str, usize, usize); 2] =
+    [("key_scan", 1_000, 10), ("key_scan_default_count", 10, 3)];
 
 pub(super) async fn measure(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
     samples.set_goal("key_first_read_cpu", "us", goals::FIRST_READ_US);
     samples.set_goal("key_scan_cpu", "us", goals::SCAN_US);
     samples.set_goal("key_scan_default_count_cpu", "us", goals::SCAN_US);
     samples.set_goal("key_memory", "bytes", goals::KEY_BYTES);
-    for _ in 0..options.rounds {
-        round(&Lockstep::start().await?, samples).await?;
+    for turn in options.own_turns() {
+        samples.prefix = turn.prefix;
+        let nodes = Box::pin(Lockstep::with_options(turn.cluster)).await?;
+        round(&nodes, options.keys(KEYS), samples).await?;
     }
     Ok(())
 }
 
-async fn round(nodes: &Lockstep, samples: &mut Samples) -> anyhow::Result<()> {
+async fn round(nodes: &Lockstep, first_keys: u32, samples: &mut Samples) -> anyhow::Result<()> {
+    let all_keys = GROWTH * first_keys;
     let [home, other] = nodes.targets().await?;
     let memory = || -> anyhow::Result<f64> { nodes.processes.iter().copied().map(resident).sum() };
     for (name, keys) in [
-        ("key_memory_of_first_keys", 0..KEYS),
-        ("key_memory", KEYS..ALL_KEYS),
+        ("key_memory_of_first_keys", 0..first_keys),
+        ("key_memory", first_keys..all_keys),
     ] {
         let (before, copies) = (memory()?, keys.len() * nodes.processes.len());
-        fill(home, "key", keys, &value()).await?;
+        fill(home.address, &Request::strings(VALUE_BYTES), keys).await?;
         samples.record(
             name.to_owned(),
             (memory()? - before) / copies as f64,
             "bytes",
         );
     }
-    let mut connection = Connection::open(other).await?;
+    let mut connection = Connection::open(other.address).await?;
     let (before, began) = (memory()?, Instant::now());
-    let ((), usage) = Usage::during(&nodes.processes, read(&mut connection)).await?;
+    let ((), usage) = Usage::during(&nodes.processes, read(&mut connection, first_keys)).await?;
     samples.record_run(
         "key_first_read",
-        KEYS.into(),
+        first_keys.into(),
         began.elapsed().as_secs_f64(),
         usage,
     );
-    let added = (memory()? - before) / f64::from(KEYS);
+    let added = (memory()? - before) / f64::from(first_keys);
     samples.record("key_memory_added_by_read".to_owned(), added, "bytes");
-    for (name, count, wanted) in SCANS {
+    for (name, count, tenths) in SCANS {
+        let wanted = first_keys as usize * tenths / 10;
         let began = Instant::now();
         let (found, usage) =
             Usage::during(&nodes.processes, scan(&mut connection, count, wanted)).await?;
@@ -70,12 +74,12 @@ async fn round(nodes: &Lockstep, samples: &mut Samples) -> anyhow::Result<()> {
     }
     let size = connection.call("DBSIZE").await?;
     let size: u32 = size.trim_start_matches(':').parse()?;
-    ensure!(size >= ALL_KEYS, "only {size} keys were kept");
+    ensure!(size >= all_keys, "only {size} keys were kept");
     Ok(())
 }
 
-async fn read(connection: &mut Connection) -> anyhow::Result<()> {
-    for first in (0..KEYS).step_by(BATCH as usize) {
+async fn read(connection: &mut Connection, keys: u32) -> anyhow::Result<()> {
+    for first in (0..keys).step_by(BATCH as usize) {
         let keys: Vec<_> = (first..first + BATCH)
             .map(|key| format!("key:{key:012}"))
             .collect();

@@ -4,7 +4,7 @@
 
 use anyhow::{Context as _, ensure};
 
-use super::{Options, WARMUP, samples::Samples};
+use super::{Options, samples::Samples};
 use crate::{
     peer::Lockstep,
     program::tolerate,
@@ -23,36 +23,44 @@ pub(super) const SCENARIO: Scenario = Scenario {
     queues: 1,
 };
 
+#[derive(Clone, Copy)]
+enum Other {
+    JetStream,
+    RabbitMq,
+}
+
 pub(super) async fn measure(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
-    let mut rabbitmq = tolerate("RabbitMQ", Box::pin(start_rabbitmq(samples)).await);
-    let mut jetstream = tolerate("JetStream", Box::pin(start_jetstream(samples)).await);
-    let mut lockstep = Lockstep::start(0).await?;
-    for round in 0..options.rounds {
-        run(
-            &mut lockstep,
-            "queue_lockstep",
-            SCENARIO,
-            round,
-            options,
-            samples,
-        )
-        .await?;
-        if let Some(peer) = &mut jetstream {
-            run(
-                peer,
-                "queue_jetstream_synced",
-                SCENARIO,
-                round,
-                options,
-                samples,
-            )
-            .await?;
-        }
-        if let Some(peer) = &mut rabbitmq {
-            run(peer, "queue_rabbitmq", SCENARIO, round, options, samples).await?;
+    for turn in options.turns(&[Other::JetStream, Other::RabbitMq]) {
+        samples.prefix = turn.prefix;
+        match turn.peer {
+            None => {
+                let nodes = Box::pin(Lockstep::with_options(0, turn.cluster)).await?;
+                run_once(nodes, options, samples).await?;
+            }
+            Some(Other::JetStream) => {
+                let started = Box::pin(start_jetstream(samples)).await;
+                if let Some(peer) = tolerate("JetStream", started) {
+                    run_once(peer, options, samples).await?;
+                }
+            }
+            Some(Other::RabbitMq) => {
+                let started = Box::pin(start_rabbitmq(samples)).await;
+                if let Some(peer) = tolerate("RabbitMQ", started) {
+                    run_once(peer, options, samples).await?;
+                }
+            }
         }
     }
     Ok(())
+}
+
+async fn run_once(
+    mut peer: impl Peer,
+    options: &Options,
+    samples: &mut Samples,
+) -> anyhow::Result<()> {
+    let name = format!("queue_{}", peer.name());
+    run(&mut peer, &name, SCENARIO, 0, options, samples).await
 }
 
 async fn start_rabbitmq(samples: &mut Samples) -> anyhow::Result<RabbitMq> {
@@ -83,13 +91,7 @@ pub(super) async fn run(
     samples: &mut Samples,
 ) -> anyhow::Result<()> {
     let queue = format!("bench-{round}");
-    let run = Box::pin(workload::run(
-        &*peer,
-        &queue,
-        scenario,
-        options.span(WARMUP),
-    ))
-    .await;
+    let run = Box::pin(workload::run(&*peer, &queue, scenario, options.span())).await;
     let run = run.map_err(|error| peer.explain(error))?;
     samples.record_timed(name, &run.confirmed, run.seconds, run.usage);
     let consumed = run.received.len() as f64 / run.seconds;

@@ -9,11 +9,14 @@ use lockstep_harness::{
     figure::{Figures, Goal, quantile},
 };
 
+use super::options::BASELINE;
 use crate::{bench::ms, load::Times, usage::Usage};
 
 #[derive(Default)]
 pub(super) struct Samples {
     series: BTreeMap<String, Series>,
+    /// Goes before the names of what is recorded, and tells the node programs apart.
+    pub(super) prefix: &'static str,
     /// Of the peers, by their names.
     pub(super) versions: BTreeMap<&'static str, String>,
 }
@@ -27,6 +30,7 @@ struct Series {
 
 impl Samples {
     pub(super) fn record(&mut self, name: String, value: f64, unit: &'static str) {
+        let name = self.prefix.to_owned() + &name;
         let series = self.series.entry(name).or_default();
         series.unit = unit;
         series.values.push(value);
@@ -44,7 +48,8 @@ impl Samples {
         let each = usage.each.into_iter().filter(|cpu| *cpu > 0.0);
         let each: Vec<_> = each.map(|cpu| cpu * 1e6 / requests).collect();
         say(format_args!(
-            "{name:<36} {rate:>8.0} a second; CPU {all:.1} us, by node {each:.1?}; other programs {:.2} cores",
+            "{:<44} {rate:>8.0} a second; CPU {all:.1} us, by node {each:.1?}; other programs {:.2} cores",
+            self.prefix.to_owned() + name,
             usage.others() / seconds
         ));
         self.record(format!("{name}_rate"), rate, "ops/s");
@@ -72,5 +77,49 @@ impl Samples {
         for (name, series) in &self.series {
             figures.push(name, self.median(name), series.unit, series.goal);
         }
+        self.compare_with_baseline(figures);
+    }
+
+    /// Divides each figure by the baseline's. The ratios of the single rounds show whether a difference is only noise.
+    fn compare_with_baseline(&self, figures: &mut Figures) {
+        for (base_name, base) in &self.series {
+            let name = base_name.strip_prefix(BASELINE);
+            let Some((name, ours)) = name.and_then(|name| self.series.get_key_value(name)) else {
+                continue;
+            };
+            let ratio = self.median(name) / self.median(base_name);
+            figures.note(&format!("{name}_over_baseline"), ratio, "x");
+            let rounds = ours.values.iter().zip(&base.values);
+            let rounds: Vec<f64> = rounds.map(|(ours, base)| ours / base).collect();
+            say(format_args!(
+                "{name:<44} {ratio:.3} times the baseline's; by round {rounds:.2?}"
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn medians_are_divided_by_the_baselines() {
+        let (mut samples, mut figures) = (Samples::default(), Figures::new("table"));
+        for (prefix, rates) in [("", [9.0, 30.0, 12.0]), (BASELINE, [8.0, 1.0, 10.0])] {
+            samples.prefix = prefix;
+            for rate in rates {
+                samples.record("get_rate".to_owned(), rate, "ops/s");
+            }
+        }
+        samples.add_figures(&mut figures);
+        let lines: Vec<_> = figures.all().iter().map(ToString::to_string).collect();
+        assert_eq!(
+            lines,
+            [
+                "figure baseline_get_rate 8 ops/s",
+                "figure get_rate 12 ops/s",
+                "figure get_rate_over_baseline 1.5 x"
+            ]
+        );
     }
 }

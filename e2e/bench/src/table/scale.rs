@@ -17,6 +17,7 @@ use crate::{
         },
         workload,
     },
+    load::Span,
     peer::{self, Peer as _},
     queues::scenario::{Load, Scenario as QueueScenario},
     usage::ProcessId,
@@ -33,13 +34,12 @@ pub struct Setup {
 }
 
 impl Setup {
-    fn cluster(self) -> ClusterOptions {
+    fn cluster(self, defaults: ClusterOptions) -> ClusterOptions {
         ClusterOptions {
             nodes: self.nodes,
             founders: self.nodes,
             shards: self.shards,
-            own_group: true,
-            ..ClusterOptions::new("bench-scale")
+            ..defaults
         }
     }
 }
@@ -75,9 +75,21 @@ fn lower_priority(nodes: &[ProcessId]) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) async fn of_queues(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
+/// Each set-up with each node program. One cluster serves all rounds, because nine nodes take long to start and to fill.
+fn clusters(options: &Options) -> Vec<(Setup, &'static str, ClusterOptions)> {
+    let mut clusters = Vec::new();
     for setup in &options.setups {
-        let mut lockstep = peer::Lockstep::with_options(0, setup.cluster()).await?;
+        for turn in options.own_turns().into_iter().filter(|it| it.round == 0) {
+            clusters.push((*setup, turn.prefix, setup.cluster(turn.cluster)));
+        }
+    }
+    clusters
+}
+
+pub(super) async fn of_queues(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
+    for (setup, prefix, cluster) in clusters(options) {
+        samples.prefix = prefix;
+        let mut lockstep = peer::Lockstep::with_options(0, cluster).await?;
         lower_priority(lockstep.servers())?;
         let scenario = QueueScenario {
             load: Load::Producers(usize::from(options.callers) * setup.nodes),
@@ -93,8 +105,9 @@ pub(super) async fn of_queues(options: &Options, samples: &mut Samples) -> anyho
 }
 
 pub(super) async fn of_cache(options: &Options, samples: &mut Samples) -> anyhow::Result<()> {
-    for setup in &options.setups {
-        let lockstep = Lockstep::start(setup.cluster()).await?;
+    for (setup, prefix, cluster) in clusters(options) {
+        samples.prefix = prefix;
+        let lockstep = Lockstep::start(cluster).await?;
         let store = lockstep.namespace(Policy::Lockstep);
         lower_priority(store.servers())?;
         let scenario = Scenario {
@@ -104,7 +117,11 @@ pub(super) async fn of_cache(options: &Options, samples: &mut Samples) -> anyhow
             rate: None,
         };
         workload::fill(&store, scenario.mix.keys().count()).await?;
-        let span = options.span(Duration::ZERO);
+        // A warm-up would hide the first reads.
+        let span = Span {
+            warmup: Duration::ZERO,
+            ..options.span()
+        };
         for round in 0..options.rounds {
             let run = workload::run_filled(&store, scenario, span, cache::seed(round)).await?;
             cache::record(samples, &format!("scale_cache_{setup}"), &run);

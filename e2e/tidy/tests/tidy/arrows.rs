@@ -214,7 +214,7 @@ const BENCH: Crate = Crate {
     layers: &[
         &["counters", "load", "program", "report", "scrape", "usage"],
         &["servers"],
-        &["peer"],
+        &["peer", "resp"],
         &["scenario"],
         &["workload"],
         &["bench"],

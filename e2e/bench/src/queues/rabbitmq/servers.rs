@@ -116,7 +116,7 @@ fn node(at: usize) -> String {
     format!("bench{}", at + 1)
 }
 
-/// With RabbitMQ's defaults but for addresses, directories and how nodes find each other.
+/// With RabbitMQ's defaults but for addresses, directories, how nodes find each other, and unbound schedulers.
 fn command(
     program: &Path,
     dir: &Path,
@@ -155,6 +155,8 @@ fn command(
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
             "-setcookie bench -kernel inet_dist_use_interface {127,0,0,1}",
         )
+        // By default each node binds its schedulers to the same cores, which is meant for a machine of its own.
+        .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u")
         // So that the script becomes the server, instead of watching it.
         .env("RUNNING_UNDER_SYSTEMD", "true")
         .env("HOME", dir);
