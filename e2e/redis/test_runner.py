@@ -1,6 +1,8 @@
 """Programs at their home: keys that scripts compute, listings, and writes through the loss of the leader."""
 
+import itertools
 import json
+import select
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +11,7 @@ from typing import Any
 import lockstep
 from cluster import Cluster, until
 
-from wire import Wire
+from wire import Wire, encode
 
 # For so many seconds at least, a node looks for a leader. A starved machine may elect none in that time.
 LEADERLESS_LIMIT = 5
@@ -71,6 +73,55 @@ def test_a_listing_sees_every_program_before_it(cluster: Cluster, wires: list[Wi
         assert {size for sizes in pool.map(add, range(9)) for size in sizes} == set(range(1, 91))
     commands = [["MULTI"], ["DEL", "k0"], ["SET", "new", 1], ["KEYS", "k0*"], ["KEYS", "n*"], ["DBSIZE"], ["EXEC"]]
     assert wires[0].pipeline(commands)[-1] == [1, "+OK", [], [b"new"], 90]
+
+
+def test_reads_do_not_wait_for_a_script_on_another_key(cluster: Cluster, wires: list[Wire]) -> None:
+    wires[0].pipeline([["HSET", "hash", "f", 1], ["RPUSH", "list", "a"], ["ZADD", "board", 2, "m"], ["SET", "s", "v"]])
+    reads = [["HGETALL", "hash"], ["LRANGE", "list", 0, -1], ["ZSCORE", "board", "m"], ["TTL", "s"], ["GET", "s"]]
+    source = "redis.call('set', KEYS[1], 1) for _ = 1, tonumber(ARGV[1]) do end"
+    # The scripts get longer until one outlasts the reads.
+    turns = (10**6 << attempt for attempt in itertools.count(1))
+
+    def overtake() -> bool:
+        leader, script = leader_of(cluster), encode("EVAL", source, 1, "other", next(turns))
+        writers = {wire.socket: wire for wire in (connect(cluster, leader), connect(cluster, leader))}
+        for writer in writers:
+            writer.sendall(script)
+        # Once one script has ended, the other is ahead of every later program.
+        select.select(list(writers), [], [], 120)
+        for wire in wires:
+            assert wire.pipeline(reads) == [[b"f", b"1"], [b"a"], b"2", -1, b"v"]
+        answered = select.select(list(writers), [], [], 0)[0]
+        assert all(wire.read() for wire in writers.values())
+        return len(answered) == 1
+
+    until("all nodes answer while a script runs", overtake)
+
+
+def test_every_node_reads_what_was_acknowledged(cluster: Cluster, wires: list[Wire]) -> None:
+    wires[0]("SET", "created", 1)
+
+    def work(worker: int) -> None:
+        nodes, key = [connect(cluster, at) for at in range(3)], f"list:{worker}"
+        for length in range(1, 31):
+            assert nodes[length % 3].pipeline([["RPUSH", key, length], ["LLEN", key]]) == [length, length]
+            for wire in nodes:
+                assert wire.pipeline([["LLEN", key], ["LINDEX", key, -1]]) == [length, b"%d" % length]
+
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(work, range(6)))
+
+
+def test_reads_that_the_leader_declines_are_answered_all_the_same(wires: list[Wire]) -> None:
+    item, long = b"x" * 10_000, b"y" * 5_000
+    wires[0].pipeline([["RPUSH", "wide", *[item] * 200], ["SET", "long", long], ["RPUSH", "ids", 1, 2]])
+    wires[0].pipeline([["MSET", "w1", 9, "w2", 3], ["HSET", "brief", "f", 1], ["PEXPIRE", "brief", 1]])
+    until("the hash has expired", lambda: wires[0]("HLEN", "brief") == 0)
+    for wire in wires:
+        assert wire("LRANGE", "wide", 0, -1) == [item] * 200
+        assert wire.pipeline([["LLEN", "wide"], ["GET", "long"]]) == [200, long]
+        assert wire("SORT_RO", "ids", "BY", "w*") == [b"2", b"1"]
+        assert wire("HGETALL", "brief") == []
 
 
 def test_a_flush_voids_a_load(cluster: Cluster, wires: list[Wire]) -> None:

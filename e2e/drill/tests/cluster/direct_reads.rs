@@ -126,12 +126,25 @@ async fn read_at_deposed_leader(cluster: &Cluster) -> anyhow::Result<()> {
     let leader = leader.await?;
     let mut port = redis_port(cluster, leader).await?;
     get(&mut port, "7").await?.context("the key is gone")?;
+    let mut other = redis_port(cluster, leader).await?;
+    cmd("HSET")
+        .arg("hash")
+        .arg("field")
+        .arg("old")
+        .exec_async(&mut other)
+        .await?;
     let writer = connect_node(cluster, (leader + 1) % 3).await?;
     cluster.links()?.isolate(leader);
     writer.cache("redis-0").put("7", "new").await?;
+    writer.cache("redis-0").delete("hash").await?;
     // A stale answer would come at once; an error or none is right.
     if let Ok(Ok(found)) = timeout(Duration::from_millis(400), get(&mut port, "7")).await {
         ensure!(found.as_deref() == Some("new"), "{found:?}");
+    }
+    let mut length = cmd("HLEN");
+    let length = length.arg("hash").query_async::<u64>(&mut other);
+    if let Ok(Ok(found)) = timeout(Duration::from_millis(400), length).await {
+        ensure!(found == 0, "the deleted hash has {found} fields");
     }
     cluster.links()?.heal();
     Ok(())

@@ -51,7 +51,9 @@ const MAX_BUSY: Duration = Duration::from_secs(10);
 const PAUSES: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_secs(1);
 /// Larger programs take turns. Ordinary pipelines are smaller.
 const MAX_LIGHT_BYTES: usize = 64 << 10;
-/// Their bytes that are under way at once: half of what may wait for the homes, where more would be refused.
+/// Larger reads run as programs. The longest pipeline of ordinary reads is smaller.
+const MAX_DIRECT_BYTES: usize = 256 << 10;
+/// The bytes of large programs that are under way at once: half of what may wait for the homes, where more would be refused.
 const MAX_UNDER_WAY_BYTES: usize = 32 << 20;
 
 static HEAVY_READS: Semaphore = Semaphore::const_new(MAX_HEAVY_READS);
@@ -269,7 +271,7 @@ async fn read(
     finished.ok_or_else(failed)
 }
 
-/// Runs steps on the node that leads their shard.
+/// Runs steps on the node that leads their shard: as a direct read if they allow that, or else as a program.
 async fn send(
     steps: &[Step],
     database: &Database,
@@ -278,6 +280,12 @@ async fn send(
     publisher: Option<&Publisher>,
 ) -> Result<Finished, Failure> {
     let bytes: usize = calls(steps).map(|call| bytes_of(&call.request)).sum();
+    if bytes <= MAX_DIRECT_BYTES && steps.iter().all(Step::is_direct_read) {
+        let code = program::encode(steps, protocol, None);
+        if let Some(replies) = database.run_direct(&keys, code).await {
+            return Ok(Finished::Replies(replies, Vec::new()));
+        }
+    }
     let mut _turn = None;
     if bytes > MAX_LIGHT_BYTES {
         let permits = u32::try_from(bytes.min(MAX_UNDER_WAY_BYTES)).unwrap_or_default();

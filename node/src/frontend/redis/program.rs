@@ -7,6 +7,8 @@
 //!
 //! Invariant: a run that does not end in [`Finished::Replies`] has written nothing.
 
+mod direct;
+
 use std::{
     ops::Range,
     sync::Arc,
@@ -297,6 +299,10 @@ impl Interpreter for RedisInterpreter {
         let unreadable = Some(Vec::new());
         self.interpret(code, view, events, thread)
             .unwrap_or(unreadable)
+    }
+
+    fn read(&self, code: &[u8], view: &mut View) -> Option<Vec<u8>> {
+        direct::read(self.broker.as_deref(), code, view)
     }
 
     fn unblock(

@@ -21,6 +21,8 @@ pub(super) struct ReplyRoom<'a> {
     charge: Option<&'a mut BufferCharge>,
     /// The client's node can queue for room. The leader cannot, because a database's programs run in order.
     can_queue: bool,
+    /// Beyond so many bytes it refuses, however much room the pool has.
+    limit: Option<usize>,
     /// What the charge covers beside the replies.
     base: usize,
     encoded: usize,
@@ -47,6 +49,12 @@ impl<'a> ReplyRoom<'a> {
         }
     }
 
+    /// Also refuses replies that take more than so many bytes, with the one that is being built.
+    pub(super) const fn at_most(mut self, bytes: usize) -> Self {
+        self.limit = Some(bytes);
+        self
+    }
+
     /// An empty charge in the same pool, for what else the program needs.
     pub(super) fn passive_charge(&self) -> Option<BufferCharge> {
         let charge = self.charge.as_ref()?;
@@ -63,6 +71,7 @@ impl<'a> ReplyRoom<'a> {
     pub(super) fn build(&mut self, bytes: usize) -> Result<(), Error> {
         self.built = bytes;
         let bytes = self.encoded + self.built;
+        self.has_refused |= self.limit.is_some_and(|limit| bytes > limit);
         if let Some(charge) = self.charge.as_mut().filter(|_| bytes > UNCHARGED_BYTES) {
             let wanted = self.base + bytes.next_multiple_of(STEP_BYTES);
             self.has_refused = self.has_refused

@@ -92,6 +92,29 @@ pub(super) async fn snapshot_remote(
     (entries.len() == names.len()).then_some(entries)
 }
 
+/// Has the home run a front end's `code`, which only reads these keys of a `one_shard` namespace. Returns its replies.
+pub(super) async fn commands(
+    context: &NodeContext,
+    (shard, namespace): (ShardId, NamespaceId),
+    names: &[&[u8]],
+    code: Bytes,
+) -> Option<Vec<u8>> {
+    // An older home would decline every one, after a round trip.
+    if context.directory().version() < ClusterVersion::V5 {
+        return None;
+    }
+    if remote_home(context, shard).is_none() {
+        context.cache.agent.want_lease(shard);
+        return serve::commands(&context.cache, (shard, namespace), names, &code, None);
+    }
+    let read = pb::CacheRead {
+        code,
+        ..request(pb::CacheReadKind::Commands, shard, namespace, pack(names)?)
+    };
+    let answer = send(context, read, names.len().max(1))?.await.ok()?;
+    (!answer.bytes.is_empty()).then(|| answer.bytes.into())
+}
+
 /// Reads a key, if its home is on this node.
 pub(super) fn key_local(
     context: &NodeContext,

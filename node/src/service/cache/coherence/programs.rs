@@ -46,6 +46,10 @@ pub trait Interpreter: Send + Sync + 'static {
         thread: Thread,
     ) -> Option<Vec<u8>>;
 
+    /// Runs code that only reads the keys of a view, on a worker of the runtime, and returns its replies. None if it has to
+    /// run as a program: it needs other keys or values, takes too long, or has large replies.
+    fn read(&self, code: &[u8], view: &mut View) -> Option<Vec<u8>>;
+
     /// Runs the commands of the clients that wait for these keys, as [`Self::run`] does after each of its commands. None
     /// if it takes too long.
     fn unblock(

@@ -30,7 +30,7 @@ pub const MAX_IN_FLIGHT: usize = 3;
 const TIME_PER_MESSAGE: Duration = Duration::from_micros(700);
 /// Keys after which a message takes no more reads: a few milliseconds for the home, and a few mebibytes of values.
 const MAX_KEYS: usize = 4_096;
-/// The same in bytes of keys, and the most of one read.
+/// The same in bytes of keys and commands, and the most of one read.
 const MAX_BYTES: usize = 1 << 20;
 /// For how long all reads are declined after a failure.
 const BACKOFF: Duration = Duration::from_millis(250);
@@ -43,7 +43,7 @@ pub struct ReadStreams(Mutex<BTreeMap<NodeId, mpsc::Sender<QueuedRead>>>);
 
 /// What a home has answered.
 pub struct ReadAnswer {
-    /// In the model's encoding; empty if it has declined.
+    /// As the read's kind says; empty if it has declined.
     pub bytes: Bytes,
     /// How many keys shared the round trip.
     pub batch: usize,
@@ -74,7 +74,7 @@ impl ReadStreams {
         limit: Duration,
         connect: impl FnOnce() -> Option<(PeerClient, pb::Addressee)>,
     ) -> Option<oneshot::Receiver<ReadAnswer>> {
-        if read.keys.len() > MAX_BYTES {
+        if weight(&read) > MAX_BYTES {
             return None;
         }
         let (answer, answered) = oneshot::channel();
@@ -94,6 +94,10 @@ impl ReadStreams {
         let queued = queues.get(&node)?.try_send(queued);
         queued.is_ok().then_some(answered)
     }
+}
+
+fn weight(read: &pb::CacheRead) -> usize {
+    read.keys.len() + read.code.len()
 }
 
 async fn run(
@@ -160,7 +164,7 @@ fn next_batch(
     let (mut reads, mut answers, mut keys, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
     for queued in std::iter::once(first).chain(std::iter::from_fn(|| waiting.try_recv().ok())) {
         keys += queued.keys;
-        bytes += queued.read.keys.len();
+        bytes += weight(&queued.read);
         reads.push(queued.read);
         answers.push(queued.answer);
         if keys >= MAX_KEYS || bytes >= MAX_BYTES {

@@ -1,10 +1,12 @@
 //! Answers direct reads on the node of their home.
 //!
-//! Invariant: a message waits only for leaders without a lease, so on a quick cluster no read delays another.
+//! Invariant: a message waits only for leaders without a lease, and its work is bounded. So on a quick cluster no read delays
+//! another for long.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -27,6 +29,9 @@ use crate::service::cache::coherence::{Cache, read_streams::MAX_IN_FLIGHT};
 
 /// Bytes of answers after which the other reads of a message are declined. A full message of the largest values fits.
 const MAX_RESPONSE_BYTES: usize = 12 << 20;
+/// The time after which a message's other commands are declined: they run on a worker of the runtime, and their size does not
+/// bound their work.
+const MAX_COMMANDS_TIME: Duration = Duration::from_millis(10);
 
 /// Answers another node's messages, in their order.
 pub fn serve(
@@ -48,10 +53,13 @@ async fn answer_all(
         confirming.push(confirm(&cache, shard));
     }
     let confirmed: BTreeMap<_, _> = join_all(confirming).await.into_iter().flatten().collect();
-    let mut bytes = 0;
+    let (mut bytes, began) = (0, Instant::now());
     let answers = reads.iter().map(|read| {
         let confirmed = confirmed.get(&read.shard).copied();
-        let found = (bytes < MAX_RESPONSE_BYTES).then(|| answer(&cache, read, confirmed));
+        let is_late =
+            read.kind() == pb::CacheReadKind::Commands && began.elapsed() > MAX_COMMANDS_TIME;
+        let has_room = bytes < MAX_RESPONSE_BYTES && !is_late;
+        let found = has_room.then(|| answer(&cache, read, confirmed));
         let found = found.flatten().unwrap_or_default();
         bytes += found.len();
         Bytes::from(found)
@@ -80,8 +88,27 @@ fn answer(cache: &Cache, read: &pb::CacheRead, confirmed: Option<Term>) -> Optio
             encode_versioned(&read_key(cache, shard, &key, confirmed)?)
         }
         pb::CacheReadKind::Scan => encode_versioned(&scan(cache, read, confirmed)?),
+        pb::CacheReadKind::Commands => {
+            let names = unpack(&read.keys)?;
+            commands(cache, (shard, namespace), &names, &read.code, confirmed)?
+        }
         pb::CacheReadKind::Unspecified => return None,
     })
+}
+
+pub(super) fn commands(
+    cache: &Cache,
+    (shard, namespace): (ShardId, NamespaceId),
+    names: &[&[u8]],
+    code: &[u8],
+    confirmed: Option<Term>,
+) -> Option<Vec<u8>> {
+    if names.len() > MAX_KEYS_V3 {
+        return None;
+    }
+    let home = cache.homes.get(shard)?;
+    let mut view = home.read_view(namespace, names, confirmed)?;
+    cache.programs.interpreter()?.read(code, &mut view)
 }
 
 /// Writes go to the home's node, so its own agent is the usual reason that a key may be dirty.

@@ -186,6 +186,15 @@ impl Database {
         entries
     }
 
+    /// Runs code that only reads `keys` at their home, without waiting for any program. Returns its replies; none if it
+    /// takes [`Self::run`].
+    pub async fn run_direct(&self, keys: &[Bytes], code: Vec<u8>) -> Option<Vec<u8>> {
+        let shard = self.shard.filter(|_| self.allows(Verb::Read))?;
+        let home = (shard, self.namespace.record.namespace);
+        let names: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+        direct::commands(&self.context, home, &names, code.into()).await
+    }
+
     /// Reads keys, all at one moment.
     ///
     /// # Errors

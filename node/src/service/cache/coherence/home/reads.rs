@@ -11,7 +11,7 @@
 //!   decides whether a key may be dirty, not the policy. Only a `one_shard` namespace can never be `back-local`.
 //! - An expired value is not reported as absent: its deletion has to be committed first.
 //!
-//! Invariant: whatever cannot be answered at once and for sure is declined, and its reader takes a line.
+//! Invariant: whatever cannot be answered at once and for sure is declined, and its reader takes a line or runs a program.
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ use lockstep_model::{
     body::BodyRef,
     cache::{
         Memory,
-        id::{CacheKey, CacheValue, Kind, NamespaceId, Term},
-        memory::RowRef,
-        view::Entry,
+        id::{CacheKey, CacheValue, Kind, NamespaceId, Term, Version},
+        memory::{Definition, RowRef},
+        view::{Entry, View},
     },
 };
 
 use super::ShardHome;
-use crate::service::cache::coherence::now;
+use crate::{process::clock, service::cache::coherence::now};
 
 /// Bytes of keys after which a page ends: many pages share a message.
 const MAX_PAGE_BYTES: usize = 256 << 10;
@@ -48,19 +48,55 @@ impl ShardHome {
         names: &[&[u8]],
         confirmed: Option<Term>,
     ) -> Option<Vec<Entry>> {
-        let (entries, evicts) = self.read_leased(confirmed, |memory, time| {
+        let (entries, _) = self.read_rows(namespace, names, confirmed, entry)?;
+        Some(entries)
+    }
+
+    /// The same with their elements, for commands that only read. The view shares the collections, so the shard goes on
+    /// applying entries while the commands run.
+    pub fn read_view(
+        self: &Arc<Self>,
+        namespace: NamespaceId,
+        names: &[&[u8]],
+        confirmed: Option<Term>,
+    ) -> Option<View> {
+        let (found, time) = self.read_rows(namespace, names, confirmed, |row, time| {
+            (ttl(row, time) != Some(Millis(0))).then(|| row.found())
+        })?;
+        let keys = names
+            .iter()
+            .map(|name| CacheKey::long(namespace, name).ok());
+        let keys: Vec<CacheKey> = keys.collect::<Option<_>>()?;
+        // Only writes depend on the definition and the version.
+        let (definition, base) = (Definition::default(), Version::NONE);
+        let slots = keys.iter().cloned().zip(found);
+        let mut view = View::new(namespace, &definition, slots, base, time, clock::now().0);
+        view.set_seed(rand::random());
+        view.begin(&keys);
+        Some(view)
+    }
+
+    /// What `read` makes of each key's row, or the default for a key without one; and the shard's time.
+    fn read_rows<T: Default>(
+        self: &Arc<Self>,
+        namespace: NamespaceId,
+        names: &[&[u8]],
+        confirmed: Option<Term>,
+        read: impl Fn(RowRef<'_>, ShardTime) -> Option<T>,
+    ) -> Option<(Vec<T>, ShardTime)> {
+        let (found, time, evicts) = self.read_leased(confirmed, |memory, time| {
             memory
                 .definition(namespace)
                 .ok()
                 .filter(|it| it.one_shard)?;
-            let mut entries = Vec::with_capacity(names.len());
+            let mut found = Vec::with_capacity(names.len());
             for row in memory.rows_of(namespace, names) {
-                entries.push(match row {
-                    Some(row) => entry(row, time)?,
-                    None => Entry::default(),
+                found.push(match row {
+                    Some(row) => read(row, time)?,
+                    None => T::default(),
                 });
             }
-            Some((entries, memory.evicts(namespace)))
+            Some((found, time, memory.evicts(namespace)))
         })?;
         if evicts {
             self.used(
@@ -69,7 +105,7 @@ impl ShardHome {
                     .flat_map(|name| CacheKey::long(namespace, name)),
             );
         }
-        Some(entries)
+        Some((found, time))
     }
 
     /// What a key holds, with the version that its line would show.
@@ -150,10 +186,14 @@ impl ShardHome {
     }
 }
 
+/// The time that a value has left. Rounded down, as for a line: the present millisecond has begun.
+fn ttl(row: RowRef<'_>, time: ShardTime) -> Option<Millis> {
+    row.expires.map(|at| at.since(time.plus(Millis(1))))
+}
+
 /// None if the value has expired, or is only on the disk.
 fn entry(row: RowRef<'_>, time: ShardTime) -> Option<Entry> {
-    // Rounded down, as for a line: the present millisecond has begun.
-    let ttl = row.expires.map(|at| at.since(time.plus(Millis(1))));
+    let ttl = ttl(row, time);
     let value = match row.body {
         Some(_) => Some(row.value()?),
         None => row
