@@ -1,9 +1,16 @@
 //! Runs work that may block.
 
-use std::future::pending;
+use std::{
+    future::pending,
+    panic::resume_unwind,
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
+};
 
+use futures::future::BoxFuture;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
+    sync::Notify,
     task::JoinError,
 };
 
@@ -18,6 +25,35 @@ pub fn spawn_blocking<T: Send + 'static>(
             Err(error) if error.is_cancelled() => pending().await,
             ended => ended,
         }
+    }
+}
+
+/// Remembers a wake-up until it is waited for.
+#[derive(Default)]
+struct Wakeup(Notify);
+
+impl Wake for Wakeup {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
+/// Runs a future that blocks between its waits. Each poll is on a thread that may block, and waiting takes no thread. So a
+/// future whose waits are mostly over at once changes threads only once. Its panic becomes the caller's.
+pub async fn poll_blocking<T: Send + 'static>(mut future: BoxFuture<'static, T>) -> T {
+    let wakeup = Arc::new(Wakeup::default());
+    loop {
+        let waker = Waker::from(Arc::clone(&wakeup));
+        let polled = spawn_blocking(move || {
+            let poll = future.as_mut().poll(&mut Context::from_waker(&waker));
+            (poll, future)
+        });
+        match polled.await {
+            Ok((Poll::Ready(output), _)) => return output,
+            Ok((Poll::Pending, unfinished)) => future = unfinished,
+            Err(error) => resume_unwind(error.into_panic()),
+        }
+        wakeup.0.notified().await;
     }
 }
 
@@ -42,9 +78,31 @@ pub fn block_in_place_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 
 #[cfg(test)]
 mod tests {
+    use std::{thread, time::Duration};
+
     use futures::FutureExt as _;
+    use tokio::{sync::oneshot, time::sleep};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_blocking_future_never_runs_on_its_callers_thread_and_may_wait() {
+        let ((ask, asked), (answer, answered)) = (oneshot::channel(), oneshot::channel());
+        let blocking = poll_blocking(Box::pin(async move {
+            let first = thread::current().id();
+            ask.send(()).unwrap();
+            let number: u8 = answered.await.unwrap();
+            sleep(Duration::from_millis(1)).await;
+            (number, [first, thread::current().id()])
+        }));
+        let answering = async {
+            asked.await.unwrap();
+            answer.send(7).unwrap();
+        };
+        let ((number, threads), ()) = tokio::join!(blocking, answering);
+        assert_eq!(number, 7);
+        assert!(!threads.contains(&thread::current().id()));
+    }
 
     #[test]
     fn a_panic_is_reported_and_a_shutdown_is_not() {

@@ -3,7 +3,10 @@
 //! Invariants: a run counts only if every key that it used is reserved and unchanged; all runs of a program have the same
 //! time and random numbers; no key is reserved twice, since that could queue behind an agent who waits for this batch.
 
-use std::sync::Arc;
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use lockstep_model::{
     Machine,
@@ -52,6 +55,8 @@ pub(super) struct Execution {
     pub(super) read_bytes: usize,
     /// Of the present program.
     pub(super) events: Events,
+    /// On what kind of thread [`Self::run`] is polled.
+    pub(super) thread: Thread,
 }
 
 impl Execution {
@@ -71,6 +76,7 @@ impl Execution {
             reservation,
             commits,
             read_bytes: 0,
+            thread: Thread::Worker,
         }
     }
 
@@ -98,8 +104,12 @@ impl Execution {
                 bytes,
                 ..RunReads::default()
             };
+            let events = &mut self.events;
             let done;
-            (done, view) = run_once(context, task, view, &mut self.events, may_block).await?;
+            (done, view) = match self.thread {
+                Thread::Worker => run_from_worker(context, task, view, events, may_block).await?,
+                Thread::Blocking => (run_in_place(context, task, &mut view, events)?, view),
+            };
             let reads = std::mem::take(&mut *self.source.run.lock());
             self.read_bytes += reads.bytes - bytes;
             match done {
@@ -209,7 +219,19 @@ fn unread(reads: &RunReads) -> Failure {
     }
 }
 
-async fn run_once(
+/// One run on this thread, which may block. None if the interpreter has panicked.
+fn run_in_place(
+    context: &NodeContext,
+    task: &Task,
+    view: &mut View,
+    events: &mut Events,
+) -> Option<Option<Outcome>> {
+    let run = || interpret(context, task, view, events, Thread::Blocking);
+    catch_unwind(AssertUnwindSafe(run)).ok()
+}
+
+/// One run on this worker, or on another thread if it `may_block`. None if the interpreter has panicked there.
+async fn run_from_worker(
     context: &Arc<NodeContext>,
     task: &Arc<Task>,
     mut view: View,

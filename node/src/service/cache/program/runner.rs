@@ -39,7 +39,7 @@ use crate::{
     error::over_quota::OverQuota,
     net::request::RequestError,
     process::{
-        blocking::{block_in_place, block_in_place_if},
+        blocking::{block_in_place, block_in_place_if, poll_blocking},
         clock,
         long_lock::LongMutex,
         memory::{MemoryUser, QuotaUse},
@@ -52,7 +52,7 @@ use crate::{
                 events::Events,
                 home::{Claim, Reservation, ShardHome},
                 lease::NoRoom,
-                programs::{Failure, Job, Outcome, Task},
+                programs::{Failure, Job, Outcome, Task, Thread},
                 reserve::Reserve,
             },
             convert,
@@ -109,7 +109,7 @@ impl Runner {
         &self,
         context: &Arc<NodeContext>,
         home: &Arc<ShardHome>,
-        mut jobs: VecDeque<Job>,
+        jobs: VecDeque<Job>,
         mut turn: WindowPermit,
     ) -> VecDeque<Job> {
         let keys = jobs.iter().flat_map(|job| &job.task.keys);
@@ -137,26 +137,19 @@ impl Runner {
             view.allow_patches(home.patch_room());
         }
         batch.held.ran.reserve(jobs.len());
-        let began = Instant::now();
-        while let Some(job) = jobs.pop_front() {
-            if let Some(outcome) = batch.earlier_outcome(&job.task) {
-                flow::answer_again(&context.broker, job, outcome);
-                continue;
-            }
-            let Some((returned, outcome)) = batch.execution.run(context, &job.task, view).await
-            else {
-                // The view is lost with the interpreter, and so is all that was written. A repeat would panic again.
-                job.answer(Err(refusal(CallError::Unknown(home.shard()))));
-                batch.held.answer(Some(&Failure::NotDone));
-                return jobs;
-            };
-            view = returned;
-            batch.add(job, outcome, &mut view);
-            let bytes = batch.bytes + batch.execution.read_bytes;
-            if bytes > MAX_BATCH_BYTES || began.elapsed() > MAX_BATCH_TIME {
-                break;
-            }
+        // Changing threads costs more than a short script, so a batch does it once for all its programs.
+        let may_block = jobs.iter().any(|job| job.task.may_block);
+        if may_block {
+            batch.execution.thread = Thread::Blocking;
         }
+        let running = Box::pin(batch.run_jobs(Arc::clone(context), view, jobs));
+        let (ran, jobs) = match may_block {
+            true => poll_blocking(running).await,
+            false => running.await,
+        };
+        let Some((batch, view)) = ran else {
+            return jobs;
+        };
         turn.leave_out(jobs.len());
         let is_large = batch.bytes > MAX_BATCH_BYTES || batch.execution.has_many_keys();
         let finished = block_in_place_if(is_large, || view.finish(crc32fast::hash));
@@ -316,6 +309,38 @@ fn refusal(error: CallError) -> Failure {
 }
 
 impl Batch {
+    /// Runs jobs until the batch is full, and also returns the others. There is nothing to commit if an interpreter has
+    /// panicked.
+    async fn run_jobs(
+        mut self,
+        context: Arc<NodeContext>,
+        mut view: View,
+        mut jobs: VecDeque<Job>,
+    ) -> (Option<(Self, View)>, VecDeque<Job>) {
+        let began = Instant::now();
+        while let Some(job) = jobs.pop_front() {
+            if let Some(outcome) = self.earlier_outcome(&job.task) {
+                flow::answer_again(&context.broker, job, outcome);
+                continue;
+            }
+            let Some((returned, outcome)) = self.execution.run(&context, &job.task, view).await
+            else {
+                // The view is lost with the interpreter, and so is all that was written. A repeat would panic again.
+                let shard = self.execution.source.home.shard();
+                job.answer(Err(refusal(CallError::Unknown(shard))));
+                self.held.answer(Some(&Failure::NotDone));
+                return (None, jobs);
+            };
+            view = returned;
+            self.add(job, outcome, &mut view);
+            let bytes = self.bytes + self.execution.read_bytes;
+            if bytes > MAX_BATCH_BYTES || began.elapsed() > MAX_BATCH_TIME {
+                break;
+            }
+        }
+        (Some((self, view)), jobs)
+    }
+
     /// Patches take memory, so a program that is admitted only if it does not grow puts whole strings. Without `one_shard`,
     /// a namespace might get a Redis behind it, which is sent bodies as they are.
     fn may_patch(&self) -> bool {
