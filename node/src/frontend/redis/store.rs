@@ -3,7 +3,11 @@
 //! Invariant: a command that hits a limit which Redis lacks sets [`Store::overflow`], so that its whole transaction or
 //! script is discarded. A key that cannot exist reads as absent.
 
-use std::{ops::Range, time::Duration};
+use std::{
+    cell::Cell,
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use lockstep_model::{
@@ -24,6 +28,8 @@ use crate::process::clock;
 const MAX_CPU_TIME: Duration = Duration::from_secs(1);
 /// Reading the CPU clock is a system call, so these share one.
 const VISITS_PER_TIME_CHECK: usize = 4_096;
+/// For so long a thread's programs share one reading too. The limits are a thousand times as long.
+const CPU_TIME_RESOLUTION: Duration = Duration::from_millis(1);
 /// Most elements that a program visits. It stops work that is announced in one piece.
 const MAX_VISITS: usize = 1 << 24;
 /// Most elements that it visits on a worker of the runtime: a few milliseconds.
@@ -54,9 +60,25 @@ pub(super) struct Store<'a> {
     pub(super) cursors: Option<&'a Cursors>,
 }
 
-/// What this thread has used.
+thread_local! {
+    /// When this thread last read its CPU clock, and what that showed.
+    static CPU_READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
+}
+
+/// What this thread has used, less at most [`CPU_TIME_RESOLUTION`].
 pub(super) fn cpu_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+    cpu_time_at(Instant::now())
+}
+
+fn cpu_time_at(now: Instant) -> Duration {
+    if let Some((read_at, used)) = CPU_READING.get()
+        && now.saturating_duration_since(read_at) < CPU_TIME_RESOLUTION
+    {
+        return used;
+    }
+    let used = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+    CPU_READING.set(Some((now, used)));
+    used
 }
 
 /// False for a name that no key can have.
@@ -351,5 +373,21 @@ impl<'a> Store<'a> {
             Err(WriteError::WrongKind) => Err(Error::WRONG_TYPE),
             Err(limit) => Err(self.abort(Error::new(limit))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reading_of_the_cpu_clock_is_shared_only_within_its_resolution() {
+        let (now, made_up) = (Instant::now(), Duration::MAX);
+        CPU_READING.set(Some((now, made_up)));
+        assert_eq!(cpu_time_at(now + CPU_TIME_RESOLUTION / 2), made_up);
+        let later = now + CPU_TIME_RESOLUTION;
+        let used = cpu_time_at(later);
+        assert!(used < made_up);
+        assert_eq!(CPU_READING.get(), Some((later, used)));
     }
 }
