@@ -3,7 +3,7 @@
 //! Invariants: a script reaches nothing but its [`Store`] and what `prelude.lua` allows. It gets at most [`MAX_TIME`] of
 //! CPU and [`MAX_MEMORY_BYTES`]. Only bytecode that this process compiled is loaded.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
 use bytes::Bytes;
 use mlua::{
@@ -18,16 +18,23 @@ use super::{
     heap::HeapCharge,
     json, msgpack, sha1,
 };
-use crate::frontend::redis::{
-    commands, notifications,
-    reply::{Error, Outcome, Protocol, Reply, quote},
-    store::Store,
+use crate::{
+    frontend::redis::{
+        commands, notifications,
+        reply::{Error, Outcome, Protocol, Reply, quote},
+        store::Store,
+    },
+    service::broker::Sha,
 };
 
 /// The heap of a VM: the largest value, a changed copy of it, and garbage.
 const MAX_MEMORY_BYTES: usize = 64 << 20;
-/// With more garbage than this, the VM collects it before the next script.
-const MAX_GARBAGE_BYTES: usize = 1 << 20;
+/// With a larger heap than this, the VM collects its garbage before the next script.
+const MAX_IDLE_BYTES: usize = 2 << 20;
+/// If more than this is left then, it also drops its loaded scripts. Otherwise it would soon collect after every one.
+const MAX_LIVE_BYTES: usize = 1 << 20;
+/// Most scripts that a VM keeps loaded: several times what a large library has.
+const MAX_LOADED: usize = 256;
 /// Luau's error when an allocation is refused.
 const OUT_OF_MEMORY: &str = "not enough memory";
 const NOT_ALLOWED: Error = Error::fixed("ERR This Redis command is not allowed from script");
@@ -55,6 +62,8 @@ impl Stopped {
 struct Vm {
     /// What the prelude returned.
     runner: Function,
+    /// The scripts that it has run. Their globals are read-only, so a call changes nothing for the next.
+    loaded: HashMap<Sha, Function>,
     deadline: Rc<Deadline>,
     heap: Rc<HeapCharge>,
     lua: Lua,
@@ -91,7 +100,7 @@ pub(super) fn run(
     values: &[Bytes],
     may_write: bool,
 ) -> Result<Reply, Stopped> {
-    let vm = VM
+    let mut vm = VM
         .take()
         .map_or_else(Vm::new, Ok)
         .map_err(Stopped::because)?;
@@ -120,7 +129,7 @@ pub(super) fn run(
         text if text.contains(OUT_OF_MEMORY) => Stopped::out_of_memory(),
         text => Stopped::because(text.lines().next().unwrap_or_default()),
     })?;
-    if vm.lua.used_memory() <= MAX_GARBAGE_BYTES || vm.lua.gc_collect().is_ok() {
+    if vm.shrink().is_ok() {
         VM.set(Some(vm));
     }
     Ok(reply)
@@ -154,23 +163,49 @@ impl Vm {
         });
         Ok(Self {
             runner,
+            loaded: HashMap::new(),
             deadline,
             heap,
             lua,
         })
     }
 
+    /// Only once for each script: loading costs its whole length, however little of it a call runs.
+    fn load(&mut self, script: &Script) -> mlua::Result<Function> {
+        if let Some(function) = self.loaded.get(&script.sha) {
+            return Ok(function.clone());
+        }
+        if self.loaded.len() >= MAX_LOADED {
+            self.loaded.clear();
+        }
+        let chunk = self.lua.load(&script.bytecode[..]).set_name("@user_script");
+        let function = chunk.set_mode(ChunkMode::Binary).into_function()?;
+        self.loaded.insert(script.sha, function.clone());
+        Ok(function)
+    }
+
+    /// Brings the heap down to [`MAX_IDLE_BYTES`]. A loaded script's closures may hold on to the values of its first call.
+    fn shrink(&mut self) -> mlua::Result<()> {
+        if self.lua.used_memory() > MAX_IDLE_BYTES {
+            self.lua.gc_collect()?;
+            if self.lua.used_memory() > MAX_LIVE_BYTES {
+                self.loaded.clear();
+                self.lua.gc_collect()?;
+            }
+        }
+        Ok(())
+    }
+
     fn run(
-        &self,
+        &mut self,
         script: &Script,
         store: &mut Store<'_>,
         keys: &[Bytes],
         values: &[Bytes],
         may_write: bool,
     ) -> mlua::Result<Reply> {
+        let function = self.load(script)?;
         let lua = &self.lua;
-        let chunk = lua.load(&script.bytecode[..]).set_name("@user_script");
-        let function = chunk.set_mode(ChunkMode::Binary).into_function()?;
         let strings = |all: &[Bytes]| lua.create_sequence_from(all.iter().map(LuaString::wrap));
         let (keys, values) = (strings(keys)?, strings(values)?);
         let seed = store.random() as i32;
@@ -289,5 +324,53 @@ fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
         Some((function, _)) => notifications::execute(store, command, function, args),
         None if ONLY_REDIS_ALLOWS.contains(&command.name) => Err(store.abort(NOT_ALLOWED)),
         None => Err(NOT_ALLOWED),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{frontend::redis::reply_room::ReplyRoom, service::cache::program::View};
+
+    /// The encoded reply of a script with one argument.
+    fn eval(source: &str, argument: &'static str) -> String {
+        let script = Script::compile(source.as_bytes()).unwrap();
+        let (mut view, mut encoded) = (View::detached(Vec::new(), 0), Vec::new());
+        let mut store = Store::of_view(&mut view, ReplyRoom::default());
+        let reply = run(&script, &mut store, &[], &[Bytes::from(argument)], true).unwrap();
+        reply.encode(Protocol::Resp2, &mut encoded);
+        String::from_utf8(encoded).unwrap()
+    }
+
+    fn loaded() -> Option<usize> {
+        VM.with_borrow(|vm| vm.as_ref().map(|vm| vm.loaded.len()))
+    }
+
+    #[test]
+    fn a_loaded_script_remembers_nothing_of_its_last_call() {
+        VM.set(None);
+        let source = "local seen, given = {}, ARGV[1]
+            local function note() seen[#seen + 1] = given return table.concat(seen) end
+            return note()";
+        let replies = ["a", "b", "a"].map(|argument| eval(source, argument));
+        assert_eq!(replies, ["$1\r\na\r\n", "$1\r\nb\r\n", "$1\r\na\r\n"]);
+        assert_eq!(loaded(), Some(1));
+    }
+
+    #[test]
+    fn loaded_scripts_are_bounded() {
+        for nth in 0..=MAX_LOADED {
+            assert_eq!(eval(&format!("return {nth}"), ""), format!(":{nth}\r\n"));
+        }
+        assert!(loaded().is_some_and(|count| count <= MAX_LOADED));
+        let source = "local text = string.rep('x', tonumber(ARGV[1]))
+            local function length() return #text end
+            return select(2, pcall(length))";
+        assert_eq!(eval(source, "9000000"), ":9000000\r\n");
+        let used = VM.with_borrow(|vm| vm.as_ref().map(|vm| vm.lua.used_memory()));
+        assert!(
+            used.is_some_and(|bytes| bytes <= MAX_IDLE_BYTES),
+            "{used:?}"
+        );
     }
 }
