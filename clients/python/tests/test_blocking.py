@@ -1,15 +1,18 @@
 """The blocking client."""
 
+import concurrent.futures
 import os
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 
 import pytest
 from cluster import Cluster
 
 import lockstep
+from lockstep.background import call_soon
 
 
 @pytest.fixture
@@ -60,6 +63,24 @@ def test_a_producer_waits_for_room_and_keeps_the_order(client: lockstep.Client, 
     with pytest.raises(lockstep.LockstepError, match="closed"):
         producer.publish("x")
     queue.delete()
+
+
+def test_sends_keep_their_order_around_invalid_and_cancelled_ones(client: lockstep.Client, name: str) -> None:
+    queue, go_on = client.queue(name), threading.Event()
+    queue.create(partitions=1)
+    with queue.producer() as producer:
+        call_soon(go_on.wait)  # so that the producer has taken none when one is cancelled
+        try:
+            first, cancelled, invalid, *rest = map(producer.send, ["a", "x", bytes(2 << 20), "b", "c"])
+            assert cancelled.cancel()
+        finally:
+            go_on.set()
+        producer.publish("d")
+        producer.flush()
+        assert not concurrent.futures.wait([first, cancelled, invalid, *rest], timeout=0).not_done
+    assert isinstance(invalid.exception(), lockstep.InvalidArgumentError)
+    assert "closed" in str(producer.send("late").exception(timeout=60))
+    assert [peeked.message.data for peeked in queue.peek()] == [b"a", b"b", b"c", b"d"]
 
 
 def test_cache(client: lockstep.Client, name: str) -> None:

@@ -22,6 +22,8 @@ class WrongTypeError(InvalidArgumentError, TypeError):
 
 def as_bytes(what: str, value: Any) -> bytes:
     """Bytes as they are, and text as UTF-8."""
+    if type(value) is bytes:
+        return value
     if isinstance(value, str):
         return value.encode()
     if isinstance(value, bytes | bytearray | memoryview):

@@ -5,23 +5,31 @@ client does not survive a fork, because its connections do not; using it then is
 """
 
 import asyncio
+import concurrent.futures
 import contextlib
 import functools
 import os
 import threading
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from concurrent.futures import Future
+from contextvars import Context, copy_context
 from typing import Concatenate, Generic, ParamSpec, TypeVar
 
 from lockstep.connection import fork, green
 from lockstep.errors import LockstepError
 
-__all__ = ["Face", "begin", "blocking", "each", "is_loop_thread", "wait_for"]
+__all__ = ["Face", "blocking", "call_soon", "each", "is_loop_thread", "wait_for"]
 
 # Covariant, because the face of a lock is also that of a hold, whose methods it inherits.
 A = TypeVar("A", covariant=True)  # noqa: PLC0105 - released signatures show this name
 P = ParamSpec("P")
 R = TypeVar("R")
+
+
+class _Wakeup:
+    """A wakeup of the loop, which all callbacks share that come before it runs."""
+
+    has_run = False
 
 
 class _Background:
@@ -31,12 +39,38 @@ class _Background:
         self._starting = threading.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.thread: threading.Thread | None = None
+        # Bounded by the threads that wait, and by what producers let wait.
+        self._callbacks: deque[tuple[Context, Callable[[], object]]] = deque()
+        self._wakeup: _Wakeup | None = None
 
-    def loop(self) -> asyncio.AbstractEventLoop:
+    def call_soon(self, callback: Callable[[], object]) -> None:
+        loop = self._loop or self._start()
+        if isinstance(loop, green.GreenLoop):
+            # A signal can interrupt this loop. If that lost a shared wakeup, all later calls would hang.
+            loop.call_soon_threadsafe(callback)
+            return
+        if green.is_patched():
+            raise LockstepError("threads were monkey-patched after lockstep.connect(): patch first")
+        self._callbacks.append((copy_context(), callback))
+        if (wakeup := self._wakeup) is None or wakeup.has_run:
+            wakeup = _Wakeup()
+            loop.call_soon_threadsafe(self._run_callbacks, loop, wakeup)
+            # Others rely on it only now, because an interrupt may end this thread's call at any line.
+            self._wakeup = wakeup
+
+    def _run_callbacks(self, loop: asyncio.AbstractEventLoop, wakeup: _Wakeup) -> None:
+        wakeup.has_run = True
+        # Later ones have their own wakeup, so a thread that keeps sending does not hold up keep-alives.
+        for _ in range(len(self._callbacks)):
+            context, callback = self._callbacks.popleft()
+            try:
+                context.run(callback)
+            except Exception as error:
+                loop.call_exception_handler({"message": f"Exception in callback {callback}", "exception": error})
+
+    def _start(self) -> asyncio.AbstractEventLoop:
         with self._starting:
             if self._loop is not None:
-                if green.is_patched() and not isinstance(self._loop, green.GreenLoop):
-                    raise LockstepError("threads were monkey-patched after lockstep.connect(): patch first")
                 return self._loop
             self._loop = green.GreenLoop() if green.is_patched() else asyncio.new_event_loop()
             self.thread = threading.Thread(target=self._loop.run_forever, name="lockstep", daemon=True)
@@ -63,25 +97,49 @@ def is_loop_thread() -> bool:
     return threading.current_thread() is _background.thread
 
 
-def begin(awaitable: Awaitable[R]) -> Future[R]:
-    """Have something happen on the loop."""
+def call_soon(callback: Callable[[], object]) -> None:
+    """Run a function on the loop, in the caller's context, after those that were given before."""
+    _background.call_soon(callback)
 
-    async def await_it() -> R:
-        return await awaitable
 
-    return asyncio.run_coroutine_threadsafe(await_it(), _background.loop())
+class _Wait(Generic[R]):
+    """A thread's wait for a task. A bare lock costs far less than a `concurrent.futures.Future` chained to the task."""
+
+    def __init__(self, awaitable: Awaitable[R]) -> None:
+        self._awaitable = awaitable
+        self.task: asyncio.Future[R] | None = None
+        self.running = threading.Lock()
+        self.running.acquire()
+
+    def start(self) -> None:
+        self.task = asyncio.ensure_future(self._awaitable)
+        self.task.add_done_callback(self._ended)
+
+    def cancel(self) -> None:
+        if self.task is not None:
+            self.task.cancel()
+
+    def result(self) -> R:
+        if self.task is None or self.task.cancelled():
+            raise concurrent.futures.CancelledError
+        return self.task.result()
+
+    def _ended(self, _: object) -> None:
+        self.running.release()
 
 
 def wait_for(awaitable: Awaitable[R]) -> R:
     """Wait for something that happens on the loop. If the wait is interrupted, it is cancelled."""
     if is_loop_thread():
         raise RuntimeError("the blocking client cannot be called from the callback of one of its futures")
-    future = begin(awaitable)
+    wait = _Wait(awaitable)
     try:
-        return future.result()
+        call_soon(wait.start)
+        wait.running.acquire()
     except BaseException:
-        future.cancel()
+        call_soon(wait.cancel)
         raise
+    return wait.result()
 
 
 def each(items: AsyncIterator[R]) -> Iterator[R]:

@@ -6,6 +6,7 @@ Invariant: nothing is decided here. Any thread may use any of these objects.
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from threading import BoundedSemaphore
 from threading import Event as StopEvent
@@ -14,13 +15,13 @@ from typing import Any, overload
 
 from lockstep import aio, thread_worker
 from lockstep.arguments import as_bytes
-from lockstep.background import Face, begin, blocking, each, wait_for
+from lockstep.background import Face, blocking, call_soon, each, wait_for
 from lockstep.blocking_locks import Candidate, Hold, Job, Leadership, Lock, Observer, Run, Session, Watch, taking
 from lockstep.closable import Closable, Leased
 from lockstep.errors import LockstepError
 from lockstep.events import CacheEvent, Position
 from lockstep.handlers import check_handler
-from lockstep.queues.producer import send_and_wait
+from lockstep.queues.sending import Sending
 
 __all__ = [
     "Admin",
@@ -68,8 +69,8 @@ class Producer(Closable[aio.Producer]):
         if not isinstance(message, aio.Message):
             message = as_bytes("a message", message)
         self._places.acquire()
-        answer = begin(send_and_wait(inner, message))
-        answer.add_done_callback(lambda _: self._places.release())
+        answer = Sending(self._places.release)
+        call_soon(partial(answer.start, inner, message))
         return answer
 
 

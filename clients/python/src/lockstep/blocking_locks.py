@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import Concatenate, ParamSpec, TypeVar
 
 from lockstep import aio
-from lockstep.background import Face, begin, blocking, each, wait_for
+from lockstep.background import Face, blocking, call_soon, each, wait_for
 from lockstep.closable import Closable, Leased
 from lockstep.events import Event, Position
 from lockstep.handlers import WrongHandlerError, check_finished, check_handler
@@ -39,7 +39,7 @@ def take(request: Awaitable[T]) -> T:
     async def keep() -> None:
         taken.append(await request)
 
-    async def give_back() -> None:
+    def give_back() -> None:
         if taken and (hold := taken.pop()) is not None:
             hold.release_soon()
 
@@ -47,7 +47,7 @@ def take(request: Awaitable[T]) -> T:
         wait_for(keep())
         return taken.pop()
     except BaseException:
-        begin(give_back())
+        call_soon(give_back)
         raise
 
 

@@ -14,7 +14,7 @@ from lockstep.arguments import as_bytes, integer, millis, seconds, text
 from lockstep.connection.wire import queue
 from lockstep.errors import InvalidArgumentError
 
-__all__ = ["MAX_SPAN", "Message"]
+__all__ = ["MAX_SPAN", "Message", "to_wire"]
 
 # The most that any queue allows, headers included.
 _MAX_BYTES = 1 << 20
@@ -101,3 +101,11 @@ class Message:
             headers=dict(message.headers),
             content_type=message.content_type,
         )
+
+
+def to_wire(message: Message | bytes | str) -> Any:
+    """Check what a producer is given, and add the checksum. Most messages are only data, and need no other check."""
+    if isinstance(message, Message):
+        return message.to_wire()
+    data = as_bytes("a message", message)
+    return queue.Message(data=data, checksum=zlib.crc32(data)) if len(data) <= _MAX_BYTES else Message(data).to_wire()

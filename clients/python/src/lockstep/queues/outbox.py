@@ -48,7 +48,7 @@ class Published(NamedTuple):
     sequence: int | None
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class _Pending:
     message: Any
     size: int
@@ -75,6 +75,7 @@ class Outbox:
         """Where its requests go."""
         self._destination = {"topic" if is_topic else "queue": name}
         self.log = SendLog(f"{'topic' if is_topic else 'queue'} {name!r}")
+        self._loop = asyncio.get_running_loop()
         self._producer = _new_id()
         self._next_number = 1
         self._pending: deque[_Pending] = deque()
@@ -95,7 +96,7 @@ class Outbox:
 
     def put(self, message: Any, *, is_awaited: bool = False) -> asyncio.Future[Published]:
         """Take a message, and return what will say that it is stored."""
-        answer: asyncio.Future[Published] = asyncio.get_running_loop().create_future()
+        answer: asyncio.Future[Published] = self._loop.create_future()
         pending = _Pending(message, message.ByteSize() + _FRAMING, clock.now(), answer, is_awaited)
         self._pending.append(pending)
         self.size += pending.size + _OVERHEAD
@@ -147,7 +148,8 @@ class Outbox:
         for pending, result in zip(self._under_way, results, strict=True):
             match result.WhichOneof("result"):
                 case "stored":
-                    self._conclude(pending, Published(result.stored.partition, result.stored.sequence))
+                    place = result.stored
+                    self._conclude(pending, Published(place.partition, place.sequence))
                 case "duplicate":
                     self._conclude(pending, Published(None, None))
                 case "failure":
@@ -222,17 +224,17 @@ class Outbox:
     def _conclude(self, pending: _Pending, result: Published | LockstepError) -> None:
         self._pending.remove(pending)
         self.size -= pending.size + _OVERHEAD
-        if isinstance(result, LockstepError) and pending.is_partial:
-            result = in_doubt(result, "other subscriptions may have the message")
-        if isinstance(result, LockstepError) and (pending.answer.done() or not pending.is_awaited):
-            self.log.failed(result)
-        if pending.answer.done():
+        if isinstance(result, Published):
+            if not pending.answer.done():
+                pending.answer.set_result(result)
             return
-        if isinstance(result, LockstepError):
+        if pending.is_partial:
+            result = in_doubt(result, "other subscriptions may have the message")
+        if pending.answer.done() or not pending.is_awaited:
+            self.log.failed(result)
+        if not pending.answer.done():
             pending.answer.set_exception(result)
             pending.answer.exception()  # or asyncio would log each one again
-        else:
-            pending.answer.set_result(result)
 
 
 def _longer(one: float | None, other: float | None) -> float | None:

@@ -22,10 +22,10 @@ from lockstep.connection import backoff, clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, Method, queue
 from lockstep.errors import LockstepError, UnknownOutcomeError
-from lockstep.queues.message import Message
+from lockstep.queues.message import Message, to_wire
 from lockstep.queues.outbox import Outbox, Published
 
-__all__ = ["Producer", "send_and_wait"]
+__all__ = ["Producer"]
 
 # Several full requests, so that the next one is always ready.
 _ROOM_BYTES = 16 << 20
@@ -59,6 +59,8 @@ class Producer:
         self._is_blocking = background.is_loop_thread()
         self._waiting = 0
         """Messages that wait for room."""
+        self._deferred: set[asyncio.Task[Any] | None] = set()
+        """Tasks of `_send_unawaited` that have not begun. No later message may overtake theirs."""
         _watch_exit()
         _producers.add(self)
 
@@ -74,16 +76,50 @@ class Producer:
             raise LockstepError("the producer is closed")
         self._nodes.check()
         self._nodes.check_loop()
-        wire = (message if isinstance(message, Message) else Message(message)).to_wire()
+        wire = to_wire(message)
+        if self._may_put:
+            return self._put_now(wire, is_awaited=is_awaited)
         self._waiting += 1
         try:
             async with self._turn:  # fair: first come, first served
                 while self._outbox.size >= _ROOM_BYTES:
                     self._has_room.clear()
                     await self._has_room.wait()
-                answer = self._outbox.put(wire, is_awaited=is_awaited)
+                return self._put_now(wire, is_awaited=is_awaited)
         finally:
             self._waiting -= 1
+
+    def _send_unawaited(self, message: Message | bytes) -> asyncio.Future[Published]:
+        """As `send`, for the blocking client: it has ruled out a fork, and does not wait to hear of a bad message."""
+        if self._may_put and not self._deferred and not self._is_closed:
+            try:
+                wire = to_wire(message)
+            except Exception:
+                pass  # the task meets the same error, and reports it
+            else:
+                return self._put_now(wire, is_awaited=False)
+        task = asyncio.create_task(self._send_deferred(message))
+        self._deferred.add(task)
+        task.add_done_callback(self._deferred.discard)
+        return task
+
+    async def _send_deferred(self, message: Message | bytes) -> Published:
+        self._deferred.discard(asyncio.current_task())
+        try:
+            answer = await self.send(message)
+        except Exception as error:
+            self._outbox.log.failed(error)
+            self._outbox.log.write_soon()
+            raise
+        return await answer
+
+    @property
+    def _may_put(self) -> bool:
+        """True if there is room, and no earlier message waits for it."""
+        return not self._waiting and self._outbox.size < _ROOM_BYTES
+
+    def _put_now(self, wire: Any, *, is_awaited: bool) -> asyncio.Future[Published]:
+        answer = self._outbox.put(wire, is_awaited=is_awaited)
         if self._sending is None or self._sending.done():
             self._sending = asyncio.create_task(self._send_all())
             self._sending.add_done_callback(self._stopped)
@@ -192,17 +228,6 @@ class Producer:
                     return ended.answer
                 elif not attempts.open:
                     raise ended.error
-
-
-async def send_and_wait(producer: Producer, message: Message | bytes) -> Published:
-    """The blocking client's `send`, whose caller does not even wait to hear that a message is invalid."""
-    try:
-        answer = await producer.send(message)
-    except Exception as error:
-        producer._outbox.log.failed(error)
-        producer._outbox.log.write_soon()
-        raise
-    return await answer
 
 
 @atexit.register

@@ -1,0 +1,62 @@
+"""A message that a thread gives to a producer without waiting: the blocking client's `send`.
+
+Invariant: such messages reach the producer in their order, and before a `flush` that follows them.
+"""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
+
+from lockstep.background import call_soon
+from lockstep.queues.message import Message
+from lockstep.queues.outbox import Published
+from lockstep.queues.producer import Producer
+
+__all__ = ["Sending"]
+
+
+class Sending(Future[Published]):
+    """Resolves when the message is stored. Only one that has to wait for room gets a task, which is costly."""
+
+    def __init__(self, on_end: Callable[[], None]) -> None:
+        """`on_end` is called on the loop, before it resolves."""
+        super().__init__()
+        self._on_end = on_end
+        self._awaited: asyncio.Future[Published] | None = None
+
+    def start(self, producer: Producer, message: Message | bytes) -> None:
+        """Give the message to the producer. This runs on the loop."""
+        awaited: asyncio.Future[Published]
+        if self.cancelled():
+            awaited = asyncio.get_running_loop().create_future()
+            awaited.cancel()
+        else:
+            awaited = producer._send_unawaited(message)
+        self._awaited = awaited
+        awaited.add_done_callback(self._ended)
+
+    def cancel(self) -> bool:
+        """Stop waiting. The message is sent nevertheless, unless the producer has not taken it yet."""
+        is_cancelled = super().cancel()
+        if is_cancelled:
+            call_soon(self._withdraw)
+        return is_cancelled
+
+    def _withdraw(self) -> None:
+        if self._awaited is not None:
+            self._awaited.cancel()
+
+    def _ended(self, awaited: asyncio.Future[Published]) -> None:
+        self._awaited = None
+        self._on_end()
+        if awaited.cancelled():
+            super().cancel()
+            self.set_running_or_notify_cancel()
+            return
+        error = awaited.exception()
+        if not self.set_running_or_notify_cancel():
+            return
+        if error is None:
+            self.set_result(awaited.result())
+        else:
+            self.set_exception(error)
