@@ -43,6 +43,8 @@ class Proxy(grpc.GenericRpcHandler):
         self.rules: dict[str, Rule] = {}
         self.delays: dict[str, float] = collections.defaultdict(float)
         """For how many seconds each answer of a method is held back."""
+        self.sends_headers = False
+        """Whether a call gets headers before its first answer. Without them, a client uses no stream for the cache."""
         self.calls: collections.Counter[str] = collections.Counter()
         self.requests: dict[str, list[bytes]] = collections.defaultdict(list)
 
@@ -69,6 +71,8 @@ class Proxy(grpc.GenericRpcHandler):
         refusal = self.rules.get(method, lambda _: None)(self.calls[method])
         if refusal is not None and not refusal.is_carried_out:
             await refusal.send(context)
+        if self.sends_headers:
+            await context.send_initial_metadata((("via", "proxy"),))
 
         async def recorded() -> AsyncIterator[bytes]:
             async for request in requests:

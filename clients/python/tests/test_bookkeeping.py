@@ -122,14 +122,14 @@ async def test_a_consumer_that_comes_back_names_what_it_holds() -> None:
 async def test_a_write_says_until_when_it_is_wanted_and_that_it_is_repeated() -> None:
     sent = []
 
-    async def call(_: Any, request: Any, *, limit: float, first: None, on_try: Any, on_doubt: Any) -> None:
-        assert (limit, first) == (10, None)
+    async def call(_: Any, request: Any, *, limit: float, first: None, on_try: Any, on_doubt: Any, begun: None) -> None:
+        assert (limit, first, begun) == (10, None, None)
         for _ in range(2):
             on_try()
             sent.append(cache.Identity.FromString(request.identity.SerializeToString()))
             on_doubt()
 
-    nodes: Any = SimpleNamespace(request_timeout=10, call=call)
+    nodes: Any = SimpleNamespace(request_timeout=10, call=call, candidates=lambda: ["a:1"], check_loop=lambda: None)
     await Caller(nodes).write(CACHE.Put, cache.PutRequest())
     assert [(identity.serial, identity.is_repeat) for identity in sent] == [(1, False), (1, True)]
     assert all(9_000 < identity.patience_ms <= 10_000 for identity in sent)

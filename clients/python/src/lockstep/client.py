@@ -326,6 +326,7 @@ class Client:
         self._following.cancel()
         await asyncio.wait([self._following])
         await self._channels.close()
+        await self._cache.close()
 
     async def __aenter__(self) -> Self:
         """Use it for a block."""

@@ -9,11 +9,14 @@ import secrets
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from typing import Any
 
 from lockstep.caches.homes import Homes
+from lockstep.caches.streams import Streams
 from lockstep.connection import backoff, clock
+from lockstep.connection.attempts import Begun
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, Method, cache
 from lockstep.errors import (
@@ -44,6 +47,7 @@ class Caller:
         """Choose a random id."""
         self.nodes = nodes
         self._homes = Homes(nodes)
+        self._streams = Streams(nodes)
         self._id = secrets.randbits(64) or 1
         self._serials = count(1)
         self._limit = min(nodes.request_timeout, _MAX_LIMIT)
@@ -51,13 +55,13 @@ class Caller:
     async def read(self, request: Any, *, at_own_node: bool) -> Any:
         """Read a key. A near cache can borrow it only `at_own_node`."""
         home = None if at_own_node else self._homes.of(request.namespace, request.key, writes=False)
-        return await self.nodes.call(CACHE.Get, request, limit=self._limit, first=home)
+        return await self._call(CACHE.Get, request, [], home)
 
     async def write(self, method: Method, request: Any) -> Any:
         """Write a key, once."""
         self._identify(request)
         home = self._homes.of(request.namespace, request.key, writes=True)
-        answer = await self._send(method, request, [request], self._limit, home)
+        answer = await self._call(method, request, [request], home)
         await self._homes.wrote(request.namespace, request.key)
         return answer
 
@@ -87,6 +91,26 @@ class Caller:
             raise (in_doubt(error, "other keys may have been written") if written.is_set() else error) from None
         if operations:
             await self._homes.wrote(namespace, operations[-1].key)
+
+    async def close(self) -> None:
+        """End the streams, after the client's connections."""
+        await self._streams.close()
+
+    async def _call(self, method: Method, request: Any, writes: Sequence[Any], home: str | None) -> Any:
+        """Make the call for one key, with its first attempt on a stream if there is one."""
+        address = home or self.nodes.candidates()[0]
+        pending = self._streams.submit(address, method, request, self._limit)
+        if pending is None:
+            return await self._send(method, request, writes, self._limit, home)
+        with pending:
+            await pending.changed
+            if pending.answer is not None:
+                self.nodes.outage.served()
+                return pending.answer
+            if pending.is_skipped and (left := pending.began + self._limit - clock.now()) > 0:
+                return await self._send(method, request, writes, left, address)
+            begun = Begun(address, pending.began, partial(self.nodes.outcome, address, pending.outcome))
+            return await self._send(method, request, writes, self._limit, address, begun=begun)
 
     async def _read_at(self, home: str | None, namespace: str, keys: list[bytes], found: dict[bytes, Any]) -> None:
         size = _MAX_READS
@@ -147,9 +171,18 @@ class Caller:
             await asyncio.sleep(pause)
         return results
 
-    async def _send(self, method: Method, request: Any, writes: Sequence[Any], limit: float, home: str | None) -> Any:
+    async def _send(
+        self,
+        method: Method,
+        request: Any,
+        writes: Sequence[Any],
+        limit: float,
+        home: str | None,
+        *,
+        begun: Begun | None = None,
+    ) -> Any:
         """Make a call. `writes` are those parts of the request that have an identity."""
-        given_up = clock.now() + limit
+        given_up = (clock.now() if begun is None else begun.sent) + limit
 
         def on_try() -> None:
             # A node that was stopped tells by it that the write comes too late. 0 would stand for the longest.
@@ -162,7 +195,9 @@ class Caller:
                 write.identity.is_repeat = True
 
         try:
-            return await self.nodes.call(method, request, limit=limit, first=home, on_try=on_try, on_doubt=on_doubt)
+            return await self.nodes.call(
+                method, request, limit=limit, first=home, on_try=on_try, on_doubt=on_doubt, begun=begun
+            )
         except (UnreachableError, RefusedError) as error:
             raise _outcome(error, writes) from None
 

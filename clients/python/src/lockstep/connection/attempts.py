@@ -14,7 +14,7 @@ import grpc
 from lockstep.connection import clock
 from lockstep.errors import RefusedError
 
-__all__ = ["Ask", "Attempt", "Attempts"]
+__all__ = ["Ask", "Attempt", "Attempts", "Begun"]
 
 # Asks the node of an address within so many seconds, and calls its last argument just before it sends.
 Ask = Callable[[str, float, Callable[[], None]], Awaitable[Any]]
@@ -29,6 +29,16 @@ class Attempt:
     """When it was sent, by `clock.now`; when it began, while there is no connection."""
     answer: Any = None
     error: Exception | None = None
+
+
+@dataclass(frozen=True)
+class Begun:
+    """An attempt that was made in another way than by `Ask`."""
+
+    address: str
+    sent: float
+    outcome: Callable[[float], Awaitable[Any]]
+    """Waits for its answer for so many seconds, and raises what `Ask` would."""
 
 
 class Attempts:
@@ -53,7 +63,13 @@ class Attempts:
     def begin(self, address: str, limit: float) -> Attempt:
         """Ask one more node, which has `limit` seconds."""
         attempt = Attempt(address, clock.now())
-        self.open[attempt] = asyncio.create_task(self._run(attempt, limit))
+        self.open[attempt] = asyncio.create_task(self._run(attempt, self._ask, limit))
+        return attempt
+
+    def adopt(self, begun: Begun, limit: float) -> Attempt:
+        """Take over an attempt that is under way, and has `limit` seconds left."""
+        attempt = Attempt(begun.address, begun.sent)
+        self.open[attempt] = asyncio.create_task(self._run(attempt, lambda _, left, __: begun.outcome(left), limit))
         return attempt
 
     async def next_ended(self, within: float | None) -> Attempt | None:
@@ -65,12 +81,12 @@ class Attempts:
             return attempt
         return None
 
-    async def _run(self, attempt: Attempt, limit: float) -> None:
+    async def _run(self, attempt: Attempt, ask: Ask, limit: float) -> None:
         def on_send() -> None:
             attempt.sent = clock.now()
 
         try:
-            attempt.answer = await self._ask(attempt.address, limit, on_send)
+            attempt.answer = await ask(attempt.address, limit, on_send)
         except Exception as error:
             attempt.error = error
         except BaseException as error:

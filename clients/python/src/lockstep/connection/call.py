@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from lockstep.connection import backoff, clock
-from lockstep.connection.attempts import Attempt, Attempts
+from lockstep.connection.attempts import Attempt, Attempts, Begun
 from lockstep.connection.wire import Method
 from lockstep.errors import LockstepError, RefusedError, UnreachableError, cluster_full, in_doubt
 
@@ -45,6 +45,8 @@ class CallOptions:
     """Called before each attempt."""
     on_doubt: Callable[[], None] = lambda: None
     """Called before an attempt follows one that may be carried out without an answer, and after such a one."""
+    begun: Begun | None = None
+    """The first attempt, if it is already under way. The limit then counts from when it was sent."""
 
 
 class Call:
@@ -56,7 +58,9 @@ class Call:
         self._method = method
         self._attempts = attempts
         self._options = options
-        self._deadline = clock.now() + options.limit
+        self._begun = options.begun
+        """None once it is among the attempts."""
+        self._deadline = (clock.now() if options.begun is None else options.begun.sent) + options.limit
         share = max(options.limit / ATTEMPTS_PER_ROUND, 0 if method.only_reads else _LEAST_OVERLAP)
         self._patience = options.patience or share
         self._overdue = 0
@@ -92,7 +96,7 @@ class Call:
             if failures == 1 and self._options.first is not None:
                 order.sort(key=lambda address: address != self._options.first)
             for address in order:
-                if self._refusal is not None or clock.now() >= self._deadline:
+                if self._begun is None and (self._refusal is not None or clock.now() >= self._deadline):
                     return await self._finish()
                 if (answered := await self._try(address)) is not None:
                     return answered
@@ -104,15 +108,9 @@ class Call:
 
     async def _try(self, address: str) -> Attempt | None:
         """Begin an attempt, and wait until one is answered, or this one has failed or is overdue."""
-        if self._attempts.open:
-            self._options.on_doubt()
-        try:
-            self._options.on_try()
-        except UnreachableError as error:
-            raise self._full or error from None
-        left = self._deadline - clock.now()
-        attempt = self._attempts.begin(address, left)
-        answered = await self._listen(self._patience if self._patience < left else None, attempt)
+        attempt = self._begin(address)
+        due = attempt.sent + self._patience
+        answered = await self._listen(due - clock.now() if due < self._deadline else None, attempt)
         if answered is None and attempt in self._attempts.open:
             # The time that it took to connect does not count.
             answered = await self._listen(attempt.sent + self._patience - clock.now(), attempt)
@@ -121,6 +119,18 @@ class Call:
             if self._overdue % ATTEMPTS_PER_ROUND == 0:
                 self._patience *= 2
         return answered
+
+    def _begin(self, address: str) -> Attempt:
+        if self._begun is not None:
+            begun, self._begun = self._begun, None
+            return self._attempts.adopt(begun, self._deadline - clock.now())
+        if self._attempts.open:
+            self._options.on_doubt()
+        try:
+            self._options.on_try()
+        except UnreachableError as error:
+            raise self._full or error from None
+        return self._attempts.begin(address, self._deadline - clock.now())
 
     async def _listen(self, within: float | None, awaited: Attempt | None = None) -> Attempt | None:
         """Return an attempt that is answered before the time is up, and before `awaited` has failed."""

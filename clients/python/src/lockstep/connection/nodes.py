@@ -19,7 +19,7 @@ from lockstep.connection.call import ATTEMPTS_PER_ROUND, Call, CallOptions
 from lockstep.connection.channels import Channels
 from lockstep.connection.outage import Outage
 from lockstep.connection.ring import VERSION, Ring
-from lockstep.connection.wire import CLUSTER, Method, cluster
+from lockstep.connection.wire import CACHE, CLUSTER, Method, cluster
 from lockstep.errors import (
     InvalidArgumentError,
     RefusedError,
@@ -40,6 +40,10 @@ _HEAD_START = 0.25
 _SUSPICION = 5.0
 # How long advice is waited for, in seconds.
 _ADVICE_LIMIT = 0.5
+# If the event loop was blocked beyond a call's limit, its answer may be there unread. Seconds in which to find it.
+_LAST_LOOK = 0.1
+# A node that serves nothing answers on these streams too, so only their users can tell that an outage is over.
+_ALWAYS_ANSWERED = (CLUSTER.WatchPlacement.path, CACHE.ExecuteStream.path)
 
 
 class Nodes:
@@ -93,6 +97,12 @@ class Nodes:
             return None
         state = self._channels.to(address).get_state(try_to_connect=True)
         return address if state is self._channels.grpc.ChannelConnectivity.READY else None
+
+    def connection(self, address: str) -> object | None:
+        """Stands for the connection to a node and the credentials of a call made now; None unless it is connected."""
+        channel = self._channels.to(address)
+        is_ready = channel.get_state() is self._channels.grpc.ChannelConnectivity.READY
+        return (channel, self._channels.metadata()) if is_ready else None
 
     def suspect(self, address: str) -> None:
         """Ask a node last from now on."""
@@ -185,6 +195,24 @@ class Nodes:
         self.outage.served()
         return answer
 
+    async def outcome(self, address: str, answer: Callable[[], Awaitable[Any]], limit: float) -> Any:
+        """As `ask`, for a request that was sent on a stream."""
+        try:
+            async with asyncio.timeout(max(limit, _LAST_LOOK)):
+                answered = await answer()
+        except RefusedError as error:
+            refused = error
+        except TimeoutError:
+            refused = RefusedError("Deadline Exceeded", code=grpc.StatusCode.DEADLINE_EXCEEDED)
+        else:
+            self.outage.served()
+            return answered
+        if refused.is_transient:
+            self.outage.failed(f"{address}: {refused}", is_refusal=bool(refused.reason))
+        if not refused.reason:
+            self.suspect(address)
+        raise refused
+
     async def advice(self, address: str, method: Method, request: Any) -> Any:
         """Ask what only saves time; None without an answer. An old or a slow node is not suspected for that."""
         channel = self._channels.to(address)
@@ -212,7 +240,7 @@ class Nodes:
             if on_open is not None and await answers.initial_metadata():
                 await on_open()
             async for answer in answers:
-                if method is not CLUSTER.WatchPlacement:
+                if method.path not in _ALWAYS_ANSWERED:
                     self.outage.served()
                 yield answer
         except self._channels.grpc.aio.AioRpcError as error:
