@@ -118,7 +118,8 @@ class Client:
         self._loads = Loads(self.session)
         self._users: weakref.WeakSet[Any] = weakref.WeakSet()
         """What has to be closed before the connections."""
-        self._default_session = DefaultSession(lambda: self._open_session(_DEFAULT_TTL, {}, 0))
+        # All threads and tasks share it, so only this session is worth the second stream that batching counts as.
+        self._default_session = DefaultSession(lambda: self._open_session(_DEFAULT_TTL, {}, 0, batches=True))
         self._users.add(self._default_session)
 
     def lock(
@@ -338,13 +339,17 @@ class Client:
         """Close it."""
         await self.close()
 
-    async def _open_session(self, ttl: float | timedelta, labels: Mapping[str, str], priority: int) -> SessionCore:
+    async def _open_session(
+        self, ttl: float | timedelta, labels: Mapping[str, str], priority: int, *, batches: bool = False
+    ) -> SessionCore:
         ttl_ms = millis("ttl", ttl)
         request = sessions.OpenSessionRequest(ttl_ms=ttl_ms, labels=_with_origin(labels), priority=priority)
         # A repeated request may open a second session; the first then expires unused.
         attempt = await self._nodes.answered(SESSIONS.OpenSession, request, CallOptions(self._nodes.request_timeout))
         opened = attempt.answer
-        core = SessionCore(self._nodes, opened.session_id, opened.session_secret, opened.ttl_ms / 1000, attempt.sent)
+        core = SessionCore(
+            self._nodes, opened.session_id, opened.session_secret, opened.ttl_ms / 1000, attempt.sent, batches=batches
+        )
         self._users.add(core)
         return core
 

@@ -8,7 +8,7 @@ import asyncio
 import enum
 import itertools
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
@@ -52,10 +52,12 @@ class Link:
         self._numbers = itertools.count()
 
     @asynccontextmanager
-    async def open(self, method: Method) -> AsyncIterator[AsyncGenerator[Any, None]]:
-        """Open the stream, and give what the node says."""
+    async def open(
+        self, method: Method, pack: Callable[[Iterator[Any]], Any] = next
+    ) -> AsyncIterator[AsyncGenerator[Any, None]]:
+        """Open the stream, and give what the node says. `pack` makes one message of the first few that are ready."""
         try:
-            async with aclosing(self._nodes.stream(self.address, method, self._requests())) as answers:
+            async with aclosing(self._nodes.stream(self.address, method, self._requests(pack))) as answers:
                 yield answers
         finally:
             self.send(None, Priority.FIRST)
@@ -76,8 +78,19 @@ class Link:
         self.expect_answer(0)
         self.is_left = True
 
-    async def _requests(self) -> AsyncGenerator[Any, None]:
+    async def _requests(self, pack: Callable[[Iterator[Any]], Any]) -> AsyncGenerator[Any, None]:
         while (message := (await self._outbound.get())[2]) is not None:
+            if not callable(message) or (message := message()) is not None:
+                yield pack(self._ready(message))
+
+    def _ready(self, first: Any) -> Iterator[Any]:
+        """A message, and those that wait behind it. Each leaves the queue only when it is asked for."""
+        yield first
+        while not self._outbound.empty():
+            entry = self._outbound.get_nowait()
+            if (message := entry[2]) is None:
+                self._outbound.put_nowait(entry)
+                return
             if not callable(message) or (message := message()) is not None:
                 yield message
 

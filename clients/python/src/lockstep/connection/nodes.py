@@ -19,7 +19,7 @@ from lockstep.connection.call import ATTEMPTS_PER_ROUND, Call, CallOptions
 from lockstep.connection.channels import Channels
 from lockstep.connection.outage import Outage
 from lockstep.connection.ring import VERSION, Ring
-from lockstep.connection.wire import CACHE, CLUSTER, Method, cluster
+from lockstep.connection.wire import CACHE, CLUSTER, LOCKS, Method, cluster
 from lockstep.errors import (
     InvalidArgumentError,
     RefusedError,
@@ -43,7 +43,7 @@ _ADVICE_LIMIT = 0.5
 # If the event loop was blocked beyond a call's limit, its answer may be there unread. Seconds in which to find it.
 _LAST_LOOK = 0.1
 # A node that serves nothing answers on these streams too, so only their users can tell that an outage is over.
-_ALWAYS_ANSWERED = (CLUSTER.WatchPlacement.path, CACHE.ExecuteStream.path)
+_ALWAYS_ANSWERED = (CLUSTER.WatchPlacement.path, CACHE.ExecuteStream.path, LOCKS.Sessions.path)
 
 
 class Nodes:

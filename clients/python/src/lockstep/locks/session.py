@@ -8,7 +8,7 @@ silent; nothing is lost by that, because what has no answer is sent again.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from typing import Any
 
 from lockstep.connection import backoff, clock
@@ -17,6 +17,7 @@ from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import LOCKS, SESSIONS, Method, lock, sessions
 from lockstep.errors import RefusedError, SessionLostError, UnreachableError, cluster_full, in_doubt, refusal
 from lockstep.locks.keeper import Keeper
+from lockstep.locks.lane import answers_in_lane
 from lockstep.locks.lease import Lease
 from lockstep.locks.operations import Operation, Operations
 
@@ -37,8 +38,10 @@ _CLOSED = "it was closed"
 class SessionCore:
     """A session without its public face."""
 
-    def __init__(self, nodes: Nodes, session_id: int, secret: bytes, ttl: float, opened: float) -> None:
-        """Keep a session alive that was just opened."""
+    def __init__(
+        self, nodes: Nodes, session_id: int, secret: bytes, ttl: float, opened: float, *, batches: bool
+    ) -> None:
+        """Keep a session alive that was just opened. One that `batches` counts twice against `limit_streams`."""
         self.id = session_id
         self._secret = secret
         self.nodes = nodes
@@ -50,6 +53,7 @@ class SessionCore:
         self._nested_room, self._release_room = asyncio.Semaphore(_RESERVED), asyncio.Semaphore(_RESERVED)
         self._link: Link | None = None
         self._was_attached = False
+        self._batches = batches
         keep_alive = sessions.KeepAliveRequest(session_id=session_id, session_secret=secret)
         self._keeper = Keeper(nodes, self._lease, keep_alive)
         self._loss: str | None = None
@@ -253,15 +257,23 @@ class SessionCore:
         try:
             for operation in self._operations:
                 self._send(operation)
-            async with link.open(LOCKS.Session) as answers:
+            async with self._open(link) as answers:
                 async for answer in answers:
                     self._receive(link, answer)
                     if self._loss is not None:
                         return True
+        except RefusedError as error:
+            self._batches &= error.reason != "LIMIT_EXCEEDED"
+            raise
         finally:
             self._keeper.use(None)
             self._link = None
         return False
+
+    def _open(self, link: Link) -> contextlib.AbstractAsyncContextManager[AsyncGenerator[Any, None]]:
+        if self._batches:
+            return contextlib.aclosing(answers_in_lane(link, self.nodes.outage))
+        return link.open(LOCKS.Session)
 
     def _receive(self, link: Link, message: Any) -> None:
         """Take a message of the node. One that comes too late, as after a pause of the process, revives nothing."""
