@@ -46,6 +46,8 @@ class Proxy(grpc.GenericRpcHandler):
         self.sends_headers = False
         """Whether a call gets headers before its first answer. Without them, a client uses no stream for the cache."""
         self.calls: collections.Counter[str] = collections.Counter()
+        self.metadata: dict[str, dict[str, Any]] = {}
+        """Of the last call of each method."""
         self.requests: dict[str, list[bytes]] = collections.defaultdict(list)
 
     def connect(self, **options: Any) -> Opening[aio.Client]:
@@ -68,6 +70,7 @@ class Proxy(grpc.GenericRpcHandler):
     async def _forward(self, path: str, requests: AsyncIterator[bytes], context: Any) -> None:
         method, loop = path.rpartition("/")[2], asyncio.get_running_loop()
         self.calls[method] += 1
+        self.metadata[method] = dict(tuple(context.invocation_metadata()))
         refusal = self.rules.get(method, lambda _: None)(self.calls[method])
         if refusal is not None and not refusal.is_carried_out:
             await refusal.send(context)

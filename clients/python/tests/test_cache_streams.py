@@ -58,6 +58,7 @@ async def test_concurrent_calls_share_messages(client: aio.Client, proxy: Proxy,
     assert entries == [aio.Entry(key.encode(), put.version) for key, put in zip(keys, written, strict=True)]
     assert [len(message.execute.operations) for message in sent(proxy)] == [30, 10, 30, 10]
     assert all(message.HasField("sent_ms") for message in sent(proxy))
+    assert "lockstep-optional-stream" in proxy.metadata[STREAM]
     assert all(0 < write.identity.patience_ms <= 45_000 for write in sent(proxy)[0].execute.operations)
 
     *changes, first, second = await asyncio.gather(

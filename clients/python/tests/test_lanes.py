@@ -54,3 +54,4 @@ async def test_a_caller_at_its_limit_of_streams_does_without(proxy: Proxy, name:
     async with proxy.connect(request_timeout=60) as client, client.lock(name) as held:
         assert held.is_held
         assert {"Sessions", "Session"} <= set(proxy.calls)
+        assert ["lockstep-optional-stream" in proxy.metadata[it] for it in ("Sessions", "Session")] == [True, False]

@@ -62,5 +62,9 @@ pub mod session {
 /// older than version 3 send none.
 pub const API_VERSION: (&str, &str) = ("lockstep-api-version", "3");
 
+/// Metadata with any value, on a `Sessions` or `ExecuteStream` that its client can do without. Nodes count such streams
+/// apart from the others, so batching never costs a caller a stream that it needs.
+pub const OPTIONAL_STREAM: &str = "lockstep-optional-stream";
+
 /// All of the above as an encoded `FileDescriptorSet`, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/descriptors.bin");

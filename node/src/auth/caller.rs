@@ -258,6 +258,16 @@ impl Caller {
         })
     }
 
+    /// As [`Self::admit`], for an [optional stream](lockstep_proto::OPTIONAL_STREAM).
+    pub fn admit_optional(&self, declaration: &Declaration) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| {
+            if declaration.is_paced {
+                allowance.request()?;
+            }
+            allowance.optional_stream()
+        })
+    }
+
     /// Counts the bytes of an operation's only request.
     pub fn hold_request(
         &self,

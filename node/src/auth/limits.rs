@@ -45,6 +45,7 @@ pub(super) struct Allowance {
     limits: CallerLimits,
     rate: Option<DefaultDirectRateLimiter>,
     streams: Arc<AtomicUsize>,
+    optional_streams: Arc<AtomicUsize>,
     calls: Arc<AtomicUsize>,
     unpaced_calls: Arc<AtomicUsize>,
     cache_watches: Arc<AtomicUsize>,
@@ -95,6 +96,7 @@ impl Limits {
                 .map(Quota::per_second)
                 .map(RateLimiter::direct),
             streams: Arc::default(),
+            optional_streams: Arc::default(),
             calls: Arc::default(),
             unpaced_calls: Arc::default(),
             cache_watches: Arc::default(),
@@ -129,6 +131,15 @@ impl Allowance {
 
     pub(super) fn stream(&self) -> Result<Charge, Fault> {
         Charge::take(&self.streams, 1, self.limits.streams, "limit_streams")
+    }
+
+    pub(super) fn optional_stream(&self) -> Result<Charge, Fault> {
+        Charge::take(
+            &self.optional_streams,
+            1,
+            self.limits.streams,
+            "limit_streams",
+        )
     }
 
     pub(super) fn call(&self) -> Result<Charge, Fault> {

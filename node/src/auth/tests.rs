@@ -361,3 +361,14 @@ fn a_caller_with_too_many_waiting_calls_can_still_release() {
     drop(waiting);
     assert!(greedy.admit(acquire).is_ok());
 }
+
+#[test]
+fn an_optional_stream_is_limited_and_leaves_room_for_its_lane() {
+    let app = caller("app", "app lock use *");
+    let sessions = &Locks::Sessions.declaration;
+    // The limit is 0 here, and one stream always fits.
+    let _batching = app.admit_optional(sessions).unwrap();
+    assert!(app.admit_optional(sessions).is_err());
+    let _lane = app.stream().unwrap();
+    assert!(app.admit(sessions).is_err());
+}

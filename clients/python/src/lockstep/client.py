@@ -118,7 +118,7 @@ class Client:
         self._loads = Loads(self.session)
         self._users: weakref.WeakSet[Any] = weakref.WeakSet()
         """What has to be closed before the connections."""
-        # All threads and tasks share it, so only this session is worth the second stream that batching counts as.
+        # All threads and tasks share it, so only this session has enough concurrent requests to batch.
         self._default_session = DefaultSession(lambda: self._open_session(_DEFAULT_TTL, {}, 0, batches=True))
         self._users.add(self._default_session)
 

@@ -14,7 +14,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Limited};
-use lockstep_proto::API_VERSION;
+use lockstep_proto::{API_VERSION, OPTIONAL_STREAM};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body, service::Routes};
@@ -27,7 +27,7 @@ use super::{
     unsent::Unsent,
 };
 use crate::{
-    auth::Declaration,
+    auth::{Caller, Declaration},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
     process::memory::{Buffers, BuffersFull},
@@ -47,6 +47,8 @@ const DISCARD_LIMIT: Duration = Duration::from_secs(1);
 const CONSUME: &str = "Consume";
 /// The one unary call that does.
 const RECEIVE: &str = "Receive";
+/// The streams that only batch what other methods do too, and so may be optional.
+const BATCHING: [&str; 2] = ["Sessions", "ExecuteStream"];
 
 /// The service of the client port. Cheap to clone.
 #[derive(Clone)]
@@ -161,7 +163,11 @@ impl Shared {
             false => self.services.entry.admit_client(remote),
         };
         let slot = serves.and_then(|()| self.slot(declaration, remote).map_err(Fault::from));
-        let (stream, open) = match slot.and_then(|slot| Ok((slot, caller.admit(declaration)?))) {
+        let admit = match is_optional(declaration, &head.headers) {
+            true => Caller::admit_optional,
+            false => Caller::admit,
+        };
+        let (stream, open) = match slot.and_then(|slot| Ok((slot, admit(&caller, declaration)?))) {
             Ok(admitted) => admitted,
             Err(fault) => {
                 if !declaration.shape.streams_requests {
@@ -204,6 +210,10 @@ impl Shared {
             })
         }))
     }
+}
+
+fn is_optional(declaration: &Declaration, headers: &http::HeaderMap) -> bool {
+    BATCHING.contains(&declaration.method) && headers.contains_key(OPTIONAL_STREAM)
 }
 
 /// Reads a refused request to its end. HTTP/2 would count frames that arrive after the answer as protocol errors, and

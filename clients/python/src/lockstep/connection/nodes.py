@@ -44,6 +44,9 @@ _ADVICE_LIMIT = 0.5
 _LAST_LOOK = 0.1
 # A node that serves nothing answers on these streams too, so only their users can tell that an outage is over.
 _ALWAYS_ANSWERED = (CLUSTER.WatchPlacement.path, CACHE.ExecuteStream.path, LOCKS.Sessions.path)
+# The client can do without these streams, and says so. They then take no other stream's place under `limit_streams`.
+_OPTIONAL = (CACHE.ExecuteStream.path, LOCKS.Sessions.path)
+_OPTIONAL_STREAM = ("lockstep-optional-stream", "1")
 
 
 class Nodes:
@@ -234,7 +237,8 @@ class Nodes:
         await self._await_connecting(address, channel)
         kind = channel.stream_stream if isinstance(requests, AsyncGenerator) else channel.unary_stream
         call = kind(method.path, method.request.SerializeToString, method.response.FromString)
-        answers = call(requests, metadata=self._channels.metadata())
+        metadata = self._channels.metadata()
+        answers = call(requests, metadata=(*metadata, _OPTIONAL_STREAM) if method.path in _OPTIONAL else metadata)
         try:
             # A call that fails at once has no headers.
             if on_open is not None and await answers.initial_metadata():

@@ -41,7 +41,7 @@ class SessionCore:
     def __init__(
         self, nodes: Nodes, session_id: int, secret: bytes, ttl: float, opened: float, *, batches: bool
     ) -> None:
-        """Keep a session alive that was just opened. One that `batches` counts twice against `limit_streams`."""
+        """Keep a session alive that was just opened. One that `batches` sends concurrent requests in one message."""
         self.id = session_id
         self._secret = secret
         self.nodes = nodes
