@@ -3,6 +3,9 @@
 //! Whoever reads the answers does the work, so a hit is answered without a switch of tasks. When the client is gone, what
 //! still waits is given up, because the client sends it again to another node.
 //!
+//! A stopping node first answers what it has begun, and then refuses what has arrived meanwhile. The client would have to
+//! repeat an unanswered write, and the outcome of one on a busy key is soon forgotten.
+//!
 //! Invariant: each operation has its result in exactly one answer.
 
 use std::{
@@ -10,6 +13,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::{
@@ -18,6 +22,7 @@ use futures::{
 };
 use lockstep_model::{Millis, cache::id::BootTime};
 use lockstep_proto::cache::v1::{self as pb, execute_stream_response::Outcome};
+use tokio::time::{Sleep, sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
 
@@ -28,15 +33,26 @@ use super::{
 };
 use crate::{
     auth::Access,
-    error::{fault::Fault, reason::Reason},
-    service::{cache::coherence::now, context::NodeContext},
+    error::fault::Fault,
+    service::{cache::coherence::now, context::NodeContext, drain::stopping},
 };
 
 /// Requests of a stream that are under way; beyond, the client's next ones wait.
 const MAX_EXECUTING: usize = 1_024;
+/// How long a stream outlasts the node's stop. Less than the node waits for its connections, so the client hears why it ends.
+const GRACE: Duration = Duration::from_millis(750);
 
 /// Results of a request, each with the index of its operation.
 type Part = Vec<(u32, pb::OperationResult)>;
+
+enum Phase {
+    /// Until the node stops.
+    Serving(Pin<Box<WaitForCancellationFutureOwned>>),
+    /// For at most [`GRACE`].
+    Stopping(Pin<Box<Sleep>>),
+    /// The client was told that the node stops.
+    Ended,
+}
 
 /// The answers.
 pub(super) struct Executing {
@@ -46,8 +62,7 @@ pub(super) struct Executing {
     /// None once the client has said all.
     requests: Option<Streaming<pb::ExecuteStreamRequest>>,
     under_way: SelectAll<BoxStream<'static, pb::ExecuteStreamResponse>>,
-    /// None once the client was told that the node stops.
-    stop: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
+    phase: Phase,
     /// Ends the stream, after all answers.
     unreadable: Option<Fault>,
 }
@@ -65,7 +80,7 @@ impl Executing {
             opened: now(),
             requests: Some(requests),
             under_way: SelectAll::new(),
-            stop: Some(Box::pin(stop.cancelled_owned())),
+            phase: Phase::Serving(Box::pin(stop.cancelled_owned())),
             unreadable: None,
         }
     }
@@ -108,27 +123,14 @@ impl Executing {
         });
         answers.flatten_stream().boxed()
     }
-}
 
-impl Stream for Executing {
-    type Item = Result<pb::ExecuteStreamResponse, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Some(stop) = &mut self.stop else {
-            return Poll::Ready(None);
-        };
-        if stop.poll_unpin(cx).is_ready() {
-            self.stop = None;
-            let words = "this node is stopping: go on at another";
-            let fault = Fault::unavailable(Reason::ShuttingDown, words);
-            return Poll::Ready(Some(Err(fault.into())));
-        }
+    fn poll_serving(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<pb::ExecuteStreamResponse, Status>>> {
         self.read(cx);
         match self.under_way.poll_next_unpin(cx) {
-            Poll::Ready(Some(mut answer)) => {
-                answer.now_ms = now().since(self.opened).0;
-                return Poll::Ready(Some(Ok(answer)));
-            }
+            Poll::Ready(Some(answer)) => return Poll::Ready(Some(Ok(answer))),
             Poll::Ready(None) if self.requests.is_none() => {
                 return Poll::Ready(self.unreadable.take().map(|fault| Err(fault.into())));
             }
@@ -142,6 +144,54 @@ impl Stream for Executing {
         }
         Poll::Pending
     }
+}
+
+impl Stream for Executing {
+    type Item = Result<pb::ExecuteStreamResponse, Status>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        if let Phase::Serving(stop) = &mut this.phase
+            && stop.poll_unpin(cx).is_ready()
+        {
+            this.phase = Phase::Stopping(Box::pin(sleep(GRACE)));
+        }
+        let next = match &mut this.phase {
+            Phase::Serving(_) => this.poll_serving(cx),
+            Phase::Stopping(grace) => {
+                let last = match grace.poll_unpin(cx) {
+                    Poll::Ready(()) => Poll::Ready(None),
+                    Poll::Pending => poll_last(&mut this.under_way, this.requests.as_mut(), cx),
+                };
+                if matches!(last, Poll::Ready(None)) {
+                    this.phase = Phase::Ended;
+                }
+                last.map(|last| Some(last.ok_or_else(|| Status::from(stopping()))))
+            }
+            Phase::Ended => Poll::Ready(None),
+        };
+        next.map_ok(|answer| pb::ExecuteStreamResponse {
+            now_ms: now().since(this.opened).0,
+            ..answer
+        })
+    }
+}
+
+/// The next answer of a stopping node. Refusals come last, because a client may leave at the first.
+fn poll_last(
+    under_way: &mut (impl Stream<Item = pb::ExecuteStreamResponse> + Unpin),
+    requests: Option<&mut (impl Stream<Item = Result<pb::ExecuteStreamRequest, Status>> + Unpin)>,
+    cx: &mut Context<'_>,
+) -> Poll<Option<pb::ExecuteStreamResponse>> {
+    let next = under_way.poll_next_unpin(cx);
+    if !matches!(next, Poll::Ready(None)) {
+        return next;
+    }
+    let Some(Poll::Ready(Some(Ok(request)))) = requests.map(|it| it.poll_next_unpin(cx)) else {
+        return Poll::Ready(None);
+    };
+    let refusal = Outcome::Failure(failure(stopping()));
+    Poll::Ready(Some(answer(request.request_id, refusal, Vec::new())))
 }
 
 /// When a client sent a message, or earlier. The client counts from after the stream was `opened` here: so a message is
@@ -202,5 +252,39 @@ const fn answer(request_id: u64, outcome: Outcome, indexes: Vec<u32>) -> pb::Exe
         outcome: Some(outcome),
         now_ms: 0,
         indexes,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn a_stopping_node_answers_what_it_has_begun_and_then_refuses_the_rest() {
+        let (finish, begun) = oneshot::channel();
+        let mut under_way = stream::once(begun).map(Result::unwrap);
+        let unread = pb::ExecuteStreamRequest {
+            request_id: 2,
+            ..pb::ExecuteStreamRequest::default()
+        };
+        let mut requests = stream::iter([Ok(unread)]).chain(stream::pending());
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut next = || poll_last(&mut under_way, Some(&mut requests), &mut cx);
+        assert_eq!(next(), Poll::Pending);
+
+        let done = answer(
+            1,
+            Outcome::Executed(pb::ExecuteResponse::default()),
+            Vec::new(),
+        );
+        finish.send(done.clone()).unwrap();
+        assert_eq!(next(), Poll::Ready(Some(done)));
+        let refused = answer(2, Outcome::Failure(failure(stopping())), Vec::new());
+        assert_eq!(next(), Poll::Ready(Some(refused)));
+        assert_eq!(next(), Poll::Ready(None));
     }
 }
