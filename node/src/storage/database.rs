@@ -5,6 +5,7 @@ pub(super) mod corrupt;
 pub(super) mod damage;
 pub(super) mod engine;
 pub(super) mod family;
+pub(super) mod flush_timer;
 pub(super) mod membership;
 pub(super) mod meta_record;
 pub(super) mod op;

@@ -39,6 +39,7 @@ use crate::{
         database::{
             engine::EngineError,
             family::Family,
+            flush_timer::FlushTimer,
             records::{Records, shard_range},
             stale_tables::StaleTables,
         },
@@ -133,6 +134,7 @@ impl Collector {
             next_count: Instant::now(),
             has_trimmed: false,
             unflushed: 0,
+            flush_timer: FlushTimer::new(Instant::now()),
             unreadable: BTreeSet::new(),
             untrimmable: BTreeSet::new(),
         };
@@ -190,6 +192,7 @@ struct Collecting {
     has_trimmed: bool,
     /// Bytes in tables whose deletion may not be flushed yet.
     unflushed: u64,
+    flush_timer: FlushTimer,
     /// Segments that could not be emptied. They stay until nothing in them is needed.
     unreadable: BTreeSet<Generation>,
     /// Shards whose entries could not be read, which is logged once.
@@ -228,6 +231,12 @@ impl Collecting {
             return Ok(pause);
         }
         self.measure_load()?;
+        if self.is_quiet && level == Level::Ample {
+            let written = self.stats.read().bytes;
+            if self.flush_timer.take_due(Instant::now(), written) {
+                self.records.engine.flush()?;
+            }
+        }
         self.trim(pause)?;
         let is_hurried = self.shards.is_hurried();
         if self.is_quiet || is_hurried {
