@@ -125,7 +125,8 @@ def test_reads_that_the_leader_declines_are_answered_all_the_same(wires: list[Wi
 
 
 def test_a_flush_voids_a_load(cluster: Cluster, wires: list[Wire]) -> None:
-    wires[0].pipeline([["SET", at, 1] for at in range(2_500)])
+    # More keys than one step of a flush deletes.
+    wires[0].pipeline([["SET", at, 1] for at in range(5_000)])
 
     def load() -> bytes:
         assert wires[1]("FLUSHDB") == "+OK"

@@ -21,8 +21,10 @@ use crate::service::{
     context::NodeContext,
 };
 
-/// The keys that one program of a flush looks at.
-const FLUSH_PAGE: usize = 1_024;
+/// The keys that one program of a flush looks at. Each program waits for a commit, so fewer would make a flush slow.
+const FLUSH_PAGE: usize = 4_096;
+/// A page also ends once its names have so many bytes: they share a log entry.
+const FLUSH_PAGE_BYTES: usize = 1 << 20;
 
 /// None if the program takes too long for the thread.
 pub(super) fn interpret(
@@ -97,15 +99,49 @@ fn flush(context: &NodeContext, after: &[u8], view: &mut View) -> Option<Vec<u8>
     let namespace = view.namespace();
     let shard = context.directory().shard_of_namespace(namespace);
     let after = CacheKey::long(namespace, after).ok();
-    let page: Vec<_> = context.cache.homes.get(shard)?.memory(|memory| {
+    let home = context.cache.homes.get(shard)?;
+    let (page, is_full) = home.memory(|memory| {
         let keys = memory.list(namespace, &[], after.as_ref());
-        keys.take(FLUSH_PAGE).collect()
+        flush_page(keys.map(|(key, found)| (key, found.value.is_some() || found.is_loading)))
     })?;
-    for (key, found) in &page {
-        if found.value.is_some() || found.is_loading {
+    for (key, is_to_delete) in &page {
+        if *is_to_delete {
             view.delete(key.name()).ok()?;
         }
     }
-    let last = page.get(FLUSH_PAGE - 1);
+    let last = page.last().filter(|_| is_full);
     Some(last.map_or_else(Vec::new, |(key, _)| key.name().to_vec()))
+}
+
+/// The first keys, and whether others may follow.
+fn flush_page<T>(keys: impl Iterator<Item = (CacheKey, T)>) -> (Vec<(CacheKey, T)>, bool) {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    for (key, found) in keys {
+        bytes += key.name().len();
+        page.push((key, found));
+        if page.len() >= FLUSH_PAGE || bytes >= FLUSH_PAGE_BYTES {
+            return (page, true);
+        }
+    }
+    (page, false)
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::cache::id::NamespaceId;
+
+    use super::*;
+
+    #[test]
+    fn a_page_of_a_flush_is_bounded_by_its_keys_and_by_their_bytes() {
+        let page = |count, length| {
+            let key = CacheKey::long(NamespaceId(1), &vec![b'k'; length]).unwrap();
+            let (page, is_full) = flush_page(std::iter::repeat_n((key, ()), count));
+            (page.len(), is_full)
+        };
+        assert_eq!(page(0, 8), (0, false));
+        assert_eq!(page(FLUSH_PAGE - 1, 8), (FLUSH_PAGE - 1, false));
+        assert_eq!(page(FLUSH_PAGE + 1, 8), (FLUSH_PAGE, true));
+        assert_eq!(page(FLUSH_PAGE, 4_096), (256, true));
+    }
 }
