@@ -284,6 +284,94 @@ pub struct Element {
     #[prost(double, tag = "3")]
     pub score: f64,
 }
+/// StreamEntry is one entry of a stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamEntry {
+    /// Such as `1700000000000-0`.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Names and values, in turn.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub fields: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// StreamItem is a part of a stream that is imported.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamItem {
+    #[prost(oneof = "stream_item::Item", tags = "1, 2, 3, 4, 5")]
+    pub item: ::core::option::Option<stream_item::Item>,
+}
+/// Nested message and enum types in `StreamItem`.
+pub mod stream_item {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Item {
+        /// After those with smaller ids.
+        #[prost(message, tag = "1")]
+        Entry(super::StreamEntry),
+        /// After the last entry.
+        #[prost(message, tag = "2")]
+        Counters(super::StreamCounters),
+        #[prost(message, tag = "3")]
+        Group(super::StreamGroup),
+        /// After its group.
+        #[prost(message, tag = "4")]
+        Consumer(super::StreamConsumer),
+        /// After its consumer.
+        #[prost(message, tag = "5")]
+        Pending(super::PendingStreamEntry),
+    }
+}
+/// StreamCounters is what XSETID sets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamCounters {
+    /// No entry has a greater id.
+    #[prost(string, tag = "1")]
+    pub last_id: ::prost::alloc::string::String,
+    /// The greatest id that XDEL has removed, or `0-0`.
+    #[prost(string, tag = "2")]
+    pub max_deleted_id: ::prost::alloc::string::String,
+    /// How many entries were ever added.
+    #[prost(uint64, tag = "3")]
+    pub entries_added: u64,
+}
+/// StreamGroup is a consumer group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamGroup {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: ::prost::bytes::Bytes,
+    /// Entries up to this id are not new to it.
+    #[prost(string, tag = "2")]
+    pub last_delivered_id: ::prost::alloc::string::String,
+    /// How many entries it has ever read. Unset if that is not known.
+    #[prost(uint64, optional, tag = "3")]
+    pub entries_read: ::core::option::Option<u64>,
+}
+/// StreamConsumer is a member of a consumer group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamConsumer {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub group: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub name: ::prost::bytes::Bytes,
+    /// When it last read or claimed, in Unix milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub seen_at_ms: u64,
+}
+/// PendingStreamEntry is an entry that a consumer has not acknowledged. The entry itself may be gone.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PendingStreamEntry {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub group: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub consumer: ::prost::bytes::Bytes,
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+    /// When it was last delivered, in Unix milliseconds.
+    #[prost(uint64, tag = "4")]
+    pub delivered_at_ms: u64,
+    /// How often it was delivered.
+    #[prost(uint64, tag = "5")]
+    pub deliveries: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetElementsRequest {
     #[prost(string, tag = "1")]
@@ -296,6 +384,9 @@ pub struct GetElementsRequest {
     /// 1 to 1,000; 0 means 100. A page ends at 1 MiB too.
     #[prost(uint32, tag = "4")]
     pub page_size: u32,
+    /// Without it, a stream is refused with WRONG_TYPE: a client that does not read `entries` would take it for empty.
+    #[prost(bool, tag = "20")]
+    pub accepts_stream: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetElementsResponse {
@@ -313,13 +404,16 @@ pub struct GetElementsResponse {
     /// For how long the key lives on, in milliseconds; 0: for ever.
     #[prost(uint64, tag = "5")]
     pub ttl_ms: u64,
+    /// Of a stream, instead of `elements`: the oldest first. A stream may have none.
+    #[prost(message, repeated, tag = "21")]
+    pub entries: ::prost::alloc::vec::Vec<StreamEntry>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ImportKeysRequest {
     /// More than one key needs a namespace with `one_shard`.
     #[prost(string, tag = "1")]
     pub namespace: ::prost::alloc::string::String,
-    /// 1 to 1,000, with at most 10,000 elements in all.
+    /// 1 to 1,000, with at most 10,000 elements and stream items in all.
     #[prost(message, repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<ImportedKey>,
 }
@@ -346,6 +440,9 @@ pub struct ImportedKey {
     /// If not empty, the key then takes the place of this one.
     #[prost(bytes = "bytes", tag = "7")]
     pub rename_to: ::prost::bytes::Bytes,
+    /// Of a stream, instead of `elements`.
+    #[prost(message, repeated, tag = "23")]
+    pub stream_items: ::prost::alloc::vec::Vec<StreamItem>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ImportKeysResponse {
@@ -750,7 +847,7 @@ pub struct KeyValue {
     /// Unspecified from nodes of release 0.2.0, whose only collections are hashes.
     #[prost(enumeration = "ValueKind", tag = "6")]
     pub kind: i32,
-    /// How many elements a collection has. 0 for a string, and for a hash that release 0.2.0 has written.
+    /// How many elements a collection has, or entries a stream. 0 for a string, and for a hash that release 0.2.0 has written.
     #[prost(uint64, tag = "7")]
     pub length: u64,
     /// The key holds a hash or another collection, so `value` is left out: see GetElements.
@@ -950,6 +1047,8 @@ pub enum ValueKind {
     Set = 3,
     SortedSet = 4,
     List = 5,
+    /// From cluster version 5 on.
+    Stream = 21,
 }
 impl ValueKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -964,6 +1063,7 @@ impl ValueKind {
             Self::Set => "VALUE_KIND_SET",
             Self::SortedSet => "VALUE_KIND_SORTED_SET",
             Self::List => "VALUE_KIND_LIST",
+            Self::Stream => "VALUE_KIND_STREAM",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -975,6 +1075,7 @@ impl ValueKind {
             "VALUE_KIND_SET" => Some(Self::Set),
             "VALUE_KIND_SORTED_SET" => Some(Self::SortedSet),
             "VALUE_KIND_LIST" => Some(Self::List),
+            "VALUE_KIND_STREAM" => Some(Self::Stream),
             _ => None,
         }
     }
@@ -1297,8 +1398,8 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Get"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reads a page of a collection: a hash, set, sorted set or list, as Redis clients write them. A string is refused
-        /// with WRONG_TYPE.
+        /// Reads a page of a collection: a hash, set, sorted set, list or stream, as Redis clients write them. A string is
+        /// refused with WRONG_TYPE.
         pub async fn get_elements(
             &mut self,
             request: impl tonic::IntoRequest<super::GetElementsRequest>,
@@ -1496,7 +1597,7 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Transact"));
             self.inner.unary(req, path, codec).await
         }
-        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4.
+        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4, and 5 for a stream.
         pub async fn import_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportKeysRequest>,
@@ -1717,8 +1818,8 @@ pub mod cache_service_server {
             &self,
             request: tonic::Request<super::GetRequest>,
         ) -> std::result::Result<tonic::Response<super::GetResponse>, tonic::Status>;
-        /// Reads a page of a collection: a hash, set, sorted set or list, as Redis clients write them. A string is refused
-        /// with WRONG_TYPE.
+        /// Reads a page of a collection: a hash, set, sorted set, list or stream, as Redis clients write them. A string is
+        /// refused with WRONG_TYPE.
         async fn get_elements(
             &self,
             request: tonic::Request<super::GetElementsRequest>,
@@ -1777,7 +1878,7 @@ pub mod cache_service_server {
             tonic::Response<super::TransactResponse>,
             tonic::Status,
         >;
-        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4.
+        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4, and 5 for a stream.
         async fn import_keys(
             &self,
             request: tonic::Request<super::ImportKeysRequest>,

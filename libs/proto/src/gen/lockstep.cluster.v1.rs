@@ -469,6 +469,9 @@ pub struct BackupContents {
     /// True if the contents are a consistent cut of all shards, as they are from cluster version 4 on.
     #[prost(bool, tag = "160")]
     pub consistent: bool,
+    /// True if a key holds a stream. Only a cluster of version 5 can restore that.
+    #[prost(bool, tag = "23")]
+    pub has_streams: bool,
 }
 /// Some bytes of the contents, which are a sequence of pieces.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -624,7 +624,7 @@ pub struct ExchangeCacheLinesResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitCacheKeysRequest {
-    /// The first message of a stream has these three, and nothing else.
+    /// The first message of a stream has these three, and no waiters.
     #[prost(message, optional, tag = "1")]
     pub to: ::core::option::Option<Addressee>,
     #[prost(uint32, tag = "2")]
@@ -637,6 +637,12 @@ pub struct AwaitCacheKeysRequest {
     /// The ids of those that wait no more.
     #[prost(uint64, repeated, tag = "5")]
     pub left: ::prost::alloc::vec::Vec<u64>,
+    /// In the first message: the namespace's record, in the model's encoding. Waiters with a command need it.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub record: ::prost::bytes::Bytes,
+    /// In the first message: the caller.
+    #[prost(uint64, tag = "12")]
+    pub node_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheWaiter {
@@ -651,15 +657,46 @@ pub struct CacheWaiter {
     /// For how long it has waited, in microseconds. The longest wait is served first.
     #[prost(uint64, tag = "4")]
     pub waited_us: u64,
+    /// The command that the home runs for it. From cluster version 5 on.
+    #[prost(message, optional, tag = "10")]
+    pub command: ::core::option::Option<CacheWaiterCommand>,
+    /// It has a command, and asks to be forgotten. It is then woken, unless it has been served.
+    #[prost(bool, tag = "11")]
+    pub is_leaving: bool,
 }
+/// CacheWaiterCommand is a blocking command of the Redis front end.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheWaiterCommand {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub code: ::prost::bytes::Bytes,
+    /// If one waiter finds nothing in a key, neither would the others of the same cohort.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub cohort: ::prost::bytes::Bytes,
+    /// With `sequence`, the id under which its reply is stored, as for a `CacheProgram`.
+    #[prost(fixed64, tag = "3")]
+    pub slot: u64,
+    #[prost(uint64, tag = "4")]
+    pub sequence: u64,
+}
+/// CacheServedWaiter is a waiter whose command has run.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheServedWaiter {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Absent if it is not stored any more.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub reply: ::core::option::Option<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitCacheKeysResponse {
-    /// The ids of the waiters that are to try again.
+    /// The ids of the waiters that are to try again. Those with a command are forgotten, and have taken nothing.
     #[prost(uint64, repeated, tag = "1")]
     pub woken: ::prost::alloc::vec::Vec<u64>,
     /// In the first answer: how many clients of all nodes wait in this namespace and shard.
     #[prost(uint64, tag = "2")]
     pub waiters: u64,
+    #[prost(message, repeated, tag = "8")]
+    pub served: ::prost::alloc::vec::Vec<CacheServedWaiter>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewCacheLeasesRequest {
@@ -828,11 +865,14 @@ pub struct CacheRead {
     /// Most keys of a scan.
     #[prost(uint32, tag = "6")]
     pub limit: u32,
+    /// The front end's commands.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub code: ::prost::bytes::Bytes,
 }
 /// ReadCacheKeysResponse answers the reads of one request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadCacheKeysResponse {
-    /// One for each, in the model's encoding. Empty if the callee declines it.
+    /// One for each, in the model's encoding unless its kind says otherwise. Empty if the callee declines it.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub answers: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -909,6 +949,23 @@ pub struct ListQueueClientsRequest {
 pub struct ListQueueClientsResponse {
     #[prost(message, repeated, tag = "1")]
     pub consumers: ::prost::alloc::vec::Vec<super::super::queue::v1::ConsumerInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRedisClientsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    /// Unset in a cluster without users.
+    #[prost(string, optional, tag = "2")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only these connections; all if empty.
+    #[prost(uint64, repeated, tag = "3")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRedisClientsResponse {
+    /// As CLIENT LIST shows them.
+    #[prost(string, tag = "1")]
+    pub lines: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectCacheLineRequest {
@@ -1563,7 +1620,7 @@ pub struct BrokerEvent {
     #[prost(uint64, tag = "1")]
     pub age_ms: u64,
     /// What it was.
-    #[prost(oneof = "broker_event::Event", tags = "2, 3, 4, 6")]
+    #[prost(oneof = "broker_event::Event", tags = "2, 3, 4, 6, 12, 13, 14")]
     pub event: ::core::option::Option<broker_event::Event>,
 }
 /// Nested message and enum types in `BrokerEvent`.
@@ -1583,7 +1640,58 @@ pub mod broker_event {
         /// It has flushed scripts.
         #[prost(message, tag = "6")]
         FlushScripts(super::BrokerFlush),
+        /// It has written keys that clients may have cached. From cluster version 5 on.
+        #[prost(message, tag = "12")]
+        Invalidation(super::BrokerInvalidation),
+        /// It has set `notify-keyspace-events`. From cluster version 5 on.
+        #[prost(message, tag = "13")]
+        Notifications(super::BrokerNotifications),
+        /// Keyspace notifications may be lost, so their subscribers are closed. From cluster version 5 on.
+        #[prost(message, tag = "14")]
+        MissedNotifications(super::BrokerMissedNotifications),
     }
+}
+/// Keys of one database that have changed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerInvalidation {
+    /// See `BrokerTopic.tenant`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub tenant: ::prost::bytes::Bytes,
+    /// Its number. Without one, any key of any tenant may have changed.
+    #[prost(uint32, optional, tag = "2")]
+    pub database: ::core::option::Option<u32>,
+    /// Ascending. Without any, all may have changed.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// For each key, the connection that has written it last; 0 if that is not known.
+    #[prost(uint64, repeated, tag = "4")]
+    pub writers: ::prost::alloc::vec::Vec<u64>,
+}
+/// The database whose keyspace notifications may be lost.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerMissedNotifications {
+    /// See `BrokerTopic.tenant`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub tenant: ::prost::bytes::Bytes,
+    /// Its number. Without one, any database of any tenant is meant.
+    #[prost(uint32, optional, tag = "2")]
+    pub database: ::core::option::Option<u32>,
+}
+/// Which keyspace notifications some databases publish.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerNotifications {
+    /// See `BrokerTopic.tenant`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub tenant: ::prost::bytes::Bytes,
+    /// One bit each.
+    #[prost(uint64, tag = "2")]
+    pub databases: u64,
+    /// One bit for each letter of "g$lshzxetdnKEm", the lowest first.
+    #[prost(uint32, tag = "3")]
+    pub classes: u32,
+    /// A revision of the meta shard's table that has this setting. The greatest one counts.
+    #[prost(uint64, tag = "4")]
+    pub stamp: u64,
 }
 /// The databases whose scripts are flushed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1616,6 +1724,9 @@ pub struct BrokerTopic {
     /// Whose databases these are: 16 bytes of the SHA-256 of the tenant's name, or empty for `redis-N`.
     #[prost(bytes = "bytes", tag = "6")]
     pub tenant: ::prost::bytes::Bytes,
+    /// It names a connection that takes invalidations, or a database that is tracked. From cluster version 5 on.
+    #[prost(bool, tag = "12")]
+    pub is_tracking: bool,
 }
 /// A published message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1626,6 +1737,53 @@ pub struct BrokerMessage {
     /// Its content.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: ::prost::bytes::Bytes,
+    /// From cluster version 5 on.
+    #[prost(message, optional, tag = "8")]
+    pub order: ::core::option::Option<BrokerOrder>,
+}
+/// What lets a receiver notice that a message comes twice, or after one that it should precede.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerOrder {
+    /// The id of the publisher's connection; 0 if there is none.
+    #[prost(uint64, tag = "1")]
+    pub client: u64,
+    /// Never falls on that connection.
+    #[prost(uint64, tag = "2")]
+    pub serial: u64,
+    /// Of the program that has published it.
+    #[prost(uint64, tag = "3")]
+    pub namespace_id: u64,
+    /// Where that ran.
+    #[prost(uint32, tag = "4")]
+    pub shard: u32,
+    /// With `grant` and `sequence`, the program's version; 0 if no program has published it.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+    /// See `term`.
+    #[prost(uint64, tag = "6")]
+    pub grant: u64,
+    /// See `term`.
+    #[prost(uint64, tag = "7")]
+    pub sequence: u64,
+    /// Its place among the program's messages.
+    #[prost(uint64, tag = "8")]
+    pub index: u64,
+    /// It is taken from the program's stored reply, and may have been sent before.
+    #[prost(bool, tag = "9")]
+    pub is_repeat: bool,
+    /// The program may or may not have been committed.
+    #[prost(bool, tag = "10")]
+    pub is_in_doubt: bool,
+}
+/// A program's reply with its messages, as a receipt stores them. From cluster version 5 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerReceipt {
+    /// What the program has returned.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub reply: ::prost::bytes::Bytes,
+    /// In their order.
+    #[prost(message, repeated, tag = "2")]
+    pub messages: ::prost::alloc::vec::Vec<BrokerMessage>,
 }
 /// How many connections of the sender have one subscription.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1665,6 +1823,9 @@ pub struct BrokerSnapshot {
     /// All that the sender knows.
     #[prost(message, repeated, tag = "2")]
     pub scripts: ::prost::alloc::vec::Vec<BrokerScript>,
+    /// Likewise.
+    #[prost(message, repeated, tag = "8")]
+    pub notifications: ::prost::alloc::vec::Vec<BrokerNotifications>,
 }
 /// CacheReadKind says what a read's `keys` and its answer are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1677,6 +1838,8 @@ pub enum CacheReadKind {
     Snapshot = 2,
     /// A prefix; the next cursor, and keys with their kinds.
     Scan = 3,
+    /// Keys as for a snapshot; the replies of `code`, as its front end encodes them. From cluster version 5 on.
+    Commands = 4,
 }
 impl CacheReadKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1689,6 +1852,7 @@ impl CacheReadKind {
             Self::Key => "CACHE_READ_KIND_KEY",
             Self::Snapshot => "CACHE_READ_KIND_SNAPSHOT",
             Self::Scan => "CACHE_READ_KIND_SCAN",
+            Self::Commands => "CACHE_READ_KIND_COMMANDS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1698,6 +1862,7 @@ impl CacheReadKind {
             "CACHE_READ_KIND_KEY" => Some(Self::Key),
             "CACHE_READ_KIND_SNAPSHOT" => Some(Self::Snapshot),
             "CACHE_READ_KIND_SCAN" => Some(Self::Scan),
+            "CACHE_READ_KIND_COMMANDS" => Some(Self::Commands),
             _ => None,
         }
     }
@@ -2396,6 +2561,33 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// A user's connections to the callee's Redis port. Releases up to 0.3.0 lack it.
+        pub async fn list_redis_clients(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRedisClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRedisClientsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ListRedisClients",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ListRedisClients"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// What a node's cache agent and the homes of keys on the callee say to each other about lines. The first answer
         /// says that the homes reach the agent.
         pub async fn exchange_cache_lines(
@@ -2426,8 +2618,8 @@ pub mod peer_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
-        /// Tells a home on the callee which clients wait for its keys to get elements, and hears which are to try again. They
-        /// are forgotten when the stream ends. Needs cluster version 4.
+        /// Tells a home on the callee which clients wait for its keys to get elements, and hears their replies, or which are to
+        /// try again. They are forgotten when the stream ends. Needs cluster version 4.
         pub async fn await_cache_keys(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -3224,6 +3416,14 @@ pub mod peer_service_server {
             tonic::Response<super::ListQueueClientsResponse>,
             tonic::Status,
         >;
+        /// A user's connections to the callee's Redis port. Releases up to 0.3.0 lack it.
+        async fn list_redis_clients(
+            &self,
+            request: tonic::Request<super::ListRedisClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRedisClientsResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the ExchangeCacheLines method.
         type ExchangeCacheLinesStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
@@ -3248,8 +3448,8 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Tells a home on the callee which clients wait for its keys to get elements, and hears which are to try again. They
-        /// are forgotten when the stream ends. Needs cluster version 4.
+        /// Tells a home on the callee which clients wait for its keys to get elements, and hears their replies, or which are to
+        /// try again. They are forgotten when the stream ends. Needs cluster version 4.
         async fn await_cache_keys(
             &self,
             request: tonic::Request<tonic::Streaming<super::AwaitCacheKeysRequest>>,
@@ -4300,6 +4500,52 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListQueueClientsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ListRedisClients" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRedisClientsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ListRedisClientsRequest>
+                    for ListRedisClientsSvc<T> {
+                        type Response = super::ListRedisClientsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRedisClientsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::list_redis_clients(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRedisClientsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
