@@ -8,6 +8,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use bytes::{Buf as _, Bytes};
@@ -15,13 +16,14 @@ use http_body::Frame;
 use parking_lot::Mutex;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::MessageDescriptor;
+use tokio::time::{Sleep, sleep};
 use tonic::{Status, body::Body};
 
 use crate::{
     auth::{Caller, Charge, Declaration},
     error::fault::Fault,
     frontend::buffered::REQUEST_COPIES,
-    process::memory::BufferCharge,
+    process::memory::{BufferCharge, BuffersFull},
 };
 
 /// Before each message: whether it is compressed, and its length.
@@ -33,6 +35,10 @@ const HARMLESS_BYTES: usize = 2 * MAX_ITEMS;
 
 /// Shorter messages are not charged to the node's pool, so those of sessions and locks are never refused for it.
 const UNCHARGED_BYTES: usize = 32 << 10;
+/// The same for messages that keep or release something. Clients send those of many sessions in batches of about 64 KiB.
+const UNCHARGED_UNPACED_BYTES: usize = 96 << 10;
+/// How long a client may pause within a charged message while others lack room.
+const MAX_STALL: Duration = Duration::from_secs(5);
 
 /// A call's charge in the node's pool. The call shares it with its body, which is dropped as soon as it is decoded.
 pub(super) type CallCharge = Arc<Mutex<BufferCharge>>;
@@ -48,6 +54,8 @@ pub(super) struct Bounded {
     charge: Option<Charge>,
     /// The same in the node's pool. A message cannot wait for room, because it would hold up its whole connection.
     room: CallCharge,
+    /// Runs while the rest of a charged message is awaited.
+    stall: Option<Pin<Box<Sleep>>>,
     has_begun: bool,
     state: State,
 }
@@ -90,6 +98,7 @@ impl Bounded {
             payer,
             charge: None,
             room,
+            stall: None,
             has_begun: false,
             state: State::START,
         }
@@ -131,6 +140,19 @@ impl Bounded {
         Ok(())
     }
 
+    /// Ready once the client has stalled within a charged message, and others lack room.
+    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while self.room.lock().bytes() > 0 {
+            let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(MAX_STALL)));
+            ready!(stall.as_mut().poll(cx));
+            self.stall = None;
+            if self.room.lock().buffers().lacks_room() {
+                return Poll::Ready(());
+            }
+        }
+        Poll::Pending
+    }
+
     fn end(&mut self) {
         (self.state, self.charge) = (State::START, None);
         // The only request of a call takes memory until it is answered. Services charge those of streams.
@@ -159,9 +181,10 @@ impl Bounded {
             Some(payer) if length > HARMLESS_BYTES => self.charge = payer.hold_arriving(length)?,
             Some(_) | None => {}
         }
-        if length > UNCHARGED_BYTES && self.declaration.is_paced {
+        let is_paced = self.declaration.is_paced;
+        if length > UNCHARGED_UNPACED_BYTES || (is_paced && length > UNCHARGED_BYTES) {
             let (mut room, bytes) = (self.room.lock(), REQUEST_COPIES * length);
-            match self.declaration.shape.streams_requests {
+            match self.declaration.shape.streams_requests || !is_paced {
                 true => room.cover(bytes)?,
                 false => room.grow_in_transit(bytes)?,
             }
@@ -215,7 +238,12 @@ impl http_body::Body for Bounded {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
+        let Poll::Ready(frame) = Pin::new(&mut self.inner).poll_frame(cx) else {
+            ready!(self.poll_stalled(cx));
+            self.inner = Body::empty();
+            return Poll::Ready(Some(Err(Status::from(Fault::from(BuffersFull)))));
+        };
+        self.stall = None;
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
             && let Err(refusal) = self.take(data)
@@ -229,11 +257,17 @@ impl http_body::Body for Bounded {
 
 #[cfg(test)]
 mod tests {
+    use futures::{StreamExt as _, stream};
+    use http_body_util::{BodyExt as _, StreamBody};
     use lockstep_proto::queue::v1::{Message, PublishRequest};
     use prost::Message as _;
+    use tokio::time::timeout;
 
     use super::*;
-    use crate::{process::memory::Memory, service::queues::entry::Queues};
+    use crate::{
+        process::memory::Memory,
+        service::{locks::entry::Locks, queues::entry::Queues},
+    };
 
     /// Sends an empty message, a small one and this one, in parts of that size.
     fn passes(request: &PublishRequest, part: usize) -> bool {
@@ -296,5 +330,29 @@ mod tests {
         };
         assert_eq!(charge_after(&Queues::Publish.declaration), 300_000);
         assert_eq!(charge_after(&Queues::PublishStream.declaration), 0);
+        assert_eq!(charge_after(&Locks::Release.declaration), 300_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_half_sent_request_is_refused_only_if_it_is_charged_and_the_node_lacks_room() {
+        for (percent, length, is_refused) in [
+            (50, 100_000_u32, false),
+            (81, 100, false),
+            (81, 100_000, true),
+        ] {
+            let mut head = vec![0_u8];
+            head.extend(length.to_be_bytes());
+            let head = Ok::<_, Status>(Frame::data(Bytes::from(head)));
+            let frames = stream::iter([head]).chain(stream::pending());
+            let inner = Body::new(StreamBody::new(frames));
+            let declaration = &Locks::Release.declaration;
+            let kind = declaration.descriptor().unwrap().input();
+            let room = Memory::using(percent).buffers().passive_charge();
+            let room = Arc::new(Mutex::new(room));
+            let mut body = Bounded::new(inner, kind, declaration, None, room);
+            assert!(matches!(body.frame().await, Some(Ok(_))));
+            let next = timeout(MAX_STALL * 10, body.frame()).await;
+            assert_eq!(matches!(next, Ok(Some(Err(_)))), is_refused);
+        }
     }
 }

@@ -30,7 +30,7 @@ use crate::{
     auth::{Caller, Declaration},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
-    process::memory::{Buffers, BuffersFull},
+    process::memory::{Buffers, BuffersFull, CallSlot},
     service::{Services, context::is_administrative},
     telemetry::{metrics, traces::Span},
 };
@@ -128,21 +128,29 @@ impl Shared {
         self.serve(method, &remote, request).await
     }
 
-    /// Counts a call that can last long. The streams of sessions are never refused.
-    fn slot(
+    /// Counts a call among those of its kind. Any call can last long: its request may never arrive in full.
+    fn slots(
         &self,
         declaration: &Declaration,
         remote: &Remote,
-    ) -> Result<Option<StreamSlot>, BuffersFull> {
-        match declaration.method {
-            CONSUME => Ok(None),
-            RECEIVE => StreamSlot::for_receive(&self.receives, &self.buffers).map(Some),
-            _ if declaration.shape.streams_responses && declaration.is_paced => {
-                let of_connection = &remote.budget.counted_streams;
-                StreamSlot::take(of_connection, &self.streams, &self.buffers).map(Some)
+    ) -> Result<(Option<StreamSlot>, Option<CallSlot>), BuffersFull> {
+        let (budget, buffers) = (&remote.budget, &self.buffers);
+        let is_stream = declaration.shape.streams_responses;
+        let of_connection = match (declaration.method, is_stream, declaration.is_paced) {
+            (CONSUME, _, _) => return Ok((None, None)),
+            (RECEIVE, _, _) => {
+                let slot = StreamSlot::for_receive(&self.receives, buffers)?;
+                return Ok((Some(slot), None));
             }
-            _ => Ok(None),
-        }
+            (_, true, true) => {
+                let slot = StreamSlot::take(&budget.counted_streams, &self.streams, buffers)?;
+                return Ok((Some(slot), None));
+            }
+            (_, true, false) => &budget.counted_sessions,
+            (_, false, true) => &budget.counted_calls,
+            (_, false, false) => &budget.counted_unpaced_calls,
+        };
+        Ok((None, Some(buffers.admit_call(of_connection)?)))
     }
 
     async fn serve(
@@ -162,12 +170,12 @@ impl Shared {
             true => Ok(()),
             false => self.services.entry.admit_client(remote),
         };
-        let slot = serves.and_then(|()| self.slot(declaration, remote).map_err(Fault::from));
+        let slots = serves.and_then(|()| self.slots(declaration, remote).map_err(Fault::from));
         let admit = match is_optional(declaration, &head.headers) {
             true => Caller::admit_optional,
             false => Caller::admit,
         };
-        let (stream, open) = match slot.and_then(|slot| Ok((slot, admit(&caller, declaration)?))) {
+        let (slots, open) = match slots.and_then(|it| Ok((it, admit(&caller, declaration)?))) {
             Ok(admitted) => admitted,
             Err(fault) => {
                 if !declaration.shape.streams_requests {
@@ -194,9 +202,6 @@ impl Shared {
             span.fail(code.description());
             tracing::debug!(method = declaration.path, ?code, "call refused");
         }
-        if payer.is_none() && !declaration.is_paced {
-            return Ok(response);
-        }
         Ok(response.map(|inner| {
             Body::new(Unsent {
                 inner,
@@ -206,7 +211,7 @@ impl Shared {
                     .then(|| (self.buffers.clone(), remote.clone())),
                 _call: open,
                 consumer,
-                _stream: stream,
+                _slots: slots,
             })
         }))
     }

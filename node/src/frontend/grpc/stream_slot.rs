@@ -1,4 +1,5 @@
-//! Bounds the open streams and long polls of a node whose memory is nearly used up. Consumers have a bound of their own.
+//! Bounds the open streams and long polls of a node whose memory is nearly used up. Consumers, sessions and other calls have
+//! bounds of their own.
 //!
 //! Invariant: a connection with few streams is never refused one, however many others have.
 

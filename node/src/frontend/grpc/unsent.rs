@@ -19,7 +19,7 @@ use crate::{
     error::fault::Fault,
     frontend::buffered,
     net::transport::origin::Remote,
-    process::memory::{Buffers, ConsumerSlot},
+    process::memory::{Buffers, CallSlot, ConsumerSlot},
 };
 
 /// The answers of a call.
@@ -32,7 +32,7 @@ pub(super) struct Unsent {
     /// A call or a stream counts until its answer has gone.
     pub(super) _call: Option<Charge>,
     pub(super) consumer: Option<ConsumerSlot>,
-    pub(super) _stream: Option<StreamSlot>,
+    pub(super) _slots: (Option<StreamSlot>, Option<CallSlot>),
 }
 
 impl Unsent {
@@ -100,7 +100,7 @@ mod tests {
             pool: None,
             _call: None,
             consumer: None,
-            _stream: None,
+            _slots: (None, None),
         };
         assert!(http_body::Body::is_end_stream(&refusal));
     }
@@ -120,7 +120,7 @@ mod tests {
                 pool: None,
                 _call: None,
                 consumer: None,
-                _stream: None,
+                _slots: (None, None),
             };
             body.frame().await.unwrap().unwrap()
         };

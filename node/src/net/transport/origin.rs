@@ -40,6 +40,12 @@ pub struct Budget {
     pub open_calls: Arc<Semaphore>,
     /// Each stream that a full node may refuse holds a clone.
     pub counted_streams: Arc<()>,
+    /// The same for the streams of sessions, also those inside another stream.
+    pub counted_sessions: Arc<()>,
+    /// The same for calls with one answer, except those below.
+    pub counted_calls: Arc<()>,
+    /// The same for calls that keep or release something. They count apart, because the others may be waiting for them.
+    pub counted_unpaced_calls: Arc<()>,
 }
 
 impl Budget {
@@ -58,6 +64,9 @@ impl Default for Budget {
             unread: Arc::new(Semaphore::new(Self::UNREAD_BYTES)),
             open_calls: Arc::new(Semaphore::new(Self::OPEN_CALLS)),
             counted_streams: Arc::default(),
+            counted_sessions: Arc::default(),
+            counted_calls: Arc::default(),
+            counted_unpaced_calls: Arc::default(),
         }
     }
 }

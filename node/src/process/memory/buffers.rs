@@ -5,6 +5,7 @@
 //! Invariants: large charges never use up the room of small ones. If all holders of large charges wait for more, the
 //! first in line may overdraw the pool, so they cannot deadlock.
 
+mod calls;
 mod charge;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 use self::transit::Transit;
-pub use self::{charge::BufferCharge, transit::ReceivedCharge};
+pub use self::{calls::CallSlot, charge::BufferCharge, transit::ReceivedCharge};
 use super::Memory;
 
 /// The size of the pool, in percent of the limit. State may take 75 %.
@@ -61,6 +62,8 @@ pub(super) struct Pool {
     /// Outside the ledger, because they change with every published message.
     mailboxes: Arc<AtomicUsize>,
     consumers: AtomicUsize,
+    /// Each [`CallSlot`] holds a clone.
+    calls: Arc<()>,
     transit: Transit,
 }
 
@@ -170,6 +173,16 @@ impl Buffers {
     #[must_use]
     pub fn is_node_full(&self) -> bool {
         self.0.is_high()
+    }
+
+    /// True while the node is nearly full, or has just refused a charge. A client that has stalled then has to give way.
+    #[must_use]
+    pub fn lacks_room(&self) -> bool {
+        let refused = {
+            let ledger = self.ledger();
+            ledger.refused.max(ledger.small_refused)
+        };
+        refused.is_some_and(|at| at.elapsed() < SHORTAGE) || !self.fits_below(CROWDED, 0)
     }
 
     /// Counts one more consumer.

@@ -29,6 +29,7 @@ use crate::{
     auth::{Access, Charge},
     error::fault::Fault,
     net::transport::origin::Budget,
+    process::memory::{Buffers, CallSlot},
 };
 
 /// Open lanes: as many as a connection may have streams.
@@ -52,7 +53,7 @@ struct Lane {
 enum State {
     Open {
         answers: Box<SessionStream<Inbox>>,
-        _counted: Option<Charge>,
+        _counted: (CallSlot, Option<Charge>),
     },
     /// With the error, if the client is to hear one.
     Ending(Option<Box<Status>>),
@@ -86,6 +87,7 @@ pub struct Lanes {
     live: usize,
     ready: Arc<Ready>,
     budget: Arc<Budget>,
+    buffers: Buffers,
     stopped: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
@@ -94,6 +96,7 @@ impl Lanes {
         shared: Shared,
         access: Access,
         budget: Arc<Budget>,
+        buffers: Buffers,
         requests: Streaming<pb::SessionsRequest>,
     ) -> Self {
         Self {
@@ -105,6 +108,7 @@ impl Lanes {
             live: 0,
             ready: Arc::default(),
             budget,
+            buffers,
         }
     }
 
@@ -133,12 +137,18 @@ impl Lanes {
         Ok(())
     }
 
+    /// A lane counts as a stream, for its node and for its caller.
+    fn count_lane(&self) -> Result<(CallSlot, Option<Charge>), Fault> {
+        let slot = self.buffers.admit_call(&self.budget.counted_sessions)?;
+        Ok((slot, self.access.stream()?))
+    }
+
     fn begin(&mut self, lane: u64) -> Result<(), Fault> {
         let Ok(seat) = Arc::clone(&self.budget.streams).try_acquire_owned() else {
             return Err(Fault::too_many_in_flight(MAX_LANES));
         };
         let counted = if self.live < MAX_LANES {
-            self.access.stream()
+            self.count_lane()
         } else {
             Err(Fault::too_many_in_flight(MAX_LANES))
         };

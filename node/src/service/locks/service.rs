@@ -10,9 +10,8 @@ use lockstep_model::{
     request::RequestId,
 };
 use lockstep_proto::lock::v1 as pb;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 use super::{
     convert, cycle,
@@ -131,6 +130,7 @@ impl LockServer {
             self.shared()?,
             access,
             Arc::clone(call.caller().budget()),
+            self.entry.memory().buffers(),
             request,
         )))
     }
@@ -301,9 +301,10 @@ impl LockServer {
         &self,
         call: &Call,
         request: pb::WatchRequest,
-    ) -> Result<ReceiverStream<Result<pb::WatchResponse, Status>>, Fault> {
+    ) -> Result<watch::Answers, Fault> {
         let (reader, stop) = (self.reader(call), self.stop.child_token());
-        let news = watch::serve(self.router()?, request, reader, stop)?;
+        let buffers = self.entry.memory().buffers();
+        let news = watch::serve(self.router()?, buffers, request, reader, stop)?;
         Ok(news)
     }
 

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream::BoxStream};
 use lockstep_model::{ClusterId, Revision, ShardId};
 use lockstep_proto::lock::v1 as pb;
 use tokio::sync::mpsc;
@@ -17,13 +17,20 @@ use super::{convert, legacy::Reader};
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    process::memory::{BufferCharge, Buffers},
     service::locks::changes::{self, Broken, News, target::Target},
 };
 
 /// Messages that wait for the connection.
 const AHEAD: usize = 16;
+/// What a change takes in a message beside its name and value, about.
+const CHANGE_BYTES: usize = 256;
 
-type Responses = mpsc::Sender<Result<pb::WatchResponse, Status>>;
+/// What a client hears.
+pub type Answers = BoxStream<'static, Result<pb::WatchResponse, Status>>;
+
+/// A message is charged to the node's pool while it waits for the connection.
+type Responses = mpsc::Sender<Result<(pb::WatchResponse, BufferCharge), Status>>;
 
 /// Serves a watch until the client goes, or changes are missed.
 ///
@@ -31,10 +38,11 @@ type Responses = mpsc::Sender<Result<pb::WatchResponse, Status>>;
 /// If a field is out of bounds.
 pub fn serve(
     router: Arc<Router>,
+    buffers: Buffers,
     request: pb::WatchRequest,
     reader: Reader,
     stop: CancellationToken,
-) -> Result<ReceiverStream<Result<pb::WatchResponse, Status>>, Fault> {
+) -> Result<Answers, Fault> {
     let target = target(request.target)?;
     let directory = router.directory();
     let shards: Vec<ShardId> = match &target {
@@ -43,12 +51,13 @@ pub fn serve(
         Target::Prefix(_) => directory.data_shards().collect(),
     };
     let after = positions(directory.cluster, &shards, &request.after)?;
-    let (responses, outgoing) = mpsc::channel(AHEAD);
+    let (responses, outgoing): (Responses, _) = mpsc::channel(AHEAD);
     tokio::spawn(async move {
         let followed = shards.into_iter().map(|shard| {
             let position = after.get(&shard).copied();
             follow(
                 Arc::clone(&router),
+                buffers.clone(),
                 shard,
                 target.clone(),
                 position,
@@ -66,7 +75,8 @@ pub fn serve(
             }
         }
     });
-    Ok(ReceiverStream::new(outgoing))
+    let answers = ReceiverStream::new(outgoing).map(|told| told.map(|(message, _charge)| message));
+    Ok(answers.boxed())
 }
 
 /// Where the watch resumes.
@@ -120,6 +130,7 @@ fn target(target: Option<pb::watch_request::Target>) -> Result<Target, Fault> {
 /// Reports the changes in one shard.
 async fn follow(
     router: Arc<Router>,
+    buffers: Buffers,
     shard: ShardId,
     target: Target,
     after: Option<Revision>,
@@ -131,16 +142,29 @@ async fn follow(
     let following = changes::follow(router, shard, target, after, sender);
     let telling = async {
         while let Some(told) = news.recv().await {
-            let message = told
-                .map(|news| response(cluster, shard, news, reader))
-                .map_err(|broken| broken_off(shard, broken).into());
-            let is_last = message.is_err();
-            if responses.send(message).await.is_err() || is_last {
+            // A message copies the values that changes share, so it is built only once it has a place and room.
+            let Ok(place) = responses.reserve().await else {
                 return;
+            };
+            match told {
+                Ok(told) => {
+                    let charge = buffers.reserve(message_bytes(&told)).await;
+                    place.send(Ok((response(cluster, shard, told, reader), charge)));
+                }
+                Err(broken) => {
+                    place.send(Err(broken_off(shard, broken).into()));
+                    return;
+                }
             }
         }
     };
     tokio::join!(following, telling);
+}
+
+fn message_bytes(news: &News) -> usize {
+    let changes = news.changes.iter();
+    let sizes = changes.map(|it| CHANGE_BYTES + it.name.as_str().len() + it.value.as_bytes().len());
+    sizes.sum()
 }
 
 fn response(cluster: ClusterId, shard: ShardId, news: News, reader: Reader) -> pb::WatchResponse {

@@ -4,7 +4,11 @@
 //! settled, and one that is cut off keeps its leases, so that it may come back by another node; one that hangs is cut
 //! off, or it would get one message after another, and let all their leases run out.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::queue::{command::Settlement, id::ConsumerId};
@@ -47,6 +51,8 @@ const PARTING: Duration = Duration::from_millis(500);
 const LATE: Duration = Duration::from_secs(5);
 /// The least time for which an answer waits for a client that does not read, however short its leases are.
 const MIN_UNREAD: Duration = Duration::from_secs(10);
+/// How often an answer that has waited longer checks whether the node lacks room.
+const RECHECK_UNREAD: Duration = Duration::from_secs(1);
 /// How often in a lease the oldest delivery is checked: it is reported at the second time, well before the lease ends.
 const CHECKS_PER_LEASE: u32 = 4;
 /// And at least so often, because the check also ends isolations.
@@ -65,6 +71,14 @@ struct Done {
     request: u64,
     all: Vec<Said>,
     results: Settled,
+}
+
+/// How long an answer waits for a client that does not read.
+#[derive(Clone, Copy)]
+struct Patience<'a> {
+    lease: Duration,
+    can_return: bool,
+    buffers: &'a Buffers,
 }
 
 /// Serves a stream until the client leaves or the node stops.
@@ -220,7 +234,7 @@ impl Session<'_> {
     ) -> Result<(), Fault> {
         // A client that comes back is sent again what was on its way.
         let _guard = (!self.can_return).then(|| drain.guard()).transpose()?;
-        answer(self.answers, self.lease, self.opened()).await?;
+        answer(self.answers, self.patience(), self.opened()).await?;
         let mut open = true;
         let mut checks = interval(LONGEST_CHECK.min(self.lease / CHECKS_PER_LEASE));
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -242,7 +256,7 @@ impl Session<'_> {
                     News::Deliveries(all) => self.deliver(all).await?,
                     News::Lost(lost) => {
                         let receipts = lost.iter().map(Receipt::encode).collect();
-                        answer(self.answers, self.lease, Response::Lost(pb::LeasesLost { receipts })).await?;
+                        answer(self.answers, self.patience(), Response::Lost(pb::LeasesLost { receipts })).await?;
                         self.check_alive()?;
                     }
                     News::Over(fault) => self.turn(fault).await?,
@@ -275,7 +289,7 @@ impl Session<'_> {
         }
         let deliveries = all.into_iter().map(|one| one.delivery).collect();
         let response = Response::Deliveries(pb::Deliveries { deliveries });
-        answer(self.answers, self.lease, response).await
+        answer(self.answers, self.patience(), response).await
     }
 
     /// The right has lapsed: gives back `taken` and what is on its way, uncounted. What the client has keeps its leases.
@@ -323,6 +337,14 @@ impl Session<'_> {
         Ok(())
     }
 
+    const fn patience(&self) -> Patience<'_> {
+        Patience {
+            lease: self.lease,
+            can_return: self.can_return,
+            buffers: self.buffers,
+        }
+    }
+
     /// What the client hears first.
     fn opened(&self) -> Response {
         Response::Opened(pb::ConsumerOpened {
@@ -341,7 +363,7 @@ impl Session<'_> {
         let queue = queue.await?.ok_or(fault)?;
         self.consumer = self.consumer.turn_to(self.router, self.buffers, queue);
         self.listed = list(self.client, &self.consumer);
-        answer(self.answers, self.lease, self.opened()).await?;
+        answer(self.answers, self.patience(), self.opened()).await?;
         Ok(())
     }
 
@@ -394,7 +416,7 @@ impl Session<'_> {
                 request_id: done.request,
                 results: results(done.results),
             };
-            answer(self.answers, self.lease, Response::Settled(settled)).await?;
+            answer(self.answers, self.patience(), Response::Settled(settled)).await?;
         }
         Ok(())
     }
@@ -411,16 +433,21 @@ const fn finishes(settlement: Settlement) -> bool {
 }
 
 /// Fails if the client reads nothing for a whole lease. The deliveries that wait for it are then of no use, but they take
-/// memory, and hold up those for other consumers on the connections between nodes.
-async fn answer(answers: &Answer, lease: Duration, response: Response) -> Result<(), Fault> {
+/// memory, and hold up those for other consumers on the connections between nodes. A client that cannot come back
+/// keeps its stream for as long as the node has room.
+async fn answer(answers: &Answer, patience: Patience<'_>, response: Response) -> Result<(), Fault> {
     let response = pb::ConsumeResponse {
         response: Some(response),
     };
     // If the client is gone, the loop notices.
-    let sent = timeout(lease.max(MIN_UNREAD), answers.send(Ok(response))).await;
-    if sent.is_err() {
-        let words = "the consumer read nothing for a whole lease: open another stream, and ask for less credit";
-        return Err(Fault::unavailable(Reason::ConsumerSilent, words));
+    let mut sending = pin!(answers.send(Ok(response)));
+    let mut wait = patience.lease.max(MIN_UNREAD);
+    while timeout(wait, sending.as_mut()).await.is_err() {
+        if patience.can_return || patience.buffers.lacks_room() {
+            let words = "the consumer read nothing for a whole lease: open another stream, and ask for less credit";
+            return Err(Fault::unavailable(Reason::ConsumerSilent, words));
+        }
+        wait = RECHECK_UNREAD;
     }
     Ok(())
 }
@@ -459,20 +486,48 @@ pub fn results(settled: Settled) -> Vec<pb::SettleResult> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::process::memory::Memory;
+
+    fn lost() -> Response {
+        Response::Lost(pb::LeasesLost::default())
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_ends_once_its_client_has_read_nothing_for_a_lease() {
-        let (answers, _unread) = mpsc::channel(1);
-        let lost = || Response::Lost(pb::LeasesLost::default());
-        assert!(answer(&answers, Duration::ZERO, lost()).await.is_ok());
-        for (lease, least) in [
-            (Duration::ZERO, MIN_UNREAD),
-            (MIN_UNREAD * 3, MIN_UNREAD * 3),
+        for (can_return, percent, lease, least) in [
+            (true, 50, Duration::ZERO, MIN_UNREAD),
+            (true, 50, MIN_UNREAD * 3, MIN_UNREAD * 3),
+            (false, 81, MIN_UNREAD * 3, MIN_UNREAD * 3),
         ] {
+            let (answers, _unread) = mpsc::channel(1);
+            let buffers = Memory::using(percent).buffers();
+            let patience = Patience {
+                lease,
+                can_return,
+                buffers: &buffers,
+            };
+            assert!(answer(&answers, patience, lost()).await.is_ok());
             let began = Instant::now();
-            let fault = answer(&answers, lease, lost()).await.unwrap_err();
+            let fault = answer(&answers, patience, lost()).await.unwrap_err();
             assert_eq!(fault.reason, Reason::ConsumerSilent);
             assert!(began.elapsed() >= least);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_cannot_come_back_keeps_its_stream_while_the_node_has_room() {
+        let (answers, mut unread) = mpsc::channel(1);
+        let buffers = Memory::using(79).buffers();
+        let patience = Patience {
+            lease: MIN_UNREAD,
+            can_return: false,
+            buffers: &buffers,
+        };
+        assert!(answer(&answers, patience, lost()).await.is_ok());
+        let mut waiting = pin!(answer(&answers, patience, lost()));
+        assert!(timeout(MIN_UNREAD * 10, waiting.as_mut()).await.is_err());
+        assert!(unread.recv().await.is_some());
+        assert!(waiting.await.is_ok());
+        assert!(unread.recv().await.is_some());
     }
 }
