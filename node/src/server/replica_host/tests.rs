@@ -97,10 +97,7 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
     let memory = Arc::new(Memory::new(None));
     let cache = Cache::new(identity.node, directory.data_shards(), Duration::ZERO, 0);
     let node = NodeContext {
-        broker: Arc::new(crate::service::broker::Broker::new(
-            &directory,
-            memory.buffers(),
-        )),
+        broker: Arc::new(Broker::new(&directory, memory.buffers())),
         router: Arc::new(Router::new(directory, Arc::new(peers))),
         cache: Arc::new(cache),
         storage: Arc::clone(storage),
