@@ -21,8 +21,8 @@ use crate::service::{
     context::NodeContext,
 };
 
-/// The keys that one program of a flush looks at. Each program waits for a commit, so fewer would make a flush slow.
-const FLUSH_PAGE: usize = 4_096;
+/// The keys that one program of a flush looks at. More would take a full node past its reserve.
+const FLUSH_PAGE: usize = 1_024;
 /// A page also ends once its names have so many bytes: they share a log entry.
 const FLUSH_PAGE_BYTES: usize = 1 << 20;
 
