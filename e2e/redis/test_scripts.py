@@ -79,6 +79,25 @@ def test_a_transaction_with_an_unknown_script_runs_no_command(wires: list[Wire])
     assert (first, refusal[:9], last) == (1, "-NOSCRIPT", 2)
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "SET k 2 IFEQ 1",
+        "BITOP DIFF a b c",
+        "ZRANK z m WITHSCORE",
+        "XADD s ACKED MAXLEN 1 * f v",
+        "XTRIM s MAXLEN 1 ACKED",
+        "XREADGROUP GROUP g c CLAIM 10 STREAMS s >",
+    ],
+)
+def test_an_option_of_a_newer_redis_undoes_its_script(wires: list[Wire], command: str) -> None:
+    script = "redis.call('HSET', 'h', 'f', 1) redis.pcall(unpack(ARGV)) return 'went on'"
+    assert "is newer" in wires[0]("EVAL", script, 0, *command.split())
+    assert wires[0]("DBSIZE") == 0
+    # A value that looks like such an option, in a command that every Redis refuses.
+    assert wires[0]("EVAL", script, 0, "SET", "k", "ifeq", "NX", "XX") == b"went on"
+
+
 @pytest.mark.parametrize("command", [["HEXPIRE", "h", 9, "FIELDS", 1, "f"], ["DELEX", "h"], ["JSON.SET", "j", "$", 1]])
 def test_a_command_of_a_newer_redis_or_a_module_undoes_its_script(wires: list[Wire], command: list[Word]) -> None:
     assert wires[0](*command).startswith(f"-ERR unknown command '{command[0]!s}': Lockstep")

@@ -22,7 +22,7 @@ mod sort;
 mod sorted_sets;
 mod streams;
 mod strings;
-mod unserved;
+pub(super) mod unserved;
 
 use std::sync::{LazyLock, OnceLock};
 

@@ -303,9 +303,20 @@ fn library_function<A: FromLuaMulti + 'static>(
 /// `redis.call`.
 fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
     let request = convert::request(values, |limit| store.abort(limit))?;
+    let outcome = dispatch(store, &request, may_write);
+    outcome.map_err(|error| match commands::unserved::newer_option(&request, &error) {
+        // As with a newer command, Redis would go on.
+        Some(option) => store.abort(Error::new(format_args!(
+            "syntax error: Lockstep serves the commands of Redis 7.0, and the option '{option}' is newer"
+        ))),
+        None => error,
+    })
+}
+
+fn dispatch(store: &mut Store<'_>, request: &[Bytes], may_write: bool) -> Outcome {
     let none = Error::fixed("ERR Please specify at least one argument for this redis lib call");
     let name = request.first().ok_or(none)?;
-    let command = commands::find(&request).map_err(|refusal| match commands::named(name) {
+    let command = commands::find(request).map_err(|refusal| match commands::named(name) {
         Some(_) => Error::new("Wrong number of args calling Redis command from script"),
         None => match refusal.0.split_once("': Lockstep") {
             // Redis would go on, so the script must not keep what it has written so far.
@@ -315,7 +326,7 @@ fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
             None => Error::new("Unknown Redis command called from script"),
         },
     })?;
-    let args = commands::arguments(&request);
+    let args = commands::arguments(request);
     // In a script, `FLUSHDB` would escape the audit log.
     match command.function().filter(|_| command.name != "flushdb") {
         Some((_, true)) if !may_write => Err(Error::new(
