@@ -1,6 +1,7 @@
 """Pipelines, transactions, and what the server says of itself."""
 
 import json
+from functools import partial
 from typing import Any
 
 import pytest
@@ -88,6 +89,23 @@ def test_clients_are_listed_until_they_leave(cluster: Cluster, wires: list[Wire]
         assert line.count(b"\n") == 1
     other("QUIT")
     until("it is gone", lambda: all(b"name=worker " not in wire("CLIENT", "LIST") for wire in wires))
+
+
+def test_clients_are_listed_by_type(cluster: Cluster, wires: list[Wire]) -> None:
+    other = Wire(cluster.redis_addresses[0])
+    mark = b"id=%d " % other("CLIENT", "ID")
+
+    def is_listed(wire: Wire, kind: str) -> bool:
+        return mark in wire("CLIENT", "LIST", "TYPE", kind)
+
+    for command, kind, opposite in [("SUBSCRIBE", "pubsub", "normal"), ("UNSUBSCRIBE", "normal", "pubsub")]:
+        other(command, "news")
+        for wire in wires:
+            until(f"it is listed as {kind}", partial(is_listed, wire, kind))
+            assert not is_listed(wire, opposite)
+    assert wires[0]("CLIENT", "LIST", "TYPE", "replica") == b""
+    assert wires[0]("CLIENT", "LIST", "TYPE", "other") == "-ERR Unknown client type 'other'"
+    other("QUIT")
 
 
 def test_a_client_gets_only_the_replies_that_it_wants(wires: list[Wire]) -> None:

@@ -43,6 +43,7 @@ pub(super) struct Profile {
     pub(super) library: String,
     pub(super) library_version: String,
     pub(super) database: u8,
+    pub(super) is_subscribed: bool,
 }
 
 /// A connection's entry, until it is dropped.
@@ -117,10 +118,11 @@ impl Client {
         let (profile, address) = (&self.profile, self.address.map(|it| it.to_string()));
         let user = profile.user.as_deref().unwrap_or("default");
         format!(
-            "id={id} addr={} name={} age={} db={} user={} lib-name={} lib-ver={}\n",
+            "id={id} addr={} name={} age={} flags={} db={} user={} lib-name={} lib-ver={}\n",
             address.unwrap_or_default(),
             profile.name,
             self.since.elapsed().as_secs(),
+            if profile.is_subscribed { 'P' } else { 'N' },
             profile.database,
             user.replace(char::is_whitespace, "_"),
             profile.library,

@@ -16,7 +16,7 @@ use crate::{
     frontend::redis::{
         commands::word,
         number,
-        reply::{Error, Outcome, Reply},
+        reply::{Error, Outcome, Reply, quote},
         reply_room::ReplyRoom,
     },
 };
@@ -28,12 +28,25 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 fn wanted_ids(filter: &[Bytes]) -> Result<Vec<u64>, Error> {
     match filter {
         [] => Ok(Vec::new()),
-        [name] if word(name) == "id" => Err(Error::SYNTAX),
-        [name, ids @ ..] if word(name) == "id" => {
+        [name, ids @ ..] if word(name) == "id" && !ids.is_empty() => {
             let ids = ids.iter().map(|id| number::argument(id));
             ids.map(|id| id.map(i64::cast_unsigned)).collect()
         }
-        [name, ..] => Err(Error::subcommand("CLIENT LIST", name)),
+        _ => Err(Error::SYNTAX),
+    }
+}
+
+/// The field that marks the lines of a type of client. No client is a master or a replica.
+fn flags_of(kind: &[u8]) -> Result<&'static str, Error> {
+    match word(kind).as_str() {
+        "normal" => Ok(" flags=N "),
+        "pubsub" => Ok(" flags=P "),
+        "master" => Ok(" flags=M "),
+        "replica" | "slave" => Ok(" flags=S "),
+        _ => Err(Error::new(format_args!(
+            "Unknown client type '{}'",
+            quote(kind)
+        ))),
     }
 }
 
@@ -60,7 +73,10 @@ async fn ask(
 
 impl Session {
     pub(super) async fn list_clients(&mut self, filter: &[Bytes]) -> Outcome {
-        let ids = wanted_ids(filter)?;
+        let (flags, ids) = match filter {
+            [name, kind] if word(name) == "type" => (Some(flags_of(kind)?), Vec::new()),
+            _ => (None, wanted_ids(filter)?),
+        };
         let user = self.client.with_profile(|it| it.user.clone());
         let user = user.as_deref();
         let mut lines = self.services.entry.connected().of_redis(user, &ids);
@@ -70,6 +86,10 @@ impl Session {
             others.retain(|node| node.node != router.directory().me);
             let answers = join_all(others.iter().map(|node| ask(&router, node, user, &ids)));
             lines.extend(answers.await.into_iter().flatten());
+        }
+        if let Some(flags) = flags {
+            let all = lines.split_inclusive('\n');
+            lines = all.filter(|line| line.contains(flags)).collect();
         }
         let base = self.charge.bytes();
         ReplyRoom::of_connection(&mut self.charge, base).encode(lines.len())?;

@@ -191,6 +191,7 @@ impl Session {
         let inbox = (Arc::clone(broker), mailbox);
         if self.subscriptions.inbox.replace(inbox).is_none() {
             self.watch_right();
+            self.client.with_profile(|it| it.is_subscribed = true);
         }
         self.subscriptions.weight = weight;
         for topic in topics {
@@ -228,6 +229,7 @@ impl Session {
         }
         if self.subscriptions.topics.is_empty() {
             self.subscriptions.inbox = None;
+            self.client.with_profile(|it| it.is_subscribed = false);
         }
     }
 
