@@ -1,4 +1,4 @@
-//! Keeps openraft's warnings from flooding the log.
+//! Keeps openraft's warnings and heartbeats from flooding the log.
 //!
 //! Invariant: the first warning of each place in openraft's code is logged at once, and at most
 //! [`BURST`] per interval after that. With many shards and one node away openraft warns hundreds of
@@ -26,6 +26,10 @@ const INTERVAL: Duration = crate::telemetry::throttle::EVERY;
 const RAFT_CALLS: &str = "openraft::raft::raft_inner";
 /// Marks the one error of [`RAFT_CALLS`] that the host cannot report: a running Raft has dropped a reply.
 const STILL_RUNNING: &str = "while RaftCore is running";
+/// Where openraft logs each command that it is given.
+const RAFT_CORE: &str = "openraft::core::raft_core";
+/// Marks the line of [`RAFT_CORE`] for a periodic heartbeat, which every leader triggers several times a second.
+const HEARTBEAT: &str = "cmd: Heartbeat";
 
 /// See the module. Remembers one entry for each place in the code that warns, which are few.
 #[derive(Debug, Default)]
@@ -55,6 +59,14 @@ impl Thinned {
     }
 }
 
+fn mentions(event: &Event<'_>, words: &str) -> bool {
+    let mut is_found = false;
+    event.record(&mut |_: &Field, value: &dyn Debug| {
+        is_found |= format!("{value:?}").contains(words);
+    });
+    is_found
+}
+
 impl<S> Filter<S> for Thinned {
     fn enabled(&self, about: &Metadata<'_>, _context: &Context<'_, S>) -> bool {
         let thinned = about.is_event()
@@ -65,14 +77,11 @@ impl<S> Filter<S> for Thinned {
 
     fn event_enabled(&self, event: &Event<'_>, _context: &Context<'_, S>) -> bool {
         let about = event.metadata();
-        if *about.level() != Level::ERROR || about.target() != RAFT_CALLS {
-            return true;
+        match (*about.level(), about.target()) {
+            (Level::ERROR, RAFT_CALLS) => mentions(event, STILL_RUNNING),
+            (Level::INFO, RAFT_CORE) => !mentions(event, HEARTBEAT),
+            _ => true,
         }
-        let mut is_running = false;
-        event.record(&mut |_: &Field, value: &dyn Debug| {
-            is_running |= format!("{value:?}").contains(STILL_RUNNING);
-        });
-        is_running
     }
 
     /// Without one, the other filter's would not count, and what it never lets through would be looked at each time.
@@ -120,6 +129,8 @@ mod tests {
                 tracing::error!(target: "openraft::core", "an error");
                 tracing::error!(target: "openraft::raft::raft_inner", "raft stopped");
                 tracing::error!(target: "openraft::raft::raft_inner", "no reply while RaftCore is running");
+                tracing::info!(target: "openraft::core::raft_core", "cmd: Heartbeat");
+                tracing::info!(target: "openraft::core::raft_core", "cmd: Elect");
                 tracing::warn!("one of ours");
             }
         });
@@ -129,5 +140,6 @@ mod tests {
         assert_eq!(count("another thing"), BURST as usize);
         assert_eq!((count("an error"), count("one of ours")), (100, 100));
         assert_eq!((count("raft stopped"), count("no reply")), (0, 100));
+        assert_eq!((count("Heartbeat"), count("Elect")), (0, 100));
     }
 }
