@@ -25,6 +25,8 @@ const COUNTERS: &str = "SET key:__rand_int__ 0";
 const HASHES: &str = "HSET key:__rand_int__ user 1234 seen 0 data VALUE";
 const SESSIONS: &str = "HSET key:__rand_int__ user 1234 seen 0 data VALUE;EXPIRE key:__same__ 3600";
 const SORTED_SETS: &str = "ZADD key:__rand_int__ 1 first 2 second 3 VALUE";
+const XADD: &str = "XADD key:__rand_int__ * data VALUE";
+const XADD_TRIMMED: &str = "XADD events MAXLEN ~ 10000 * data VALUE";
 
 /// Counts requests in a fixed window.
 const LIMITER: &str = "local count = redis.call('INCR', KEYS[1])
@@ -138,6 +140,8 @@ const LOADS: &[Load] = &[
         SORTED_SETS,
         "ZINCRBY key:__rand_int__ 1 first",
     ),
+    write("xadd", 1.0, XADD, XADD),
+    write("xadd_trimmed", 1.0, XADD_TRIMMED, XADD_TRIMMED),
     write(
         "limiter",
         1.0,
