@@ -96,7 +96,7 @@ def test_lockstepctl_shows_streams_and_the_python_client_refuses_them(cluster: C
     assert " ".join(shown.split()) == "stream, 150 elements ID FIELD VALUE 1-2 n 2 2-0 n 3"
     with lockstep.connect(cluster.endpoints) as client:
         cache = client.cache("redis-0")
-        assert [row.kind for row in cache.scan()] == ["stream"] * 3
+        assert [row.kind for row in cache.scan()] == ["unspecified"] * 3
         for read in (cache.get, cache.elements):
             with pytest.raises(lockstep.LockstepError, match="the key holds"):
                 read("stream")

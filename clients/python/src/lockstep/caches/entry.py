@@ -25,8 +25,9 @@ __all__ = [
 ]
 
 LineState = Literal["modified", "exclusive", "shared", "invalid", "unspecified"]
-Kind = Literal["string", "hash", "set", "zset", "list", "stream", "unspecified"]
-_KINDS: dict[int, Kind] = {1: "string", 2: "hash", 3: "set", 4: "zset", 5: "list", 21: "stream"}
+Kind = Literal["string", "hash", "set", "zset", "list", "unspecified"]
+# A stream is "unspecified", because another member of `Kind` would fail the type checks of programs that list them all.
+_KINDS: dict[int, Kind] = {1: "string", 2: "hash", 3: "set", 4: "zset", 5: "list"}
 
 
 class Version(NamedTuple):
