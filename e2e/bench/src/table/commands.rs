@@ -26,7 +26,7 @@ const HASHES: &str = "HSET key:__rand_int__ user 1234 seen 0 data VALUE";
 const SESSIONS: &str = "HSET key:__rand_int__ user 1234 seen 0 data VALUE;EXPIRE key:__same__ 3600";
 const SORTED_SETS: &str = "ZADD key:__rand_int__ 1 first 2 second 3 VALUE";
 const XADD: &str = "XADD key:__rand_int__ * data VALUE";
-const XADD_TRIMMED: &str = "XADD events MAXLEN ~ 10000 * data VALUE";
+const XADD_TRIMMED: &str = "XADD events MAXLEN ~ 10000 * job __rand_int__ data VALUE";
 
 /// Counts requests in a fixed window.
 const LIMITER: &str = "local count = redis.call('INCR', KEYS[1])
