@@ -195,7 +195,8 @@ async fn ten_entries() -> TempDir {
 fn frames(bytes: &[u8]) -> Vec<Range<usize>> {
     let mut frames = Vec::new();
     let mut at = 0;
-    while bytes[at + 15] != 0 {
+    // Any single byte of the salt may be zero.
+    while bytes[at..at + 32] != [0; 32] {
         let payload = u32::from_be_bytes(bytes[at + 4..at + 8].try_into().unwrap());
         frames.push(at..at + 32 + payload as usize);
         at = frames.last().unwrap().end;
