@@ -3,6 +3,7 @@
 //! Invariant: a compiled script is known only in the database that loaded it, and may be forgotten at any time. Clients do
 //! not notice, because their node then sends the source (`session::scripts`).
 
+mod builder;
 mod convert;
 mod deadline;
 mod dialect;

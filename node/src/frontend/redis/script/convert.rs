@@ -3,9 +3,9 @@
 //! Invariant: no metamethod runs, and tables that share or contain themselves cannot make a reply of unbounded size.
 
 use bytes::Bytes;
-use mlua::{IntoLua, Lua, Table, Value};
+use mlua::{Table, Value};
 
-use super::deadline::Deadline;
+use super::{builder::Builder, deadline::Deadline};
 use crate::frontend::redis::{
     frames, number,
     reply::{Error, MAX_REPLY_BYTES, Protocol, Reply},
@@ -79,10 +79,14 @@ pub(super) fn number_of(value: &Value) -> Option<f64> {
         .or_else(|| value.as_integer().map(|whole| whole as f64))
 }
 
-pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Result<Value> {
+pub(super) fn to_lua(
+    builder: &Builder<'_>,
+    reply: Reply,
+    protocol: Protocol,
+) -> mlua::Result<Value> {
     let is_resp3 = protocol == Protocol::Resp3;
-    let string = |bytes: &[u8]| lua.create_string(bytes).map(Value::String);
-    let tagged = |tag: &str, value: Value| lua.create_table_from([(tag, value)]).map(Value::Table);
+    let string = |bytes: &[u8]| builder.string(bytes);
+    let tagged = |tag: &str, value: Value| builder.tagged(tag, value);
     match reply {
         Reply::Status(text) => tagged("ok", string(text.as_bytes())?),
         Reply::Error(error) => tagged("err", string(error.0.as_bytes())?),
@@ -96,38 +100,40 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Resul
         Reply::Nil | Reply::NilArray if is_resp3 => Ok(Value::Nil),
         Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),
         Reply::Map(pairs) | Reply::Keyed(pairs) if is_resp3 => {
-            let map = lua.create_table()?;
+            let map = builder.table()?;
             for (key, value) in pairs {
-                map.raw_set(to_lua(lua, key, protocol)?, to_lua(lua, value, protocol)?)?;
+                let key = to_lua(builder, key, protocol)?;
+                builder.set(&map, key, to_lua(builder, value, protocol)?)?;
             }
             tagged("map", Value::Table(map))
         }
         Reply::Set(members) if is_resp3 => {
-            let set = lua.create_table()?;
+            let set = builder.table()?;
             for member in members {
-                set.raw_set(to_lua(lua, member, protocol)?, true)?;
+                let member = to_lua(builder, member, protocol)?;
+                builder.set(&set, member, Value::Boolean(true))?;
             }
             tagged("set", Value::Table(set))
         }
-        Reply::Pairs(pairs) if is_resp3 => to_lua(lua, nested(pairs), protocol),
-        Reply::Keyed(pairs) => to_lua(lua, nested(pairs), protocol),
+        Reply::Pairs(pairs) if is_resp3 => to_lua(builder, nested(pairs), protocol),
+        Reply::Keyed(pairs) => to_lua(builder, nested(pairs), protocol),
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             let flat = pairs.into_iter().flat_map(|(key, value)| [key, value]);
-            to_lua(lua, Reply::Array(flat.collect()), protocol)
+            to_lua(builder, Reply::Array(flat.collect()), protocol)
         }
         Reply::Bulks(_, encoded) => {
-            let array = lua.create_table()?;
+            let array = builder.table()?;
             for (index, item) in (1..).zip(frames::bulks(&encoded)) {
-                array.raw_seti(index, string(item)?)?;
+                builder.set_item(&array, index, string(item)?)?;
             }
-            array.into_lua(lua)
+            Ok(Value::Table(array))
         }
         Reply::Array(items) | Reply::Set(items) => {
-            let array = lua.create_table()?;
+            let array = builder.table()?;
             for (index, item) in (1..).zip(items) {
-                array.raw_seti(index, to_lua(lua, item, protocol)?)?;
+                builder.set_item(&array, index, to_lua(builder, item, protocol)?)?;
             }
-            array.into_lua(lua)
+            Ok(Value::Table(array))
         }
     }
 }

@@ -3,9 +3,10 @@
 //!
 //! Invariant: both count each value against the script's deadline, and nest at most [`MAX_NESTING`] deep.
 
-use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use mlua::{Error, LuaString, Result, Table, Value};
 
 use super::{
+    builder::Builder,
     convert::{MAX_NESTING, check_encoded, number_of, shape},
     deadline::Deadline,
 };
@@ -24,13 +25,13 @@ const ESCAPES: [(u8, u8); 8] = [
 ];
 
 pub(super) fn decode(
-    lua: &Lua,
+    builder: &Builder<'_>,
     deadline: &Deadline,
     (text, max_depth): (LuaString, usize),
 ) -> Result<Value> {
     let text = text.as_bytes();
     let mut decoder = Decoder {
-        lua,
+        builder,
         deadline,
         rest: &text,
         length: text.len(),
@@ -43,7 +44,7 @@ pub(super) fn decode(
 }
 
 struct Decoder<'a> {
-    lua: &'a Lua,
+    builder: &'a Builder<'a>,
     deadline: &'a Deadline,
     rest: &'a [u8],
     length: usize,
@@ -85,7 +86,7 @@ impl Decoder<'_> {
         }
         let too_deep = || Error::runtime("Found too many nested data structures");
         let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
-        let (table, mut count) = (self.lua.create_table()?, 0);
+        let (table, mut count) = (self.builder.table()?, 0);
         while !self.takes(if is_array { b']' } else { b'}' }) {
             if count > 0 {
                 self.require(
@@ -99,12 +100,14 @@ impl Decoder<'_> {
             }
             count += 1;
             if is_array {
-                table.raw_seti(count, self.value(levels)?)?;
+                let item = self.value(levels)?;
+                self.builder.set_item(&table, count, item)?;
             } else {
                 self.require(b'"', "object key string")?;
                 let key = self.string()?;
                 self.require(b':', "colon")?;
-                table.raw_set(key, self.value(levels)?)?;
+                let value = self.value(levels)?;
+                self.builder.set(&table, key, value)?;
             }
         }
         Ok(Value::Table(table))
@@ -135,7 +138,7 @@ impl Decoder<'_> {
         while let Some(end) = memchr::memchr2(b'"', b'\\', self.rest) {
             bytes.extend_from_slice(self.rest.split_off(..end).unwrap_or_default());
             if self.rest.split_off_first() == Some(&b'"') {
-                return self.lua.create_string(bytes).map(Value::String);
+                return self.builder.string(&bytes);
             }
             let escaped = self
                 .escape()
@@ -169,7 +172,7 @@ impl Decoder<'_> {
 }
 
 pub(super) fn encode(
-    lua: &Lua,
+    builder: &Builder<'_>,
     deadline: &Deadline,
     (value, settings): (Value, Table),
 ) -> Result<Value> {
@@ -182,7 +185,7 @@ pub(super) fn encode(
         allows_sparse: settings.raw_get("encode_sparse_array")?,
     };
     encoder.value(&value, 0)?;
-    lua.create_string(encoder.text).map(Value::String)
+    builder.string(&encoder.text)
 }
 
 fn refuse<T>(value: &str, why: &str) -> Result<T> {

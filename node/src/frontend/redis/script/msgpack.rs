@@ -2,9 +2,10 @@
 //!
 //! Invariant: each value counts against the script's deadline, and no length in the input is trusted for an allocation.
 
-use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use mlua::{Error, LuaString, Result, Table, Value};
 
 use super::{
+    builder::Builder,
     convert::{MAX_NESTING, check_encoded, number_of, shape},
     deadline::Deadline,
 };
@@ -13,13 +14,13 @@ use super::{
 const PACKED_LEVELS: usize = 16;
 
 /// Packs one value.
-pub(super) fn pack(lua: &Lua, deadline: &Deadline, value: Value) -> Result<Value> {
+pub(super) fn pack(builder: &Builder<'_>, deadline: &Deadline, value: Value) -> Result<Value> {
     let mut packer = Packer {
         deadline,
         bytes: Vec::new(),
     };
     packer.value(&value, PACKED_LEVELS)?;
-    lua.create_string(packer.bytes).map(Value::String)
+    builder.string(&packer.bytes)
 }
 
 struct Packer<'a> {
@@ -102,23 +103,23 @@ impl Packer<'_> {
 
 /// Unpacks the value at an offset. Returns a table of the next offset and the value.
 pub(super) fn unpack(
-    lua: &Lua,
+    builder: &Builder<'_>,
     deadline: &Deadline,
     (bytes, offset): (LuaString, usize),
 ) -> Result<Value> {
     let bytes = bytes.as_bytes();
     let mut unpacker = Unpacker {
-        lua,
+        builder,
         deadline,
         rest: bytes.get(offset..).unwrap_or_default(),
     };
     let value = unpacker.value(MAX_NESTING)?;
     let next = Value::Number((bytes.len() - unpacker.rest.len()) as f64);
-    lua.create_sequence_from([next, value]).map(Value::Table)
+    builder.pair(next, value)
 }
 
 struct Unpacker<'a> {
-    lua: &'a Lua,
+    builder: &'a Builder<'a>,
     deadline: &'a Deadline,
     rest: &'a [u8],
 }
@@ -160,7 +161,7 @@ impl<'a> Unpacker<'a> {
             ..=0x7f | 0xcc..=0xcf | 0xd3 => Value::Number(argument as i64 as f64),
             0xa0..=0xbf | 0xd9..=0xdb => {
                 let text = self.take(argument as usize)?;
-                Value::String(self.lua.create_string(text)?)
+                self.builder.string(text)?
             }
             0x90..=0x9f | 0xdc | 0xdd => self.table(argument, false, levels)?,
             0x80..=0x8f | 0xde | 0xdf => self.table(argument, true, levels)?,
@@ -171,14 +172,15 @@ impl<'a> Unpacker<'a> {
     fn table(&mut self, count: u64, has_keys: bool, levels: usize) -> Result<Value> {
         let too_deep = || Error::runtime(format!("tables may nest {MAX_NESTING} deep"));
         let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
-        let table = self.lua.create_table()?;
+        let table = self.builder.table()?;
         for index in 1..=count {
             let key = if has_keys {
                 self.value(levels)?
             } else {
                 Value::Number(index as f64)
             };
-            table.raw_set(key, self.value(levels)?)?;
+            let value = self.value(levels)?;
+            self.builder.set(&table, key, value)?;
         }
         Ok(Value::Table(table))
     }

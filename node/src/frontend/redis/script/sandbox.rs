@@ -12,7 +12,9 @@ use mlua::{
 };
 
 use super::{
-    Script, convert,
+    Script,
+    builder::{Builder, MAX_MEMORY_BYTES},
+    convert,
     deadline::{Deadline, MAX_TIME},
     dialect,
     heap::HeapCharge,
@@ -27,8 +29,6 @@ use crate::{
     service::broker::Sha,
 };
 
-/// The heap of a VM: the largest value, a changed copy of it, and garbage.
-const MAX_MEMORY_BYTES: usize = 64 << 20;
 /// With a larger heap than this, the VM collects its garbage before the next script.
 const MAX_IDLE_BYTES: usize = 2 << 20;
 /// If more than this is left then, it also drops its loaded scripts. Otherwise it would soon collect after every one.
@@ -206,8 +206,8 @@ impl Vm {
     ) -> mlua::Result<Reply> {
         let function = self.load(script)?;
         let lua = &self.lua;
-        let strings = |all: &[Bytes]| lua.create_sequence_from(all.iter().map(LuaString::wrap));
-        let (keys, values) = (strings(keys)?, strings(values)?);
+        let builder = Builder::new(lua);
+        let (keys, values) = (builder.strings(keys)?, builder.strings(values)?);
         let seed = store.random() as i32;
         let (ok, result, line, version): (bool, Value, i64, u8) = lua.scope(|scope| {
             let invoke =
@@ -217,14 +217,17 @@ impl Vm {
                         self.deadline.expire();
                     }
                     let failed = outcome.is_err();
-                    Ok((
-                        convert::to_lua(lua, outcome.into(), protocol(version))?,
-                        failed,
-                    ))
+                    let reply =
+                        convert::to_lua(&Builder::new(lua), outcome.into(), protocol(version))?;
+                    Ok((reply, failed))
                 })?;
+            // The script must run under the memory limit.
+            drop(builder);
             self.runner.call((function, invoke, seed, keys, values))
         })?;
         if ok {
+            // Looking up a table's fields creates their few names.
+            let _builder = Builder::new(lua);
             return convert::from_lua(&result, protocol(version));
         }
         let (text, sha) = (describe(result)?, hex::encode(script.sha));
@@ -290,13 +293,16 @@ fn natives(lua: &Lua, deadline: &Rc<Deadline>) -> mlua::Result<Table> {
 fn library_function<A: FromLuaMulti + 'static>(
     lua: &Lua,
     deadline: &Rc<Deadline>,
-    function: fn(&Lua, &Deadline, A) -> mlua::Result<Value>,
+    function: fn(&Builder<'_>, &Deadline, A) -> mlua::Result<Value>,
 ) -> mlua::Result<Function> {
     let deadline = Rc::clone(deadline);
-    lua.create_function(move |lua, args: A| match function(lua, &deadline, args) {
-        Err(mlua::Error::RuntimeError(message)) => Ok((Value::Nil, Some(message))),
-        Err(mlua::Error::MemoryError(_)) => Err(deadline.stop(OUT_OF_MEMORY.to_owned())),
-        result => result.map(|value| (value, None)),
+    lua.create_function(move |lua, args: A| {
+        let result = function(&Builder::new(lua), &deadline, args);
+        match result {
+            Err(mlua::Error::RuntimeError(message)) => Ok((Value::Nil, Some(message))),
+            Err(mlua::Error::MemoryError(_)) => Err(deadline.stop(OUT_OF_MEMORY.to_owned())),
+            result => result.map(|value| (value, None)),
+        }
     })
 }
 
@@ -366,6 +372,23 @@ mod tests {
         let replies = ["a", "b", "a"].map(|argument| eval(source, argument));
         assert_eq!(replies, ["$1\r\na\r\n", "$1\r\nb\r\n", "$1\r\na\r\n"]);
         assert_eq!(loaded(), Some(1));
+    }
+
+    #[test]
+    fn the_memory_limit_holds_before_and_after_native_calls() {
+        for call in [
+            "",
+            "redis.call('ping')",
+            "cjson.decode('[1]')",
+            "pcall(cjson.decode, '[')",
+        ] {
+            let source = format!("{call} return #string.rep('x', 2^27)");
+            let script = Script::compile(source.as_bytes()).unwrap();
+            let mut view = View::detached(Vec::new(), 0);
+            let mut store = Store::of_view(&mut view, ReplyRoom::default());
+            let stopped = run(&script, &mut store, &[], &[], true).err().unwrap();
+            assert!(stopped.0.0.contains("bytes of memory"), "{call}");
+        }
     }
 
     #[test]
