@@ -56,6 +56,10 @@ pub(super) fn lenient_double(text: &[u8]) -> Option<f64> {
 }
 
 fn parse_double(text: &[u8]) -> Option<f64> {
+    // Most scores are whole. The cast rounds as the parser of floats does.
+    if let Some(whole) = integer(text) {
+        return Some(whole as f64);
+    }
     let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
     (!number.is_nan()).then_some(number)
 }
@@ -119,7 +123,9 @@ fn trimmed(text: &str) -> &str {
 /// C's `%.<digits>g`.
 pub(super) fn general(number: f64, digits: u8) -> String {
     // Most scores are whole, and integers print many times faster.
-    if number.fract() == 0.0 && (1.0..10_f64.powi(digits.min(18).into())).contains(&number.abs()) {
+    let printed_whole = 1.0..10_f64.powi(digits.min(18).into());
+    // Negative zero keeps its sign.
+    if number.to_bits() == 0 || (number.fract() == 0.0 && printed_whole.contains(&number.abs())) {
         return (number as i64).to_string();
     }
     let decimals = digits.saturating_sub(1);
@@ -131,5 +137,29 @@ pub(super) fn general(number: f64, digits: u8) -> String {
     match usize::try_from(i32::from(decimals) - exponent) {
         Ok(decimals) if exponent >= -4 => trimmed(&format!("{number:.decimals$}")).to_owned(),
         Ok(_) | Err(_) => format!("{}e{exponent:+03}", trimmed(mantissa)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_numbers_are_read_and_written_as_floats_are() {
+        for text in [
+            "0",
+            "-0",
+            "+7",
+            "-7",
+            "9007199254740993",
+            "9223372036854775807",
+        ] {
+            let parsed = double(text.as_bytes()).map(f64::to_bits);
+            assert_eq!(parsed, text.parse().ok().map(f64::to_bits), "{text}");
+        }
+        assert_eq!(
+            [0.0, -0.0, -7.0].map(|it| general(it, 17)),
+            ["0", "-0", "-7"]
+        );
     }
 }

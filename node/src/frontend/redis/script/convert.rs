@@ -45,7 +45,7 @@ pub(super) fn request(
     mut on_limit: impl FnMut(Error) -> Error,
 ) -> Result<Args, Error> {
     let mut bytes = 0;
-    let argument = |value: &Value| {
+    let mut argument = |value: &Value| {
         let argument = match (value.as_string(), number_of(value)) {
             (Some(text), _) => Bytes::copy_from_slice(&text.as_bytes()),
             (None, Some(number))
@@ -69,7 +69,12 @@ pub(super) fn request(
         }
         Ok(argument)
     };
-    values.iter().map(argument).collect()
+    // Collecting results would grow the vector step by step.
+    let mut request = Args::with_capacity(values.len());
+    for value in values {
+        request.push(argument(value)?);
+    }
+    Ok(request)
 }
 
 /// Lua 5.1 has only floats; mlua shows the whole ones as integers.
