@@ -97,6 +97,8 @@ pub(super) enum Reply {
     Array(Vec<Self>),
     /// An array of so many bulk strings, encoded already: a variant for each would take 40 bytes more.
     Bulks(usize, Vec<u8>),
+    /// The same for a map of so many pairs.
+    BulkMap(usize, Vec<u8>),
     Set(Vec<Self>),
     Map(Vec<(Self, Self)>),
     /// A flat array in RESP2, and an array of arrays in RESP3.
@@ -143,7 +145,7 @@ impl Reply {
                 Self::Status(text) | Self::Error(Error(text)) => text.len(),
                 Self::Bulk(bytes) => bytes.len(),
                 Self::Value(value) => value.as_bytes().len(),
-                Self::Bulks(_, encoded) => encoded.len(),
+                Self::Bulks(_, encoded) | Self::BulkMap(_, encoded) => encoded.len(),
                 Self::Text(text) => text.len(),
                 Self::Integer(number) => {
                     number.unsigned_abs().checked_ilog10().unwrap_or(0) as usize
@@ -178,10 +180,9 @@ impl Reply {
             Self::Nil | Self::NilArray if is_resp3 => to.extend_from_slice(b"_\r\n"),
             Self::Nil => to.extend_from_slice(b"$-1\r\n"),
             Self::NilArray => to.extend_from_slice(b"*-1\r\n"),
-            Self::Bulks(count, encoded) => {
-                header(b'*', *count, to);
-                to.extend_from_slice(encoded);
-            }
+            Self::Bulks(count, encoded) => aggregate(b'*', *count, encoded, to),
+            Self::BulkMap(pairs, encoded) if is_resp3 => aggregate(b'%', *pairs, encoded, to),
+            Self::BulkMap(pairs, encoded) => aggregate(b'*', 2 * pairs, encoded, to),
             Self::Array(items) | Self::Set(items) => {
                 let is_set = is_resp3 && matches!(self, Self::Set(_));
                 header(if is_set { b'~' } else { b'*' }, items.len(), to);
@@ -250,6 +251,14 @@ pub(super) fn header(mark: u8, length: usize, to: &mut Vec<u8>) {
     integer(mark, i64::try_from(length).unwrap_or(i64::MAX), to);
 }
 
+/// Appends an aggregate whose items are encoded already.
+fn aggregate(mark: u8, length: usize, encoded: &[u8], to: &mut Vec<u8>) {
+    // One allocation for both parts.
+    to.reserve(2 * FRAME_BYTES + encoded.len());
+    header(mark, length, to);
+    to.extend_from_slice(encoded);
+}
+
 /// Appends a bulk string.
 pub(super) fn bulk(bytes: &[u8], to: &mut Vec<u8>) {
     header(b'$', bytes.len(), to);
@@ -257,4 +266,29 @@ pub(super) fn bulk(bytes: &[u8], to: &mut Vec<u8>) {
     to.reserve(bytes.len() + 2);
     to.extend_from_slice(bytes);
     to.extend_from_slice(b"\r\n");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_map_that_is_encoded_already_gives_the_bytes_of_any_other_map() {
+        let all = [("user", "1234"), ("", "a\r\nb"), ("seen", "")];
+        for count in 0..=all.len() {
+            let (mut pairs, mut encoded) = (Vec::new(), Vec::new());
+            for &(field, value) in all.iter().take(count) {
+                pairs.push((Reply::bulk(field), Reply::bulk(value)));
+                bulk(field.as_bytes(), &mut encoded);
+                bulk(value.as_bytes(), &mut encoded);
+            }
+            let (plain, early) = (Reply::Map(pairs), Reply::BulkMap(count, encoded));
+            for protocol in [Protocol::Resp2, Protocol::Resp3] {
+                let (mut expected, mut found) = (Vec::new(), Vec::new());
+                plain.encode(protocol, &mut expected);
+                early.encode(protocol, &mut found);
+                assert_eq!(found, expected, "{count} pairs in {protocol:?}");
+            }
+        }
+    }
 }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::frontend::redis::{
     number::{self, Float},
-    reply::{Error, Outcome, Reply},
+    reply::{self, Error, FRAME_BYTES, Outcome, Reply},
     store::Store,
 };
 
@@ -96,9 +96,21 @@ fn digits(field: Option<Element<'_>>) -> &[u8] {
     field.map_or(b"0", |field| field.value)
 }
 
+/// Encodes into one buffer, which is charged first: a copy of each field and value would take most of the time.
 fn hgetall(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let hash = elements::first(store, args, Hash)?;
-    elements::pairs(store, hash.iter(), Hash).map(Reply::Map)
+    let parts = || hash.iter().flat_map(|it| [it.name, it.value]);
+    let (mut builder, mut capacity) = (elements::ReplyBuilder::default(), 0);
+    for (count, part) in (1_usize..).zip(parts()) {
+        // The frame of a long string takes more than `FRAME_BYTES`.
+        builder.admit(store, FRAME_BYTES + part.len(), count * FRAME_BYTES)?;
+        capacity += 2 * FRAME_BYTES + part.len();
+    }
+    let mut encoded = Vec::with_capacity(capacity);
+    for part in parts() {
+        reply::bulk(part, &mut encoded);
+    }
+    Ok(Reply::BulkMap(hash.len(), encoded))
 }
 
 fn list(store: &mut Store<'_>, args: &[Bytes], part: fn(Element<'_>) -> Reply) -> Outcome {

@@ -126,7 +126,14 @@ pub(super) fn to_lua(
             let flat = pairs.into_iter().flat_map(|(key, value)| [key, value]);
             to_lua(builder, Reply::Array(flat.collect()), protocol)
         }
-        Reply::Bulks(_, encoded) => {
+        Reply::BulkMap(_, encoded) if is_resp3 => {
+            let (map, mut items) = (builder.table()?, frames::bulks(&encoded));
+            while let Some((key, value)) = items.next().zip(items.next()) {
+                builder.set(&map, string(key)?, string(value)?)?;
+            }
+            tagged("map", Value::Table(map))
+        }
+        Reply::Bulks(_, encoded) | Reply::BulkMap(_, encoded) => {
             let array = builder.table()?;
             for (index, item) in (1..).zip(frames::bulks(&encoded)) {
                 builder.set_item(&array, index, string(item)?)?;
