@@ -113,7 +113,8 @@ part_slow_nodes() {
 }
 
 part_redis_programs() {
-    need python node redis-programs
+    need python node tcl redis-programs
+    step redis-listeners make test-redis ARGS='tcl-tracking redis-py-pubsub'
     step redis-programs make e2e-redis-programs
     step redis-jobs make e2e-redis-jobs
     step redis-reconnects make e2e-redis-reconnects
