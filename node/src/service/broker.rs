@@ -18,6 +18,7 @@ mod patterns;
 mod scope;
 mod scripts;
 mod state;
+mod subscribing;
 mod subscriptions;
 mod tracking;
 
@@ -31,6 +32,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use lockstep_model::NodeId;
 use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
 use parking_lot::Mutex;
 use tokio::{
@@ -48,8 +50,15 @@ pub use self::{
     subscriptions::{Kind, MAX_SUBSCRIPTION_BYTES, Topic},
     tracking::{Invalidation, MAX_PREFIXES, Tracker},
 };
-use self::{state::State, subscriptions::Matches};
-use crate::{net::directory::Directory, process::memory::Buffers, telemetry::metrics};
+use self::{
+    state::State,
+    subscriptions::{Counts, MAX_WORKER_TOPICS, Matches},
+};
+use crate::{
+    net::directory::Directory,
+    process::{blocking::block_in_place_if, long_lock::LongMutex, memory::Buffers},
+    telemetry::metrics,
+};
 
 /// How long a client waits for a peer. Nobody waits for that peer again until it has caught up, and answers quickly.
 const PEER_WAIT: Duration = Duration::from_secs(1);
@@ -111,13 +120,15 @@ pub struct Unconfirmed;
 
 /// See the module.
 pub struct Broker {
-    state: Mutex<State>,
+    state: LongMutex<State>,
     /// Wakes the links.
     work: Notify,
     /// Wakes the clients that wait for peers.
     progress: Notify,
     room: Arc<Semaphore>,
     heavy_matches: Semaphore,
+    /// The turn of [`Self::in_turn`].
+    heavy_changes: Semaphore,
     /// [`Self::send`] keeps it up to date.
     has_listeners: AtomicBool,
     /// [`PEER_WAIT`], and more on a slow cluster. The links keep it up to date.
@@ -130,12 +141,17 @@ impl Broker {
     #[must_use]
     pub fn new(directory: &Directory, buffers: Buffers) -> Self {
         let nodes = directory.nodes().into_iter().map(|record| record.node);
+        Self::among(directory.me, nodes, buffers)
+    }
+
+    fn among(me: NodeId, nodes: impl IntoIterator<Item = NodeId>, buffers: Buffers) -> Self {
         Self {
-            state: Mutex::new(State::new(directory.me, nodes, buffers.clone())),
+            state: LongMutex::new(State::new(me, nodes, buffers.clone())),
             work: Notify::new(),
             progress: Notify::new(),
             room: Arc::new(Semaphore::new(MAX_AWAITED_BYTES)),
             heavy_matches: Semaphore::new(MAX_HEAVY_MATCHES),
+            heavy_changes: Semaphore::new(1),
             has_listeners: AtomicBool::new(false),
             peer_wait: Mutex::new(PEER_WAIT),
             buffers,
@@ -154,33 +170,6 @@ impl Broker {
     pub async fn publish(&self, messages: Vec<pb::BrokerMessage>) -> Result<(), Unconfirmed> {
         let events = messages.into_iter().map(Event::Message).collect();
         self.confirm(self.broadcast(events).await).await
-    }
-
-    /// Adds subscriptions that the mailbox lacks. False, with none added, if the node has no room for them.
-    pub fn subscribe(&self, mailbox: &Arc<Mailbox>, topics: &BTreeSet<Topic>) -> bool {
-        let mut state = self.state.lock();
-        if !state.subscriptions.has_room_for(topics) {
-            return false;
-        }
-        for topic in topics {
-            let count = state.subscriptions.add(topic, mailbox);
-            state.append(Event::Subscribers(count));
-        }
-        drop(state);
-        self.send();
-        true
-    }
-
-    /// Ends subscriptions.
-    pub fn unsubscribe<'a>(&self, mailbox: &Mailbox, topics: impl IntoIterator<Item = &'a Topic>) {
-        let mut state = self.state.lock();
-        for topic in topics {
-            if let Some(count) = state.subscriptions.remove(topic, mailbox) {
-                state.append(Event::Subscribers(count));
-            }
-        }
-        drop(state);
-        self.send();
     }
 
     /// How many subscriptions in the cluster a message would reach: those to its channel, and those to each pattern
@@ -241,10 +230,9 @@ impl Broker {
     /// What connections that the viewer sees have subscribed to, in the cluster.
     pub fn names(&self, viewer: Scope, kind: Kind) -> BTreeSet<Bytes> {
         let state = self.state.lock();
-        state
-            .counts()
-            .flat_map(|counts| counts.names(viewer, kind))
-            .collect()
+        let is_long = state.counts().map(Counts::len).sum::<usize>() > MAX_WORKER_TOPICS;
+        let names = state.counts().flat_map(|counts| counts.names(viewer, kind));
+        block_in_place_if(is_long, || names.collect())
     }
 
     /// A script's source, and the databases in which it was loaded.

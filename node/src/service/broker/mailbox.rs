@@ -168,11 +168,7 @@ impl Mailbox {
 
     /// Drops what waits, and takes no more.
     pub fn close(&self, why: Closed) {
-        let closed = Queue {
-            is_closed: true,
-            ..Queue::default()
-        };
-        if !std::mem::replace(&mut *self.queue.lock(), closed).is_closed {
+        if self.discard() {
             metrics::get().redis.closed_subscriber(match why {
                 Closed::Slow => "slow",
                 Closed::Missed => "missed",
@@ -180,6 +176,15 @@ impl Mailbox {
             });
         }
         self.changed.notify_one();
+    }
+
+    /// Closes it without telling or counting anybody. False if it was closed already.
+    pub(super) fn discard(&self) -> bool {
+        let closed = Queue {
+            is_closed: true,
+            ..Queue::default()
+        };
+        !std::mem::replace(&mut *self.queue.lock(), closed).is_closed
     }
 
     pub(super) fn bytes(&self) -> usize {

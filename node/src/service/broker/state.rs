@@ -340,11 +340,8 @@ impl State {
         received.has_snapshot &= request.first <= next;
         received.next = next.max(request.first.checked_add(request.events.len() as u64)?);
         if let Some(snapshot) = request.snapshot {
-            (received.counts, received.has_snapshot) = (Counts::default(), true);
-            snapshot
-                .subscribers
-                .iter()
-                .for_each(|count| received.counts.set(count));
+            received.counts.replace(&snapshot.subscribers);
+            received.has_snapshot = true;
             snapshot
                 .scripts
                 .iter()

@@ -18,10 +18,15 @@ use super::{
     order::{Order, Verdict},
     patterns::may_match_prefix,
 };
-use crate::{process::memory::Buffers, telemetry::metrics};
+use crate::{
+    process::{blocking::block_in_place_if, memory::Buffers},
+    telemetry::metrics,
+};
 
 /// All subscriptions of a node, by [`Topic::weight`]. They fit into one request beside the scripts.
 pub const MAX_SUBSCRIPTION_BYTES: usize = 32 << 20;
+/// Most topics that one step handles on a worker of the runtime.
+pub(super) const MAX_WORKER_TOPICS: usize = 128;
 /// What a subscription weighs beside its name.
 const FIXED_BYTES: usize = 64;
 /// About what a subscription takes in the maps of its node and its connection.
@@ -109,6 +114,10 @@ pub(super) type Matches = BTreeMap<Bytes, Vec<Bytes>>;
 pub(super) struct Counts(BTreeMap<Topic, Vec<(Scope, u64)>>);
 
 impl Counts {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -158,7 +167,17 @@ impl Counts {
                     count,
                 })
         });
-        all.collect()
+        block_in_place_if(self.len() > MAX_WORKER_TOPICS, || all.collect())
+    }
+
+    /// Takes another node's [snapshot](Self::snapshot).
+    pub(super) fn replace(&mut self, snapshot: &[pb::BrokerSubscribers]) {
+        block_in_place_if(self.len() + snapshot.len() > MAX_WORKER_TOPICS, || {
+            self.0.clear();
+            for subscribers in snapshot {
+                self.set(subscribers);
+            }
+        });
     }
 
     /// Counts those of the channel itself, and adds those of patterns to the candidates.

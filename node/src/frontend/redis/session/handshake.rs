@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use tonic::Code;
 
-use super::{Muting, Selected, Session, Subscriptions, Tenant, Tracking, describe::REDIS_VERSION};
+use super::{Muting, Selected, Session, Tenant, Tracking, describe::REDIS_VERSION};
 use crate::{
     auth::Caller,
     error::fault::Fault,
@@ -191,10 +191,10 @@ impl Session {
     }
 
     pub(super) async fn reset(&mut self) -> Reply {
+        self.subscriptions.end().await;
         self.caller = None;
         self.protocol = Protocol::Resp2;
         self.selected = Selected::new(&self.tenant, 0);
-        self.subscriptions = Subscriptions::default();
         self.tracking = Tracking::default();
         self.muting = Muting::default();
         self.transaction.unwatch();

@@ -52,8 +52,8 @@ pub(in crate::frontend::redis) struct Subscriptions {
 
 impl Drop for Subscriptions {
     fn drop(&mut self) {
-        if let Some((broker, mailbox)) = &self.inbox {
-            broker.unsubscribe(mailbox, &self.topics);
+        if let Some((broker, mailbox)) = self.inbox.take() {
+            broker.abandon(mailbox, std::mem::take(&mut self.topics));
         }
     }
 }
@@ -61,6 +61,16 @@ impl Drop for Subscriptions {
 impl Subscriptions {
     pub(in crate::frontend::redis) fn count(&self) -> usize {
         self.topics.len()
+    }
+
+    /// Ends them all before it returns, which dropping does not promise.
+    pub(super) async fn end(&mut self) {
+        if let Some((broker, mailbox)) = &self.inbox {
+            let (count, topics) = (self.topics.len(), &mut self.topics);
+            let end = || broker.unsubscribe(mailbox, &std::mem::take(topics));
+            broker.in_turn(count, end).await;
+        }
+        *self = Self::default();
     }
 
     /// Waits until there is something for [`Session::take_pushes`]. Cancel safe.
@@ -147,10 +157,15 @@ impl Session {
             "ssubscribe" | "sunsubscribe" => Kind::ShardChannel,
             _ => Kind::Channel,
         };
-        let topics = names.iter().map(|name| Topic::new(kind, name)).collect();
+        let topics: Vec<_> = names.iter().map(|name| Topic::new(kind, name)).collect();
         let context = self.services.entry.context()?;
         if command.ends_with("unsubscribe") {
-            self.unsubscribe(command, kind, topics);
+            let count = match names.len() {
+                0 => self.subscriptions.count(),
+                named => named,
+            };
+            let end = || self.unsubscribe(command, kind, topics);
+            context.broker.in_turn(count, end).await;
         } else if context.directory().version() < ClusterVersion::V4 {
             return Err(NEEDS_UPGRADE);
         } else {
@@ -159,7 +174,8 @@ impl Session {
             if kind == Kind::Channel && names.iter().any(|name| name == tracking::CHANNEL) {
                 self.accept_redirects()?;
             }
-            self.subscribe(&context.broker, command, topics)?;
+            let begin = || self.subscribe(&context.broker, command, topics);
+            context.broker.in_turn(names.len(), begin).await?;
         }
         context.broker.sync().await;
         Ok(())
