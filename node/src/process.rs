@@ -6,6 +6,7 @@ pub mod boot_time;
 pub mod clock;
 pub mod config;
 pub mod crash;
+pub mod crowd;
 pub mod keygen;
 pub mod long_lock;
 pub mod memory;

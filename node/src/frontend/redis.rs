@@ -32,7 +32,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub use self::program::RedisInterpreter;
-use crate::{net::transport::Acceptor, service::Services};
+use crate::{net::transport::Acceptor, process::crowd::Crowd, service::Services};
 
 /// Serves Redis's clients until the node stops. Then, and while it cannot serve, connections finish the commands that
 /// are running and are closed: clients take that for its death, and connect to another.
@@ -51,6 +51,7 @@ pub async fn serve(
     connected.set_redis(Arc::<clients::Clients>::clone(&clients));
     // Shared by the connections that have not been sent away.
     let mut dismissal = None::<CancellationToken>;
+    let crowd = Crowd::default();
     loop {
         let stream = tokio::select! {
             () = stop.cancelled() => break,
@@ -71,7 +72,7 @@ pub async fn serve(
         let session = session::Session::new(Arc::clone(&services), remote, client);
         let dismissed = dismissal.get_or_insert_default().child_token();
         let serving = connection::serve(stream, session, dismissed, running);
-        connections.spawn(Box::pin(serving));
+        connections.spawn(crowd.run(Box::pin(serving)));
     }
     drop(acceptor);
     dismissal.unwrap_or_default().cancel();

@@ -30,7 +30,7 @@ use super::{
     tls::{Port, Tls},
 };
 use crate::{
-    process::memory::Buffers,
+    process::{crowd::Crowd, memory::Buffers},
     telemetry::{metrics, throttle::Throttle},
 };
 
@@ -64,6 +64,9 @@ pub struct Acceptor {
     tls: Tls,
     /// None where the handshake failed.
     greeted: JoinSet<Option<(Connection, SocketAddr)>>,
+    handshakes: Crowd,
+    /// The connections that axum serves.
+    served: Crowd,
 }
 
 /// The connections of a listener.
@@ -195,6 +198,8 @@ impl Acceptor {
             failing: Throttle::new(),
             tls,
             greeted: JoinSet::new(),
+            handshakes: Crowd::default(),
+            served: Crowd::default(),
         }
     }
 
@@ -247,10 +252,11 @@ impl Acceptor {
             ));
         };
         let tls = self.tls.clone();
-        self.greeted.spawn(async move {
+        let greeting = Box::pin(async move {
             let connection = greet(stream, from, slot, &tls, &credentials).await?;
             Some((connection, from))
         });
+        self.greeted.spawn(self.handshakes.run(greeting));
         None
     }
 }
@@ -293,7 +299,9 @@ impl axum::serve::Listener for Acceptor {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Connection, SocketAddr) {
-        self.next().await
+        let (mut connection, from) = self.next().await;
+        connection.join(&self.served);
+        (connection, from)
     }
 
     fn local_addr(&self) -> std::io::Result<SocketAddr> {

@@ -32,7 +32,10 @@ use super::{
     tls::Proven,
     window::Window,
 };
-use crate::telemetry::metrics;
+use crate::{
+    process::crowd::{Crowd, Member},
+    telemetry::metrics,
+};
 
 /// Tells a connection to close.
 #[derive(Debug, Default)]
@@ -72,6 +75,7 @@ pub struct Connection {
     stream: Wire,
     remote: Remote,
     slot: ConnectionSlot,
+    member: Option<Member>,
     /// Ends what waits to close it.
     _open: DropGuard,
 }
@@ -80,6 +84,19 @@ pub struct Connection {
 pub(super) enum Wire {
     Plain(TcpStream),
     Tls(Box<Proven<TlsStream<TcpStream>>>),
+}
+
+impl Wire {
+    fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self {
+            Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+        }
+    }
 }
 
 /// Its place among the listener's connections, which it gives back at its end.
@@ -233,7 +250,13 @@ impl Connection {
                 hangup,
             },
             slot,
+            member: None,
         }
+    }
+
+    /// From now on its input, and the end of that, wake its task through a crowd.
+    pub(super) fn join(&mut self, crowd: &Crowd) {
+        self.member = Some(crowd.join());
     }
 
     /// For a protocol other than HTTP, whose pools open connections long before they use them. TCP keepalive notices a
@@ -272,9 +295,10 @@ impl AsyncRead for Connection {
             std::task::ready!(self.remote.window.poll_room(cx, buffers));
         }
         let before = buffer.filled().len();
-        let read = match &mut self.stream {
-            Wire::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Wire::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+        let Self { stream, member, .. } = &mut *self;
+        let read = match member {
+            Some(member) => member.poll(cx, |cx| stream.poll_read(cx, buffer)),
+            None => stream.poll_read(cx, buffer),
         };
         match read {
             Poll::Ready(Ok(())) => {
