@@ -19,12 +19,12 @@ use lockstep_model::{
     queue::{
         Delivery, Head, Offered,
         command::{MAX_OFFERS, Offer, SqsConsumers, SqsMode},
-        id::{ConsumerEpoch, DeliveryNumber, OfferNumber, PartitionId, QueueId},
+        id::{ConsumerEpoch, DeliveryNumber, OfferNumber, PartitionId, PartitionNumber, QueueId},
     },
 };
 use tokio::sync::{Notify, mpsc};
 
-use crate::process::{clock, long_lock::LongMutex};
+use crate::process::{clock, crowd::Crowd, long_lock::LongMutex};
 use heads::Reservation;
 
 /// Most partitions that one batch has offers for. Each takes a command, for which batches leave room; the others
@@ -98,6 +98,7 @@ struct Served {
     sqs: Option<SqsMode>,
     events: mpsc::UnboundedSender<ConsumerEvent>,
     registration: u64,
+    crowd: Crowd,
 }
 
 /// A consumer's place here, until it is dropped.
@@ -105,6 +106,8 @@ pub struct Registration<'a> {
     consumers: &'a Consumers,
     key: Key,
     number: u64,
+    /// The tasks that serve its queue's consumers here. One message can wake them all.
+    pub crowd: Crowd,
 }
 
 /// Offers that are in a batch.
@@ -143,6 +146,7 @@ impl Consumers {
         let mut state = self.state.lock();
         state.registered += 1;
         let registration = state.registered;
+        let crowd = state.crowd_of(partition.queue);
         let served = Served {
             credit: 0,
             standing,
@@ -153,6 +157,7 @@ impl Consumers {
             sqs: None,
             events,
             registration,
+            crowd: crowd.clone(),
         };
         let key = (partition, consumer);
         if let Some(before) = state.served.insert(key, served) {
@@ -162,6 +167,7 @@ impl Consumers {
             consumers: self,
             key,
             number: registration,
+            crowd,
         };
         (place, told)
     }
@@ -319,6 +325,16 @@ impl Consumers {
 }
 
 impl State {
+    /// That of the queue's other consumers, if it has any.
+    fn crowd_of(&self, queue: QueueId) -> Crowd {
+        let number = PartitionNumber(0);
+        let first = (PartitionId { queue, number }, ConsumerEpoch(0));
+        match self.served.range(first..).next() {
+            Some(((partition, _), served)) if partition.queue == queue => served.crowd.clone(),
+            Some(_) | None => Crowd::default(),
+        }
+    }
+
     /// There may be messages in a partition. True if an offer is worth a batch.
     fn wake(&mut self, partition: PartitionId) -> bool {
         self.available.insert(partition);
@@ -528,8 +544,6 @@ const fn all_of(partition: PartitionId) -> RangeInclusive<Key> {
 
 #[cfg(test)]
 mod tests {
-    use lockstep_model::queue::id::PartitionNumber;
-
     use super::*;
 
     const CONSUMER: ConsumerEpoch = ConsumerEpoch(1);

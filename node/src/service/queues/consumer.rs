@@ -162,7 +162,8 @@ impl Consumer {
                 sqs,
                 told: told.clone(),
             };
-            tokio::spawn(stop.clone().run_until_cancelled_owned(link.run(given)));
+            let linked = stop.clone().run_until_cancelled_owned(link.run(given));
+            tokio::spawn(queue.crowd.run(Box::pin(linked)));
             Place {
                 orders,
                 connection: None,

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    process::crowd::Crowd,
     service::recent_map::RecentMap,
 };
 
@@ -50,6 +51,8 @@ pub struct Queue {
     pub(super) located_consumers: AtomicU64,
     /// The partition at which this node's next consumer or receive begins. It outlasts them, and new look-ups.
     pub(super) next_partition: Arc<AtomicUsize>,
+    /// The tasks of its consumers on this node. It outlasts new look-ups too.
+    pub(super) crowd: Crowd,
 }
 
 /// A ring takes 2.4 kB for each partition, and depends only on their number, so queues share it.
@@ -73,6 +76,7 @@ impl Queue {
             located_consumers: AtomicU64::new(0),
             // Nodes that restart often must not favour the first partitions.
             next_partition: Arc::new(AtomicUsize::new(rand::random::<u16>().into())),
+            crowd: Crowd::default(),
         }
     }
 
@@ -152,6 +156,7 @@ impl Definitions {
         let mut known = self.known.lock();
         if let Some((_, before)) = known.get(&name) {
             queue.next_partition = Arc::clone(&before.next_partition);
+            queue.crowd.clone_from(&before.crowd);
         }
         let queue = Arc::new(queue);
         known.insert(name, (Instant::now(), Arc::clone(&queue)));

@@ -136,15 +136,26 @@ impl Session<'_> {
             // A new leader does not know where messages wait.
             consumers.available(self.partition);
         }
+        let serving = pin!(self.converse(epoch, &place, events, requests));
+        place.crowd.run(serving).await
+    }
+
+    async fn converse(
+        &self,
+        epoch: ConsumerEpoch,
+        place: &Registration<'_>,
+        mut events: mpsc::UnboundedReceiver<ConsumerEvent>,
+        requests: impl Stream<Item = pb::ConsumePartitionRequest> + Send,
+    ) -> Result<(), Status> {
         let mut requests = pin!(requests);
         loop {
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(event) => self.tell(epoch, &place, event).await?,
+                    Some(event) => self.tell(epoch, place, event).await?,
                     None => return Err(moved()),
                 },
                 request = requests.next() => match request {
-                    Some(request) => self.carry_out(&place, request).await?,
+                    Some(request) => self.carry_out(place, request).await?,
                     None => return Ok(()),
                 },
                 () = self.answers.closed() => return Ok(()),

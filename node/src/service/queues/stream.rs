@@ -96,6 +96,7 @@ pub fn serve(
         let served = async {
             let (consumer, can_return, right) =
                 open(&router, &buffers, &access, &queues, &mut requests).await?;
+            let crowd = consumer.queue.crowd.clone();
             let session = Session {
                 router: &router,
                 buffers: &buffers,
@@ -110,7 +111,8 @@ pub fn serve(
                 consumer,
                 settling: FuturesUnordered::new(),
             };
-            session.run(requests, right, stop, &drain).await
+            let running = pin!(session.run(requests, right, stop, &drain));
+            crowd.run(running).await
         };
         if let Err(fault) = Repoll::new(Box::pin(served)).await {
             let _ = answers.send(Err(fault.into())).await;

@@ -207,7 +207,8 @@ impl Link {
         };
         let request = framing::request(PATH, tokio_stream::once(first).chain(outgoing));
         let body = framing::call(channel, request).await?;
-        tokio::spawn(forward(body, self.buffers.clone(), answers));
+        let forwarding = forward(body, self.buffers.clone(), answers);
+        tokio::spawn(self.queue.crowd.run(Box::pin(forwarding)));
         Ok((requests, ReceiverStream::new(incoming)))
     }
 
