@@ -4,6 +4,7 @@ Invariant: the figures of kills and of the other user are printed even if the dr
 """
 
 import contextlib
+import http.client
 import subprocess
 import threading
 import time
@@ -34,6 +35,7 @@ _STATUS_INTERVAL = 0.1
 _PROGRESS_INTERVAL = 15.0
 # The manual asks for this much. On smaller nodes, a backup or a snapshot can cause refusals for a moment.
 _LEAST_MIB_WITHOUT_REFUSALS = 512
+_TAKEOVERS = "lockstep_raft_takeovers_total "
 # Of `NodeLifecycle` and `ReplicaVerdict`.
 _ACTIVE = 1
 _DIVERGED, _UNDECIDED = 2, 3
@@ -72,14 +74,14 @@ class Filling:
 
     def _go_through(self, kind: type[Kind], skipped: Collection[str]) -> None:
         self._admin.wait("the cluster is whole", self._is_whole)
-        terms = self._terms()
+        elections = self._elections()
         self._begin("fill")
         filler = kind(self._access)
         self._fill(filler)
         self._report.figure("stored", filler.count, "count")
         self._begin("work")
         filler.work()
-        self._report.figure("elections", self._terms() - terms, "count")
+        self._report.figure("elections", self._elections() - elections, "count", goal=0)
         for name, operation in zip(OPERATIONS, (self._back_up, self._restart, self._replace), strict=True):
             if name not in skipped:
                 self._begin("refill")
@@ -156,8 +158,26 @@ class Filling:
         voters = [{replica.node_id for replica in shard.replicas if replica.voter} for shard in status.shards]
         return len(serving) == NODES and all(found == serving for found in voters)
 
-    def _terms(self) -> int:
-        return sum(shard.term for shard in self._rpc(CLUSTER.GetStatus).shards)
+    def _elections(self) -> int:
+        """All terms but those that a leader asked for, as it does when its node is short of memory."""
+
+        def read() -> tuple[int, int]:
+            time.sleep(_STATUS_INTERVAL)
+            terms = sum(shard.term for shard in self._rpc(CLUSTER.GetStatus).shards)
+            return terms, sum(map(self._takeovers, self._cluster.http_addresses))
+
+        # The two are not read at the same moment, so a handover in between would count as an election.
+        terms, takeovers = self._admin.wait("the terms stay the same", lambda: (first := read()) == read() and first)
+        return int(terms - takeovers)
+
+    def _takeovers(self, address: str) -> int:
+        connection = http.client.HTTPSConnection(address, timeout=self._admin.patience, context=self._cluster.tls)
+        with contextlib.closing(connection):
+            connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {self._admin.token}"})
+            response = connection.getresponse()
+            text = response.read().decode()
+        assert response.status == http.client.OK, text
+        return sum(int(line.split()[1]) for line in text.splitlines() if line.startswith(_TAKEOVERS))
 
     def _largest(self) -> int:
         return max(map(resident_bytes, self._cluster.pids))

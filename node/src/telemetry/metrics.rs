@@ -80,6 +80,8 @@ pub struct Metrics {
     stopped: ShardGauge,
     /// Lines that the audit log has lost.
     pub audit_dropped: Counter,
+    /// Terms that this node began because a leader had handed its shard over.
+    pub takeovers: Counter,
     /// When the node's certificate expires, in seconds of Unix time.
     pub certificate_expiry: Gauge<u64, AtomicU64>,
     /// Of backups.
@@ -139,12 +141,10 @@ impl Metrics {
             "1 while new certificates, or new rights and tokens, cannot be used, so that the old ones stay",
             files_refused.clone(),
         );
-        let audit_dropped = Counter::default();
-        registry.register(
-            "audit_dropped",
-            "Lines that the audit log had no room for, or could not write",
-            audit_dropped.clone(),
-        );
+        let help = "Lines that the audit log had no room for, or could not write";
+        let audit_dropped = counter(&mut registry, "audit_dropped", help);
+        let help = "Terms that this node began because a leader handed its shard over";
+        let takeovers = counter(&mut registry, "raft_takeovers", help);
         let certificate_expiry = Gauge::default();
         registry.register_with_unit(
             "certificate_expires_at",
@@ -179,6 +179,7 @@ impl Metrics {
             batches,
             stopped,
             audit_dropped,
+            takeovers,
             certificate_expiry,
             connections,
             snapshots,
@@ -237,6 +238,12 @@ impl Metrics {
     pub fn encode(&self, to: &mut impl fmt::Write) -> fmt::Result {
         text::encode_registry(to, &self.registry)
     }
+}
+
+fn counter(registry: &mut Registry, name: &str, help: &str) -> Counter {
+    let counter = Counter::default();
+    registry.register(name, help, counter.clone());
+    counter
 }
 
 fn latency_histogram() -> Histogram {

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 use super::{PeerServer, malformed};
 use crate::{
     cluster::election_round, net::peer::sender::Sender, process::boot_time::BootTime, raft::wire,
-    replica::eligibility::Withheld,
+    replica::eligibility::Withheld, telemetry::metrics,
 };
 
 pub(super) async fn vote(
@@ -77,6 +77,10 @@ pub(super) async fn take_over(
             break result;
         }
     };
+    // The other voters are told too.
+    if result.is_ok() && *request.to_node_id() == router.directory().me.0 {
+        metrics::get().takeovers.inc();
+    }
     Ok(Response::new(pb::TransferLeaderResponse {
         accepted: result.is_ok(),
     }))
