@@ -13,7 +13,7 @@ mod replicate;
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream::BoxStream};
 use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, cache::id::NamespaceId};
 use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
 use tokio_stream::wrappers::ReceiverStream;
@@ -91,7 +91,7 @@ impl PeerService for PeerServer {
     type ExecuteStream = Repoll<Served<pb::ExecuteResponse>>;
     type FreezeShardStream = framing::Bypassed<pb::FreezeShardResponse>;
     type ReadShardStream = shard_state::Parts;
-    type WatchShardStream = ReceiverStream<Result<pb::WatchShardResponse, Status>>;
+    type WatchShardStream = BoxStream<'static, Result<pb::WatchShardResponse, Status>>;
     type FollowStream = ReceiverStream<Result<pb::FollowResponse, Status>>;
 
     async fn replicate(

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::gaps::Gaps;
 pub use self::{
-    buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, ConsumerSlot, ReceivedCharge},
+    buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, ConsumerSlot, Outbox, ReceivedCharge},
     host::limit,
     pages::fit_pages_to,
     share::Share,

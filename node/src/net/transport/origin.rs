@@ -46,6 +46,8 @@ pub struct Budget {
     pub counted_calls: Arc<()>,
     /// The same for calls that keep or release something. They count apart, because the others may be waiting for them.
     pub counted_unpaced_calls: Arc<()>,
+    /// The same for the operations of session streams.
+    pub counted_operations: Arc<()>,
 }
 
 impl Budget {
@@ -67,6 +69,7 @@ impl Default for Budget {
             counted_sessions: Arc::default(),
             counted_calls: Arc::default(),
             counted_unpaced_calls: Arc::default(),
+            counted_operations: Arc::default(),
         }
     }
 }

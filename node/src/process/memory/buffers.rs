@@ -7,6 +7,7 @@
 
 mod calls;
 mod charge;
+mod outbox;
 #[cfg(test)]
 mod tests;
 mod transit;
@@ -24,7 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 use self::transit::Transit;
-pub use self::{calls::CallSlot, charge::BufferCharge, transit::ReceivedCharge};
+pub use self::{calls::CallSlot, charge::BufferCharge, outbox::Outbox, transit::ReceivedCharge};
 use super::Memory;
 
 /// The size of the pool, in percent of the limit. State may take 75 %.

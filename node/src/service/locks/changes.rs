@@ -28,12 +28,15 @@ use tokio::{
 
 use crate::{
     cluster::router::{RouteError, Router},
+    process::memory::{BufferCharge, Buffers},
     replica::{Replica, history::Compacted, staleness::Health},
     service::locks::changes::target::Target,
 };
 
 /// Most changes in one message.
 const PAGE: usize = 500;
+/// What a change takes in a message beside its name and value, about.
+const CHANGE_BYTES: usize = 256;
 /// How far a watch that has nothing to tell gets before it says where it is.
 const QUIET_STRETCH: u64 = 1_024;
 /// Pause before another replica is tried.
@@ -44,12 +47,14 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_secs(1);
 
 /// News of a shard.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct News {
     /// All up to here has been told; none while the present holders are being told.
     pub revision: Option<Revision>,
     /// In order.
     pub changes: Vec<Change>,
+    /// Their room in the node's pool, which passes to the message that is made of them.
+    pub charge: BufferCharge,
 }
 
 /// Why a watch cannot go on.
@@ -89,26 +94,43 @@ impl From<RouteError> for End {
 /// The one who is told, and how far.
 struct Telling {
     news: mpsc::Sender<Result<News, Broken>>,
+    buffers: Buffers,
     position: Option<Revision>,
     /// Whether present holders were told, but not yet all.
     half_told: bool,
 }
 
 impl Telling {
-    const fn new(news: mpsc::Sender<Result<News, Broken>>, position: Option<Revision>) -> Self {
+    const fn new(
+        news: mpsc::Sender<Result<News, Broken>>,
+        buffers: Buffers,
+        position: Option<Revision>,
+    ) -> Self {
         Self {
             news,
+            buffers,
             position,
             half_told: false,
         }
     }
 
+    /// Returns once the next page has a place too, so that none is read for a listener that has stalled.
     async fn tell(&mut self, revision: Option<Revision>, changes: Vec<Change>) -> Result<(), End> {
-        let told = News { revision, changes };
+        let bytes: usize = changes.iter().map(change_bytes).sum();
+        let charge = self.buffers.reserve(bytes).await;
+        let told = News {
+            revision,
+            changes,
+            charge,
+        };
         self.news.send(Ok(told)).await.map_err(|_| End::Unheard)?;
         self.half_told = revision.is_none();
         self.position = revision.or(self.position);
-        Ok(())
+        self.news
+            .reserve()
+            .await
+            .map(drop)
+            .map_err(|_| End::Unheard)
     }
 
     async fn end(self, end: End) {
@@ -119,16 +141,21 @@ impl Telling {
     }
 }
 
+fn change_bytes(change: &Change) -> usize {
+    CHANGE_BYTES + change.name.as_str().len() + change.value.as_bytes().len()
+}
+
 /// Tells what happens in a shard until nobody listens, wherever its replicas are. The last item is an
 /// error if it cannot go on.
 pub async fn follow(
     router: Arc<Router>,
+    buffers: Buffers,
     shard: ShardId,
     target: Target,
     after: Option<Revision>,
     news: mpsc::Sender<Result<News, Broken>>,
 ) {
-    let mut telling = Telling::new(news, after);
+    let mut telling = Telling::new(news, buffers, after);
     loop {
         match once(&router, shard, &target, &mut telling).await {
             // Who was told some of the holders cannot tell those of another replica from them.
@@ -302,5 +329,40 @@ fn lost(status: &tonic::Status) -> End {
         Compacted.into()
     } else {
         End::Lost
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use lockstep_model::{
+        FencingToken, LockName, Mode, Owner, SessionId, Timestamp, Value, locks::change::ChangeKind,
+    };
+
+    use super::*;
+    use crate::process::memory::Memory;
+
+    #[tokio::test]
+    async fn an_unread_page_is_charged_and_holds_back_the_next() {
+        let change = Change {
+            revision: Revision(1),
+            at: Timestamp(0),
+            name: LockName::new("l").unwrap(),
+            kind: ChangeKind::Acquired,
+            session: SessionId(1),
+            owner: Owner::default(),
+            mode: Mode::Exclusive,
+            token: FencingToken(1),
+            value: Value::new(&[7; 99]).unwrap(),
+        };
+        let buffers = Memory::using(50).buffers();
+        let (sender, mut news) = mpsc::channel(1);
+        let mut telling = Telling::new(sender, buffers.clone(), None);
+        let mut told = Box::pin(telling.tell(None, vec![change; PAGE]));
+        assert!((&mut told).now_or_never().is_none());
+        assert_eq!(buffers.used(), PAGE * (CHANGE_BYTES + 100));
+        assert_eq!(news.recv().await.unwrap().unwrap().changes.len(), PAGE);
+        assert!(told.await.is_ok());
+        assert_eq!(buffers.used(), 0);
     }
 }

@@ -28,8 +28,7 @@ use super::stream::{SessionStream, Shared, stopping, undecodable};
 use crate::{
     auth::{Access, Charge},
     error::fault::Fault,
-    net::transport::origin::Budget,
-    process::memory::{Buffers, CallSlot},
+    process::memory::CallSlot,
 };
 
 /// Open lanes: as many as a connection may have streams.
@@ -86,8 +85,6 @@ pub struct Lanes {
     /// How many of them are live.
     live: usize,
     ready: Arc<Ready>,
-    budget: Arc<Budget>,
-    buffers: Buffers,
     stopped: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
@@ -95,8 +92,6 @@ impl Lanes {
     pub(super) fn new(
         shared: Shared,
         access: Access,
-        budget: Arc<Budget>,
-        buffers: Buffers,
         requests: Streaming<pb::SessionsRequest>,
     ) -> Self {
         Self {
@@ -107,8 +102,6 @@ impl Lanes {
             open: HashMap::new(),
             live: 0,
             ready: Arc::default(),
-            budget,
-            buffers,
         }
     }
 
@@ -126,7 +119,7 @@ impl Lanes {
         let (true, State::Open { answers, .. }) = (open.is_live, &mut open.state) else {
             return Ok(());
         };
-        match request.map(|request| answers.requests.add(request, &self.budget.unread)) {
+        match request.map(|request| answers.requests.add(request, &self.shared.budget.unread)) {
             Some(true) => return Ok(()),
             // Its client then repeats what is unanswered.
             Some(false) => open.state = State::Ending(None),
@@ -139,12 +132,13 @@ impl Lanes {
 
     /// A lane counts as a stream, for its node and for its caller.
     fn count_lane(&self) -> Result<(CallSlot, Option<Charge>), Fault> {
-        let slot = self.buffers.admit_call(&self.budget.counted_sessions)?;
+        let sessions = &self.shared.budget.counted_sessions;
+        let slot = self.shared.buffers.admit_call(sessions)?;
         Ok((slot, self.access.stream()?))
     }
 
     fn begin(&mut self, lane: u64) -> Result<(), Fault> {
-        let Ok(seat) = Arc::clone(&self.budget.streams).try_acquire_owned() else {
+        let Ok(seat) = Arc::clone(&self.shared.budget.streams).try_acquire_owned() else {
             return Err(Fault::too_many_in_flight(MAX_LANES));
         };
         let counted = if self.live < MAX_LANES {

@@ -55,12 +55,14 @@ impl LockServer {
         self.entry.router()
     }
 
-    fn shared(&self) -> Result<Shared, Fault> {
+    fn shared(&self, call: &Call) -> Result<Shared, Fault> {
         Ok(Shared {
             router: self.router()?,
             ends: self.ends.clone(),
             owners: self.owners.clone(),
             stop: self.stop.clone(),
+            buffers: self.entry.memory().buffers(),
+            budget: Arc::clone(call.caller().budget()),
         })
     }
 
@@ -116,7 +118,7 @@ impl LockServer {
         request: Streaming<pb::SessionRequest>,
     ) -> Result<SessionStream<Streaming<pb::SessionRequest>>, Fault> {
         let access = call.access().clone();
-        let answers = SessionStream::new(self.shared()?, access, request);
+        let answers = SessionStream::new(self.shared(call)?, access, request);
         Ok(answers)
     }
 
@@ -126,13 +128,7 @@ impl LockServer {
         request: Streaming<pb::SessionsRequest>,
     ) -> Result<Repoll<Lanes>, Fault> {
         let access = call.access().clone();
-        Ok(Repoll::new(Lanes::new(
-            self.shared()?,
-            access,
-            Arc::clone(call.caller().budget()),
-            self.entry.memory().buffers(),
-            request,
-        )))
+        Ok(Repoll::new(Lanes::new(self.shared(call)?, access, request)))
     }
 
     pub(super) async fn acquire(

@@ -21,6 +21,7 @@ use opentelemetry::{
     KeyValue,
     trace::{SpanBuilder, SpanKind},
 };
+use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -29,6 +30,8 @@ use crate::{
     auth::{Access, Right, Verb},
     cluster::router::{RouteError, Router, unexpected},
     error::{fault::Fault, reason::Reason},
+    net::transport::origin::Budget,
+    process::memory::{Buffers, CallSlot},
     service::locks::session_ends::SessionEnds,
     telemetry::traces::Span,
 };
@@ -49,7 +52,7 @@ enum Event {
     Nothing,
 }
 
-/// What the streams of a node share.
+/// What the streams of a connection share.
 #[derive(Clone)]
 pub struct Shared {
     /// Where operations go.
@@ -60,6 +63,10 @@ pub struct Shared {
     pub owners: Owners,
     /// Cancelled when the node stops.
     pub stop: CancellationToken,
+    /// Admits lanes and operations.
+    pub buffers: Buffers,
+    /// The connection's bounds.
+    pub budget: Arc<Budget>,
 }
 
 /// The first message names the session.
@@ -298,6 +305,17 @@ impl<Requests> SessionStream<Requests> {
         Ok(())
     }
 
+    /// Counts an operation in the node's memory. Without room it is refused, and the client repeats it. The stream is
+    /// never paused instead, because the keep-alives and releases that would make room come behind it.
+    fn admit(&self, operation: &pb::Operation) -> Result<Option<CallSlot>, Fault> {
+        if keeps_or_releases(operation) {
+            return Ok(None);
+        }
+        let (buffers, counted) = (&self.shared.buffers, &self.shared.budget.counted_operations);
+        let slot = buffers.admit_operation(counted, self.unanswered(), operation.encoded_len());
+        slot.map_err(Fault::from)
+    }
+
     fn operate(
         &mut self,
         router: Arc<Router>,
@@ -322,11 +340,12 @@ impl<Requests> SessionStream<Requests> {
             .flatten()
             .map(|waiter| Box::new((waiter, Right::to_use(&self.access, names_of(&operation)))));
         let allowed = self.access.may(Verb::Use, names_of(&operation));
-        let allowed = allowed.and_then(|()| match &operation.operation {
+        let allowed = allowed.and_then(|()| self.admit(&operation));
+        let allowed = allowed.and_then(|slot| match &operation.operation {
             Some(pb::operation::Operation::Release(_) | pb::operation::Operation::Renew(_)) => {
-                Ok(None)
+                Ok((slot, None))
             }
-            Some(_) | None => self.access.charge(&operation),
+            Some(_) | None => Ok((slot, self.access.charge(&operation)?)),
         });
         let (span, api) = (span_of(&operation), self.api);
         self.pending.push(Box::pin(async move {
@@ -446,6 +465,15 @@ const fn may_block(operation: &pb::Operation) -> bool {
     matches!(
         operation.operation,
         Some(Operation::Acquire(_) | Operation::Upgrade(_))
+    )
+}
+
+/// Others may be waiting for these, and they wait for no other client.
+const fn keeps_or_releases(operation: &pb::Operation) -> bool {
+    use pb::operation::Operation;
+    matches!(
+        operation.operation,
+        Some(Operation::Release(_) | Operation::Renew(_) | Operation::Downgrade(_))
     )
 }
 

@@ -9,7 +9,6 @@ use futures::{StreamExt as _, future::join_all, stream::BoxStream};
 use lockstep_model::{ClusterId, Revision, ShardId};
 use lockstep_proto::lock::v1 as pb;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
@@ -17,20 +16,19 @@ use super::{convert, legacy::Reader};
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    process::memory::{BufferCharge, Buffers},
+    process::memory::{BufferCharge, Buffers, Outbox},
     service::locks::changes::{self, Broken, News, target::Target},
 };
 
 /// Messages that wait for the connection.
 const AHEAD: usize = 16;
-/// What a change takes in a message beside its name and value, about.
-const CHANGE_BYTES: usize = 256;
 
 /// What a client hears.
 pub type Answers = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 
 /// A message is charged to the node's pool while it waits for the connection.
-type Responses = mpsc::Sender<Result<(pb::WatchResponse, BufferCharge), Status>>;
+type Charged = (pb::WatchResponse, BufferCharge);
+type Responses = mpsc::Sender<Result<Charged, Status>>;
 
 /// Serves a watch until the client goes, or changes are missed.
 ///
@@ -51,8 +49,9 @@ pub fn serve(
         Target::Prefix(_) => directory.data_shards().collect(),
     };
     let after = positions(directory.cluster, &shards, &request.after)?;
-    let (responses, outgoing): (Responses, _) = mpsc::channel(AHEAD);
+    let (outbox, outgoing) = Outbox::<Charged, Status>::open(buffers.clone(), AHEAD);
     tokio::spawn(async move {
+        let responses = outbox.sender();
         let followed = shards.into_iter().map(|shard| {
             let position = after.get(&shard).copied();
             follow(
@@ -68,6 +67,10 @@ pub fn serve(
         tokio::select! {
             _ = join_all(followed) => {}
             () = responses.closed() => {}
+            () = outbox.stalled() => {
+                let words = "the watch was not read while this node lacked memory: resume it from its last positions";
+                outbox.abort(Fault::unavailable(Reason::Overloaded, words).into());
+            }
             () = stop.cancelled() => {
                 let fault = Fault::unavailable(Reason::ShuttingDown, "this node is stopping");
                 // A client that no longer reads need not know.
@@ -75,7 +78,7 @@ pub fn serve(
             }
         }
     });
-    let answers = ReceiverStream::new(outgoing).map(|told| told.map(|(message, _charge)| message));
+    let answers = outgoing.map(|told| told.map(|(message, _charge)| message));
     Ok(answers.boxed())
 }
 
@@ -139,18 +142,15 @@ async fn follow(
 ) {
     let (sender, mut news) = mpsc::channel(1);
     let cluster = router.directory().cluster;
-    let following = changes::follow(router, shard, target, after, sender);
+    let following = changes::follow(router, buffers, shard, target, after, sender);
     let telling = async {
         while let Some(told) = news.recv().await {
-            // A message copies the values that changes share, so it is built only once it has a place and room.
+            // A message copies the values that changes share, so it is built only once it has a place.
             let Ok(place) = responses.reserve().await else {
                 return;
             };
             match told {
-                Ok(told) => {
-                    let charge = buffers.reserve(message_bytes(&told)).await;
-                    place.send(Ok((response(cluster, shard, told, reader), charge)));
-                }
+                Ok(told) => place.send(Ok(response(cluster, shard, told, reader))),
                 Err(broken) => {
                     place.send(Err(broken_off(shard, broken).into()));
                     return;
@@ -161,14 +161,8 @@ async fn follow(
     tokio::join!(following, telling);
 }
 
-fn message_bytes(news: &News) -> usize {
-    let changes = news.changes.iter();
-    let sizes = changes.map(|it| CHANGE_BYTES + it.name.as_str().len() + it.value.as_bytes().len());
-    sizes.sum()
-}
-
-fn response(cluster: ClusterId, shard: ShardId, news: News, reader: Reader) -> pb::WatchResponse {
-    pb::WatchResponse {
+fn response(cluster: ClusterId, shard: ShardId, news: News, reader: Reader) -> Charged {
+    let message = pb::WatchResponse {
         cluster_id: cluster.to_string(),
         shard: shard.0,
         revision: news.revision.map_or(0, |revision| revision.0),
@@ -177,7 +171,8 @@ fn response(cluster: ClusterId, shard: ShardId, news: News, reader: Reader) -> p
             .into_iter()
             .map(|change| convert::change(change, reader))
             .collect(),
-    }
+    };
+    (message, news.charge)
 }
 
 fn broken_off(shard: ShardId, broken: Broken) -> Fault {

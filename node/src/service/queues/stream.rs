@@ -10,14 +10,16 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{
+    StreamExt as _,
+    stream::{BoxStream, FuturesUnordered},
+};
 use lockstep_model::queue::{command::Settlement, id::ConsumerId};
 use lockstep_proto::queue::v1::{self as pb, consume_request::Request, consume_response::Response};
 use tokio::{
     sync::mpsc,
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
@@ -33,7 +35,10 @@ use crate::{
     auth::{Access, Right, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    process::{memory::Buffers, repoll::Repoll},
+    process::{
+        memory::{Buffers, Outbox},
+        repoll::Repoll,
+    },
     service::{
         connected::{Client, Listed},
         drain::{Drain, stopping},
@@ -61,7 +66,7 @@ const LONGEST_CHECK: Duration = Duration::from_secs(10);
 pub const MAX_CREDIT: u32 = 65_536;
 
 /// What a client hears.
-pub type Answers = ReceiverStream<Result<pb::ConsumeResponse, Status>>;
+pub type Answers = BoxStream<'static, Result<pb::ConsumeResponse, Status>>;
 
 type Answer = mpsc::Sender<Result<pb::ConsumeResponse, Status>>;
 type Settling = Pin<Box<dyn Future<Output = Done> + Send>>;
@@ -82,7 +87,6 @@ struct Patience<'a> {
 }
 
 /// Serves a stream until the client leaves or the node stops.
-#[must_use]
 pub fn serve(
     router: Arc<Router>,
     buffers: Buffers,
@@ -91,7 +95,8 @@ pub fn serve(
     mut requests: Streaming<pb::ConsumeRequest>,
     (stop, drain): (CancellationToken, Drain),
 ) -> Answers {
-    let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+    let (outbox, outgoing) =
+        Outbox::<pb::ConsumeResponse, Status>::open(buffers.clone(), ANSWERS_AHEAD);
     tokio::spawn(async move {
         let served = async {
             let (consumer, can_return, right) =
@@ -102,7 +107,7 @@ pub fn serve(
                 buffers: &buffers,
                 queues: &queues,
                 access: &access,
-                answers: &answers,
+                answers: outbox.sender(),
                 client: &client,
                 listed: list(&client, &consumer),
                 can_return,
@@ -112,13 +117,22 @@ pub fn serve(
                 settling: FuturesUnordered::new(),
             };
             let running = pin!(session.run(requests, right, stop, &drain));
-            crowd.run(running).await
+            tokio::select! {
+                biased;
+                ended = crowd.run(running) => ended,
+                // Only a client that can come back is sent again what is discarded.
+                () = outbox.stalled(), if can_return => {
+                    let words = "the consumer read nothing while this node lacked memory: open another stream, and ask for less credit";
+                    outbox.abort(Fault::unavailable(Reason::ConsumerSilent, words).into());
+                    Ok(())
+                }
+            }
         };
         if let Err(fault) = Repoll::new(Box::pin(served)).await {
-            let _ = answers.send(Err(fault.into())).await;
+            outbox.fail(fault.into()).await;
         }
     });
-    ReceiverStream::new(outgoing)
+    outgoing
 }
 
 fn list(client: &Client, consumer: &Consumer) -> Listed {

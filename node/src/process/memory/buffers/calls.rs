@@ -1,4 +1,4 @@
-//! Bounds the gRPC calls and session streams of a node whose memory is nearly used up.
+//! Bounds the gRPC calls, session streams and their operations on a node whose memory is nearly used up.
 //!
 //! Invariant: a connection with few of them is never refused one, however many others have.
 
@@ -16,8 +16,12 @@ const LEAST: usize = 1_024;
 const SHARE: usize = 3;
 /// What each counts for: a request of this size is not charged to the pool.
 const CALL_BYTES: usize = 32 << 10;
+/// The slot of a session's stream covers so many unanswered operations.
+const FREE_OPERATIONS: usize = 8;
+/// It covers none with a longer encoding.
+const FREE_OPERATION_BYTES: usize = 1 << 10;
 
-/// Counts a call or a session's stream until it is dropped.
+/// Counts a call, a session's stream or one of its operations until it is dropped.
 #[derive(Debug)]
 pub struct CallSlot {
     _of_connection: Arc<()>,
@@ -45,6 +49,22 @@ impl Buffers {
             _of_node: Arc::clone(of_node),
         })
     }
+
+    /// Counts an operation of so many bytes as a call, unless its stream's slot covers it beside the `unanswered` ones.
+    ///
+    /// # Errors
+    /// As [`Self::admit_call`].
+    pub fn admit_operation(
+        &self,
+        of_connection: &Arc<()>,
+        unanswered: usize,
+        bytes: usize,
+    ) -> Result<Option<CallSlot>, BuffersFull> {
+        if unanswered < FREE_OPERATIONS && bytes <= FREE_OPERATION_BYTES {
+            return Ok(None);
+        }
+        self.admit_call(of_connection).map(Some)
+    }
 }
 
 #[cfg(test)]
@@ -70,5 +90,22 @@ mod tests {
         assert_eq!(admitted(79), (2_000, 2_000));
         assert_eq!(admitted(87), (LEAST, FEW));
         assert_eq!(admitted(91), (LEAST, FEW_WHEN_EXHAUSTED));
+    }
+
+    #[test]
+    fn operations_count_as_calls_beyond_a_few_small_ones() {
+        let buffers = Memory::using(87).buffers();
+        let stream = |connection: &Arc<()>, bytes: usize| -> Vec<Option<CallSlot>> {
+            let admit = |unanswered| buffers.admit_operation(connection, unanswered, bytes).ok();
+            (0..4_096).map_while(admit).collect()
+        };
+        let (greedy, modest) = (Arc::new(()), Arc::new(()));
+        let flood = stream(&greedy, 100);
+        assert_eq!(flood.len(), FREE_OPERATIONS + LEAST);
+        assert_eq!(stream(&greedy, 100).len(), FREE_OPERATIONS);
+        assert_eq!(stream(&greedy, FREE_OPERATION_BYTES + 1).len(), 0);
+        assert_eq!(stream(&modest, 100).len(), FREE_OPERATIONS + FEW);
+        drop(flood);
+        assert_eq!(stream(&greedy, 100).len(), FREE_OPERATIONS + LEAST);
     }
 }
