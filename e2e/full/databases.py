@@ -132,8 +132,13 @@ class Keys(Pages):
         return {"overwriting": self.write()}
 
     def work(self) -> None:
-        """Also list all keys, which may exceed the limit of a reply."""
+        """Also write huge values to an empty database, and list all keys, which may exceed the limit of a reply."""
         super().work()
+        empty = self.access.redis(self.leader, _DATABASES - 1)
+        for command in [("SET", "huge", b"v" * 16_000_000), *[("SETBIT", "huge", 120_000_000, 1)] * 3]:
+            with contextlib.suppress(ConnectionError):
+                empty.ask(*command)
+            self.access.insist(empty, Batch([(("DEL", "huge"), ANY)]))
         self.access.insist(self.redis, Batch([(("KEYS", "*nothing"), []), (("RANDOMKEY",), ANY)]))
         with contextlib.suppress(ConnectionError):
             (found,) = self.redis.ask("KEYS", "*")

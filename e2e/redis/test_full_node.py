@@ -151,3 +151,13 @@ def test_an_evicting_database_takes_writes_after_another_has_filled_the_node(nod
     assert [wire("EXISTS", names(page, 100)[-1]) for page in (0, 119)] == [0, 1]
     # It may take half of what the other has left below 82 %.
     until("snapshots and trimming have ended", lambda: used(node) < 0.8, 30)
+
+
+def test_a_full_node_refuses_huge_values_even_in_an_empty_database(node: Cluster) -> None:
+    wire, other = (Wire(node.redis_addresses[0]) for _ in range(2))
+    assert [other("SELECT", 1), other("SET", "small", 1)] == ["+OK", "+OK"]
+    fill(wire, lambda page: ("RPUSH", page, *names(page, 500)))
+    # Three copies of 15 MB are over a third of the node's memory.
+    assert is_refused(other("SETBIT", "bits", 120_000_000, 1))
+    until("small writes go on", lambda: other("SET", "small", 2) == "+OK", 20)
+    assert [other("EXISTS", "bits"), wire("DEL", 0)] == [0, 1]

@@ -47,6 +47,7 @@ pub mod freeze;
 pub mod handover;
 pub mod heartbeats;
 pub mod history;
+mod large_entries;
 pub mod leader_contact;
 mod leading;
 pub mod log_keeper;
@@ -377,7 +378,7 @@ impl Replica {
                 Request::Store {
                     command, bodies, ..
                 } => {
-                    let stored = Box::pin(self.proposer.store(command, bodies)).await;
+                    let stored = Box::pin(self.store(command, bodies)).await;
                     stored.map(Response::Reply)
                 }
                 Request::Body(body) => Box::pin(self.body(&body)).await.map(Response::Body),

@@ -10,6 +10,7 @@ mod buffers;
 mod gaps;
 mod host;
 mod pages;
+mod reservation;
 mod share;
 mod tenants;
 mod users;
@@ -22,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
 use self::gaps::Gaps;
@@ -30,6 +31,7 @@ pub use self::{
     buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, ConsumerSlot, Outbox, ReceivedCharge},
     host::limit,
     pages::fit_pages_to,
+    reservation::{MemoryReservation, Shortage},
     share::Share,
     tenants::{QuotaUse, TenantBytes},
     users::{MemoryUser, NamedUser, ShardSizes, Users},
@@ -99,6 +101,7 @@ pub struct Memory {
     users: RwLock<Users>,
     tenants: tenants::Tenants,
     buffers: buffers::Pool,
+    reserved: Mutex<reservation::Ledger>,
 }
 
 impl Memory {

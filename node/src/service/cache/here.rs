@@ -26,7 +26,8 @@ use super::{
 use crate::{
     auth::charged,
     error::{fault::Fault, over_quota::OverQuota},
-    process::memory::MemoryUser,
+    process::memory::{MemoryUser, Shortage},
+    raft::batch_bytes::LARGE_BYTES,
     replica::room::Room,
     service::{
         cache::coherence::{
@@ -222,6 +223,19 @@ fn place(
     Ok(Placed::Enqueued(pending?))
 }
 
+/// False if the log entry of a large value would not fit even in its turn. The home cannot refuse what a line has taken, so
+/// this node's replica stands for the leader's.
+fn has_memory_for(context: &NodeContext, shard: ShardId, bytes: usize) -> bool {
+    if bytes <= LARGE_BYTES {
+        return true;
+    }
+    if let Some(replica) = context.replica(shard) {
+        return replica.reserve_entry(bytes).err() != Some(Shortage::Lasting);
+    }
+    let lease = context.cache.agent.lease(shard);
+    lease.is_none_or(|lease| lease.refuses_growth() != Some(NoRoom::Memory))
+}
+
 /// Refuses an operation that needs memory or disk space which its namespace cannot have.
 fn admit(
     context: &NodeContext,
@@ -234,10 +248,16 @@ fn admit(
         Operation::Touch { .. } => false,
         Operation::Put { .. } | Operation::Add { .. } | Operation::MarkLoading { .. } => true,
     };
+    let (memory, id) = (&context.memory, namespace.record.namespace);
+    if let Operation::Put { value, .. } = operation
+        && !has_memory_for(context, shard, value.as_bytes().len())
+    {
+        let why = NoRoom::Memory;
+        return Err(convert::no_room(memory, &namespace.record, shard, why));
+    }
     let Some(lease) = context.cache.agent.lease(shard) else {
         return Ok(());
     };
-    let (memory, id) = (&context.memory, namespace.record.namespace);
     let user = MemoryUser::Namespace(id);
     let tenant = tenant::of_name(namespace.record.name.as_str());
     // Homes of earlier releases evict only at the namespace's limit, and do not say whom they refuse.

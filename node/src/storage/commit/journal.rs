@@ -38,6 +38,8 @@ use crate::storage::database::op::Op;
 /// A segment of this size is followed by another. Twice the log's memtables, so that these decide
 /// when tables are written, not the segments.
 const SEGMENT_BYTES: u64 = 64 << 20;
+/// A larger buffer is freed after its group. Full groups of ordinary entries stay below this.
+const MAX_KEPT_BYTES: usize = 8 << 20;
 
 /// The journal cannot be read back.
 #[derive(Debug, thiserror::Error)]
@@ -230,6 +232,9 @@ impl Journal {
         };
         frame::write(&mut self.buffer, head, ops)?;
         self.active.append(&self.buffer)?;
+        if self.buffer.len() > MAX_KEPT_BYTES {
+            self.buffer = Vec::new();
+        }
         self.written = group;
         Ok(group)
     }

@@ -1,12 +1,12 @@
-//! Charges the heap of the running script to the node's pool of buffers.
+//! Charges the heap of the running script to the node's pool of buffers, and reserves its memory.
 //!
 //! One heap is bounded, but every database that a node leads may run a script at the same time.
 //!
-//! Invariant: once the pool has refused, the script does not go on.
+//! Invariant: once either is refused, the script does not go on.
 
 use std::cell::{Cell, RefCell};
 
-use crate::process::memory::BufferCharge;
+use crate::process::memory::{BufferCharge, MemoryReservation};
 
 /// A heap of up to this size is not charged. Ordinary scripts stay far below it.
 const FREE_BYTES: usize = 4 << 20;
@@ -17,6 +17,8 @@ const STEP_BYTES: usize = 1 << 20;
 pub(super) struct HeapCharge {
     /// None between two scripts, and where there is no pool.
     charge: RefCell<Option<BufferCharge>>,
+    /// The pool lends memory that a full node does not have. None until the heap is large.
+    reservation: RefCell<Option<MemoryReservation>>,
     was_refused: Cell<bool>,
 }
 
@@ -29,9 +31,13 @@ impl HeapCharge {
     pub(super) fn follow(&self, bytes: usize) -> bool {
         if bytes > FREE_BYTES
             && let Some(charge) = self.charge.borrow_mut().as_mut()
-            && charge.cover(bytes.next_multiple_of(STEP_BYTES)).is_err()
         {
-            self.was_refused.set(true);
+            let bytes = bytes.next_multiple_of(STEP_BYTES);
+            let mut reservation = self.reservation.borrow_mut();
+            let reservation = reservation.get_or_insert_with(|| charge.buffers().reservation());
+            if !reservation.grow((bytes - FREE_BYTES) as u64) || charge.cover(bytes).is_err() {
+                self.was_refused.set(true);
+            }
         }
         !self.was_refused.get()
     }
@@ -39,6 +45,7 @@ impl HeapCharge {
     /// Ends the charge. True if the script was stopped for it.
     pub(super) fn end(&self) -> bool {
         *self.charge.borrow_mut() = None;
+        *self.reservation.borrow_mut() = None;
         self.was_refused.take()
     }
 }
@@ -50,7 +57,7 @@ mod tests {
 
     #[test]
     fn only_a_large_heap_is_charged_and_stopped_on_a_full_node() {
-        let (buffers, heap) = (Memory::using(95).buffers(), HeapCharge::default());
+        let (buffers, heap) = (Memory::using(75).buffers(), HeapCharge::default());
         heap.begin(Some(buffers.passive_charge()));
         assert!(heap.follow(FREE_BYTES) && buffers.used() == 0);
         assert!(heap.follow(FREE_BYTES + 1) && buffers.used() == FREE_BYTES + STEP_BYTES);
@@ -58,5 +65,19 @@ mod tests {
         assert!(!heap.follow(0));
         assert!(heap.end());
         assert!(heap.follow(0) && buffers.used() == 0);
+    }
+
+    #[test]
+    fn heaps_share_what_the_node_has_left() {
+        let buffers = Memory::using(75).buffers();
+        let [first, second] = [HeapCharge::default(), HeapCharge::default()];
+        let grows = |heap: &HeapCharge, steps: usize| {
+            heap.begin(Some(buffers.passive_charge()));
+            heap.follow(FREE_BYTES + steps * STEP_BYTES)
+        };
+        assert!(grows(&first, 3) && !grows(&second, 3));
+        assert!(!first.end() && second.end());
+        assert!(grows(&second, 5) && !grows(&second, 6));
+        assert!(grows(&first, 0), "the free part needs no memory to be left");
     }
 }

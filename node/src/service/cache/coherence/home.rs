@@ -502,7 +502,8 @@ impl ShardHome {
         };
         let bodies: Vec<Bytes> = value.into_iter().map(Bytes::from_owner).collect();
         while let Some(proposer) = self.proposer(term) {
-            let proposed = proposer.store(command.clone().into(), bodies.clone());
+            let (command, bodies) = (command.clone().into(), bodies.clone());
+            let proposed = self.replica.store_accepted(&proposer, command, bodies);
             match proposed.await {
                 Ok(Reply::Cache(_)) => {
                     if let HomeEvent::Applied(key) = &event {

@@ -42,7 +42,7 @@ use crate::{
         blocking::{block_in_place, block_in_place_if, poll_blocking},
         clock,
         long_lock::LongMutex,
-        memory::{MemoryUser, QuotaUse},
+        memory::{MemoryReservation, MemoryUser, QuotaUse, Shortage},
     },
     service::{
         broker::{Broker, DatabaseId},
@@ -65,6 +65,8 @@ use crate::{
 const MAX_BATCH_BYTES: usize = 2 << 20;
 /// The same in time: others wait for its keys.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(50);
+/// A large write that still lacks memory so shortly before its deadline is refused, so that its client learns why.
+const LAST_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// Of one namespace in one shard.
 pub(super) struct Runner {
@@ -88,6 +90,8 @@ struct Batch {
     quota: Option<QuotaUse>,
     /// Written, or in replies.
     bytes: usize,
+    /// For the copies of its large writes.
+    memory: Vec<MemoryReservation>,
     held: Held,
     receipts: BTreeMap<SlotId, Receipt>,
 }
@@ -196,6 +200,7 @@ impl Runner {
             no_room: home.no_room_for(namespace, tenant),
             quota: home.quota_stopping(namespace, tenant),
             bytes: 0,
+            memory: Vec::new(),
             held: Held::new(self.database),
             receipts: BTreeMap::new(),
             execution: Execution::new(source, reservation, Arc::clone(&self.commits), events),
@@ -285,6 +290,14 @@ fn fits(home: &ShardHome, no_room: NoRoom, view: &View) -> bool {
         }
         (NoRoom::Memory, Need::Reserve(bytes)) => home.has_reserve(Reserve::Ttls, bytes),
         (NoRoom::Memory, Need::Room) => false,
+    }
+}
+
+/// What the present program adds to the log entry. Nothing if it only removes, which a full node must accept.
+const fn stored_bytes(view: &View) -> usize {
+    match view.needs_room() {
+        true => view.written_bytes() - view.copied_bytes() as usize,
+        false => 0,
     }
 }
 
@@ -405,13 +418,28 @@ impl Batch {
             return Err(Failure::Refused(over.fault()));
         }
         let no_room = self.no_room.filter(|it| !fits(home, *it, view));
-        let no_copies = || (!home.admit_copies(view.copied_bytes())).then_some(NoRoom::Memory);
-        if let Some(why) = no_room.or_else(no_copies) {
+        let refuse = |why: NoRoom| {
             let fault = convert::no_room(home.node_memory(), record, home.shard(), why);
-            return Err(Failure::Refused(fault));
+            Failure::Refused(fault)
+        };
+        if let Some(why) = no_room {
+            return Err(refuse(why));
+        }
+        let reserved = match home.reserve_entry(stored_bytes(view)) {
+            Ok(reserved) => reserved,
+            Err(Shortage::Passing) if Instant::now() + LAST_ATTEMPT < task.deadline => {
+                return Err(Failure::NotDone);
+            }
+            Err(Shortage::Passing | Shortage::Lasting) => return Err(refuse(NoRoom::Memory)),
+        };
+        if !home.admit_copies(view.copied_bytes()) {
+            return Err(refuse(NoRoom::Memory));
         }
         match self.budget.as_mut().map(|it| it.spend(view.growth())) {
-            None | Some(Ok(())) => Ok(()),
+            None | Some(Ok(())) => {
+                self.memory.extend(reserved);
+                Ok(())
+            }
             Some(Err(Short::ForNow)) => Err(Failure::NotDone),
             Some(Err(Short::Full)) => Err(convert::namespace_full().into()),
         }

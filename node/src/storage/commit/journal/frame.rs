@@ -25,6 +25,8 @@ pub(super) const SALT_AT: usize = 8;
 const CHECKSUM_BYTES: usize = 4;
 /// Kind, family and two lengths.
 const CHANGE_HEAD_BYTES: usize = 10;
+/// Room behind each change. Without it, a small change behind a large entry would make the buffer grow, and copy the entry again.
+const SPARE_BYTES: usize = 64 << 10;
 
 const PUT: u8 = 1;
 const DELETE_RANGE: u8 = 2;
@@ -64,6 +66,7 @@ pub(super) fn write<'o>(
             Op::Put(family, key, value) => (PUT, family, key, value),
             Op::DeleteRange(family, from, to) => (DELETE_RANGE, family, from, to),
         };
+        out.reserve(op.bytes() + SPARE_BYTES);
         out.extend_from_slice(&[kind, family.code()]);
         for part in [first, second] {
             out.extend_from_slice(&length(part.len())?.to_be_bytes());

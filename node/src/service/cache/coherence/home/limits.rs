@@ -23,7 +23,7 @@ use super::ShardHome;
 use crate::{
     process::{
         long_lock::LongMutex,
-        memory::{MemoryUser, QuotaUse},
+        memory::{MemoryReservation, MemoryUser, QuotaUse, Shortage},
     },
     replica::room::Room,
     service::cache::coherence::{lease::NoRoom, now, reserve::Reserve},
@@ -142,6 +142,14 @@ impl ShardHome {
     #[must_use]
     pub fn admit_copies(&self, bytes: u64) -> bool {
         bytes == 0 || self.replica.node_memory().claim(bytes)
+    }
+
+    /// Reserves memory for the log entry of a program that has stored so many bytes.
+    ///
+    /// # Errors
+    /// If the entry is large, and does not fit.
+    pub fn reserve_entry(&self, bytes: usize) -> Result<Option<MemoryReservation>, Shortage> {
+        self.replica.reserve_entry(bytes)
     }
 
     /// This node's memory.
