@@ -146,6 +146,21 @@ class SlowReaders(Crowd):
         return len(readers)
 
 
+class LargeReads(Crowd):
+    """Single commands and pipelines on values that together are larger than the node's memory."""
+
+    def arrive(self) -> int:
+        """Store the values, and read them all at once."""
+        redis, data, keys = self.access.redis(), b"v" * MIB, range(self.access.mib + 64)
+        for key in keys:
+            self.access.insist(redis, Batch([(("SET", key, data), "+OK")]))
+        self.access.insist(redis, Batch([(("EXISTS", *keys), len(keys))]))
+        self.access.insist(redis, Batch((("STRLEN", key), MIB) for key in keys))
+        self.access.insist(redis, Batch((("GETRANGE", key, 0, 0), b"v") for key in keys))
+        assert is_error(redis.ask("MGET", *keys)[0])
+        return 1
+
+
 class LargeRequests(Crowd):
     """Simultaneous writes of 2 MiB, over the Redis port and gRPC. One in ten stores its value."""
 

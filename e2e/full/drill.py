@@ -43,6 +43,7 @@ STATE: dict[str, type[Kind]] = {
 CLIENTS: dict[str, type[Kind]] = {
     "connections": clients.IdleConnections,
     "slow_readers": clients.SlowReaders,
+    "large_reads": clients.LargeReads,
     "large_requests": clients.LargeRequests,
     "subscribers": clients.DeafSubscribers,
     "patterns": clients.Patterns,

@@ -89,6 +89,32 @@ def test_many_large_writes_and_reads_take_turns(node: Node) -> None:
     until("the pool is empty", lambda: node.metric("used_bytes") == 0)
 
 
+def test_reads_of_more_values_than_the_node_has_memory(node: Node) -> None:
+    value, keys = b"v" * 1_000_000, range(LIMIT_MIB + 20)
+    assert all(node.wire("SET", key, value) == "+OK" for key in keys)
+    assert node.wire("EXISTS", *keys, "absent") == len(keys)
+    assert node.wire.pipeline([["STRLEN", key] for key in keys]) == [len(value)] * len(keys)
+    assert node.wire.pipeline([["TYPE", key] for key in keys]) == ["+string"] * len(keys)
+    assert "a reply may have" in node.wire("MGET", *keys)
+    assert f"{32 * MIB} bytes" in node.wire.pipeline([["MULTI"], *[["GET", key] for key in keys], ["EXEC"]])[-1]
+    for count in (10, 20):
+        assert node.wire("MGET", *keys[:count]) == [value] * count
+    node.wire.socket.sendall(b"".join(encode("GET", key) for key in keys))
+    assert all(node.wire.read() == value for _ in keys)
+    assert node.peak_mib() < LIMIT_MIB
+    until("the pool is empty", lambda: node.metric("used_bytes") == 0)
+
+
+def test_a_watch_of_large_values_notices_only_writes(node: Node) -> None:
+    keys, other = range(40), node.connect()
+    assert all(node.wire("SET", key, b"v" * MIB) == "+OK" for key in keys)
+    for is_written in (False, True):
+        assert node.wire("WATCH", *keys, "absent") == "+OK"
+        if is_written:
+            assert other("SET", keys[-1], "new") == "+OK"
+        assert node.wire.pipeline([["MULTI"], ["GET", "small"], ["EXEC"]])[-1] == ("*-1" if is_written else [b"1"])
+
+
 def test_commands_that_grow_in_steps_do_not_deadlock(node: Node) -> None:
     transaction = [["MULTI"], *[["EXISTS", *[b"k" * 1_000] * 200]] * 10, ["EXEC"]]
     assert node.together(40, lambda wire, _: wire.pipeline(transaction)[-1]) == [[0] * 10] * 40

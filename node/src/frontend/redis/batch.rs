@@ -21,13 +21,16 @@ use super::{
     program::{self, Call, Finished, Step},
     publish::Publisher,
     reply::{Error, Protocol, Reply},
-    reply_room::{NO_ROOM, ReplyRoom},
+    reply_room::{NO_ROOM, ReplyRoom, UNCHARGED_BYTES},
 };
 use crate::{
     auth::Charge,
     error::{fault::Fault, reason::Reason},
-    process::{clock, memory::BufferCharge},
-    service::cache::program::{Database, Entry, Program, Thread, View},
+    process::{
+        clock,
+        memory::{BufferCharge, BuffersFull},
+    },
+    service::cache::program::{Database, Entry, Program, Thread, TooLarge, View},
     telemetry::metrics,
 };
 
@@ -39,6 +42,8 @@ pub(super) const MAX_KEYS: usize = 4_096;
 const MAX_SCRIPTS: usize = 64;
 /// Most bytes of a pipeline in one batch. A larger command is alone in its batch.
 const MAX_BYTES: usize = 1 << 20;
+/// Most bytes of values that a pipeline brings to this node at once. One with more runs in parts.
+const MAX_PART_BYTES: usize = 4 << 20;
 /// How often a leader of release 0.2.0 may ask for keys that a program has not declared. Later ones add them themselves.
 const MAX_DISCOVERIES: usize = 16;
 /// Heavy reads that run at once on a node, each on a thread of its own. More would starve the runtime's workers.
@@ -298,19 +303,71 @@ async fn send(
         may_block: calls(steps).any(|call| call.command.uses_lua()),
         only_reads: !calls(steps).any(|call| call.command.writes()),
     };
-    Finished::decode(database.run(program).await?).ok_or_else(|| {
+    let output = match database.run(program).await {
+        // The leader had no room for the values, so the program is repeated as for its reply.
+        Err(fault) if is_buffers_full(&fault) => return Ok(Finished::TooLarge(NO_ROOM)),
+        output => output?,
+    };
+    Finished::decode(output).ok_or_else(|| {
         Failure::TooMuch(Error::new(
             "the shard's leader runs a release that lacks this command: finish the upgrade",
         ))
     })
 }
 
+fn is_buffers_full(fault: &Fault) -> bool {
+    fault.reason == Reason::Overloaded && fault.message.contains(&BuffersFull.to_string())
+}
+
+/// Reads the keys of steps that write nothing, once their values are charged. None if the steps have to run at the leader,
+/// which knows the size of each value and reads only those that a command asks for.
+async fn load(
+    steps: &[Step],
+    database: &Database,
+    keys: &[Bytes],
+    payer: &mut Payer<'_>,
+) -> Result<Option<View>, Failure> {
+    let mut room = UNCHARGED_BYTES;
+    loop {
+        let bytes = match fetch(database, keys, room).await? {
+            Ok(view) => return Ok(Some(view)),
+            Err(TooLarge { bytes }) => bytes,
+        };
+        let needs_values = calls(steps).any(|call| !call.command.ignores_values());
+        let Some(bytes) = bytes.filter(|_| needs_values) else {
+            payer.charge.set(payer.base);
+            return Ok(None);
+        };
+        if steps.len() > 1 && bytes > MAX_PART_BYTES {
+            payer.charge.set(payer.base);
+            return Err(Failure::TooMuch(Error::new(
+                "large values are read in parts",
+            )));
+        }
+        if bytes > payer.charge.buffers().capacity() / 2 {
+            payer.charge.set(payer.base);
+            return Ok(None);
+        }
+        // The replies take the values' place in the charge.
+        let wanted = payer.base + bytes;
+        if payer.charge.try_grow(wanted).is_err() {
+            let waited = Box::pin(payer.charge.wait(payer.base, wanted, MAX_WAIT)).await;
+            waited.map_err(|_| Failure::Other(NO_ROOM))?;
+        }
+        room = bytes + UNCHARGED_BYTES;
+    }
+}
+
 /// Reads keys, and tries again while the values that other clients are reading fill the node's lines.
-async fn load(database: &Database, keys: &[Bytes]) -> Result<View, Fault> {
+async fn fetch(
+    database: &Database,
+    keys: &[Bytes],
+    max_bytes: usize,
+) -> Result<Result<View, TooLarge>, Fault> {
     let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
     let (began, mut pause) = (Instant::now(), *PAUSES.start());
     loop {
-        match database.read(&keys).await {
+        match database.read(&keys, max_bytes).await {
             Err(busy) if busy.reason == Reason::Overloaded && began.elapsed() < MAX_BUSY => {
                 back_off(&mut pause).await;
             }
@@ -359,7 +416,7 @@ pub(super) async fn run(
     let mut keys: Vec<Bytes> = steps.iter().flat_map(Step::keys).cloned().collect();
     // A line may show an absent key with a higher version than the home showed to `WATCH`.
     let has_watches = steps.iter().any(|step| !step.watched().is_empty());
-    let is_read = keys.len() <= MAX_KEYS
+    let mut is_read = keys.len() <= MAX_KEYS
         && !has_watches
         && !calls(steps).any(|call| call.command.needs_leader());
     let (mut discoveries, mut pause) = (0, *PAUSES.start());
@@ -369,7 +426,10 @@ pub(super) async fn run(
         let finished = match database {
             None => read(steps, empty_view(&keys), protocol, publisher, &mut payer).await?,
             Some(database) if is_read => {
-                let view = load(database, &keys).await?;
+                let Some(view) = load(steps, database, &keys, &mut payer).await? else {
+                    is_read = false;
+                    continue;
+                };
                 read(steps, view, protocol, publisher, &mut payer).await?
             }
             Some(database) => send(steps, database, keys.clone(), protocol, publisher).await?,

@@ -333,6 +333,11 @@ impl Command {
         matches!(self.name, "publish" | "spublish" | "pubsub")
     }
 
+    /// True for the reads on any node that the leader can answer without reading a value.
+    pub(super) fn ignores_values(&self) -> bool {
+        self.keys == Nothing || matches!(self.name, "exists" | "strlen" | "touch" | "type")
+    }
+
     /// True if it runs on the node that leads the shard.
     pub(super) fn needs_leader(&self) -> bool {
         !self.is_cacheable || self.writes() || self.uses_lua() || self.uses_channels()

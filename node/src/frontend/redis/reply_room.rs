@@ -28,6 +28,8 @@ pub(super) struct ReplyRoom<'a> {
     encoded: usize,
     /// Of the reply that is being built.
     built: usize,
+    /// What the present command needs beside its reply.
+    scratch: usize,
     has_refused: bool,
 }
 
@@ -67,10 +69,21 @@ impl<'a> ReplyRoom<'a> {
         NO_ROOM
     }
 
+    /// True on the client's node, whose values are all in memory.
+    pub(super) const fn is_of_connection(&self) -> bool {
+        self.can_queue
+    }
+
+    /// The present command is about to take so many bytes beside its reply.
+    pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
+        self.scratch = bytes;
+        self.build(self.built)
+    }
+
     /// The reply that is being built is about to take so many bytes.
     pub(super) fn build(&mut self, bytes: usize) -> Result<(), Error> {
         self.built = bytes;
-        let bytes = self.encoded + self.built;
+        let bytes = self.encoded + self.built + self.scratch;
         self.has_refused |= self.limit.is_some_and(|limit| bytes > limit);
         if let Some(charge) = self.charge.as_mut().filter(|_| bytes > UNCHARGED_BYTES) {
             let wanted = self.base + bytes.next_multiple_of(STEP_BYTES);
@@ -92,6 +105,7 @@ impl<'a> ReplyRoom<'a> {
         if bytes <= MAX_REPLY_BYTES {
             self.encoded = bytes;
         }
+        self.scratch = 0;
         let built = self.build(self.built);
         self.built = 0;
         built

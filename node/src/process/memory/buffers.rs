@@ -132,6 +132,13 @@ impl Buffers {
         BufferCharge::new(self.clone(), true)
     }
 
+    /// An empty charge for the values that programs read from the disk, to be grown with [`BufferCharge::cover`]. It never
+    /// overdraws the pool, and so does not keep the reply of its own program from doing that.
+    #[must_use]
+    pub fn load_charge(&self) -> BufferCharge {
+        BufferCharge::of_loaded_values(self.clone())
+    }
+
     /// The size of the pool, in bytes.
     #[must_use]
     pub fn capacity(&self) -> usize {

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use futures::{
-    FutureExt as _,
-    future::{Shared, join_all, try_join_all},
+    FutureExt as _, StreamExt as _,
+    future::{Shared, join_all},
+    stream::FuturesUnordered,
 };
 use lockstep_model::{
     ClusterVersion, ShardId,
@@ -139,13 +140,15 @@ pub(super) async fn begin_here(
     begun
 }
 
-/// Brings the lines of keys here. They may be recalled at any time.
+/// Brings the lines of keys here. They may be recalled at any time. False if it has given up, because more than
+/// `max_bytes` of values have arrived.
 pub(super) async fn fetch(
     context: &NodeContext,
     namespace: &Namespace,
     keys: &[CacheKey],
-) -> Result<(), Fault> {
-    let (sent, mut misses) = (now(), Vec::new());
+    max_bytes: usize,
+) -> Result<bool, Fault> {
+    let (sent, mut misses, mut bytes) = (now(), FuturesUnordered::new(), 0);
     for key in keys {
         let get = Checked {
             key: key.clone(),
@@ -157,8 +160,15 @@ pub(super) async fn fetch(
             misses.push(pending.wait());
         }
     }
-    try_join_all(misses).await?;
-    Ok(())
+    while let Some(reply) = misses.next().await {
+        if let CallReply::Value { value, .. } = reply? {
+            bytes += value.map_or(0, |it| it.as_bytes().len());
+        }
+        if bytes > max_bytes {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn place(

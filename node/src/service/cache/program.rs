@@ -26,7 +26,7 @@ pub use lockstep_model::cache::{
 };
 
 pub use self::{
-    database::{Database, Page, Program},
+    database::{Database, Page, Program, TooLarge},
     remote::serve,
 };
 pub(super) use self::{submit::submit, unblock::unblock};

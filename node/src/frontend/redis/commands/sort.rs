@@ -9,6 +9,7 @@ use bytes::Bytes;
 use lockstep_model::cache::{
     collection::{Collection, Element},
     id::Kind,
+    memory::transact::MAX_KEYS,
 };
 
 use super::{
@@ -31,6 +32,10 @@ pub(super) const ROWS: &[Row] = &[
 
 /// Most bytes that `BY` copies out of other keys to sort them as text.
 const MAX_WEIGHT_BYTES: usize = MAX_REPLY_BYTES;
+/// What an element takes while it is sorted, about.
+const SORTED_BYTES: usize = 160;
+/// What a key takes that a pattern names, until its transaction ends: in the view, and in its reservation.
+const KEY_BYTES: usize = 1 << 10;
 
 #[derive(Default)]
 struct Options<'a> {
@@ -80,6 +85,17 @@ impl<'a> Options<'a> {
         start..start + self.limit.unwrap_or(len).min(len - start)
     }
 
+    /// The memory that it takes for a collection of this length, beside values and the reply.
+    fn scratch_bytes(&self, len: usize) -> usize {
+        let page = self.page(len).len();
+        let patterns = self.gets.iter().filter(|it| it.contains(&b'*')).count();
+        let sorted = if self.keeps_order { 0 } else { len };
+        let weights = if self.by.is_some() { sorted } else { 0 };
+        let keys = page.saturating_mul(patterns).saturating_add(weights);
+        let elements = (sorted * SORTED_BYTES).max(page * size_of::<Element<'_>>());
+        elements + keys.min(MAX_KEYS) * KEY_BYTES
+    }
+
     fn unsorted<'c>(
         &self,
         store: &mut Store<'_>,
@@ -103,7 +119,7 @@ impl<'a> Options<'a> {
         if source.kind() == Kind::Set {
             sets::order_integers(&mut members);
         }
-        let (mut weighted, mut bytes) = (Vec::new(), 0);
+        let (mut weighted, mut bytes) = (Vec::with_capacity(members.len()), 0);
         for mut element in members {
             let mut text = match self.by {
                 Some(pattern) => look_up(store, pattern, element.name)?,
@@ -174,6 +190,10 @@ fn look_up(store: &mut Store<'_>, pattern: &[u8], name: &[u8]) -> Result<Option<
             .unwrap_or_default()
             .map(Bytes::from_owner),
     };
+    // The run is discarded anyway, and each further key would take memory.
+    if store.view().is_some_and(|view| view.lacks_values()) {
+        return Err(store.abort(Error::new("a value is not loaded: try again")));
+    }
     store.visit_bytes(value.as_ref().map_or(0, Bytes::len))?;
     Ok(value)
 }
@@ -189,6 +209,8 @@ fn sort(store: &mut Store<'_>, args: &[Bytes], may_store: bool) -> Outcome {
     if options.keeps_order && source.kind() == Kind::Set {
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
+    let room = store.room.reserve(options.scratch_bytes(source.len()));
+    room.map_err(|error| store.abort(error))?;
     let page = if options.keeps_order {
         options.unsorted(store, &source)?
     } else {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::frontend::redis::{
     number::{self, Float},
-    reply::{Error, Outcome, Reply},
+    reply::{Error, MAX_REPLY_BYTES, Outcome, Reply},
     store::Store,
 };
 
@@ -76,6 +76,16 @@ pub(super) fn get(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 }
 
 pub(super) fn mget(store: &mut Store<'_>, keys: &[Bytes]) -> Outcome {
+    // The leader would read the values from the disk, or put patched strings together.
+    if !store.room.is_of_connection() {
+        let lengths = keys.iter().map(|key| store.string_length(key).unwrap_or(0));
+        let bytes: usize = lengths.sum();
+        let room = match bytes > MAX_REPLY_BYTES {
+            true => Err(Error::reply_too_large()),
+            false => store.room.build(bytes),
+        };
+        room.map_err(|error| store.abort(error))?;
+    }
     let values = keys
         .iter()
         .map(|key| Reply::value(store.string(key).unwrap_or_default()));

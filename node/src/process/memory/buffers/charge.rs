@@ -30,6 +30,8 @@ pub struct BufferCharge {
     bytes: usize,
     is_passive: bool,
     is_waiting: bool,
+    /// Above this size it is among the large charges that take turns at overdrawing the pool.
+    counted_above: usize,
     /// See [`Self::hold_up_others`].
     holds_up_others: bool,
     /// The size of the last attempt that failed.
@@ -52,11 +54,18 @@ impl BufferCharge {
             bytes: 0,
             is_passive,
             is_waiting: false,
+            counted_above: SMALL_BYTES,
             holds_up_others: false,
             refused: 0,
             since: None,
             credit: GRACE,
         }
+    }
+
+    pub(super) const fn of_loaded_values(buffers: Buffers) -> Self {
+        let mut charge = Self::new(buffers, false);
+        charge.counted_above = usize::MAX;
+        charge
     }
 
     /// Its size.
@@ -246,7 +255,7 @@ impl BufferCharge {
 
     /// 1 if the ledger counts it as running or passive.
     fn own_count(&self) -> usize {
-        usize::from(self.bytes > SMALL_BYTES && !self.is_waiting)
+        usize::from(self.bytes > self.counted_above && !self.is_waiting)
     }
 
     fn has_turn(&self, ledger: &Ledger, bytes: usize) -> bool {
@@ -268,7 +277,7 @@ impl BufferCharge {
     fn may_overdraw(&self, ledger: &Ledger, bytes: usize) -> bool {
         // The other one may be the request that this charge answers.
         let is_alone =
-            bytes > SMALL_BYTES && ledger.running + ledger.passive <= self.own_count() + 1;
+            bytes > self.counted_above && ledger.running + ledger.passive <= self.own_count() + 1;
         is_alone && self.buffers.can_overdraw(bytes - self.bytes)
     }
 
@@ -315,7 +324,7 @@ impl BufferCharge {
             true => &mut ledger.passive,
             false => &mut ledger.running,
         };
-        *count = *count - self.own_count() + usize::from(bytes > SMALL_BYTES && !is_waiting);
+        *count = *count - self.own_count() + usize::from(bytes > self.counted_above && !is_waiting);
         if bytes < self.bytes || is_waiting != self.is_waiting {
             ledger.wake();
         }

@@ -85,7 +85,7 @@ pub enum Language {
     FrontEndRead,
     /// The code is a `TransactRequest`.
     Transact,
-    /// There is no code: it reads its keys. Those without a value have the program's own version.
+    /// It reads its keys; its code may leave the values out. Those without a value have the program's own version.
     Read,
     /// There is no code: it deletes its keys.
     Delete,

@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::{
     check::{self, check_supported, checked},
+    language::WITHOUT_VALUES,
     submit::submit,
 };
 use crate::{
@@ -49,6 +50,16 @@ use crate::{
         context::NodeContext,
     },
 };
+
+/// Most bytes of values that a watch of several keys brings to this node. Beyond that it asks their home for the versions.
+const MAX_WATCH_BYTES: usize = 128 << 10;
+
+/// The values of a read may have more bytes than its caller has room for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooLarge {
+    /// How many they have; none if this node cannot tell.
+    pub bytes: Option<usize>,
+}
 
 /// Code for the registered [`super::Interpreter`].
 #[derive(Clone, Debug, Default)]
@@ -195,44 +206,62 @@ impl Database {
         direct::commands(&self.context, home, &names, code.into()).await
     }
 
-    /// Reads keys, all at one moment.
+    /// Reads keys, all at one moment. For several keys it brings at most `max_bytes` of large values to this node.
     ///
     /// # Errors
     /// If they are outside their bounds or in several shards, or their home does not answer.
-    pub async fn read(&self, keys: &[&[u8]]) -> Result<View, Fault> {
-        self.read_view(keys, false).await
+    pub async fn read(
+        &self,
+        keys: &[&[u8]],
+        max_bytes: usize,
+    ) -> Result<Result<View, TooLarge>, Fault> {
+        let (keys, too_long) = self.readable(keys)?;
+        let entries = match self.hits(&keys) {
+            Some(entries) => Ok(entries),
+            None => Box::pin(self.fetch(&keys, max_bytes)).await?,
+        };
+        Ok(entries.map(|entries| self.view(keys, entries, &too_long)))
     }
 
     /// As [`Self::read`], for a transaction that is to notice later writes. A key without a value gets a version from its
-    /// home that is above those of all earlier deletions: the home may not remember which keys these were of.
+    /// home that is above those of all earlier deletions: the home may not remember which keys these were of. Values may
+    /// be empty.
     ///
     /// # Errors
     /// The same.
     pub async fn watch(&self, keys: &[&[u8]]) -> Result<View, Fault> {
-        self.read_view(keys, true).await
+        let (keys, too_long) = self.readable(keys)?;
+        let entries = match self.hits(&keys) {
+            Some(entries) => Ok(entries),
+            None => Box::pin(self.fetch(&keys, MAX_WATCH_BYTES)).await?,
+        };
+        let entries = match entries {
+            Ok(entries) if entries.iter().all(|it| it.value.is_some()) => entries,
+            Ok(_) | Err(_) => Box::pin(self.read_by_program(&keys, WITHOUT_VALUES)).await?,
+        };
+        Ok(self.view(keys, entries, &too_long))
     }
 
-    async fn read_view(&self, keys: &[&[u8]], is_watch: bool) -> Result<View, Fault> {
+    /// The keys of a read, ascending and distinct, and the names that are too long.
+    fn readable<'a>(&self, keys: &[&'a [u8]]) -> Result<(Vec<CacheKey>, Vec<&'a [u8]>), Fault> {
         self.require(Verb::Read)?;
-        let (version, namespace) = (self.version(), self.namespace.record.namespace);
+        let version = self.version();
         // Keys that are too long for the cluster's version cannot exist, and older nodes could not decode them.
         let (keys, too_long): (Vec<&[u8]>, Vec<&[u8]>) = keys
             .iter()
             .partition(|key| key.len() <= max_key_bytes(version));
         let keys = checked(version, &self.namespace, self.keys(&keys)?)?;
-        let mut entries = match self.hits(&keys) {
-            Some(entries) => entries,
-            None => Box::pin(self.fetch(&keys)).await?,
-        };
-        if is_watch && entries.iter().any(|it| it.value.is_none()) {
-            entries = Box::pin(self.read_by_program(&keys)).await?;
-        }
+        Ok((keys, too_long))
+    }
+
+    fn view(&self, keys: Vec<CacheKey>, entries: Vec<Entry>, too_long: &[&[u8]]) -> View {
+        let namespace = self.namespace.record.namespace;
         let absent = too_long
             .iter()
             .flat_map(|key| CacheKey::long(namespace, key));
         let absent = absent.map(|key| (key, Entry::default()));
         let entries = keys.into_iter().zip(entries).chain(absent).collect();
-        Ok(View::of(namespace, entries, clock::now().0))
+        View::of(namespace, entries, clock::now().0)
     }
 
     /// What keys held at one moment, if all are here and none changes while they are read.
@@ -248,7 +277,11 @@ impl Database {
         stands.then_some(entries)
     }
 
-    async fn fetch(&self, keys: &[CacheKey]) -> Result<Vec<Entry>, Fault> {
+    async fn fetch(
+        &self,
+        keys: &[CacheKey],
+        max_bytes: usize,
+    ) -> Result<Result<Vec<Entry>, TooLarge>, Fault> {
         let names: Vec<_> = keys.iter().map(CacheKey::name).collect();
         let found = match self.snapshot_local(&names) {
             None => self.read_remote(&names).await,
@@ -256,18 +289,45 @@ impl Database {
         };
         self.was_declined.store(false, Relaxed);
         if let Some(entries) = found {
-            return Ok(entries);
+            return Ok(Ok(entries));
         }
-        here::fetch(&self.context, &self.namespace, keys).await?;
+        // One value is bounded already, and so is the number of lines.
+        let mut limit = usize::MAX;
+        if keys.len() > 1 {
+            let bytes = self.value_bytes(keys);
+            if bytes.is_none_or(|bytes| bytes > max_bytes) {
+                return Ok(Err(TooLarge { bytes }));
+            }
+            limit = max_bytes;
+        }
+        if !here::fetch(&self.context, &self.namespace, keys, limit).await? {
+            return Ok(Err(TooLarge { bytes: None }));
+        }
         if let Some(entries) = self.hits(keys) {
-            return Ok(entries);
+            return Ok(Ok(entries));
         }
         // Writers take the lines away as fast as they come.
-        self.read_by_program(keys).await
+        self.read_by_program(keys, &[]).await.map(Ok)
     }
 
-    async fn read_by_program(&self, keys: &[CacheKey]) -> Result<Vec<Entry>, Fault> {
-        let code = (Language::Read, Bytes::new(), false);
+    /// What the lines of these keys would take, by this node's replica. That may be behind.
+    fn value_bytes(&self, keys: &[CacheKey]) -> Option<usize> {
+        let home = self.context.cache.homes.get(self.shard?)?;
+        let bytes = home.memory_unless_heavy(|memory| {
+            let views = keys.iter().map(|key| memory.get(key));
+            // A line shows only the kind of a collection.
+            let in_lines = views.filter(|it| it.collection.is_none());
+            in_lines.map(|it| it.value_bytes()).sum::<u64>()
+        })?;
+        usize::try_from(bytes).ok()
+    }
+
+    async fn read_by_program(
+        &self,
+        keys: &[CacheKey],
+        code: &'static [u8],
+    ) -> Result<Vec<Entry>, Fault> {
+        let code = (Language::Read, Bytes::from_static(code), false);
         let reply = submit(&self.context, &self.namespace, code, keys.to_vec()).await?;
         decode_versioned(&reply).map_err(|bad| {
             let what = bad.to_string();

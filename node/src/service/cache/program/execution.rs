@@ -24,7 +24,8 @@ use super::{
     source::{MAX_READ_BYTES, RunReads, Source},
 };
 use crate::{
-    process::blocking::block_in_place_if,
+    error::fault::Fault,
+    process::{blocking::block_in_place_if, memory::BuffersFull},
     service::{
         cache::coherence::{
             events::Events,
@@ -196,6 +197,10 @@ impl Execution {
                 wanted.push((key.clone(), body));
             }
         }
+        // The program may need none of them.
+        if !self.source.admit(own + others) {
+            return 0;
+        }
         self.read_bytes += own + others;
         let values = self.source.home.values(&wanted).await;
         for ((key, _), value) in wanted.iter().zip(values) {
@@ -214,6 +219,7 @@ fn unread(reads: &RunReads) -> Failure {
             "a transaction may read {MAX_READ_BYTES} bytes: split it"
         ))
         .into(),
+        false if reads.lacks_room => Fault::from(BuffersFull).into(),
         // It was overwritten meanwhile, or is being repaired.
         false => Failure::NotDone,
     }

@@ -4,8 +4,8 @@
 
 use lockstep_model::{
     cache::{
-        id::CacheKey,
-        view::{Entry, View},
+        id::{CacheKey, CacheValue},
+        view::{Entry, Undeclared, View},
     },
     codec::encode_versioned,
 };
@@ -25,6 +25,9 @@ use crate::service::{
 const FLUSH_PAGE: usize = 1_024;
 /// A page also ends once its names have so many bytes: they share a log entry.
 const FLUSH_PAGE_BYTES: usize = 1 << 20;
+
+/// The code of a read that needs no values. Earlier releases ignore it, and send them.
+pub(super) const WITHOUT_VALUES: &[u8] = b"versions";
 
 /// None if the program takes too long for the thread.
 pub(super) fn interpret(
@@ -50,8 +53,11 @@ pub(super) fn interpret(
         Language::Import => import::run(task.code.clone(), view).map_err(Failure::Refused),
         Language::Flush => flush(context, &task.code, view).ok_or(Failure::NotDone),
         Language::Read => {
-            let keys = task.keys.iter();
-            let mut entries: Vec<Entry> = keys.flat_map(|key| view.get(key.name())).collect();
+            let read = |key: &CacheKey| match task.code == WITHOUT_VALUES {
+                true => without_value(view, key.name()),
+                false => view.get(key.name()),
+            };
+            let mut entries: Vec<Entry> = task.keys.iter().flat_map(read).collect();
             for absent in entries.iter_mut().filter(|it| it.value.is_none()) {
                 absent.version = view.present_version();
             }
@@ -78,6 +84,16 @@ pub(super) fn interpret(
         interpreter.unblock(keys, view, events, thread)?;
     }
     Some(outcome)
+}
+
+/// What a key holds, with an empty value of the same kind.
+fn without_value(view: &mut View, key: &[u8]) -> Result<Entry, Undeclared> {
+    let kind = view.kind(key)?;
+    Ok(Entry {
+        value: kind.map(|kind| CacheValue::default().with_kind(kind)),
+        version: view.version(key)?,
+        ttl: view.ttl(key)?,
+    })
 }
 
 /// Publishes the notifications of a program that has no commands of Redis.

@@ -157,6 +157,7 @@ impl Runner {
         turn.leave_out(jobs.len());
         let is_large = batch.bytes > MAX_BATCH_BYTES || batch.execution.has_many_keys();
         let finished = block_in_place_if(is_large, || view.finish(crc32fast::hash));
+        batch.execution.source.release();
         let written = finished.written.iter();
         let to_sweep = written.filter(|(_, it)| it.expires.is_some() || it.value.is_none());
         let to_sweep = to_sweep.count();
@@ -181,6 +182,7 @@ impl Runner {
             pending: Arc::clone(&self.pending),
             is_speculative: false.into(),
             run: Mutex::default(),
+            loaded: Mutex::new((0, broker.buffers().load_charge())),
         });
         let mut view = block_in_place_if(reservation.keys().len() >= Machine::HEAVY_WORK, || {
             let found = source.find_all(reservation.keys());

@@ -17,10 +17,15 @@ use lockstep_model::{
 use parking_lot::Mutex;
 
 use super::pending::Pending;
-use crate::{process::long_lock::LongMutex, service::cache::coherence::home::ShardHome};
+use crate::{
+    process::{long_lock::LongMutex, memory::BufferCharge},
+    service::cache::coherence::home::ShardHome,
+};
 
 /// Most bytes of values that are read from the log for one program.
 pub(super) const MAX_READ_BYTES: usize = 32 << 20;
+/// So many of a batch are not charged, so a node can be drained while its pool is full.
+const UNCHARGED_BYTES: usize = 128 << 10;
 /// Keys that are looked up at a time: the shard applies nothing meanwhile.
 const LOOKUPS_AT_ONCE: usize = 2_048;
 
@@ -32,6 +37,8 @@ pub(super) struct Source {
     /// True once the batch has seen a write that is not committed.
     pub(super) is_speculative: AtomicBool,
     pub(super) run: Mutex<RunReads>,
+    /// The bytes of values that the batch has read from the log, and their charge.
+    pub(super) loaded: Mutex<(usize, BufferCharge)>,
 }
 
 /// What one run of a program has read.
@@ -45,9 +52,27 @@ pub(super) struct RunReads {
     pub(super) unreserved: Vec<(CacheKey, Version)>,
     /// True if it has listed keys, and was shown none.
     pub(super) lacks_listing: bool,
+    /// True if the node's buffers had no room for a value.
+    pub(super) lacks_room: bool,
 }
 
 impl Source {
+    /// Charges values that are about to be read, and the copy that reading makes. False if they must not be.
+    pub(super) fn admit(&self, bytes: usize) -> bool {
+        let (loaded, charge) = &mut *self.loaded.lock();
+        let total = *loaded + bytes;
+        let has_room = total <= UNCHARGED_BYTES || charge.cover(total + bytes).is_ok();
+        if has_room {
+            *loaded = total;
+        }
+        has_room
+    }
+
+    /// The view has ended, and the values with it.
+    pub(super) fn release(&self) {
+        self.loaded.lock().1.set(0);
+    }
+
     pub(super) fn find_all(&self, keys: &[CacheKey]) -> Vec<(CacheKey, Found)> {
         let mut all = Vec::with_capacity(keys.len());
         for keys in keys.chunks(LOOKUPS_AT_ONCE) {
@@ -108,7 +133,11 @@ impl Keyspace for SharedSource {
             return None;
         }
         run.bytes += body.length as usize;
-        (run.bytes <= MAX_READ_BYTES).then(|| self.0.home.value_blocking(body))?
+        if run.bytes > MAX_READ_BYTES {
+            return None;
+        }
+        run.lacks_room = run.lacks_room || !self.0.admit(body.length as usize);
+        (!run.lacks_room).then(|| self.0.home.value_blocking(body))?
     }
 
     fn forgotten_deletion(&self) -> Version {
