@@ -507,7 +507,7 @@ impl Runner<'_> {
     ) -> Result<(), Interrupted> {
         if let Step::Transaction { watched, calls } = step {
             let is_unchanged = |it: &Watched| {
-                let entry = store.entry(&it.key);
+                let entry = store.entry_without_value(&it.key);
                 let is_unsure = |view: &mut View| view.may_hide_deletion(&entry, it.version);
                 entry.is_unchanged_since(it.version, it.had_value)
                     && !store.view().is_some_and(is_unsure)

@@ -22,7 +22,7 @@ use lockstep_model::{
 use rustix::time::{ClockId, clock_gettime};
 
 use super::{commands::scan::Cursors, publish::Outbox, reply::Error, reply_room::ReplyRoom};
-use crate::process::clock;
+use crate::{process::clock, service::cache::program::without_value};
 
 /// Most CPU time of a program, for which its database waits.
 const MAX_CPU_TIME: Duration = Duration::from_secs(1);
@@ -200,6 +200,14 @@ impl<'a> Store<'a> {
         match &self.source {
             Source::Hit(entry) => entry.clone(),
             Source::View(_) => self.read(key, View::get),
+        }
+    }
+
+    /// As [`Self::entry`], but its value may be empty, and is never read from the disk.
+    pub(super) fn entry_without_value(&mut self, key: &[u8]) -> Entry {
+        match &self.source {
+            Source::Hit(entry) => entry.clone(),
+            Source::View(_) => self.read(key, without_value),
         }
     }
 

@@ -27,6 +27,7 @@ pub use lockstep_model::cache::{
 
 pub use self::{
     database::{Database, Page, Program, TooLarge},
+    language::without_value,
     remote::serve,
 };
 pub(super) use self::{submit::submit, unblock::unblock};

@@ -86,8 +86,11 @@ pub(super) fn interpret(
     Some(outcome)
 }
 
-/// What a key holds, with an empty value of the same kind.
-fn without_value(view: &mut View, key: &[u8]) -> Result<Entry, Undeclared> {
+/// What a key holds, with an empty value of the same kind. It reads nothing from the disk.
+///
+/// # Errors
+/// If the key is not declared.
+pub fn without_value(view: &mut View, key: &[u8]) -> Result<Entry, Undeclared> {
     let kind = view.kind(key)?;
     Ok(Entry {
         value: kind.map(|kind| CacheValue::default().with_kind(kind)),
