@@ -20,15 +20,25 @@ def info(wire: Wire) -> dict[str, str]:
     return dict(line.split(":", 1) for line in wire("INFO").decode().splitlines() if ":" in line)
 
 
-def test_pipelined_transactions_share_log_entries(cluster: Cluster, wires: list[Wire]) -> None:
-    def log_index() -> int:
+def log_index(cluster: Cluster) -> int:
+    def read() -> int:
         shard = json.loads(cluster.ctl("status", "-o", "json"))["shards"][-1]
         return int(shard["committed_index"])
 
-    before = until("the shard reports its log", log_index)
+    return until("the shard reports its log", read)
+
+
+def test_pipelined_transactions_share_log_entries(cluster: Cluster, wires: list[Wire]) -> None:
+    before = log_index(cluster)
     replies = wires[0].pipeline([["MULTI"], ["INCR", "n"], ["EXPIRE", "n", 5_000], ["EXEC"]] * 1_000)
     assert replies == [reply for n in range(1, 1_001) for reply in ["+OK", "+QUEUED", "+QUEUED", [n, 1]]]
-    assert until("the shard reports its log", log_index) - before < 200
+    assert log_index(cluster) - before < 200
+
+
+def test_pipelined_large_values_share_log_entries(cluster: Cluster, wires: list[Wire]) -> None:
+    before = log_index(cluster)
+    assert wires[0].pipeline([["RPUSH", nth, b"v" * 16_000] for nth in range(500)]) == [1] * 500
+    assert log_index(cluster) - before < 200
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
-use self::input::receive;
+use self::input::{READ_BYTES, receive, receive_arrived};
 use super::{
     batch::MAX_WAIT,
     reply::Error,
@@ -162,7 +162,25 @@ impl Link {
             () = self.session.charge.overstay() => return Err(too_slow()),
         };
         self.session.charge.progress(read);
+        if read > 0 && self.input.len() >= READ_BYTES / 2 && self.session.caller().is_some() {
+            self.read_ahead().await;
+        }
         Ok(read > 0)
+    }
+
+    /// Takes more of a long pipeline, as far as it has arrived and the pool has room. Commands that are read together
+    /// share a log entry.
+    async fn read_ahead(&mut self) {
+        while self.input.len() + self.commands() + READ_BYTES <= LARGE_BYTES {
+            let needed = self.bytes_with(self.input.len() + READ_BYTES);
+            if self.session.charge.try_grow(needed).is_err() {
+                return;
+            }
+            match receive_arrived(&mut self.reader, &mut self.input).await {
+                0 => return,
+                read => self.session.charge.progress(read),
+            }
+        }
     }
 
     /// Takes in commands until there is work, and does one piece of it. True if nothing is left but to read.

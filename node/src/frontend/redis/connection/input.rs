@@ -10,13 +10,14 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use bytes::BytesMut;
+use bytes::{BufMut as _, BytesMut};
+use futures::future::poll_immediate;
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, ReadBuf, ReadHalf};
 
 use crate::net::transport::Connection;
 
 /// Most bytes of one read, unless the buffer has room for more.
-const READ_BYTES: usize = 16 << 10;
+pub(super) const READ_BYTES: usize = 16 << 10;
 
 /// Reads more input, and returns how much: 0 at its end. Cancel safe.
 pub(super) fn receive(
@@ -24,6 +25,17 @@ pub(super) fn receive(
     input: &mut BytesMut,
 ) -> impl Future<Output = io::Result<usize>> {
     poll_fn(|cx| poll_receive(reader, input, cx))
+}
+
+/// Reads up to [`READ_BYTES`] without waiting, and returns how many. If the connection has ended or failed, the next
+/// [`receive`] says so.
+pub(super) async fn receive_arrived(
+    reader: &mut ReadHalf<Connection>,
+    input: &mut BytesMut,
+) -> usize {
+    input.reserve(READ_BYTES);
+    let read = poll_immediate(reader.read_buf(&mut input.limit(READ_BYTES))).await;
+    read.and_then(Result::ok).unwrap_or(0)
 }
 
 fn poll_receive(
