@@ -273,9 +273,7 @@ impl Frozen<'_> {
         }
         let (mut entry, mut all) = (LastEntry::default(), Vec::with_capacity(bodies.len()));
         for body in bodies {
-            // A slice would keep its whole entry in memory.
-            let slice = store.body_of_many(body, &mut entry).await?;
-            all.push(slice.map(|bytes| Bytes::copy_from_slice(&bytes)));
+            all.push(store.body_of_many(body, &mut entry).await?);
         }
         Ok(all)
     }

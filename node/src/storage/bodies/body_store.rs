@@ -151,7 +151,7 @@ impl BodyStore {
             };
             last.0 = content.map(|content| (index, content));
         }
-        slice(last.0.as_ref().map(|(_, content)| content), body)
+        copy(last.0.as_ref().map(|(_, content)| content), body)
     }
 
     /// Takes room for an inline copy of a body that was read. False if the node has none.
@@ -401,16 +401,12 @@ fn batch(entry: &Entry) -> Option<BatchBytes> {
     }
 }
 
-/// A slice would keep its whole entry in memory, and a page of a backup has a thousand bodies.
+/// A slice would keep its whole entry in memory, and a thousand deliveries can lie in as many entries.
 fn copy(content: Option<&BatchBytes>, body: &BodyRef) -> Result<Option<Bytes>, io::Error> {
-    Ok(slice(content, body)?.map(|bytes| Bytes::copy_from_slice(&bytes)))
-}
-
-/// A body that shares its entry's memory; none if the entry is gone, or was trimmed without it.
-fn slice(content: Option<&BatchBytes>, body: &BodyRef) -> Result<Option<Bytes>, io::Error> {
     match content.map(|content| content.body(body.ordinal)) {
         None | Some(Err(BadContent::Dropped { .. })) => Ok(None),
-        Some(found) => found.map(Some).map_err(io::Error::other),
+        Some(Ok(slice)) => Ok(Some(Bytes::copy_from_slice(&slice))),
+        Some(Err(bad)) => Err(io::Error::other(bad)),
     }
 }
 

@@ -21,7 +21,7 @@ use super::{SHARD, all, append, batch, id, open, reopen::killed};
 use crate::{
     raft::types::{BatchBytes, Entry, Payload, Vote},
     storage::{
-        LocalReplicas, LogStore, RecordId, Storage, bodies::rewrite::rewrite,
+        LastEntry, LocalReplicas, LogStore, RecordId, Storage, bodies::rewrite::rewrite,
         database::family::Family,
     },
 };
@@ -289,5 +289,11 @@ async fn a_body_costs_about_its_size_also_encrypted_and_after_it_came_with_a_sna
             cost < 2_000 || (ordinal == 0 && index < 3),
             "{place:?} cost {cost} bytes"
         );
+        if ordinal == 499 {
+            let mut entry = LastEntry::default();
+            let among_many = bodies.body_of_many(&place, &mut entry).await.unwrap();
+            assert_eq!(among_many.as_ref(), Some(&found));
+            assert!(among_many.unwrap().is_unique(), "it holds on to its entry");
+        }
     }
 }
