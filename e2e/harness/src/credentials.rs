@@ -19,6 +19,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint, Uri};
 
+use crate::resolver::resolve;
+
 static CURRENT: LazyLock<Mutex<ClientConfig>> = LazyLock::new(|| {
     let file = |name| {
         env::var_os(name)
@@ -109,7 +111,7 @@ async fn connect_with(
     host: &str,
     port: u16,
 ) -> io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
-    let stream = TcpStream::connect((host, port)).await?;
+    let stream = TcpStream::connect(resolve(host, port).await?.as_slice()).await?;
     stream.set_nodelay(true)?;
     let Some(tls) = connector(config).map_err(io::Error::other)? else {
         return Ok(Either::Left(stream));

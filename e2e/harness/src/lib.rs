@@ -23,5 +23,6 @@ pub mod poll;
 pub mod progress;
 pub mod queues;
 pub mod redis;
+mod resolver;
 pub mod sqs;
 pub mod violation;

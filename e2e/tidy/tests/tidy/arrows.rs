@@ -190,7 +190,7 @@ const CLI: Crate = Crate {
 const HARNESS: Crate = Crate {
     src: "e2e/harness/src/",
     layers: &[
-        &["progress", "violation"],
+        &["progress", "resolver", "violation"],
         &["console", "credentials", "figure", "link", "poll"],
         &["channel", "cluster"],
         &["balancer", "redis", "sqs"],
