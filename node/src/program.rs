@@ -20,6 +20,7 @@ use crate::{
     build_info,
     net::transport::tls::connect_to_self,
     process::{
+        blocking::IDLE_THREAD_LIFE,
         config::{self, Flags, LogFormat},
         keygen::Keygen,
         signals,
@@ -29,9 +30,6 @@ use crate::{
     telemetry::log_filter::Thinned,
 };
 
-/// How long an idle blocking thread stays. The allocator returns what it has read only when it ends, and after tokio's
-/// ten seconds a node with little memory to spare would have refused locks.
-const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 /// A script's JSON and MessagePack nest a thousand levels deep, which overflows the default of 2 MiB in a light build.
 /// Only the pages that a thread touches take memory.
 const THREAD_STACK_BYTES: usize = 8 << 20;

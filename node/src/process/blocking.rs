@@ -3,29 +3,65 @@
 use std::{
     future::pending,
     panic::resume_unwind,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     task::{Context, Poll, Wake, Waker},
+    time::Duration,
 };
 
 use futures::future::BoxFuture;
 use tokio::{
-    runtime::{Handle, RuntimeFlavor},
+    runtime::{Builder, Handle, Runtime, RuntimeFlavor},
     sync::Notify,
-    task::JoinError,
+    task::{JoinError, JoinHandle},
 };
+
+/// How long an idle blocking thread stays. The allocator returns what it has read only when it ends, and after tokio's
+/// ten seconds a node with little memory to spare would have refused locks.
+pub const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
+
+/// Threads for [`spawn_read`].
+const READ_THREADS: usize = 8;
 
 /// Like tokio's, but it fails only if the work panics. A runtime that shuts down cancels blocking work a moment before it
 /// drops the tasks that wait for it, and those would report a disk that cannot be read or written.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T, JoinError>> + Send {
-    let handle = tokio::task::spawn_blocking(work);
-    async {
-        match handle.await {
-            Err(error) if error.is_cancelled() => pending().await,
-            ended => ended,
-        }
+    unless_cancelled(tokio::task::spawn_blocking(work))
+}
+
+/// As [`spawn_blocking`], for short reads from the disk that come by the thousand. They share a few threads of their own.
+///
+/// Tokio starts a thread whenever none is idle, and one that was preempted after its work is not. Such reads would keep
+/// dozens of threads alive, and the allocator keeps mebibytes for each.
+pub fn spawn_read<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> + Send {
+    static READERS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
+        let mut builder = Builder::new_current_thread();
+        builder
+            .thread_name("storage-read")
+            .max_blocking_threads(READ_THREADS)
+            .thread_keep_alive(IDLE_THREAD_LIFE);
+        builder.build().ok()
+    });
+    // A simulation's clock stands still only for its own runtime's threads.
+    let readers = has_workers().then(|| READERS.as_ref()).flatten();
+    unless_cancelled(match readers {
+        Some(readers) => readers.spawn_blocking(work),
+        None => tokio::task::spawn_blocking(work),
+    })
+}
+
+async fn unless_cancelled<T>(handle: JoinHandle<T>) -> Result<T, JoinError> {
+    match handle.await {
+        Err(error) if error.is_cancelled() => pending().await,
+        ended => ended,
     }
+}
+
+fn has_workers() -> bool {
+    Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 /// Remembers a wake-up until it is waited for.
@@ -59,8 +95,7 @@ pub async fn poll_blocking<T: Send + 'static>(mut future: BoxFuture<'static, T>)
 
 /// Like tokio's, but it only runs the work where there are no other workers to take over.
 pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
-    let has_workers = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-    if Handle::try_current().is_ok_and(has_workers) {
+    if has_workers() {
         tokio::task::block_in_place(work)
     } else {
         work()
@@ -78,7 +113,7 @@ pub fn block_in_place_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 
 #[cfg(test)]
 mod tests {
-    use std::{thread, time::Duration};
+    use std::{collections::HashSet, thread};
 
     use futures::FutureExt as _;
     use tokio::{sync::oneshot, time::sleep};
@@ -102,6 +137,25 @@ mod tests {
         let ((number, threads), ()) = tokio::join!(blocking, answering);
         assert_eq!(number, 7);
         assert!(!threads.contains(&thread::current().id()));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn reads_wait_for_a_few_threads() {
+        let gate = Arc::new(parking_lot::RwLock::new(()));
+        let reads: Vec<_> = {
+            let _closed = gate.write();
+            let read = |_| {
+                let gate = Arc::clone(&gate);
+                spawn_read(move || {
+                    let _open = gate.read();
+                    thread::current().id()
+                })
+            };
+            (0..10 * READ_THREADS).map(read).collect()
+        };
+        let threads = futures::future::try_join_all(reads).await.unwrap();
+        let threads: HashSet<_> = threads.into_iter().collect();
+        assert!(threads.len() <= 2 * READ_THREADS, "{}", threads.len());
     }
 
     #[test]

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     process::{
-        blocking::spawn_blocking,
+        blocking::{spawn_blocking, spawn_read},
         crash::{self, Point},
     },
     raft::{
@@ -55,6 +55,13 @@ const MOVE_FREE_SHARE: u64 = 3;
 /// The entry that a reader of many bodies has read last.
 #[derive(Debug, Default)]
 pub struct LastEntry(Option<(u64, BatchBytes)>);
+
+/// What was read for a body.
+enum Fetched {
+    Body(Bytes),
+    /// None if it is gone.
+    Entry(Option<BatchBytes>),
+}
 
 /// The bodies of one shard. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -125,7 +132,8 @@ impl BodyStore {
         read.await.unwrap_or_else(|_| vec![None; bodies.len()])
     }
 
-    /// As [`Self::body`], for a reader that will want the bodies after it too: their entry is read once for all.
+    /// As [`Self::body`], for a reader that may want the bodies after it too: from the second on, their entry is read
+    /// once for all. Messages with keys, priorities or delays come in another order, and are read one by one.
     ///
     /// # Errors
     /// As [`Self::body`].
@@ -140,9 +148,13 @@ impl BodyStore {
                 Some(content) => Ok(Some(content)),
                 None if self.log.records.damage.contains(&self.record(index)) => Err(()),
                 None => {
-                    let read = || self.on_disk(index, Self::read_content);
-                    let damage = &self.log.records.damage;
-                    Box::pin(damage.retrying(read)).await.map_err(drop)
+                    let wanted = (*body, self.recent.miss(index));
+                    let read = || self.on_disk(wanted, Self::read_body_or_entry);
+                    match Box::pin(self.log.records.damage.retrying(read)).await {
+                        Ok(Fetched::Body(bytes)) => return Ok(Some(bytes)),
+                        Ok(Fetched::Entry(content)) => Ok(content),
+                        Err(_) => Err(()),
+                    }
                 }
             };
             // The damage may be in another body of the entry.
@@ -204,7 +216,7 @@ impl BodyStore {
     ) -> io::Result<T> {
         let _turn = self.reads.acquire().await.map_err(io::Error::other)?;
         let store = self.clone();
-        spawn_blocking(move || read(&store, what)).await?
+        spawn_read(move || read(&store, what)).await?
     }
 
     fn read_body(&self, body: BodyRef) -> io::Result<Option<Bytes>> {
@@ -272,12 +284,17 @@ impl BodyStore {
         rewrite(&shared, shard, &self.kept, entry, vec![received]).map(drop)
     }
 
-    fn read_content(&self, index: u64) -> io::Result<Option<BatchBytes>> {
+    fn read_body_or_entry(&self, (body, wants_all): (BodyRef, bool)) -> io::Result<Fetched> {
+        let index = body.index.0;
         // Those that have waited often want the same entry.
-        match self.recent.get(index) {
-            Some(content) => Ok(Some(content)),
-            None => Ok(self.read_whole(index)?.as_ref().and_then(batch)),
+        if let Some(content) = self.recent.get(index) {
+            return Ok(Fetched::Entry(Some(content)));
         }
+        if !wants_all && let Some(bytes) = self.read_alone(&body) {
+            return Ok(Fetched::Body(bytes));
+        }
+        let entry = self.read_whole(index)?;
+        Ok(Fetched::Entry(entry.as_ref().and_then(batch)))
     }
 
     /// Reads an entry for a body that is alive, or was a moment ago.
@@ -307,7 +324,7 @@ impl BodyStore {
         }
         let (records, shard) = (self.log.records.clone(), self.log.shard);
         let read = move || stored_entry(&records, shard, index);
-        Ok(spawn_blocking(read).await.map_err(io::Error::other)??)
+        Ok(spawn_read(read).await.map_err(io::Error::other)??)
     }
 
     /// Frees the memory of entries that were read, or written before the last call. They are read from disk then.

@@ -16,24 +16,41 @@ const MAX_BYTES: usize = 4 << 20;
 
 /// Of one shard, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct RecentEntries(Mutex<VecDeque<(u64, BatchBytes)>>);
+pub(crate) struct RecentEntries {
+    entries: Mutex<VecDeque<(u64, BatchBytes)>>,
+    /// The entries that were last asked for in vain.
+    missed: Mutex<VecDeque<u64>>,
+}
 
 impl RecentEntries {
     /// The content of an entry, if it is here.
     pub(crate) fn get(&self, index: u64) -> Option<BatchBytes> {
-        let entries = self.0.lock();
+        let entries = self.entries.lock();
         let (_, content) = entries.iter().find(|(other, _)| *other == index)?;
         Some(content.clone())
     }
 
+    /// Notes that an entry was not here. True if it was missed a moment ago too, so that reading it whole will pay.
+    pub(crate) fn miss(&self, index: u64) -> bool {
+        let mut missed = self.missed.lock();
+        if missed.contains(&index) {
+            return true;
+        }
+        if missed.len() == MAX_ENTRIES {
+            missed.pop_front();
+        }
+        missed.push_back(index);
+        false
+    }
+
     /// Forgets all.
     pub(crate) fn clear(&self) {
-        self.0.lock().clear();
+        self.entries.lock().clear();
     }
 
     /// Keeps an entry in place of the oldest ones.
     pub(crate) fn add(&self, index: u64, content: BatchBytes) {
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         entries.retain(|(other, _)| *other != index);
         entries.push_back((index, content));
         let size = |(_, content): &(u64, BatchBytes)| content.0.len();

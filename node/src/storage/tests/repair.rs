@@ -291,9 +291,13 @@ async fn a_body_costs_about_its_size_also_encrypted_and_after_it_came_with_a_sna
         );
         if ordinal == 499 {
             let mut entry = LastEntry::default();
-            let among_many = bodies.body_of_many(&place, &mut entry).await.unwrap();
-            assert_eq!(among_many.as_ref(), Some(&found));
-            assert!(among_many.unwrap().is_unique(), "it holds on to its entry");
+            for reads_all in [false, true] {
+                let before = bytes_read();
+                let among_many = bodies.body_of_many(&place, &mut entry).await.unwrap();
+                assert_eq!(bytes_read() - before > 2_000, reads_all);
+                assert_eq!(among_many.as_ref(), Some(&found));
+                assert!(among_many.unwrap().is_unique(), "it holds on to its entry");
+            }
         }
     }
 }
