@@ -6,6 +6,7 @@
 //! Invariant: a mark is left only when clearly less is used, or less for seconds, so that the node does not take on and
 //! refuse by quick turns.
 
+mod baseline;
 mod buffers;
 mod gaps;
 mod host;
@@ -20,13 +21,13 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
-use self::gaps::Gaps;
+use self::{baseline::Baseline, gaps::Gaps};
 pub use self::{
     buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, ConsumerSlot, Outbox, ReceivedCharge},
     host::limit,
@@ -73,6 +74,12 @@ const LOW_UNTIL: u64 = 83;
 /// would write on.
 const EXHAUSTED: u64 = 90;
 
+/// Up to this share, a brief peak refuses no small user and makes no node short of memory.
+const PEAKS_UNTIL: u64 = 85;
+/// The most that counts as such a peak, in case the users' sizes are underestimated.
+const MAX_PEAK: u64 = 6;
+/// A queue or a namespace of at most this share is not refused for a peak.
+const SMALL: u64 = 2;
 /// [`LOW`] counts after so many looks in a row. A received snapshot of a full cache passes it for a moment, and must stop no lock.
 const LOW_LOOKS: u64 = 20;
 /// It also ends after so many looks in a row below it: the allocator may not return all that such a snapshot took.
@@ -89,6 +96,8 @@ pub struct Memory {
     limit: AtomicU64,
     used: AtomicU64,
     live: AtomicU64,
+    /// The latest [`Baseline`]; 0 before the first.
+    baseline: AtomicU64,
     /// Bytes of recent [`Self::claim`]s, which `live` may not show yet.
     claimed: AtomicU64,
     /// For how many looks in a row it was above [`LOW`].
@@ -188,13 +197,13 @@ impl Memory {
     /// True if a session may open although it does not [admit](Self::admits) locks.
     #[must_use]
     pub fn admits_new_sessions(&self) -> bool {
-        self.live() <= self.mark(NEW_SESSIONS)
+        self.without_peak() <= self.mark(NEW_SESSIONS)
     }
 
     /// True if a session with few locks may get more although it does not [admit](Self::admits) locks.
     #[must_use]
     pub fn admits_few_locks(&self) -> bool {
-        self.live() <= self.mark(FEW_LOCKS)
+        self.without_peak() <= self.mark(FEW_LOCKS)
     }
 
     /// The users that it does not [admit](Self::admits).
@@ -207,13 +216,26 @@ impl Memory {
     }
 
     fn admits_size(&self, user: MemoryUser, bytes: u64) -> bool {
-        let fits_below = |percent| self.live() + bytes <= self.mark(percent);
+        let taken = match bytes <= self.mark(SMALL) {
+            true => self.without_peak(),
+            false => self.live(),
+        };
+        let fits_below = |percent| taken + bytes <= self.mark(percent);
         match user {
             // Far below its own mark, this node cannot tell how much the voters that are short have left.
             MemoryUser::Namespace(_) => self.used() > self.mark(TARGET) && fits_below(SHARED),
             MemoryUser::Queue(_) => !self.is_high() || fits_below(SHARED),
             MemoryUser::Locks => !self.is_high() || fits_below(LOW),
         }
+    }
+
+    /// Live memory, less what may be a brief peak.
+    fn without_peak(&self) -> u64 {
+        let (live, baseline) = (self.live(), self.baseline.load(Ordering::Relaxed));
+        if baseline == 0 || live > self.mark(PEAKS_UNTIL) {
+            return live;
+        }
+        baseline.clamp(live.saturating_sub(self.mark(MAX_PEAK)), live)
     }
 
     /// So many percent of the limit, in bytes; out of reach without a limit.
@@ -320,7 +342,8 @@ impl Memory {
         let calm_looks = in_a_row(&self.calm_looks, !is_above(LOW));
         let stays_low = was_low && is_above(LOW_UNTIL) && calm_looks < CALM_LOOKS;
         let is_low = low_looks >= LOW_LOOKS || self.is_exhausted() || stays_low;
-        let is_short = is_low || is_above(if was_short { SHORT_UNTIL } else { SHORT });
+        let short_above = self.mark(if was_short { SHORT_UNTIL } else { SHORT });
+        let is_short = is_low || self.without_peak() > short_above;
         self.low.store(is_low, Ordering::Relaxed);
         self.short.store(is_short, Ordering::Relaxed);
         if (was_short, was_low) != (is_short, is_low) {
@@ -344,6 +367,7 @@ pub async fn watch(
     stop: CancellationToken,
 ) {
     let (mut share, mut gaps) = (Share::default(), Gaps::default());
+    let (mut baseline, mut measured) = (Baseline::default(), Instant::now());
     let mut has_grown = false;
     let mut looks = ticks.every(LOOK);
     for look in 0_u64.. {
@@ -368,6 +392,10 @@ pub async fn watch(
         let is_watched = is_half_full || memory.has_quotas();
         if is_aging || (is_watched && look.is_multiple_of(USERS_LOOKS)) {
             let users = measure();
+            let elapsed = std::mem::replace(&mut measured, Instant::now()).elapsed();
+            let stored = users.bytes.values().sum();
+            let bytes = baseline.measure(memory.live(), stored, memory.limit(), elapsed);
+            memory.baseline.store(bytes, Ordering::Relaxed);
             *memory.users.write() = users;
         }
         fit(&memory, &mut share);

@@ -80,3 +80,29 @@ fn the_largest_users_are_refused_first_and_locks_last() {
         "only others are short"
     );
 }
+
+#[test]
+fn a_brief_peak_refuses_no_small_user_unless_it_nears_the_limit() {
+    let (large, small) = (MemoryUser::Queue(QueueId(1)), MemoryUser::Queue(QueueId(2)));
+    let memory = of_a_thousand_bytes();
+    memory.users.write().bytes = [(large, 50), (small, 10)].into();
+    let at = |used, baseline| {
+        memory.baseline.store(baseline, Ordering::Relaxed);
+        memory.learn(used, 0);
+        (memory.admits_few_locks(), memory.refused())
+    };
+    assert_eq!(at(840, 840), (false, vec![large, small]));
+    assert_eq!(at(840, 760), (true, vec![large]));
+    assert_eq!(at(851, 760), (false, vec![large, small]));
+}
+
+#[test]
+fn a_brief_peak_makes_no_node_short_unless_it_is_high() {
+    let memory = of_a_thousand_bytes();
+    memory.baseline.store(590, Ordering::Relaxed);
+    let short_at = |used| {
+        memory.learn(used, 0);
+        memory.is_short()
+    };
+    assert_eq!([680, 681].map(short_at), [false, true]);
+}

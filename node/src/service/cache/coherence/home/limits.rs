@@ -186,6 +186,8 @@ impl ShardHome {
         let of_node = match self.no_room() {
             _ if self.is_small(namespace, None) => Pressure::None,
             Some(NoRoom::Memory) => Pressure::Short,
+            // A home needs more than other replicas, and would hand its shards over if it stayed short alone.
+            _ if memory.is_short() => Pressure::Short,
             _ if memory.demands_eviction() => Pressure::Scarce,
             Some(NoRoom::Disk) | None => Pressure::None,
         };
