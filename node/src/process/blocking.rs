@@ -160,9 +160,7 @@ mod tests {
 
     #[test]
     fn a_panic_is_reported_and_a_shutdown_is_not() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .build()
-            .unwrap();
+        let runtime = Builder::new_current_thread().build().unwrap();
         let handle = runtime.handle().clone();
         let _entered = handle.enter();
         assert!(
