@@ -98,6 +98,8 @@ pub struct Memory {
     live: AtomicU64,
     /// The latest [`Baseline`]; 0 before the first.
     baseline: AtomicU64,
+    /// See [`Gaps::resident_after_deletion`].
+    used_after_deletion: AtomicU64,
     /// Bytes of recent [`Self::claim`]s, which `live` may not show yet.
     claimed: AtomicU64,
     /// For how many looks in a row it was above [`LOW`].
@@ -316,13 +318,29 @@ impl Memory {
 
     fn look(&self, gaps: &mut Gaps) {
         if let Some(used) = host::resident() {
-            self.learn(used, gaps.measure(used, lockstep_allocator::allocated()));
+            let bytes = gaps.measure(used, lockstep_allocator::allocated());
+            self.used_after_deletion
+                .store(gaps.resident_after_deletion(), Ordering::Relaxed);
+            self.learn(used, bytes);
         }
     }
 
+    /// New values may not fit into the gaps, so gaps count for less as resident memory nears the last mark. After a large
+    /// deletion they count in full until resident memory grows, or a node that was near that mark would stay full.
+    fn usable_gaps(&self, used: u64, gaps: u64) -> u64 {
+        let sure = gaps.min(self.mark(LOW).saturating_sub(used));
+        let start = self.used_after_deletion.load(Ordering::Relaxed);
+        let start = start.min(self.mark(SHARED));
+        let end = start.midpoint(self.mark(LOW));
+        if start == 0 || used >= end {
+            return sure;
+        }
+        let share = (end - used.max(start)) as f64 / (end - start) as f64;
+        sure.max((gaps as f64 * share) as u64)
+    }
+
     fn learn(&self, used: u64, gaps: u64) {
-        // New values may not fit into the gaps, so gaps count for less as resident memory nears the last mark.
-        let live = used.saturating_sub(gaps.min(self.mark(LOW).saturating_sub(used)));
+        let live = used.saturating_sub(self.usable_gaps(used, gaps));
         self.used.store(used, Ordering::Relaxed);
         self.live.store(live, Ordering::Relaxed);
         let faded = self.claimed.load(Ordering::Relaxed).div_ceil(CLAIM_LOOKS);

@@ -5,11 +5,17 @@
 //!
 //! Invariant: gaps are never larger than what was freed since that moment.
 
+/// A fall of allocated memory by one part in so many of its peak is a large deletion: more than a snapshot frees when it ends.
+const DELETION_PARTS: u64 = 8;
+
 /// See the module. All sizes are in bytes.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
     peak_allocated: u64,
     resident_at_peak: u64,
+    /// Less allocated memory than this shows that a large deletion has begun, or goes on.
+    deletion_below: u64,
+    resident_after_deletion: u64,
 }
 
 impl Gaps {
@@ -18,9 +24,20 @@ impl Gaps {
         if allocated >= self.peak_allocated {
             (self.peak_allocated, self.resident_at_peak) = (allocated, resident);
         }
+        if allocated < self.deletion_below {
+            (self.deletion_below, self.resident_after_deletion) = (allocated, resident);
+        }
+        let below = allocated.saturating_sub(self.peak_allocated / DELETION_PARTS);
+        self.deletion_below = self.deletion_below.max(below);
         let freed = self.peak_allocated - allocated;
         let returned = self.resident_at_peak.saturating_sub(resident);
         freed.saturating_sub(returned)
+    }
+
+    /// Resident memory at the end of the latest large deletion; 0 before the first. New values fit into the gaps for as
+    /// long as it stays there.
+    pub(super) const fn resident_after_deletion(&self) -> u64 {
+        self.resident_after_deletion
     }
 }
 
@@ -36,5 +53,18 @@ mod tests {
         assert_eq!(gaps.measure(700, 150), 350, "what RocksDB takes is no gap");
         assert_eq!(gaps.measure(400, 150), 130);
         assert_eq!([gaps.measure(620, 400), gaps.measure(620, 500)], [100, 0]);
+    }
+
+    #[test]
+    fn only_a_large_deletion_is_remembered() {
+        let mut gaps = Gaps::default();
+        let mut after = |resident, allocated| {
+            gaps.measure(resident, allocated);
+            gaps.resident_after_deletion()
+        };
+        assert_eq!([after(620, 560), after(640, 500)], [0, 0]);
+        assert_eq!([after(700, 480), after(810, 200)], [700, 810]);
+        assert_eq!([after(820, 400), after(825, 350)], [810, 810]);
+        assert_eq!(after(830, 300), 830);
     }
 }

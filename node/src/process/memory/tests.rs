@@ -53,6 +53,18 @@ fn gaps_make_room_until_resident_memory_nears_the_limit() {
 }
 
 #[test]
+fn a_large_deletion_makes_room_near_the_limit_while_new_values_fit() {
+    let memory = of_a_thousand_bytes();
+    memory.used_after_deletion.store(800, Ordering::Relaxed);
+    let at = |used| {
+        memory.learn(used, 400);
+        (memory.live(), memory.is_short())
+    };
+    assert_eq!([at(800), at(815)], [(400, false), (615, false)]);
+    assert_eq!(at(830), (800, true));
+}
+
+#[test]
 fn the_largest_users_are_refused_first_and_locks_last() {
     let (large, small) = (MemoryUser::Queue(QueueId(1)), MemoryUser::Queue(QueueId(2)));
     let [database, sessions] = [1, 2].map(|id| MemoryUser::Namespace(NamespaceId(id)));
