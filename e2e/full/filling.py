@@ -18,10 +18,11 @@ from cluster import NODES, program
 from databases import LargeLists
 from kind import RULES, Access, Kind
 from limited import LimitedDeployment, resident_bytes
-from lockstep.connection.wire import CLUSTER
+from lockstep.connection.wire import CACHE, CLUSTER
 from neighbour import History, Neighbour, Step
 from report import Report
 from resp import Outcome
+from rpc import failures
 
 from clients import Clients
 
@@ -81,6 +82,8 @@ class Filling:
         self._report.figure("stored", filler.count, "count")
         self._begin("work")
         filler.work()
+        if not issubclass(kind, Clients):
+            self._use_new_namespace()
         self._report.figure("elections", self._elections() - elections, "count", goal=0)
         for name, operation in zip(OPERATIONS, (self._back_up, self._restart, self._replace), strict=True):
             if name not in skipped:
@@ -99,6 +102,14 @@ class Filling:
         self._report.figure("room_after", time.monotonic() - began, "s", goal=5)
         if "replacement" not in skipped:
             self._compare_replicas()
+
+    def _use_new_namespace(self) -> None:
+        def is_stored() -> bool:
+            answer = self._rpc.unless_full(CACHE.Execute, namespace="new", operations=[{"key": b"k", "put": {}}])
+            return answer is not None and not failures(answer.results)
+
+        self._admin.wait("a new namespace", lambda: self._rpc.unless_full(CACHE.DeclareNamespace, name="new"))
+        self._admin.wait("a new namespace takes a write", is_stored)
 
     def _compare_replicas(self) -> None:
         self._begin("comparison")

@@ -3,7 +3,7 @@
 //! Invariant: a refused command has not entered the log.
 
 use lockstep_model::{
-    Command, LockCommand, Machine, QueueCommand, SessionCommand, SessionId,
+    CacheCommand, Command, LockCommand, Machine, QueueCommand, SessionCommand, SessionId,
     name::Name,
     tenant::{self, OWNER_LABEL},
 };
@@ -48,6 +48,8 @@ impl Replica {
             }
             Command::Session(_) | Command::Lock(_) => return locks(None),
             Command::Queue(command) => return self.refuses_messages(room, command, queue),
+            // The meta shard has admitted these settings, and their namespace serves nothing until it has them.
+            Command::Cache(CacheCommand::Set { .. }) => false,
             // Values go through their home, which admits them itself.
             Command::Cache(_) | Command::Restore(_) => {
                 room == Room::MemoryLow || (room == Room::MemoryShort && self.memory.is_high())
