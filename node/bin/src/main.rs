@@ -13,5 +13,6 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
 fn main() -> ExitCode {
+    lockstep_allocator::return_large_c_blocks();
     lockstep_node::program::main(env!("LOCKSTEP_COMMIT"))
 }
