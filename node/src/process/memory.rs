@@ -74,6 +74,10 @@ const LOW_UNTIL: u64 = 83;
 /// would write on.
 const EXHAUSTED: u64 = 90;
 
+/// Up to this share of resident memory, the gaps of a large deletion can count in full.
+const FULL_GAPS_UNTIL: u64 = 80;
+/// A node whose unusable gaps have this share says so, because deleting more may not help.
+const FRAGMENTED: u64 = 25;
 /// Up to this share, a brief peak refuses no small user and makes no node short of memory.
 const PEAKS_UNTIL: u64 = 85;
 /// The most that counts as such a peak, in case the users' sizes are underestimated.
@@ -109,6 +113,7 @@ pub struct Memory {
     low: AtomicBool,
     short: AtomicBool,
     tight: AtomicBool,
+    fragmented: AtomicBool,
     users: RwLock<Users>,
     tenants: tenants::Tenants,
     buffers: buffers::Pool,
@@ -302,8 +307,12 @@ impl Memory {
             return None;
         };
         let largest = tenants::listed("The largest users are", &self.largest_users());
+        let remedy = match self.fragmented.load(Ordering::Relaxed) {
+            true => "much of it is fragmented, so restart the nodes one at a time",
+            false => "delete data, or add memory",
+        };
         Some(format!(
-            "memory is low, so it refuses {refused}: delete data, or add memory{largest}"
+            "memory is low, so it refuses {refused}: {remedy}{largest}"
         ))
     }
 
@@ -330,7 +339,7 @@ impl Memory {
     fn usable_gaps(&self, used: u64, gaps: u64) -> u64 {
         let sure = gaps.min(self.mark(LOW).saturating_sub(used));
         let start = self.used_after_deletion.load(Ordering::Relaxed);
-        let start = start.min(self.mark(SHARED));
+        let start = start.min(self.mark(FULL_GAPS_UNTIL));
         let end = start.midpoint(self.mark(LOW));
         if start == 0 || used >= end {
             return sure;
@@ -340,7 +349,10 @@ impl Memory {
     }
 
     fn learn(&self, used: u64, gaps: u64) {
-        let live = used.saturating_sub(self.usable_gaps(used, gaps));
+        let usable = self.usable_gaps(used, gaps);
+        let live = used.saturating_sub(usable);
+        let is_fragmented = gaps.saturating_sub(usable) > self.mark(FRAGMENTED);
+        self.fragmented.store(is_fragmented, Ordering::Relaxed);
         self.used.store(used, Ordering::Relaxed);
         self.live.store(live, Ordering::Relaxed);
         let faded = self.claimed.load(Ordering::Relaxed).div_ceil(CLAIM_LOOKS);

@@ -62,6 +62,7 @@ fn a_large_deletion_makes_room_near_the_limit_while_new_values_fit() {
     };
     assert_eq!([at(800), at(815)], [(400, false), (615, false)]);
     assert_eq!(at(830), (800, true));
+    assert!(memory.problem().unwrap().contains("restart the nodes"));
 }
 
 #[test]
