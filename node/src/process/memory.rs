@@ -78,10 +78,8 @@ const EXHAUSTED: u64 = 90;
 const FULL_GAPS_UNTIL: u64 = 80;
 /// A node whose unusable gaps have this share says so, because deleting more may not help.
 const FRAGMENTED: u64 = 25;
-/// Up to this share, a brief peak refuses no small user and makes no node short of memory.
+/// Up to this share, a brief peak refuses no small user.
 const PEAKS_UNTIL: u64 = 85;
-/// The most that counts as such a peak, in case the users' sizes are underestimated.
-const MAX_PEAK: u64 = 6;
 /// A queue or a namespace of at most this share is not refused for a peak.
 const SMALL: u64 = 2;
 /// [`LOW`] counts after so many looks in a row. A received snapshot of a full cache passes it for a moment, and must stop no lock.
@@ -242,7 +240,7 @@ impl Memory {
         if baseline == 0 || live > self.mark(PEAKS_UNTIL) {
             return live;
         }
-        baseline.clamp(live.saturating_sub(self.mark(MAX_PEAK)), live)
+        baseline.min(live)
     }
 
     /// So many percent of the limit, in bytes; out of reach without a limit.
@@ -372,8 +370,7 @@ impl Memory {
         let calm_looks = in_a_row(&self.calm_looks, !is_above(LOW));
         let stays_low = was_low && is_above(LOW_UNTIL) && calm_looks < CALM_LOOKS;
         let is_low = low_looks >= LOW_LOOKS || self.is_exhausted() || stays_low;
-        let short_above = self.mark(if was_short { SHORT_UNTIL } else { SHORT });
-        let is_short = is_low || self.without_peak() > short_above;
+        let is_short = is_low || is_above(if was_short { SHORT_UNTIL } else { SHORT });
         self.low.store(is_low, Ordering::Relaxed);
         self.short.store(is_short, Ordering::Relaxed);
         if (was_short, was_low) != (is_short, is_low) {

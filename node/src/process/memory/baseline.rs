@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// The users' estimated sizes leave out the allocator's overhead, so their growth counts so many times.
 const GROWTH_FACTOR: u64 = 2;
+/// The most that counts as a peak, in percent of the limit, in case the users' sizes are underestimated.
+const MAX_PEAK_PERCENT: u64 = 6;
 /// The time in which the baseline rises by a percent of the limit although no user grows.
 const TIME_PER_PERCENT: Duration = Duration::from_secs(20);
 
@@ -28,7 +30,8 @@ impl Baseline {
             let grown = GROWTH_FACTOR * users.saturating_sub(before);
             baseline + grown + drift as u64
         });
-        let baseline = expected.min(live);
+        let least = live.saturating_sub(limit / 100 * MAX_PEAK_PERCENT);
+        let baseline = expected.clamp(least, live);
         self.last = Some((baseline, users));
         baseline
     }
@@ -47,5 +50,6 @@ mod tests {
         assert_eq!([after(0, 500, 300), after(0, 560, 340)], [500, 560]);
         assert_eq!([after(2, 600, 340), after(0, 555, 340)], [561, 555]);
         assert_eq!([after(20, 600, 340), after(100, 600, 340)], [565, 600]);
+        assert_eq!([after(0, 800, 340), after(120, 800, 340)], [740, 800]);
     }
 }

@@ -108,14 +108,3 @@ fn a_brief_peak_refuses_no_small_user_unless_it_nears_the_limit() {
     assert_eq!(at(840, 760), (true, vec![large]));
     assert_eq!(at(851, 760), (false, vec![large, small]));
 }
-
-#[test]
-fn a_brief_peak_makes_no_node_short_unless_it_is_high() {
-    let memory = of_a_thousand_bytes();
-    memory.baseline.store(590, Ordering::Relaxed);
-    let short_at = |used| {
-        memory.learn(used, 0);
-        memory.is_short()
-    };
-    assert_eq!([680, 681].map(short_at), [false, true]);
-}
