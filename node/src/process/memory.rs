@@ -6,6 +6,7 @@
 //! Invariant: a mark is left only when clearly less is used, or less for seconds, so that the node does not take on and
 //! refuse by quick turns.
 
+mod admission;
 mod baseline;
 mod buffers;
 mod gaps;
@@ -15,19 +16,16 @@ mod reservation;
 mod share;
 mod tenants;
 mod users;
+mod watch;
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::{Duration, Instant},
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use parking_lot::{Mutex, RwLock};
-use tokio_util::sync::CancellationToken;
 
-use self::{baseline::Baseline, gaps::Gaps};
+use self::gaps::Gaps;
 pub use self::{
     buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, ConsumerSlot, Outbox, ReceivedCharge},
     host::limit,
@@ -36,16 +34,8 @@ pub use self::{
     share::Share,
     tenants::{QuotaUse, TenantBytes},
     users::{MemoryUser, NamedUser, ShardSizes, Users},
+    watch::watch,
 };
-use super::ticks::Ticks;
-
-/// How often it is looked at: little is taken on in that time beside what is left above the mark.
-const LOOK: Duration = Duration::from_millis(100);
-/// Every so many looks, the limit and the users' sizes are read again, and log entries that were there the last time leave
-/// memory. They would hold on to pages that are otherwise free, long after the last write.
-const AGING_LOOKS: u64 = 50;
-/// Above [`TARGET`], or if there are quotas, the users' sizes are read every so many looks.
-const USERS_LOOKS: u64 = 2;
 
 // Marks, in percent of the limit.
 
@@ -59,14 +49,10 @@ const SHORT: u64 = 62;
 const SHORT_UNTIL: u64 = 58;
 /// Above this share large queues are refused, and so are locks if they are many.
 const HIGH: u64 = 75;
-/// Up to this share sessions open although locks are large.
-const NEW_SESSIONS: u64 = 78;
-/// Up to this share a session with few locks gets more although locks are large. Small queues keep what is left.
-const FEW_LOCKS: u64 = 81;
 /// A queue or a namespace is large if it takes more than is left below this share. So each further one that fills up
 /// takes only half of the rest.
 const SHARED: u64 = 82;
-/// The same for locks and sessions, whose reserve lies between the two. Above it nothing grows.
+/// The same for locks and sessions, whose reserve lies between the two. Nothing grows once the baseline is above it.
 const LOW: u64 = 86;
 /// Below this share they grow again.
 const LOW_UNTIL: u64 = 83;
@@ -78,10 +64,6 @@ const EXHAUSTED: u64 = 90;
 const FULL_GAPS_UNTIL: u64 = 80;
 /// A node whose unusable gaps have this share says so, because deleting more may not help.
 const FRAGMENTED: u64 = 25;
-/// Up to this share, a brief peak refuses no small user.
-const PEAKS_UNTIL: u64 = 85;
-/// A queue or a namespace of at most this share is not refused for a peak.
-const SMALL: u64 = 2;
 /// [`LOW`] counts after so many looks in a row. A received snapshot of a full cache passes it for a moment, and must stop no lock.
 const LOW_LOOKS: u64 = 20;
 /// It also ends after so many looks in a row below it: the allocator may not return all that such a snapshot took.
@@ -98,7 +80,7 @@ pub struct Memory {
     limit: AtomicU64,
     used: AtomicU64,
     live: AtomicU64,
-    /// The latest [`Baseline`]; 0 before the first.
+    /// The latest [`baseline::Baseline`]; 0 before the first.
     baseline: AtomicU64,
     /// See [`Gaps::resident_after_deletion`].
     used_after_deletion: AtomicU64,
@@ -185,64 +167,6 @@ impl Memory {
         self.used() > self.mark(EXHAUSTED)
     }
 
-    /// True if a user may grow although the voters of its shard are short of memory.
-    #[must_use]
-    pub fn admits(&self, user: MemoryUser) -> bool {
-        self.admits_of(user, None)
-    }
-
-    /// The same for a caller that knows the user's tenant: a new queue or namespace is not measured yet, and locks are
-    /// judged by the tenant that asks.
-    #[must_use]
-    pub fn admits_of(&self, user: MemoryUser, tenant: Option<&str>) -> bool {
-        let bytes = self.users.read().judged_size(user, tenant);
-        self.admits_size(user, bytes)
-    }
-
-    /// True if a session may open although it does not [admit](Self::admits) locks.
-    #[must_use]
-    pub fn admits_new_sessions(&self) -> bool {
-        self.without_peak() <= self.mark(NEW_SESSIONS)
-    }
-
-    /// True if a session with few locks may get more although it does not [admit](Self::admits) locks.
-    #[must_use]
-    pub fn admits_few_locks(&self) -> bool {
-        self.without_peak() <= self.mark(FEW_LOCKS)
-    }
-
-    /// The users that it does not [admit](Self::admits).
-    #[must_use]
-    pub fn refused(&self) -> Vec<MemoryUser> {
-        let users = self.users.read();
-        let all = users.bytes.keys().copied();
-        all.filter(|user| !self.admits_size(*user, users.judged_size(*user, None)))
-            .collect()
-    }
-
-    fn admits_size(&self, user: MemoryUser, bytes: u64) -> bool {
-        let taken = match bytes <= self.mark(SMALL) {
-            true => self.without_peak(),
-            false => self.live(),
-        };
-        let fits_below = |percent| taken + bytes <= self.mark(percent);
-        match user {
-            // Far below its own mark, this node cannot tell how much the voters that are short have left.
-            MemoryUser::Namespace(_) => self.used() > self.mark(TARGET) && fits_below(SHARED),
-            MemoryUser::Queue(_) => !self.is_high() || fits_below(SHARED),
-            MemoryUser::Locks => !self.is_high() || fits_below(LOW),
-        }
-    }
-
-    /// Live memory, less what may be a brief peak.
-    fn without_peak(&self) -> u64 {
-        let (live, baseline) = (self.live(), self.baseline.load(Ordering::Relaxed));
-        if baseline == 0 || live > self.mark(PEAKS_UNTIL) {
-            return live;
-        }
-        baseline.min(live)
-    }
-
     /// So many percent of the limit, in bytes; out of reach without a limit.
     fn mark(&self, percent: u64) -> u64 {
         match self.limit() {
@@ -261,6 +185,14 @@ impl Memory {
     #[must_use]
     pub fn live(&self) -> u64 {
         self.live.load(Ordering::Relaxed)
+    }
+
+    /// Live memory without the node's passing overhead.
+    fn baseline(&self) -> u64 {
+        match self.baseline.load(Ordering::Relaxed) {
+            0 => self.live(),
+            baseline => baseline.min(self.live()),
+        }
     }
 
     /// What the process may use, in bytes; 0 where nothing says so.
@@ -366,8 +298,9 @@ impl Memory {
             count
         };
         let (was_short, was_low) = (self.is_short(), self.is_low());
-        let low_looks = in_a_row(&self.low_looks, is_above(LOW));
-        let calm_looks = in_a_row(&self.calm_looks, !is_above(LOW));
+        let is_full = self.baseline() > self.mark(LOW) || self.is_exhausted();
+        let low_looks = in_a_row(&self.low_looks, is_full);
+        let calm_looks = in_a_row(&self.calm_looks, !is_full);
         let stays_low = was_low && is_above(LOW_UNTIL) && calm_looks < CALM_LOOKS;
         let is_low = low_looks >= LOW_LOOKS || self.is_exhausted() || stays_low;
         let is_short = is_low || is_above(if was_short { SHORT_UNTIL } else { SHORT });
@@ -380,54 +313,6 @@ impl Memory {
                 None => tracing::info!(used_mib, limit_mib, "there is memory again"),
             }
         }
-    }
-}
-
-/// Looks at it now and then, until cancelled. After each look, the cache may `fit` itself into its share. Now and
-/// then, the shards are to `forget_old` log entries, and to `measure` their users.
-pub async fn watch(
-    memory: Arc<Memory>,
-    fit: impl Fn(&Memory, &mut Share),
-    forget_old: impl Fn(),
-    mut measure: impl FnMut() -> Users,
-    ticks: Ticks,
-    stop: CancellationToken,
-) {
-    let (mut share, mut gaps) = (Share::default(), Gaps::default());
-    let (mut baseline, mut measured) = (Baseline::default(), Instant::now());
-    let mut has_grown = false;
-    let mut looks = ticks.every(LOOK);
-    for look in 0_u64.. {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = looks.tick() => {}
-        }
-        pages::return_unused_pages();
-        let is_aging = look.is_multiple_of(AGING_LOOKS);
-        if is_aging {
-            memory.read_limit();
-        }
-        memory.look(&mut gaps);
-        if !has_grown && memory.used() > pages::MAX_BYTES_IN_HUGE_PAGES {
-            has_grown = true;
-            pages::stop_huge_pages();
-        }
-        let is_half_full = memory.used() > memory.mark(TARGET);
-        if is_aging || is_half_full {
-            forget_old();
-        }
-        let is_watched = is_half_full || memory.has_quotas();
-        if is_aging || (is_watched && look.is_multiple_of(USERS_LOOKS)) {
-            let users = measure();
-            let elapsed = std::mem::replace(&mut measured, Instant::now()).elapsed();
-            let stored = users.bytes.values().sum();
-            let bytes = baseline.measure(memory.live(), stored, memory.limit(), elapsed);
-            memory.baseline.store(bytes, Ordering::Relaxed);
-            *memory.users.write() = users;
-        }
-        fit(&memory, &mut share);
-        let is_tight = share.is_tight(memory.limit(), memory.used());
-        memory.tight.store(is_tight, Ordering::Relaxed);
     }
 }
 

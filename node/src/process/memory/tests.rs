@@ -95,7 +95,7 @@ fn the_largest_users_are_refused_first_and_locks_last() {
 }
 
 #[test]
-fn a_brief_peak_refuses_no_small_user_unless_it_nears_the_limit() {
+fn overhead_refuses_no_small_user() {
     let (large, small) = (MemoryUser::Queue(QueueId(1)), MemoryUser::Queue(QueueId(2)));
     let memory = of_a_thousand_bytes();
     memory.users.write().bytes = [(large, 50), (small, 10)].into();
@@ -106,5 +106,19 @@ fn a_brief_peak_refuses_no_small_user_unless_it_nears_the_limit() {
     };
     assert_eq!(at(840, 840), (false, vec![large, small]));
     assert_eq!(at(840, 760), (true, vec![large]));
-    assert_eq!(at(851, 760), (false, vec![large, small]));
+    assert_eq!(at(880, 800), (true, vec![large]));
+}
+
+#[test]
+fn overhead_stops_everybody_only_at_the_emergency_stop() {
+    let memory = of_a_thousand_bytes();
+    let becomes_low = |used, baseline| {
+        memory.baseline.store(baseline, Ordering::Relaxed);
+        (0..CALM_LOOKS).for_each(|_| memory.learn(used, 0));
+        memory.is_low()
+    };
+    assert!(!becomes_low(890, 810));
+    assert!(becomes_low(901, 821));
+    assert!(!becomes_low(890, 810));
+    assert!(becomes_low(870, 861));
 }

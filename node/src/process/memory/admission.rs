@@ -1,0 +1,65 @@
+//! Decides which users may grow on a node that is short of memory.
+//!
+//! Invariant: of two users of one kind, the larger is refused first.
+
+use super::{LOW, Memory, MemoryUser, SHARED, TARGET};
+
+// Marks, in percent of the limit.
+
+/// Up to this share sessions open although locks are large.
+const NEW_SESSIONS: u64 = 78;
+/// Up to this share a session with few locks gets more although locks are large. Small queues keep what is left.
+const FEW_LOCKS: u64 = 81;
+/// A user of at most this share is judged by the baseline, not by live memory.
+const SMALL: u64 = 2;
+
+impl Memory {
+    /// True if a user may grow although the voters of its shard are short of memory.
+    #[must_use]
+    pub fn admits(&self, user: MemoryUser) -> bool {
+        self.admits_of(user, None)
+    }
+
+    /// The same for a caller that knows the user's tenant: a new queue or namespace is not measured yet, and locks are
+    /// judged by the tenant that asks.
+    #[must_use]
+    pub fn admits_of(&self, user: MemoryUser, tenant: Option<&str>) -> bool {
+        let bytes = self.users.read().judged_size(user, tenant);
+        self.admits_size(user, bytes)
+    }
+
+    /// True if a session may open although it does not [admit](Self::admits) locks.
+    #[must_use]
+    pub fn admits_new_sessions(&self) -> bool {
+        self.baseline() <= self.mark(NEW_SESSIONS)
+    }
+
+    /// True if a session with few locks may get more although it does not [admit](Self::admits) locks.
+    #[must_use]
+    pub fn admits_few_locks(&self) -> bool {
+        self.baseline() <= self.mark(FEW_LOCKS)
+    }
+
+    /// The users that it does not [admit](Self::admits).
+    #[must_use]
+    pub fn refused(&self) -> Vec<MemoryUser> {
+        let users = self.users.read();
+        let all = users.bytes.keys().copied();
+        all.filter(|user| !self.admits_size(*user, users.judged_size(*user, None)))
+            .collect()
+    }
+
+    fn admits_size(&self, user: MemoryUser, bytes: u64) -> bool {
+        let taken = match bytes <= self.mark(SMALL) {
+            true => self.baseline(),
+            false => self.live(),
+        };
+        let fits_below = |percent| taken + bytes <= self.mark(percent);
+        match user {
+            // Far below its own mark, this node cannot tell how much the voters that are short have left.
+            MemoryUser::Namespace(_) => self.used() > self.mark(TARGET) && fits_below(SHARED),
+            MemoryUser::Queue(_) => !self.is_high() || fits_below(SHARED),
+            MemoryUser::Locks => !self.is_high() || fits_below(LOW),
+        }
+    }
+}
