@@ -164,10 +164,11 @@ impl QueueLoad {
         };
         sqs::create(*ports.first().context("a cluster has nodes")?).await?;
         let mut load = Self::without_clients(nodes, StdRng::seed_from_u64(seed));
-        for queue in [sqs::STANDARD, sqs::FIFO].repeat(clients.div_ceil(4).max(1)) {
+        let queues = [sqs::STANDARD, sqs::FIFO].repeat(clients.div_ceil(4).max(1));
+        for queue in &queues {
             let producer = sqs::Client::new(ports, queue, &load.ledger, &mut load.rng);
             load.producers
-                .spawn(producer.produce(load.publishing.clone()));
+                .spawn(producer.produce(queues.len(), load.publishing.clone()));
             let consumer = sqs::Client::new(ports, queue, &load.ledger, &mut load.rng);
             load.consumers
                 .spawn(consumer.consume(load.publishing.clone(), load.consuming.clone()));

@@ -17,8 +17,9 @@ pub(super) const FIFO: &str = "drill.fifo";
 const MAX_BATCH: u32 = 10;
 /// How many groups a producer has.
 const GROUPS: u64 = 8;
-/// Producers pause while so many messages have not been delivered, so that a long drill can still be drained.
-const MAX_BACKLOG: u64 = 2_000;
+/// Producers pause while so many messages for each consumer have not been delivered. A batch takes a consumer up to three
+/// calls and a producer one, so on a slow machine the backlog would outgrow what can be drained in time.
+const MAX_BACKLOG_PER_CONSUMER: u64 = 125;
 /// How long a call may take. Less than a lease: a message that comes later may have been overtaken by right.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// Pause after a failure.
@@ -83,11 +84,15 @@ impl Client {
     }
 
     /// Sends each batch until all of it is acknowledged.
-    pub(super) async fn produce(mut self, stop: CancellationToken) -> anyhow::Result<()> {
+    pub(super) async fn produce(
+        mut self,
+        consumers: usize,
+        stop: CancellationToken,
+    ) -> anyhow::Result<()> {
         let (producer, mut numbers) = (self.rng.random(), 1..);
         let served = self.ledger.progress.add_client();
         while !stop.is_cancelled() {
-            if self.ledger.backlog() > MAX_BACKLOG {
+            if self.ledger.backlog() > MAX_BACKLOG_PER_CONSUMER * consumers as u64 {
                 sleep(PAUSE).await;
                 continue;
             }
