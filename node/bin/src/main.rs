@@ -13,6 +13,6 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
 fn main() -> ExitCode {
-    lockstep_allocator::return_large_c_blocks();
+    lockstep_allocator::limit_c_heap();
     lockstep_node::program::main(env!("LOCKSTEP_COMMIT"))
 }
