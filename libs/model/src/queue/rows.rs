@@ -4,7 +4,7 @@
 //! Invariants: no chunk is empty, and each is ascending. Packing loses nothing, and the encoding is that of a map from
 //! messages to rows.
 
-use std::{borrow::Cow, ops::Bound};
+use std::{borrow::Cow, ops::Bound, sync::Arc};
 
 use super::{
     command::{DeathReason, MoveCause},
@@ -17,10 +17,13 @@ use crate::{
     types::{body::BodyRef, id::ShardTime},
 };
 
-/// The sequences of a chunk. A change moves half of its rows, and the first one during a snapshot copies all.
-const SPAN: usize = 1 << u8::BITS;
+/// The bits in which the sequences of a chunk differ. Few, because the first change of a chunk during a snapshot copies
+/// it, and messages with keys are consumed all over a queue.
+const OFFSET_BITS: u32 = 5;
+/// The sequences of a chunk.
+const SPAN: usize = 1 << OFFSET_BITS;
 
-/// A partition, and the sequences of a chunk without their last byte.
+/// A partition, and the sequences of a chunk without their last [`OFFSET_BITS`].
 type ChunkAt = (PartitionId, u64);
 
 /// See the module.
@@ -30,7 +33,7 @@ pub(crate) struct Rows {
     len: usize,
 }
 
-/// A row, with the last byte of its sequence as `offset`.
+/// A row, with the last [`OFFSET_BITS`] of its sequence as `offset`.
 #[derive(Clone, Debug)]
 enum PackedRow {
     /// Without a key, a TTL or an origin. It stays inline on its way to a dead-letter queue, which may be full.
@@ -46,10 +49,8 @@ enum PackedRow {
         /// Where it moves.
         to: QueueId,
     },
-    Boxed {
-        offset: u8,
-        row: Box<Row>,
-    },
+    /// The copies of its chunk share it.
+    Boxed { offset: u8, row: Arc<Row> },
 }
 
 /// A [`Standing`] without its numbers.
@@ -64,11 +65,14 @@ enum StandingTag {
 
 /// A message's chunk, and its offset there.
 const fn split((id, sequence): MessageAt) -> (ChunkAt, u8) {
-    ((id, sequence.0 >> u8::BITS), sequence.0 as u8)
+    (
+        (id, sequence.0 >> OFFSET_BITS),
+        (sequence.0 % SPAN as u64) as u8,
+    )
 }
 
 fn join((id, high): ChunkAt, offset: u8) -> MessageAt {
-    (id, Sequence((high << u8::BITS) | u64::from(offset)))
+    (id, Sequence((high << OFFSET_BITS) | u64::from(offset)))
 }
 
 fn search(chunk: &[PackedRow], offset: u8) -> Result<usize, usize> {
@@ -91,7 +95,7 @@ impl PackedRow {
             Standing::Moving { .. } => None,
         };
         let Some((standing, detail, to)) = packed.filter(|_| row.is_small()) else {
-            let row = Box::new(row);
+            let row = Arc::new(row);
             return Self::Boxed { offset, row };
         };
         Self::Inline {
@@ -203,7 +207,7 @@ impl Rows {
             chunk.shrink_to_fit();
         }
         Some(match removed {
-            PackedRow::Boxed { row, .. } => *row,
+            PackedRow::Boxed { row, .. } => Arc::unwrap_or_clone(row),
             inline @ PackedRow::Inline { .. } => inline.unpack().into_owned(),
         })
     }

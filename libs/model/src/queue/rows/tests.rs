@@ -97,3 +97,17 @@ fn a_row_of_a_backlog_takes_about_fifty_bytes() {
         assert!(bytes <= if step == 1 { 48 } else { 62 }, "{bytes}");
     }
 }
+
+#[test]
+fn a_removal_during_a_snapshot_copies_few_rows_and_none_that_is_boxed() {
+    let mut rows = Rows::default();
+    for sequence in 0..1_000 {
+        rows.insert(at(0, sequence), row(7));
+    }
+    let _frozen = rows.freeze();
+    rows.remove(&at(0, 500));
+    let is_in_two_chunks =
+        |it: &&PackedRow| matches!(it, PackedRow::Boxed { row, .. } if Arc::strong_count(row) == 2);
+    let shared = rows.chunks.values().flatten().filter(is_in_two_chunks);
+    assert_eq!(shared.count(), 31);
+}
