@@ -408,15 +408,15 @@ async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
             cache_values::fit(&node.replicas(), &node.storage, memory, share);
         }
     };
-    let forget_old = || {
+    let free_unused = || {
         for replica in node.replicas() {
-            replica.bodies.forget_old();
+            replica.free_unused_memory();
         }
     };
     let mut meter = UserMeter::default();
     let measure = || meter.measure(&node.replicas(), &node.memory);
     let memory = Arc::clone(&node.memory);
     let following = tenants::follow(Arc::clone(&node.router), Arc::clone(&memory), stop.clone());
-    let watching = memory::watch(memory, fit, forget_old, measure, node.router.ticks, stop);
+    let watching = memory::watch(memory, fit, free_unused, measure, node.router.ticks, stop);
     tokio::join!(watching, following);
 }

@@ -271,6 +271,14 @@ impl Locks {
         }
     }
 
+    /// See [`crate::Machine::merge_layers`].
+    pub(crate) fn merge_layers(&mut self) {
+        self.table.merge();
+        self.waits.merge();
+        self.limits.merge();
+        self.records.merge();
+    }
+
     /// A copy of the persistent state as it is now, in constant time; the next change of a lock
     /// copies that one lock.
     pub(crate) fn point(&mut self) -> Self {

@@ -206,6 +206,14 @@ impl Shard {
         self.locks.next_deadline()
     }
 
+    /// See [`crate::Machine::merge_layers`].
+    pub(crate) fn merge_layers(&mut self) {
+        self.kernel.merge_layers();
+        self.locks.merge_layers();
+        self.queues.merge_layers();
+        self.cache.merge_layers();
+    }
+
     /// What there is now of all that is written, apart from the shard: its encoding is that of
     /// the shard at this moment. Takes the same time however large the shard is; the next change of
     /// a session or a lock copies that one.

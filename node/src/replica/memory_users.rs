@@ -68,6 +68,14 @@ impl UserMeter {
 }
 
 impl Replica {
+    /// Frees old log entries, and what only a finished snapshot or backup needed. A busy shard is left for the next call.
+    pub fn free_unused_memory(&self) {
+        self.bodies.forget_old();
+        if let Some(mut machine) = self.machine.try_write_for(Duration::ZERO) {
+            machine.merge_layers();
+        }
+    }
+
     /// The name of a queue or namespace, if this is the meta shard.
     fn name_of(&self, user: MemoryUser) -> Option<Name> {
         let machine = self.machine.read();

@@ -3,6 +3,7 @@
 //! [`CowMap::freeze`] turns the present content into the *base*, which both sides share and nobody
 //! changes. Later changes go into the *delta*, one value at a time. Once the other side has dropped
 //! the base, each further change merges some of the delta into it, until the map is plain again.
+//! [`CowMap::merge`] does that for a map that no longer changes.
 //!
 //! Invariants: the layers are invisible from outside; a frozen copy never changes; a change copies
 //! at most the one value that it concerns; and a map that is not frozen is a [`BTreeMap`] behind
@@ -24,6 +25,8 @@ use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, put_count};
 /// How many entries of the delta each change merges into the base. A change adds at most one entry,
 /// so with two or more this finishes; few, so that no change takes much longer than usual.
 const FOLDED_AT_ONCE: usize = 4;
+/// How many [`CowMap::merge`] does: a few milliseconds of work.
+const MERGED_AT_ONCE: usize = 4_096;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -175,10 +178,19 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// Merges some of the delta, if the base is no longer shared.
+    pub(crate) fn merge(&mut self) {
+        self.fold_up_to(MERGED_AT_ONCE);
+    }
+
     #[inline]
     fn fold(&mut self) {
+        self.fold_up_to(FOLDED_AT_ONCE);
+    }
+
+    #[inline]
+    fn fold_up_to(&mut self, most: usize) {
         if let Self::Layered(layers) = self
-            && layers.fold()
+            && layers.fold(most)
         {
             let base = mem::take(&mut layers.base);
             *self = Self::Plain(Arc::unwrap_or_clone(base));
@@ -189,11 +201,11 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
 impl<K: Ord + Clone, V: Clone> Layers<K, V> {
     /// True once the base is no longer shared and contains everything.
     #[cold]
-    fn fold(&mut self) -> bool {
+    fn fold(&mut self, most: usize) -> bool {
         let Some(base) = Arc::get_mut(&mut self.base) else {
             return false;
         };
-        for _ in 0..FOLDED_AT_ONCE {
+        for _ in 0..most {
             match self.delta.pop_first() {
                 Some((key, Some(value))) => {
                     base.insert(key, *value);

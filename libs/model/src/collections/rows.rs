@@ -73,6 +73,11 @@ impl<K: Ord + Clone, V: Clone> Rows<K, V> {
         }
     }
 
+    /// As [`CowMap::merge`].
+    pub(crate) fn merge(&mut self) {
+        self.map.merge();
+    }
+
     /// Moves the marks to a frozen copy, and goes on marking or not.
     pub(crate) fn hand_marks_to(&mut self, frozen: &mut Self, goes_on: bool) {
         frozen.changed = mem::replace(&mut self.changed, goes_on.then(BTreeSet::new));

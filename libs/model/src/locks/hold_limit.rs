@@ -92,6 +92,11 @@ impl HoldLimits {
         }
     }
 
+    /// See [`CowMap::merge`].
+    pub(super) fn merge(&mut self) {
+        self.by_id.merge();
+    }
+
     pub(super) fn point(&mut self) -> Self {
         Self {
             last: self.last,

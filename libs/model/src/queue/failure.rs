@@ -89,6 +89,13 @@ impl PartialEq for Failures {
 }
 
 impl Failures {
+    /// See [`CowMap::merge`].
+    pub(super) fn merge(&mut self) {
+        self.suspects.merge();
+        self.oldest.merge();
+        self.errors.merge();
+    }
+
     pub(super) fn freeze(&mut self) -> Self {
         Self {
             suspects: self.suspects.freeze(),

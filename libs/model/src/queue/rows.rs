@@ -232,6 +232,11 @@ impl Rows {
         })
     }
 
+    /// See [`CowMap::merge`].
+    pub(crate) fn merge(&mut self) {
+        self.chunks.merge();
+    }
+
     /// See [`CowMap::freeze`].
     pub(crate) fn freeze(&mut self) -> Self {
         Self {

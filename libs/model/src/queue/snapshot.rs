@@ -74,6 +74,19 @@ const fn wrong<T>(what: &'static str) -> Result<T, DecodeError> {
 }
 
 impl Queues {
+    /// See [`crate::Machine::merge_layers`].
+    pub(crate) fn merge_layers(&mut self) {
+        self.definitions.merge();
+        self.partitions.merge();
+        self.rows.merge();
+        self.leases.merge();
+        self.consumers.merge();
+        self.windows.merge();
+        self.ids.merge();
+        self.failures.merge();
+        self.first_received.merge();
+    }
+
     /// What there is now of all that is written, apart from the queues: its encoding is that of the
     /// queues at this moment. Takes the same time however much there is.
     #[must_use]

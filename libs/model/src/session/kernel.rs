@@ -236,6 +236,11 @@ impl<R: Stored> Kernel<R> {
         members.sum()
     }
 
+    /// See [`crate::Machine::merge_layers`].
+    pub(crate) fn merge_layers(&mut self) {
+        self.sessions.merge();
+    }
+
     /// A copy of the persistent state as it is now, in constant time.
     pub(crate) fn point(&mut self) -> Self {
         Self {

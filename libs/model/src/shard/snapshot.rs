@@ -134,6 +134,14 @@ impl Machine {
         })
     }
 
+    /// Frees some of what was replaced or removed while a [`Point`] lived that is gone now. Changes do that too, but
+    /// may never come. The state stays the same.
+    pub fn merge_layers(&mut self) {
+        if let Self::Data(shard) = self {
+            shard.merge_layers();
+        }
+    }
+
     /// The meta shard's machine, empty.
     #[must_use]
     pub fn new_meta() -> Self {

@@ -21,11 +21,11 @@ const AGING_LOOKS: u64 = 50;
 const USERS_LOOKS: u64 = 2;
 
 /// Measures memory now and then, until cancelled. After each look, the cache may `fit` itself into its share. Now and
-/// then, the shards are to `forget_old` log entries, and to `measure` their users.
+/// then, the shards are to `free_unused` memory, and to `measure` their users.
 pub async fn watch(
     memory: Arc<Memory>,
     fit: impl Fn(&Memory, &mut Share),
-    forget_old: impl Fn(),
+    free_unused: impl Fn(),
     mut measure: impl FnMut() -> Users,
     ticks: Ticks,
     stop: CancellationToken,
@@ -51,7 +51,7 @@ pub async fn watch(
         }
         let is_half_full = memory.used() > memory.mark(TARGET);
         if is_aging || is_half_full {
-            forget_old();
+            free_unused();
         }
         let is_watched = is_half_full || memory.has_quotas();
         if is_aging || (is_watched && look.is_multiple_of(USERS_LOOKS)) {

@@ -86,6 +86,11 @@ impl Receipt {
 }
 
 impl Receipts {
+    /// See [`CowMap::merge`].
+    pub(super) fn merge(&mut self) {
+        self.slots.merge();
+    }
+
     pub(super) fn freeze(&mut self) -> Self {
         let (slots, bytes) = (self.slots.freeze(), self.bytes);
         Self { slots, bytes }

@@ -81,6 +81,14 @@ const fn wrong<T>(what: &'static str) -> Result<T, DecodeError> {
 }
 
 impl Memory {
+    /// See [`crate::Machine::merge_layers`].
+    pub(crate) fn merge_layers(&mut self) {
+        self.namespaces.merge();
+        self.unsaved.merge();
+        self.receipts.merge();
+        self.archive.merge();
+    }
+
     /// What there is now of all that is written, apart from the memory: its encoding is that of the memory
     /// at this moment. Takes the same time however many keys there are.
     #[must_use]

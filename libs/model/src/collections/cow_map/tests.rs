@@ -132,3 +132,18 @@ fn freezing_copies_nothing_and_a_change_copies_one_value() {
     assert!(matches!(map, CowMap::Plain(_)));
     assert_eq!(copies(), 2, "folding moves what was copied");
 }
+
+#[test]
+fn merging_frees_what_was_removed_while_a_copy_lived() {
+    let value = std::sync::Arc::new(());
+    let mut map = CowMap::new();
+    (0..100).for_each(|key| map.insert(key, value.clone()));
+    let copy = map.freeze();
+    (0..90).for_each(|key| drop(map.remove(&key)));
+    map.merge();
+    assert_eq!((map.len(), copy.iter().count()), (10, 100));
+    drop(copy);
+    assert_eq!(std::sync::Arc::strong_count(&value), 101);
+    map.merge();
+    assert_eq!(std::sync::Arc::strong_count(&value), 11);
+}
