@@ -59,6 +59,8 @@ const LOW_UNTIL: u64 = 83;
 /// Above this share of resident memory nothing grows, and a follower takes no more log entries: leaders with more memory
 /// would write on.
 const EXHAUSTED: u64 = 90;
+/// Above this share of resident memory, no captured state may cause another copy. A few bytes of log can cause many.
+const NO_COPIES: u64 = 94;
 
 /// Up to this share of resident memory, the gaps of a large deletion can count in full.
 const FULL_GAPS_UNTIL: u64 = 80;
@@ -165,6 +167,12 @@ impl Memory {
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
         self.used() > self.mark(EXHAUSTED)
+    }
+
+    /// True while a shard must not change beside a captured state, however little it logs.
+    #[must_use]
+    pub fn forbids_copies(&self) -> bool {
+        self.used() > self.mark(NO_COPIES)
     }
 
     /// So many percent of the limit, in bytes; out of reach without a limit.

@@ -283,8 +283,14 @@ impl Frozen<'_> {
         let since = Instant::now();
         while since.elapsed() < MAX_AGE {
             sleep(CHECK_INTERVAL).await;
-            if self.replica.memory.is_exhausted()
-                && self.replica.keeper.log.bytes_above(Some(self.index)) > COSTLY_BYTES
+            let memory = &self.replica.memory;
+            let free_bytes = if memory.forbids_copies() {
+                0
+            } else {
+                COSTLY_BYTES
+            };
+            if memory.is_exhausted()
+                && self.replica.keeper.log.bytes_above(Some(self.index)) > free_bytes
             {
                 return FreezeError::MemoryLow;
             }
@@ -295,7 +301,7 @@ impl Frozen<'_> {
             if self.replica.space.level() != Level::Ample {
                 return FreezeError::DiskLow;
             }
-            if self.replica.memory.is_low() {
+            if memory.is_low() {
                 return FreezeError::MemoryLow;
             }
         }

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use crate::process::memory::Memory;
 
-/// Bytes of entries that never wait. They copy a few mebibytes at most, and a shard with only some locks to serve goes on.
+/// Bytes of entries that wait only at the very limit. They copy a few mebibytes at most, and a shard with only some locks to serve goes on.
 const FREE_BYTES: u64 = 64 << 10;
 /// How often an entry that waits checks again.
 pub(super) const RECHECK: Duration = Duration::from_millis(10);
@@ -60,9 +60,11 @@ impl Captures {
 
     /// True if the next entry has to [wait](Self::wait).
     pub(super) fn must_wait(&self) -> bool {
+        let forbids_copies = self.memory.get().is_some_and(|it| it.forbids_copies());
+        let free_bytes = if forbids_copies { 0 } else { FREE_BYTES };
         let is_outdated = |reader: &Weak<u64>| {
             let began = reader.upgrade();
-            began.is_some_and(|began| self.applied.load(Relaxed) > *began + FREE_BYTES)
+            began.is_some_and(|began| self.applied.load(Relaxed) > *began + free_bytes)
         };
         self.lacks_memory() && self.readers.lock().iter().any(is_outdated)
     }
@@ -104,6 +106,17 @@ mod tests {
         assert_eq!((&mut waiting).now_or_never(), None);
         drop(first);
         waiting.await;
+    }
+
+    #[test]
+    fn even_a_small_entry_waits_at_the_very_limit() {
+        let waits = [94, 95].map(|percent| {
+            let captures = using(percent);
+            let _reader = captures.begin();
+            captures.applies(1);
+            captures.must_wait()
+        });
+        assert_eq!(waits, [false, true]);
     }
 
     #[test]
