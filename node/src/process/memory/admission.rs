@@ -12,6 +12,11 @@ const NEW_SESSIONS: u64 = 78;
 const FEW_LOCKS: u64 = 81;
 /// A user of at most this share is judged by the baseline, not by live memory.
 const SMALL: u64 = 2;
+/// A nearly empty queue or namespace grows up to this share. Others stop at [`SHARED`] as their own leaders measure it,
+/// which can leave another node some percent above that.
+const NEARLY_EMPTY: u64 = 85;
+/// Against that mark, a user's size counts so many times.
+const NEARLY_EMPTY_FACTOR: u64 = 32;
 
 impl Memory {
     /// True if a user may grow although the voters of its shard are short of memory.
@@ -55,10 +60,12 @@ impl Memory {
             false => self.live(),
         };
         let fits_below = |percent| taken + bytes <= self.mark(percent);
+        let has_share =
+            fits_below(SHARED) || taken + NEARLY_EMPTY_FACTOR * bytes <= self.mark(NEARLY_EMPTY);
         match user {
             // Far below its own mark, this node cannot tell how much the voters that are short have left.
-            MemoryUser::Namespace(_) => self.used() > self.mark(TARGET) && fits_below(SHARED),
-            MemoryUser::Queue(_) => !self.is_high() || fits_below(SHARED),
+            MemoryUser::Namespace(_) => self.used() > self.mark(TARGET) && has_share,
+            MemoryUser::Queue(_) => !self.is_high() || has_share,
             MemoryUser::Locks => !self.is_high() || fits_below(LOW),
         }
     }

@@ -122,3 +122,17 @@ fn overhead_stops_everybody_only_at_the_emergency_stop() {
     assert!(!becomes_low(890, 810));
     assert!(becomes_low(870, 861));
 }
+
+#[test]
+fn a_nearly_empty_queue_outlasts_small_ones_but_not_locks() {
+    let [small, tiny] = [1, 2].map(|id| MemoryUser::Queue(QueueId(id)));
+    let refused_at = |percent| {
+        let memory = Memory::using(percent);
+        let sizes = [(MemoryUser::Locks, 0), (small, 300 << 10), (tiny, 10 << 10)];
+        memory.users.write().bytes = sizes.into();
+        memory.refused()
+    };
+    assert_eq!(refused_at(81), []);
+    assert_eq!(refused_at(84), [small]);
+    assert_eq!(refused_at(85), [small, tiny]);
+}

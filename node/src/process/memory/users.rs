@@ -9,7 +9,9 @@ use lockstep_model::{cache::id::NamespaceId, name::Name, queue::id::QueueId, ten
 /// How many users are named in refusals, the status and the metrics.
 const NAMED: usize = 3;
 /// Smaller users are not worth naming.
-const MIN_NAMED_BYTES: u64 = 1 << 20;
+const MIN_NAMED_BYTES: u64 = 128 << 10;
+/// A tenant is named if it takes so much beside its largest user.
+const MIN_NAMED_TENANT_BYTES: u64 = 1 << 20;
 /// A tenant's locks are judged by themselves if they are at least one in so many of all. The rest is judged together, or
 /// names such as `42.pdf` would make each lock a small tenant that is never refused.
 const SEPARATE_LOCKS_PARTS: u64 = 32;
@@ -202,7 +204,7 @@ impl Users {
     /// None for a tenant that is little more than one queue or namespace: that one is named.
     fn name_tenant(&self, name: &str) -> Option<NamedUser> {
         let size = self.tenants.get(name)?;
-        (size.without_largest() >= MIN_NAMED_BYTES).then(|| NamedUser {
+        (size.without_largest() >= MIN_NAMED_TENANT_BYTES).then(|| NamedUser {
             kind: "tenant",
             name: name.to_owned(),
             bytes: size.total,

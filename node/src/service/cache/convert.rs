@@ -522,7 +522,7 @@ pub fn no_room(memory: &Memory, record: &NamespaceRecord, shard: ShardId, why: N
     let user = MemoryUser::Namespace(record.namespace);
     let users = memory.explain(user, tenant::of_name(record.name.as_str()));
     let words = format!(
-        "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on. `lockstepctl status` names the largest namespaces: delete keys from them, or give the nodes more memory, then try again{users}"
+        "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on. `lockstepctl status` names the largest namespaces and queues: delete from them, or give the nodes more memory, then try again{users}"
     );
     let fault = Fault::new(Code::ResourceExhausted, Reason::MemoryLow, words);
     fault.with("shard", shard).retriable()
