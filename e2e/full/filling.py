@@ -11,6 +11,7 @@ import time
 import traceback
 from collections import Counter
 from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -85,7 +86,8 @@ class Filling:
         if not issubclass(kind, Clients):
             self._use_new_namespace()
         self._report.figure("elections", self._elections() - elections, "count", goal=0)
-        for name, operation in zip(OPERATIONS, (self._back_up, self._restart, self._replace), strict=True):
+        operations = (lambda: self._back_up(filler), self._restart, self._replace)
+        for name, operation in zip(OPERATIONS, operations, strict=True):
             if name not in skipped:
                 self._begin("refill")
                 filler.fill()
@@ -136,13 +138,20 @@ class Filling:
                 if self._access.wait("an answer", lists.add) is Outcome.REFUSED:
                     break
 
-    def _back_up(self) -> float:
+    def _back_up(self, filler: Kind) -> float:
         file, began = self._cluster.directory / "backup", time.monotonic()
         command: list[str | Path] = [program("lockstepctl"), "backup", "save", file]
         environment = self._cluster.admin.environment | {"LOCKSTEP_ENDPOINTS": ",".join(self._cluster.endpoints)}
-        ended = subprocess.run(
-            command, env=environment, capture_output=True, text=True, timeout=self._access.patience, check=False
-        )
+        with ThreadPoolExecutor(1) as thread:
+            timeout = self._access.patience
+            backup = thread.submit(
+                lambda: subprocess.run(
+                    command, env=environment, capture_output=True, text=True, timeout=timeout, check=False
+                )
+            )
+            while not backup.done() and filler.work_beside_backup():
+                pass
+        ended = backup.result()
         assert ended.returncode == 0, ended.stderr
         file.unlink()
         return time.monotonic() - began

@@ -113,6 +113,10 @@ class Kind:
     def work(self) -> None:
         """Run the operations that the full cluster may still accept, on everything."""
 
+    def work_beside_backup(self) -> bool:
+        """Do a step of what users do while a backup runs. False if there is nothing to do."""
+        return False
+
     def check(self) -> None:
         """Verify that everything is still there."""
 

@@ -185,11 +185,19 @@ class KeyedMessages(Messages):
 
     def empty(self) -> None:
         """Drain half of the queue as workers do."""
-        left = self.count // 2
-        while left > 0:
-            receipts = self._leased.pop() if self._leased else self.access.wait("a delivery", self.receive)
-            self.settle(receipts, ack={})
-            left -= len(receipts)
+        half = self.count // 2
+        while self.count > half:
+            self._consume()
+
+    def work_beside_backup(self) -> bool:
+        """Consume messages. Keys are served by their hashes, so that changes the queue all over."""
+        self._consume()
+        return True
+
+    def _consume(self) -> None:
+        receipts = self._leased.pop() if self._leased else self.access.wait("a delivery", self.receive)
+        self.settle(receipts, ack={})
+        self.count -= len(receipts)
 
 
 class FailedMessages(Messages):
