@@ -154,6 +154,7 @@ impl Monitor {
             storage_failed: self.storage.has_stopped(),
             room: Room::of(&self.storage.space(), &self.memory),
             memory_short: self.memory.is_short() || self.memory.is_low(),
+            is_making_room: self.memory.is_making_room(),
             memory_exhausted: self.memory.is_exhausted(),
             damaged: self.damaged(&corruptions),
             has_damaged_file: corruptions.iter().any(|it| it.shard().is_none()),

@@ -72,6 +72,8 @@ const LOW_LOOKS: u64 = 20;
 const CALM_LOOKS: u64 = 30;
 /// A claim fades over about so many looks: far longer than its commit takes.
 const CLAIM_LOOKS: u64 = 16;
+/// [`Memory::note_eviction`] holds for so many looks: several ticks of a home.
+const EVICTION_LOOKS: u64 = 50;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -92,6 +94,8 @@ pub struct Memory {
     low_looks: AtomicU64,
     /// For how many it was not.
     calm_looks: AtomicU64,
+    /// For how many more looks a namespace counts as shrinking.
+    eviction_looks: AtomicU64,
     low: AtomicBool,
     short: AtomicBool,
     tight: AtomicBool,
@@ -149,6 +153,17 @@ impl Memory {
     #[must_use]
     pub fn demands_eviction(&self) -> bool {
         self.live() > self.mark(EVICTING)
+    }
+
+    /// A home on this node shrinks a namespace by evicting.
+    pub fn note_eviction(&self) {
+        self.eviction_looks.store(EVICTION_LOOKS, Ordering::Relaxed);
+    }
+
+    /// True while eviction is about to end the shortage, which has not reached queues yet.
+    #[must_use]
+    pub fn is_making_room(&self) -> bool {
+        self.eviction_looks.load(Ordering::Relaxed) > 0 && !self.is_high()
     }
 
     /// True while resident memory is so high that whatever can wait or be given up has to.
@@ -295,6 +310,8 @@ impl Memory {
         self.live.store(live, Ordering::Relaxed);
         let faded = self.claimed.load(Ordering::Relaxed).div_ceil(CLAIM_LOOKS);
         self.claimed.fetch_sub(faded, Ordering::Relaxed);
+        let (order, count_down) = (Ordering::Relaxed, |looks: u64| looks.checked_sub(1));
+        let _ = self.eviction_looks.fetch_update(order, order, count_down);
         let is_above = |percent: u64| live > self.mark(percent);
         let in_a_row = |looks: &AtomicU64, goes_on: bool| {
             let count = if goes_on {

@@ -82,6 +82,8 @@ pub struct Sample {
     pub room: Room,
     /// True if memory is short, whatever the disk is.
     pub memory_short: bool,
+    /// True if eviction is about to end that shortage.
+    pub is_making_room: bool,
     /// True if the process is about to be killed for its memory.
     pub memory_exhausted: bool,
     /// The shards whose replicas are damaged or have stopped.
@@ -227,7 +229,9 @@ impl Judge {
         let better = reports(sample, self.timeout)
             .filter(|(_, report)| report.room < sample.room.min(Room::MemoryLow));
         let nodes = verdict.reachable.len() + 1;
-        let is_outlier = sample.room.is_short() && 2 * better.count() > nodes;
+        // The order of eviction takes memory at the leader, so the next leader would be just as short.
+        let is_passing = sample.room == Room::MemoryShort && sample.is_making_room;
+        let is_outlier = sample.room.is_short() && !is_passing && 2 * better.count() > nodes;
         self.short.update(is_outlier, elapsed);
         penalize(verdict, &self.short, SHORT_PENALTY);
     }

@@ -186,6 +186,18 @@ fn a_shortage_moves_leadership_only_while_most_nodes_have_room() {
 }
 
 #[test]
+fn a_leader_that_evicts_to_end_its_shortage_keeps_its_shards() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes[0].sample.room = Room::MemoryShort;
+    cluster.nodes[0].sample.is_making_room = true;
+    cluster.run(30);
+    assert_eq!(cluster.handing_over(), NOBODY);
+    cluster.nodes[0].sample.is_making_room = false;
+    cluster.run(3);
+    assert_eq!(cluster.handing_over(), [0]);
+}
+
+#[test]
 fn a_starved_or_paused_process_blames_neither_its_disk_nor_its_peers() {
     let mut cluster = Cluster::new(3);
     let starved = &mut cluster.nodes[0].sample;

@@ -113,7 +113,11 @@ impl ShardHome {
             let mut victims = Vec::new();
             for namespace in memory.evicting() {
                 if let Some(lru) = state.lru(memory, namespace) {
-                    lru.set_pressure(memory, self.pressure(namespace));
+                    let pressure = self.pressure(namespace);
+                    if pressure == Pressure::Short {
+                        self.node_memory().note_eviction();
+                    }
+                    lru.set_pressure(memory, pressure);
                     lru.shrink(memory);
                 }
                 victims.extend(state.victims(memory, namespace));
@@ -186,7 +190,7 @@ impl ShardHome {
         let of_node = match self.no_room() {
             _ if self.is_small(namespace, None) => Pressure::None,
             Some(NoRoom::Memory) => Pressure::Short,
-            // A home needs more than other replicas, and would hand its shards over if it stayed short alone.
+            // A home needs more than other replicas, so it can be short alone.
             _ if memory.is_short() => Pressure::Short,
             _ if memory.demands_eviction() => Pressure::Scarce,
             Some(NoRoom::Disk) | None => Pressure::None,
