@@ -59,7 +59,8 @@ const LOW_UNTIL: u64 = 83;
 /// Above this share of resident memory nothing grows, and a follower takes no more log entries: leaders with more memory
 /// would write on.
 const EXHAUSTED: u64 = 90;
-/// Above this share of resident memory, no captured state may cause another copy. A few bytes of log can cause many.
+/// Above this share of resident memory, no captured state may cause another copy: a few bytes of log can cause many.
+/// The reserve for locks ends here too.
 const NO_COPIES: u64 = 94;
 
 /// Up to this share of resident memory, the gaps of a large deletion can count in full.
@@ -251,7 +252,7 @@ impl Memory {
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let refused = if self.is_low() {
-            "new sessions, locks, messages and cache writes"
+            "messages and cache writes, and may refuse new sessions and locks"
         } else if self.is_high() {
             "writes to large namespaces and queues"
         } else if self.is_short() {

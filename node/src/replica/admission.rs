@@ -73,8 +73,8 @@ impl Replica {
             Some(Machine::Data(shard)) => shard.locks_of_session(session),
             Some(Machine::Meta(_)) | None => 0,
         };
-        let goes_on = room == Room::MemoryShort
-            && matches!(refusal, RequestError::MemoryLow { .. })
+        let goes_on = matches!(refusal, RequestError::MemoryLow { .. })
+            && (room == Room::MemoryShort || self.memory.has_lock_reserve())
             && is_spared(command, &self.memory, locks_of);
         (!goes_on).then_some(refusal)
     }
@@ -143,7 +143,7 @@ fn is_spared(
     locks_of: impl FnOnce(SessionId) -> usize,
 ) -> bool {
     if let Command::Session(SessionCommand::Open { .. }) = command {
-        return memory.admits_new_sessions();
+        return memory.admits_new_sessions() || memory.has_lock_reserve();
     }
     let locks = if let Command::Lock(LockCommand::Acquire { request, locks, .. }) = command {
         locks_of(request.session) + locks.len()
@@ -155,7 +155,7 @@ fn is_spared(
         // Such as a session's first use of another shard.
         0
     };
-    locks <= FEW_LOCKS && memory.admits_few_locks()
+    locks <= FEW_LOCKS && (memory.admits_few_locks() || memory.has_lock_reserve())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context as _, ensure};
+use lockstep_client::SessionOptions;
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Syncs, with_cluster},
     poll::until,
@@ -218,6 +219,31 @@ async fn writes_are_refused_only_when_no_majority_has_memory() -> anyhow::Result
         }
         occupy(1)?;
         redis_says(cluster, 2, "-OOM").await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_few_locks_are_granted_when_all_writes_are_refused() -> anyhow::Result<()> {
+    let options = options("reserve").with_shim();
+    let options = options.with_env("LOCKSTEP_MEMORY_MIB", MEMORY_MIB);
+    with_cluster(options, LIMIT, async |cluster| {
+        redis_says(cluster, 0, "+OK").await?;
+        let client = crate::clients::connect(cluster).await?;
+        for at in 0..cluster.size() {
+            let bytes = (MEMORY_MIB << 20) * 92 / 100;
+            cluster.occupy_memory(at, bytes.saturating_sub(cluster.resident_bytes(at)?))?;
+        }
+        nodes_are(cluster, 0, "all nodes refuse messages", |nodes| {
+            let resources = nodes.iter().map(|node| node.resources.as_ref());
+            let mut problems = resources.map(|it| it.map_or("", |it| it.memory_low.as_str()));
+            problems.all(|problem| problem.contains("refuses messages"))
+        })
+        .await?;
+        let session = client.open_session(SessionOptions::default()).await?;
+        let held = session.lock("small").acquire().await?;
+        ensure!(client.validate("small", held.token()).await?);
+        Ok(())
     })
     .await
 }

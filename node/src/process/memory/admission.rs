@@ -45,6 +45,15 @@ impl Memory {
         self.baseline() <= self.mark(FEW_LOCKS)
     }
 
+    /// True if sessions with few locks go on although nothing else does. All locks together are small, so refusing
+    /// them would save next to nothing.
+    #[must_use]
+    pub fn has_lock_reserve(&self) -> bool {
+        let locks = self.users.read().bytes.get(&MemoryUser::Locks).copied();
+        // Far below its own marks, this node cannot tell what is small for the voters that have no memory.
+        self.is_high() && !self.forbids_copies() && locks.is_some_and(|it| it <= self.mark(SMALL))
+    }
+
     /// The users that it does not [admit](Self::admits).
     #[must_use]
     pub fn refused(&self) -> Vec<MemoryUser> {

@@ -136,3 +136,14 @@ fn a_nearly_empty_queue_outlasts_small_ones_but_not_locks() {
     assert_eq!(refused_at(84), [small]);
     assert_eq!(refused_at(85), [small, tiny]);
 }
+
+#[test]
+fn locks_have_a_reserve_beyond_the_emergency_stop_while_they_are_small() {
+    let has_reserve = |(percent, mib): (u64, u64)| {
+        let memory = Memory::using(percent);
+        memory.users.write().bytes = [(MemoryUser::Locks, mib << 20)].into();
+        memory.has_lock_reserve()
+    };
+    let found = [(93, 2), (93, 3), (95, 0), (40, 0)].map(has_reserve);
+    assert_eq!(found, [true, false, false, false]);
+}
