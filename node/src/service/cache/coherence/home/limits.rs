@@ -114,7 +114,8 @@ impl ShardHome {
             for namespace in memory.evicting() {
                 if let Some(lru) = state.lru(memory, namespace) {
                     let pressure = self.pressure(namespace);
-                    if pressure == Pressure::Short {
+                    // A small namespace evicts only for its quota, which ends no shortage of the node.
+                    if pressure == Pressure::Short && !self.is_small(namespace, None) {
                         self.node_memory().note_eviction();
                     }
                     lru.set_pressure(memory, pressure);
