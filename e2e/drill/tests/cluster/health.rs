@@ -225,13 +225,15 @@ async fn writes_are_refused_only_when_no_majority_has_memory() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_few_locks_are_granted_when_all_writes_are_refused() -> anyhow::Result<()> {
+    // The reserve lies between 90 % and 94 %, so a node may grow or shrink by 20 MiB during the test.
+    const LIMIT_MIB: u64 = 1_000;
     let options = options("reserve").with_shim();
-    let options = options.with_env("LOCKSTEP_MEMORY_MIB", MEMORY_MIB);
+    let options = options.with_env("LOCKSTEP_MEMORY_MIB", LIMIT_MIB);
     with_cluster(options, LIMIT, async |cluster| {
         redis_says(cluster, 0, "+OK").await?;
         let client = crate::clients::connect(cluster).await?;
         for at in 0..cluster.size() {
-            let bytes = (MEMORY_MIB << 20) * 92 / 100;
+            let bytes = (LIMIT_MIB << 20) * 92 / 100;
             cluster.occupy_memory(at, bytes.saturating_sub(cluster.resident_bytes(at)?))?;
         }
         nodes_are(cluster, 0, "all nodes refuse messages", |nodes| {
