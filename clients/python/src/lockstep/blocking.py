@@ -8,7 +8,6 @@ from concurrent.futures import Future
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from threading import BoundedSemaphore
 from threading import Event as StopEvent
 from types import TracebackType
 from typing import Any, overload
@@ -21,7 +20,7 @@ from lockstep.closable import Closable, Leased
 from lockstep.errors import LockstepError
 from lockstep.events import CacheEvent, Position
 from lockstep.handlers import check_handler
-from lockstep.queues.sending import Sending
+from lockstep.queues.sending import Sending, SendWindow
 
 __all__ = [
     "Admin",
@@ -58,7 +57,7 @@ class Producer(Closable[aio.Producer]):
     def __init__(self, inner: aio.Producer) -> None:
         """Begin with nothing to send."""
         super().__init__(inner)
-        self._places = BoundedSemaphore(_MAX_SENT)
+        self._window = SendWindow(_MAX_SENT)
 
     def send(self, message: aio.Message | bytes | str) -> Future[aio.Published]:
         """Give a message to the producer, and return what resolves when it is stored.
@@ -68,8 +67,8 @@ class Producer(Closable[aio.Producer]):
         inner = self.inner
         if not isinstance(message, aio.Message):
             message = as_bytes("a message", message)
-        self._places.acquire()
-        answer = Sending(self._places.release)
+        self._window.acquire()
+        answer = Sending(self._window.release)
         call_soon(partial(answer.start, inner, message))
         return answer
 

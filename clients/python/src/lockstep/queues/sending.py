@@ -4,15 +4,52 @@ Invariant: such messages reach the producer in their order, and before a `flush`
 """
 
 import asyncio
+import itertools
+import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, InvalidStateError
 
 from lockstep.background import call_soon
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Published
 from lockstep.queues.producer import Producer
 
-__all__ = ["Sending"]
+__all__ = ["SendWindow", "Sending"]
+
+
+class SendWindow:
+    """Bounds the messages without an answer. Unlike a semaphore of `threading`, it takes no lock unless it is full."""
+
+    def __init__(self, size: int) -> None:
+        """Admit so many."""
+        self._tickets = itertools.count()
+        self._end = size
+        """The first ticket that has to wait. Only the loop changes it."""
+        self._moved = threading.Condition()
+        self._waiting = 0
+
+    def acquire(self) -> None:
+        """Wait until one more message fits."""
+        if (ticket := next(self._tickets)) < self._end:
+            return
+        try:
+            with self._moved:
+                self._waiting += 1
+                try:
+                    self._moved.wait_for(lambda: ticket < self._end)
+                finally:
+                    self._waiting -= 1
+        except BaseException:
+            # An interrupted sender has no message that would give its ticket back.
+            call_soon(self.release)
+            raise
+
+    def release(self) -> None:
+        """Count an answer. This runs on the loop."""
+        self._end += 1
+        if self._waiting:
+            with self._moved:
+                self._moved.notify_all()
 
 
 class Sending(Future[Published]):
@@ -53,10 +90,10 @@ class Sending(Future[Published]):
             super().cancel()
             self.set_running_or_notify_cancel()
             return
-        error = awaited.exception()
-        if not self.set_running_or_notify_cancel():
-            return
-        if error is None:
-            self.set_result(awaited.result())
-        else:
-            self.set_exception(error)
+        try:
+            if (error := awaited.exception()) is None:
+                self.set_result(awaited.result())
+            else:
+                self.set_exception(error)
+        except InvalidStateError:  # cancelled meanwhile
+            self.set_running_or_notify_cancel()
