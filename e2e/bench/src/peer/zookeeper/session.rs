@@ -2,7 +2,7 @@
 //!
 //! Invariant: one request is under way at a time, and no watch is set, so each frame answers the last request.
 
-use std::{io, net::SocketAddr};
+use std::net::SocketAddr;
 
 use anyhow::{Context as _, ensure};
 use bytes::BufMut as _;
@@ -69,11 +69,7 @@ impl Session {
 
     pub(super) async fn close(mut self) -> anyhow::Result<()> {
         let request = self.header(CLOSE);
-        match self.call(&request).await {
-            // The connection ends with the session, and may do so before the reply is sent.
-            Err(error) if is_end_of_stream(&error) => Ok(()),
-            closed => closed,
-        }
+        self.call(&request).await
     }
 
     fn header(&mut self, operation: i32) -> Vec<u8> {
@@ -96,11 +92,6 @@ impl Session {
         self.stream.read_exact(&mut frame).await?;
         Ok(frame)
     }
-}
-
-fn is_end_of_stream(error: &anyhow::Error) -> bool {
-    let cause = error.downcast_ref::<io::Error>();
-    cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof)
 }
 
 fn put_buffer(out: &mut Vec<u8>, bytes: &[u8]) {
