@@ -8,6 +8,7 @@
 
 mod connection;
 mod mirror;
+mod options;
 mod rewrite;
 mod scrub;
 
@@ -22,14 +23,15 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, DB, DBCompressionType, FlushOptions,
-    IngestExternalFileOptions, LogLevel, Options, Range, SstFileWriter, WriteBatch, WriteOptions,
+    ColumnFamily, DB, FlushOptions, IngestExternalFileOptions, Options, Range, SstFileWriter,
+    WriteBatch, WriteOptions,
 };
 
 pub(crate) use self::rewrite::{PutRaw, Table};
 use self::{
     connection::{Care, Settings},
     mirror::Mirror,
+    options::{MAX_OPEN_FILES, block_cache, table_file_options},
 };
 use super::{cipher::Cipher, family::Family, meta_record, op::Op};
 use crate::storage::{
@@ -41,36 +43,16 @@ use crate::storage::{
 /// flushed to a table file, and so are written to the device once. Half a segment of the journal, because
 /// RocksDB recovers from a full disk only when so much is free.
 const LOG_BUFFER_BYTES: u64 = 32 << 20;
-/// The sizes of a table file and of the first level, in memtables of the log. A compaction of new tables reads
-/// the whole first level too, whatever its own limit, and the volume must have room for the copy.
-const TABLE_BUFFERS: u64 = 1;
-const LEVEL_BUFFERS: u64 = 4;
-/// Memtables of the small families.
-const SMALL_BUFFER_BYTES: usize = 4 << 20;
-/// All memtables together: bounds memory whatever the number of shards, since shards share them.
-const ALL_BUFFERS_BYTES: usize = 128 << 20;
 /// Cached blocks: readers of the log mostly hit memory, and recovery reads once.
 const CACHE_BYTES: u64 = 32 << 20;
 /// The block cache and a memtable of the log each take at most this fraction of the memory. A restart fills both, and
 /// they must fit between the mark that stops the cache's writes and the one that stops locks.
 const MEMORY_SHARE: u64 = 32;
-/// Open table files: a node's database has few, and each costs a descriptor.
-const MAX_OPEN_FILES: i32 = 256;
-/// Background flushes and compactions at a time: they must not crowd out the nodes' own work.
-const BACKGROUND_JOBS: i32 = 2;
-/// Table files are handed to the device in such pieces while they are written, so that a sync of
-/// the journal never waits for a whole file.
-const WRITEBACK_BYTES: u64 = 1 << 20;
 /// Between two attempts of a write that the memtables have no room for: a flush takes longer.
 const STALL_PAUSE: Duration = Duration::from_millis(2);
 /// Between a flush that found no room and the next. RocksDB's worker sleeps for a second after each that fails, and
 /// RocksDB recovers from a full disk only once no flush is queued: asked more often, it never would.
 const FLUSH_PAUSE: Duration = Duration::from_secs(2);
-/// RocksDB's own log files, and the size of each: for diagnosis only.
-const INFO_LOGS: usize = 4;
-const INFO_LOG_BYTES: usize = 4 << 20;
-/// RocksDB's list of its tables grows with every snapshot, and starts over at this size. Its default is 1 GiB.
-const MANIFEST_BYTES: usize = 2 << 20;
 
 /// RocksDB could not do what it was asked for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -221,7 +203,7 @@ impl Engine {
         };
         let settings = Settings {
             dir: dir.to_owned(),
-            cache: Cache::new_lru_cache(fitted(CACHE_BYTES)),
+            cache: block_cache(fitted(CACHE_BYTES)),
             log_buffer: fitted((segment / 2).min(LOG_BUFFER_BYTES)),
         };
         let mut care = Care::default();
@@ -499,51 +481,4 @@ pub(crate) fn peek(dir: &Path, family: Family, key: &[u8]) -> Result<Option<Vec<
     let db = DB::open_cf_for_read_only(&options, dir, [family.name()], false)?;
     let handle = db.cf_handle(family.name());
     Ok(db.get_cf(handle.ok_or(EngineError::NoFamily(family.name()))?, key)?)
-}
-
-fn database_options() -> Options {
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.create_missing_column_families(true);
-    options.set_atomic_flush(true);
-    options.set_db_write_buffer_size(ALL_BUFFERS_BYTES);
-    options.set_max_open_files(MAX_OPEN_FILES);
-    options.set_max_background_jobs(BACKGROUND_JOBS);
-    options.set_bytes_per_sync(WRITEBACK_BYTES);
-    options.set_avoid_unnecessary_blocking_io(true);
-    options.set_log_level(LogLevel::Warn);
-    options.set_keep_log_file_num(INFO_LOGS);
-    options.set_max_log_file_size(INFO_LOG_BYTES);
-    options.set_max_manifest_file_size(MANIFEST_BYTES);
-    options
-}
-
-fn family_options(family: Family, log_buffer: usize, cache: &Cache) -> Options {
-    let mut table = BlockBasedOptions::default();
-    if family == Family::Snapshot {
-        // Chunks are read once, at a start or to be sent. They would fill the cache on a node that has no room left.
-        table.disable_cache();
-    } else {
-        table.set_block_cache(cache);
-        table.set_cache_index_and_filter_blocks(true);
-    }
-    let mut options = table_file_options();
-    options.set_block_based_table_factory(&table);
-    options.set_target_file_size_base(TABLE_BUFFERS * log_buffer as u64);
-    // A compaction needs as much free space as it reads, and has to fit below the mark of a nearly full disk.
-    options.set_max_compaction_bytes(LEVEL_BUFFERS * log_buffer as u64);
-    options.set_max_bytes_for_level_base(LEVEL_BUFFERS * log_buffer as u64);
-    options.set_write_buffer_size(match family {
-        Family::Log => log_buffer,
-        Family::Vote | Family::Snapshot | Family::Meta | Family::Body | Family::Place => {
-            SMALL_BUFFER_BYTES.min(log_buffer)
-        }
-    });
-    options
-}
-
-fn table_file_options() -> Options {
-    let mut options = Options::default();
-    options.set_compression_type(DBCompressionType::Lz4);
-    options
 }

@@ -12,7 +12,8 @@ use rocksdb::{
 };
 
 use super::{
-    Engine, EngineError, SMALL_BUFFER_BYTES, batch, database_options, family_options, handle,
+    Engine, EngineError, batch, handle,
+    options::{SMALL_BUFFER_BYTES, database_options, family_options},
     rewrite,
 };
 use crate::storage::{

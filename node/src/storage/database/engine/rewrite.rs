@@ -19,7 +19,8 @@ use rocksdb::{DB, IngestExternalFileOptions, SstFileWriter, WriteBatch};
 use super::{
     Engine, EngineError,
     connection::{Care, Settings},
-    handle, table_file_options,
+    handle,
+    options::table_file_options,
 };
 use crate::storage::database::{family::Family, records::ReadError};
 
