@@ -188,3 +188,17 @@ async def test_closing_the_client_ends_the_calls_on_its_streams(client: aio.Clie
         with pytest.raises(LockstepError, match="closed"):
             await call
     assert not client._cache._streams._tasks
+
+
+@pytest.mark.parametrize("method", [STREAM, "Put"])
+async def test_a_write_that_closing_ends_is_in_doubt(client: aio.Client, proxy: Proxy, name: str, method: str) -> None:
+    cache = await streaming(client, proxy, name)
+    proxy.delays[method] = NEVER
+    # A large value does not go on the stream.
+    writing = asyncio.create_task(cache.put("key", bytes(1 if method == STREAM else 40_000)))
+    await until(lambda: proxy.requests[method])
+    await client.close()
+    unanswered, unsent = await outcomes(writing, cache.put("key", "late"))
+    assert all(isinstance(error, LockstepError) and "closed" in str(error) for error in (unanswered, unsent))
+    assert isinstance(unanswered, UnknownOutcomeError)
+    assert not isinstance(unsent, UnknownOutcomeError)

@@ -61,6 +61,10 @@ class ReuseError(LockstepError, RuntimeError):
     """A `with` block did not begin, because its hold is released, or guards another block. Take one for each block."""
 
 
+class ClosedError(LockstepError):
+    """The client is closed. Nothing was done."""
+
+
 class SessionLostError(LockstepError):
     """The session is over, and everything that it held is released: somebody else may hold it now."""
 
@@ -163,6 +167,8 @@ def in_doubt(error: LockstepError, effect: str = "an earlier attempt may have ta
     """The same error, without the claim that nothing was done. Handlers of its old class still catch it."""
     if isinstance(error, UnknownOutcomeError):
         return error
+    if isinstance(error, ClosedError):
+        return UnknownOutcomeError(f"{error}; {effect}")
     if isinstance(error, UnreachableError):
         return UnreachableInDoubtError(f"{error}; {effect}")
     if not isinstance(error, RefusedError):

@@ -20,6 +20,7 @@ from lockstep.connection.attempts import Begun
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, Method, cache
 from lockstep.errors import (
+    ClosedError,
     LockstepError,
     RefusedError,
     UnknownOutcomeError,
@@ -200,6 +201,8 @@ class Caller:
             )
         except (UnreachableError, RefusedError) as error:
             raise _outcome(error, writes) from None
+        except ClosedError as error:
+            raise (in_doubt(error) if any(write.identity.is_repeat for write in writes) else error) from None
 
 
 async def _all(calls: Iterable[Awaitable[None]]) -> None:

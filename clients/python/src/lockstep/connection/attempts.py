@@ -50,6 +50,8 @@ class Attempts:
         self.open: dict[Attempt, asyncio.Task[None]] = {}
         """Those that `next_ended` has not returned yet, the oldest first."""
         self._ended: asyncio.Queue[Attempt] = asyncio.Queue()  # bounded by the open ones
+        self.has_sent = False
+        """True once an attempt that `begin` made has had a connection."""
 
     def __enter__(self) -> Self:
         """Use it for one request."""
@@ -83,7 +85,7 @@ class Attempts:
 
     async def _run(self, attempt: Attempt, ask: Ask, limit: float) -> None:
         def on_send() -> None:
-            attempt.sent = clock.now()
+            attempt.sent, self.has_sent = clock.now(), True
 
         try:
             attempt.answer = await ask(attempt.address, limit, on_send)

@@ -14,7 +14,7 @@ import grpc
 
 from lockstep.connection import clock, fork
 from lockstep.connection.credentials import Credentials
-from lockstep.errors import InvalidArgumentError, LockstepError
+from lockstep.errors import ClosedError, InvalidArgumentError
 
 __all__ = ["Channels"]
 
@@ -86,7 +86,7 @@ class Channels:
     def check(self) -> None:
         """Raise an error if they cannot be used any more."""
         if self._is_closed:
-            raise LockstepError("the client is closed: connect again")
+            raise ClosedError("the client is closed: connect again")
         if self.is_inherited:
             raise RuntimeError(fork.FORKED)
 

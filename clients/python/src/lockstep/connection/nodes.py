@@ -21,11 +21,13 @@ from lockstep.connection.outage import Outage
 from lockstep.connection.ring import VERSION, Ring
 from lockstep.connection.wire import CACHE, CLUSTER, LOCKS, Method, cluster
 from lockstep.errors import (
+    ClosedError,
     InvalidArgumentError,
     RefusedError,
     TokenLapseError,
     UnknownOutcomeError,
     UnreachableError,
+    in_doubt,
     refusal_of_call,
 )
 
@@ -147,8 +149,13 @@ class Nodes:
 
     async def answered(self, method: Method, request: Any, options: CallOptions) -> Attempt:
         """As `call`, but return the attempt that was answered: a lease counts from when that one was sent."""
-        with self.attempts(method, request) as attempts:
-            return await Call(self, method, attempts, options).run()
+        attempts = None
+        try:
+            with self.attempts(method, request) as attempts:
+                return await Call(self, method, attempts, options).run()
+        except ClosedError as error:
+            is_sent = options.begun is not None or (attempts is not None and attempts.has_sent)
+            raise (in_doubt(error) if is_sent and not method.only_reads else error) from None
 
     def attempts(self, method: Method, request: Any) -> Attempts:
         """For a caller that decides by itself when to ask whom."""
