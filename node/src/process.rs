@@ -10,6 +10,7 @@ pub mod crowd;
 pub mod keygen;
 pub mod long_lock;
 pub mod memory;
+pub mod priority;
 pub mod reload;
 pub mod repoll;
 pub mod signals;

@@ -173,6 +173,12 @@ impl Memory {
         self.used() > self.mark(LOW)
     }
 
+    /// True while nothing would be refused even if changes copied all of a captured state.
+    #[must_use]
+    pub fn has_room_for_a_copy(&self) -> bool {
+        self.used() <= self.mark(EVICTING) / 2
+    }
+
     /// Bytes that can become resident before the smallest queues and namespaces are refused.
     #[must_use]
     pub fn spare(&self) -> u64 {

@@ -29,7 +29,7 @@ use super::{
     trim::Step,
 };
 use crate::{
-    process::crash,
+    process::{crash, priority::Priority},
     storage::{
         commit::{
             journal::{Generation, Place},
@@ -133,6 +133,7 @@ impl Collector {
             is_quiet: false,
             next_count: Instant::now(),
             has_trimmed: false,
+            has_backlog: false,
             unflushed: 0,
             flush_timer: FlushTimer::new(Instant::now()),
             unreadable: BTreeSet::new(),
@@ -190,6 +191,8 @@ struct Collecting {
     next_count: Instant,
     /// True if something was trimmed in the present one.
     has_trimmed: bool,
+    /// True if the last turn had too little time to trim everything.
+    has_backlog: bool,
     /// Bytes in tables whose deletion may not be flushed yet.
     unflushed: u64,
     flush_timer: FlushTimer,
@@ -237,8 +240,13 @@ impl Collecting {
                 self.records.engine.flush()?;
             }
         }
-        self.trim(pause)?;
         let is_hurried = self.shards.is_hurried();
+        // The backlog after a large snapshot lasts for minutes.
+        let priority = match self.has_backlog && !is_hurried && self.space.has_spare_room() {
+            true => Priority::Low,
+            false => Priority::Normal,
+        };
+        self.has_backlog = priority.run(|| self.trim(pause))?;
         if self.is_quiet || is_hurried {
             let least = self.space.budget().segment / COMPACTION_SHARE;
             self.tables
@@ -266,10 +274,10 @@ impl Collecting {
         }
     }
 
-    /// Trims for about so long. The shards take turns, because their entries share segments.
-    fn trim(&mut self, time: Duration) -> io::Result<()> {
+    /// Trims for about so long. The shards take turns, because their entries share segments. True if time ran out.
+    fn trim(&mut self, time: Duration) -> io::Result<bool> {
         if !self.shards.may_trim.load(Ordering::Relaxed) {
-            return Ok(());
+            return Ok(false);
         }
         let end = Instant::now() + time;
         let reserve = TRIM_RESERVE_SEGMENTS * self.space.budget().segment;
@@ -277,14 +285,14 @@ impl Collecting {
         while !busy.is_empty() && Instant::now() < end {
             for (shard, kept) in std::mem::take(&mut busy) {
                 if self.has_trimmed && self.space.free() < reserve {
-                    return Ok(());
+                    return Ok(false);
                 }
                 if self.trim_shard(shard, &kept)? {
                     busy.insert(shard, kept);
                 }
             }
         }
-        Ok(())
+        Ok(!busy.is_empty())
     }
 
     /// Takes one step; true if there may be more to do.

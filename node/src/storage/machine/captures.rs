@@ -58,6 +58,11 @@ impl Captures {
         self.memory.get().is_some_and(|it| it.is_critical())
     }
 
+    /// True if a reader may take its time.
+    pub(super) fn has_room_for_a_copy(&self) -> bool {
+        self.memory.get().is_some_and(|it| it.has_room_for_a_copy())
+    }
+
     /// True if the next entry has to [wait](Self::wait).
     pub(super) fn must_wait(&self) -> bool {
         let forbids_copies = self.memory.get().is_some_and(|it| it.forbids_copies());
@@ -117,6 +122,12 @@ mod tests {
             captures.must_wait()
         });
         assert_eq!(waits, [false, true]);
+    }
+
+    #[test]
+    fn a_reader_may_take_its_time_only_if_a_copy_would_evict_nothing() {
+        let has_room = [29, 30].map(|percent| using(percent).has_room_for_a_copy());
+        assert_eq!(has_room, [true, false]);
     }
 
     #[test]

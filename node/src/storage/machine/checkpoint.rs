@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use super::{Core, captures::Capture};
 use crate::{
-    process::blocking::spawn_blocking,
+    process::{blocking::spawn_blocking, priority::Priority},
     raft::{
         snapshot_content::SnapshotContent,
         types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
@@ -36,6 +36,8 @@ use crate::{
 
 /// With fewer sessions and locks, the whole state is hardly larger than the smallest link.
 const MIN_ROWS: usize = 32_768;
+/// A smaller state is written too soon to delay requests.
+const MIN_LOW_PRIORITY_BYTES: u64 = 32 << 20;
 
 /// A checkpoint on disk.
 #[derive(Clone, Copy)]
@@ -63,6 +65,7 @@ struct Captured {
     state: snapshot::Written,
     capture: Capture,
     alive: oneshot::Sender<LiveBodies>,
+    priority: Priority,
 }
 
 impl Content for Captured {
@@ -72,6 +75,10 @@ impl Content for Captured {
         drop(self.capture);
         // An error means that the builder has stopped.
         let _ = self.alive.send(bodies.sorted());
+    }
+
+    fn priority(&self) -> Priority {
+        self.priority
     }
 }
 
@@ -94,6 +101,15 @@ fn is_shutdown(error: &io::Error) -> bool {
 }
 
 impl Core {
+    /// The longer a checkpoint takes, the more pages are copied, and the more log is kept.
+    fn priority_of(&self, live_bytes: u64) -> Priority {
+        let can_wait = self.captures.has_room_for_a_copy() && self.shared.space.has_spare_room();
+        match can_wait && live_bytes >= MIN_LOW_PRIORITY_BYTES {
+            true => Priority::Low,
+            false => Priority::Normal,
+        }
+    }
+
     /// The machine is locked only until its state is set aside.
     fn plan(&self) -> Planned {
         let capture = self.captures.begin();
@@ -111,6 +127,7 @@ impl Core {
             state,
             capture,
             alive: sender,
+            priority: self.priority_of(live_bytes),
         };
         Planned {
             meta,

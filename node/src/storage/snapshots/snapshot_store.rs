@@ -168,7 +168,8 @@ impl SnapshotStore {
         content: impl Content,
     ) -> Result<Kept, io::Error> {
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let stored = self.shared.snapshot_worker.run(move || {
+        let priority = content.priority();
+        let stored = self.shared.snapshot_worker.run(priority, move || {
             store_chunks(
                 &shared.records,
                 shard,
@@ -199,7 +200,8 @@ impl SnapshotStore {
         };
         *partial = None;
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let stored = self.shared.snapshot_worker.run(move || {
+        let priority = link.priority();
+        let stored = self.shared.snapshot_worker.run(priority, move || {
             let current =
                 current_head(&shared.records, shard)?.filter(|head| head.meta.last_log_id == after);
             current

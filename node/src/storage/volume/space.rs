@@ -139,6 +139,12 @@ impl Space {
         }
     }
 
+    /// True while the logs could take their whole budget again, and space would stay ample. Freeing space is not urgent then.
+    #[must_use]
+    pub fn has_spare_room(&self) -> bool {
+        self.level() == Level::Ample && self.free() >= self.budget.ample + self.budget.log
+    }
+
     /// What is wrong and what to do; `None` while there is space.
     #[must_use]
     pub fn problem(&self) -> Option<String> {

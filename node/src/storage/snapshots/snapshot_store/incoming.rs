@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Origin, SnapshotStore, add_chunks, begin_generation, current_head};
 use crate::{
-    process::blocking::spawn_blocking,
+    process::{blocking::spawn_blocking, priority::Priority},
     raft::types::SnapshotMeta,
     storage::{
         database::records::ReadError,
@@ -133,7 +133,8 @@ impl Incoming {
         let table = Bytes::from(std::mem::replace(&mut partial.buffer, rest));
         let (shared, shard) = (Arc::clone(&self.store.shared), self.store.shard);
         let head = partial.head.clone();
-        let stored = self.store.shared.snapshot_worker.run(move || {
+        let worker = &self.store.shared.snapshot_worker;
+        let stored = worker.run(Priority::Normal, move || {
             let (records, scratch) = (&shared.records, &shared.scratch);
             add_chunks(records, shard, head, table, scratch, Origin::Received)
         });
