@@ -21,9 +21,9 @@ use crate::{
     net::transport::tls::connect_to_self,
     process::{
         blocking::IDLE_THREAD_LIFE,
-        config::{self, Flags, LogFormat},
+        config::{self, Config, Flags, LogFormat},
         keygen::Keygen,
-        signals,
+        memory, signals,
         version::Describe,
     },
     storage::recover::Asked,
@@ -94,17 +94,19 @@ fn create_private_files() {
 }
 
 fn serve(flags: &Flags) -> anyhow::Result<()> {
+    create_private_files();
+    let config = config::load(flags)?;
+    start_logging(&config)?;
+    memory::fit_pages_to_limit(config.memory);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_keep_alive(IDLE_THREAD_LIFE)
         .thread_stack_size(THREAD_STACK_BYTES)
         .build()?;
-    runtime.block_on(run_node(flags))
+    runtime.block_on(run_node(config))
 }
 
-async fn run_node(flags: &Flags) -> anyhow::Result<()> {
-    create_private_files();
-    let config = config::load(flags)?;
+fn start_logging(config: &Config) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(&config.log)
         .with_context(|| format!("log: {:?} is not a valid tracing filter", config.log))?;
     let filter = filter.and(Thinned::default());
@@ -117,6 +119,10 @@ async fn run_node(flags: &Flags) -> anyhow::Result<()> {
         LogFormat::Json => lines.json().with_filter(filter).boxed(),
     };
     tracing_subscriber::registry().with(lines).init();
+    Ok(())
+}
+
+async fn run_node(config: Config) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
     for variable in config::Environment::of_process().unknown() {
         tracing::warn!(variable, "unknown setting, ignored: is it misspelt?");

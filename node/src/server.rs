@@ -324,7 +324,7 @@ async fn start(
     let pace = Pace::new(config.snapshot_bytes_per_second);
     let peers = Peers::new(Arc::clone(&directory), dialer, pace, stop.clone());
     let memory = Arc::clone(entry.memory());
-    memory::fit_pages_to(directory.data_shards().count(), &memory);
+    memory::fit_pages_to_shards(directory.data_shards().count());
     let cache = Arc::new(Cache::new(
         identity.node,
         directory.data_shards(),

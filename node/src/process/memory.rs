@@ -29,7 +29,7 @@ use self::gaps::Gaps;
 pub use self::{
     buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, ConsumerSlot, Outbox, ReceivedCharge},
     host::limit,
-    pages::fit_pages_to,
+    pages::{fit_pages_to_limit, fit_pages_to_shards},
     reservation::{MemoryReservation, Shortage},
     share::Share,
     tenants::{QuotaUse, TenantBytes},

@@ -4,7 +4,7 @@
 
 use std::hint::black_box;
 
-use super::Memory;
+use super::host;
 
 /// Allocations at each look, and their size: see [`return_unused_pages`].
 const NUDGES: usize = 1_000;
@@ -17,11 +17,18 @@ const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
 /// makes in them, so memory would never come back after a peak.
 pub(super) const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
 
-/// Turns huge pages off for this process if it may hold many shards, or has little memory. The allocator uses them,
-/// which makes locks a tenth faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
-pub fn fit_pages_to(shards: usize, memory: &Memory) {
-    let is_small = (1..MIN_BYTES_ON_HUGE_PAGES).contains(&memory.limit());
-    if shards > MAX_SHARDS_ON_HUGE_PAGES || is_small {
+/// Turns huge pages off for this process if it has little memory. Call it before any thread starts, because the first
+/// allocations of each thread would make several of them resident.
+pub fn fit_pages_to_limit(configured: Option<u64>) {
+    if host::limit(configured).is_some_and(|limit| limit < MIN_BYTES_ON_HUGE_PAGES) {
+        stop_huge_pages();
+    }
+}
+
+/// Turns huge pages off for this process if it may hold many shards. The allocator uses them, which makes locks a tenth
+/// faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
+pub fn fit_pages_to_shards(shards: usize) {
+    if shards > MAX_SHARDS_ON_HUGE_PAGES {
         stop_huge_pages();
     }
 }
