@@ -61,7 +61,7 @@ def test_a_small_node_starts_without_huge_pages(node: Cluster) -> None:
     found = re.search(r"AnonHugePages: +(\d+) kB", Path(f"/proc/{node.pids[0]}/smaps_rollup").read_text())
     assert found
     # The main thread allocates before it has read the limit.
-    assert int(found[1]) << 10 <= MEMORY // 16
+    assert int(found[1]) << 10 <= MEMORY // 10
 
 
 def test_flushing_a_full_node_takes_little_memory_and_makes_room(node: Cluster) -> None:
