@@ -247,7 +247,7 @@ impl Collecting {
             false => Priority::Normal,
         };
         self.has_backlog = priority.run(|| self.trim(pause))?;
-        if self.is_quiet || is_hurried {
+        if self.is_quiet || level == Level::Low {
             let least = self.space.budget().segment / COMPACTION_SHARE;
             self.tables
                 .compact(&self.records.engine, least, is_hurried)?;

@@ -1,4 +1,4 @@
-//! Compacts RocksDB's tables when much in them was deleted or replaced, and little is being written.
+//! Compacts RocksDB's tables when much in them was deleted or replaced, and little is being written or the disk is nearly full.
 //!
 //! RocksDB compacts as new tables arrive, so a node that has fallen quiet would keep dead records indefinitely.
 //!
