@@ -246,7 +246,7 @@ impl Alone {
         let storage = Arc::new(Storage::open(dir.path()).unwrap());
         with_member(&storage, SHARD).await;
         let host = host(&storage, 1, 1);
-        let replica = host.opener.open(SHARD).await.unwrap();
+        let replica = Box::pin(host.opener.open(SHARD)).await.unwrap();
         host.let_in(Arc::clone(&replica));
         while !replica.clock.runs_in(replica.term()) || !replica.time.is_synced() {
             sleep(Duration::from_millis(5)).await;
