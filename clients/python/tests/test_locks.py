@@ -6,7 +6,7 @@ import signal
 import pytest
 from cluster import NODES, Cluster, until
 
-from lockstep import DeadlockError, LockTimeoutError, SessionLostError, aio
+from lockstep import DeadlockError, LockTimeoutError, RefusedError, SessionLostError, aio
 from lockstep.connection.wire import CLUSTER, LOCKS, lock
 from lockstep.connection.wire import cluster as cluster_messages
 
@@ -217,3 +217,26 @@ async def test_a_grant_that_meets_a_cancellation_is_given_back(client: aio.Clien
         waiting = asyncio.ensure_future(_hold(one, name))
         await asyncio.wait([waiting])
         await other.lock(name, timeout=5)
+
+
+@pytest.mark.parametrize("size", [5_000, 1_100_000])
+async def test_an_oversized_request_is_refused_and_costs_no_other_lock(
+    client: aio.Client, name: str, size: int
+) -> None:
+    long = "x" * size
+    async with (
+        client.session() as session,
+        client.lock(name) as of_client,
+        session.lead(f"{name}/election") as of_session,
+    ):
+        for request in (
+            lambda: client.lock(long, timeout=1),
+            lambda: session.lock(long, timeout=1),
+            lambda: session.lock(f"{name}/other", owner=long, timeout=1),
+            lambda: session.lead(f"{name}/other", long, timeout=1),
+            lambda: of_session.proclaim(long),
+        ):
+            with pytest.raises(RefusedError, match="INVALID_ARGUMENT"):
+                await request()
+        assert of_client.is_held
+        assert of_session.is_held

@@ -11,6 +11,8 @@ import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from typing import Any
 
+import grpc
+
 from lockstep.connection import backoff, clock
 from lockstep.connection.link import Link, Priority, keep_linked
 from lockstep.connection.nodes import Nodes
@@ -32,6 +34,8 @@ _MAX_IN_FLIGHT = 2_000
 _RESERVED = 500
 # Failures in a row of an operation at one node before another is tried: an election often gives the same node back.
 _FAILURES_BEFORE_DETOUR = 3
+# Far above every valid operation. A node ends the whole stream, and with it the session, for a message over 1 MiB.
+_MAX_OPERATION_BYTES = 512 << 10
 _CLOSED = "it was closed"
 
 
@@ -145,6 +149,9 @@ class SessionCore:
     ) -> Any:
         """Carry out an operation. Once `given_up` is set, the cluster is asked to end its wait."""
         self.nodes.check_loop()
+        if (size := request.ByteSize()) > _MAX_OPERATION_BYTES:
+            words = f"a request of {size:,} bytes is too large: shorten its names, its owner or its value"
+            raise RefusedError(words, reason="INVALID_ARGUMENT", code=grpc.StatusCode.INVALID_ARGUMENT)
         room = self._room if kind == "acquire" else self._release_room
         if is_nested or kind == "upgrade":
             room = self._nested_room
