@@ -20,7 +20,7 @@ use crate::{
     build_info,
     net::transport::tls::connect_to_self,
     process::{
-        blocking::IDLE_THREAD_LIFE,
+        blocking::{self, IDLE_THREAD_LIFE},
         config::{self, Config, Flags, LogFormat},
         keygen::Keygen,
         memory, signals,
@@ -103,7 +103,9 @@ fn serve(flags: &Flags) -> anyhow::Result<()> {
         .thread_keep_alive(IDLE_THREAD_LIFE)
         .thread_stack_size(THREAD_STACK_BYTES)
         .build()?;
-    runtime.block_on(run_node(config))
+    let ended = runtime.block_on(run_node(config));
+    blocking::shut_down(runtime);
+    ended
 }
 
 fn start_logging(config: &Config) -> anyhow::Result<()> {

@@ -2,7 +2,7 @@
 
 use std::{
     future::pending,
-    panic::resume_unwind,
+    panic::{self, resume_unwind},
     sync::{Arc, LazyLock},
     task::{Context, Poll, Wake, Waker},
     time::Duration,
@@ -21,6 +21,9 @@ pub const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 
 /// Threads for [`spawn_read`].
 const READ_THREADS: usize = 8;
+
+/// What tokio panics with when a timer is polled after its runtime has begun to shut down.
+const TIMER_AFTER_SHUTDOWN: &str = "A Tokio 1.x context was found, but it is being shutdown.";
 
 /// Like tokio's, but it fails only if the work panics. A runtime that shuts down cancels blocking work a moment before it
 /// drops the tasks that wait for it, and those would report a disk that cannot be read or written.
@@ -111,9 +114,27 @@ pub fn block_in_place_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     }
 }
 
+/// Cancels the tasks of the process's runtime, and waits for its threads.
+///
+/// Tokio stops its timers without waiting for a poll that [`block_in_place`] or [`poll_blocking`] has taken off the
+/// workers, and ends that poll with a panic at its next timer (tokio's issue 2789). Unwinding drops the future as the
+/// cancellation would, so that one panic is not reported.
+pub fn shut_down(runtime: Runtime) {
+    let report = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        let message = panic.payload().downcast_ref::<String>();
+        let message = message.map(String::as_str);
+        let message = message.or_else(|| panic.payload().downcast_ref().copied());
+        if message != Some(TIMER_AFTER_SHUTDOWN) {
+            report(panic);
+        }
+    }));
+    drop(runtime);
+}
+
 #[cfg(test)]
 mod tests {
-    use std::{collections::HashSet, thread};
+    use std::{collections::HashSet, sync::mpsc, thread};
 
     use futures::FutureExt as _;
     use tokio::{sync::oneshot, time::sleep};
@@ -170,5 +191,47 @@ mod tests {
         );
         drop(runtime);
         assert!(spawn_blocking(|| ()).now_or_never().is_none());
+    }
+
+    #[test]
+    fn a_shutdown_reports_no_panic_of_a_timer_but_every_other() {
+        const THREADS: &str = "shut-down";
+        let (report, reported) = mpsc::channel();
+        let default = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| match thread::current().name() {
+            Some(THREADS) => report.send(panic.to_string()).unwrap(),
+            _ => default(panic),
+        }));
+        let mut runtime = Builder::new_multi_thread();
+        let runtime = runtime.enable_time().thread_name(THREADS).build().unwrap();
+        let (block, blocked) = mpsc::channel();
+        // The shutdown fires all timers, so this blocks until they have stopped.
+        let outlast_timers = move || {
+            let mut timer = Box::pin(sleep(Duration::from_secs(3600)));
+            let wakeup = Arc::new(Wakeup::default());
+            let waker = Waker::from(Arc::clone(&wakeup));
+            block_in_place(|| {
+                let poll = timer.as_mut().poll(&mut Context::from_waker(&waker));
+                assert!(poll.is_pending());
+                block.send(()).unwrap();
+                Handle::current().block_on(wakeup.0.notified());
+            });
+        };
+        let outlast_too = outlast_timers.clone();
+        runtime.spawn(async move {
+            outlast_timers();
+            sleep(Duration::from_secs(1)).await;
+        });
+        runtime.spawn(async move {
+            outlast_too();
+            panic!("a real fault");
+        });
+        assert_eq!(blocked.iter().take(2).count(), 2);
+        shut_down(runtime);
+        let reported: Vec<String> = reported.try_iter().collect();
+        assert!(
+            matches!(&reported[..], [it] if it.contains("a real fault")),
+            "{reported:?}"
+        );
     }
 }
