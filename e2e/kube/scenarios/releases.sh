@@ -1,7 +1,10 @@
 # shellcheck shell=bash disable=SC2154 # what is not set here is set in e2e/kube/run or lib.sh
 # Clusters of earlier releases are upgraded to this build.
 
-scenario_from_d300cc9() { upgrade_from d300cc9 2 "$OPERATOR_IMAGE_D300CC9" "$NODE_IMAGE_D300CC9"; }
+scenario_from_d300cc9() {
+    # That release repeats deliveries when a leader changes, also among its own nodes.
+    upgrade_from d300cc9 2 "$OPERATOR_IMAGE_D300CC9" "$NODE_IMAGE_D300CC9" '' --allow-repeated-receipts
+}
 scenario_from_38f53c1() {
     upgrade_from 38f53c1 3 "$OPERATOR_IMAGE_38F53C1" "$NODE_IMAGE_38F53C1" '"protocols":{"sqs":true,"redis":true}'
 }
@@ -11,7 +14,7 @@ scenario_from_7f1a9c18() {
 # The highest cluster version of this build.
 newest_version() { sed -n '/ const SUPPORTED:/,/};/s/.* max: ClusterVersion::V\([0-9]*\),/\1/p' libs/model/src/types/cluster_version.rs; }
 
-# upgrade_from COMMIT CLUSTER-VERSION OPERATOR-IMAGE NODE-IMAGE [JSON-OF-FIELDS]
+# upgrade_from COMMIT CLUSTER-VERSION OPERATOR-IMAGE NODE-IMAGE [JSON-OF-FIELDS] [LOAD-OPTION]
 # The charts, the operator and the nodes of that release are upgraded as the manual says, rolled back before the cluster
 # version is raised, and upgraded again; all under load. It leaves this build installed.
 upgrade_from() {
@@ -36,7 +39,7 @@ upgrade_from() {
     k create secret generic first-credentials --from-file token=<(entry aged token) --from-file ca.crt=<(entry aged ca.crt) >/dev/null
     cli aged queue publish aged --file /etc/os-release
     before=$(kept aged)
-    start_load aged --sessions-survive
+    load_option=${6:-} start_load aged --sessions-survive
     helm upgrade "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
     patch_cluster aged '{"upgrade":{"holdClusterVersion":true}}'
     move_release "$NODE_IMAGE" held upgrade
@@ -62,8 +65,10 @@ upgrade_from() {
         check "$commit: no pod was touched" unchanged aged "$before"
     fi
     check "$commit: no violations, no lost sessions" end_load
+    start_load aged --sessions-survive
     recreate_pod aged-1
     check "$commit: a deleted pod comes back with the new image" images_are aged "$NODE_IMAGE"
+    check "$commit: no violations among upgraded nodes" end_load
     k delete syncqueue/aged{,.fifo} syncuser/aged synccluster/aged --timeout 60s >/dev/null
 }
 use_first_credentials() { client aged:7400 first-credentials "$bearer" lock run mine -- lockstepctl whoami; }

@@ -305,6 +305,9 @@ struct AskedLoad {
     /// A lost session is a violation: say so where every fault is shorter than their TTL of 10 s.
     #[arg(long)]
     sessions_survive: bool,
+    /// A queue may give a receipt out twice: say so where nodes of release d300cc9 run, which have this fault.
+    #[arg(long)]
+    allow_repeated_receipts: bool,
     /// Repeats the random choices of an earlier run [default: random].
     #[arg(long)]
     seed: Option<u64>,
@@ -319,6 +322,7 @@ impl AskedLoad {
             clients: self.clients,
             limit: Duration::from_secs(self.seconds),
             sessions_survive: self.sessions_survive,
+            allow_repeated_receipts: self.allow_repeated_receipts,
             seed: self.seed.unwrap_or_else(rand::random),
         }
     }

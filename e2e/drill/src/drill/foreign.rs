@@ -73,6 +73,8 @@ pub struct ForeignOptions {
     pub limit: Duration,
     /// Whether a lost session is a violation.
     pub sessions_survive: bool,
+    /// Whether a queue may give a receipt out twice, as release d300cc9 does.
+    pub allow_repeated_receipts: bool,
     /// From which all that is random is drawn.
     pub seed: u64,
 }
@@ -119,6 +121,9 @@ async fn measure_gaps(options: ForeignOptions, terminate: Signal) -> anyhow::Res
 async fn load_queue(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
     let (endpoints, name, seed) = (&options.endpoints, &options.name, options.seed);
     let load = QueueLoad::start_paced(endpoints, name, options.clients, seed, THINK).await?;
+    if options.allow_repeated_receipts {
+        load.ledger().allow_repeated_receipts();
+    }
     load.serving().await?;
     last(options.limit, terminate).await;
     load.serving().await?;

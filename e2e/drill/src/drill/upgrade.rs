@@ -90,8 +90,12 @@ pub async fn upgrade(
     let ports = (0..cluster.size()).map(|at| Ok(cluster.addresses(at)?.redis));
     let ports = ports.collect::<anyhow::Result<_>>()?;
     let has_collections = cluster.options().front_ends && version >= ClusterVersion::V4;
+    let queue = QueueLoad::start(&endpoints, "drill", CLIENTS, rng.random()).await?;
+    if version < ClusterVersion::V3 {
+        queue.ledger().allow_repeated_receipts();
+    }
     let mut upgrade = Upgrade {
-        queue: QueueLoad::start(&endpoints, "drill", CLIENTS, rng.random()).await?,
+        queue,
         collections: has_collections.then(|| CollectionLoad::start(ports, cache.ledger(), rng)),
         cache,
         version,
