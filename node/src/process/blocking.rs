@@ -3,7 +3,7 @@
 use std::{
     future::pending,
     panic::{self, resume_unwind},
-    sync::{Arc, LazyLock},
+    sync::Arc,
     task::{Context, Poll, Wake, Waker},
     time::Duration,
 };
@@ -19,7 +19,7 @@ use tokio::{
 /// ten seconds a node with little memory to spare would have refused locks.
 pub const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 
-/// Threads for [`spawn_read`].
+/// Threads of a [`ReadPool`].
 const READ_THREADS: usize = 8;
 
 /// What tokio panics with when a timer is polled after its runtime has begun to shut down.
@@ -33,27 +33,47 @@ pub fn spawn_blocking<T: Send + 'static>(
     unless_cancelled(tokio::task::spawn_blocking(work))
 }
 
-/// As [`spawn_blocking`], for short reads from the disk that come by the thousand. They share a few threads of their own.
+/// A few threads for short reads from the disk that come by the thousand.
 ///
 /// Tokio starts a thread whenever none is idle, and one that was preempted after its work is not. Such reads would keep
 /// dozens of threads alive, and the allocator keeps mebibytes for each.
-pub fn spawn_read<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> impl Future<Output = Result<T, JoinError>> + Send {
-    static READERS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
+///
+/// Each node has its own pool. The simulation runs several nodes in one process, and a node's threads die with it.
+#[derive(Debug)]
+pub struct ReadPool(Option<Runtime>);
+
+impl Default for ReadPool {
+    fn default() -> Self {
         let mut builder = Builder::new_current_thread();
         builder
             .thread_name("storage-read")
             .max_blocking_threads(READ_THREADS)
             .thread_keep_alive(IDLE_THREAD_LIFE);
-        builder.build().ok()
-    });
-    // A simulation's clock stands still only for its own runtime's threads.
-    let readers = has_workers().then(|| READERS.as_ref()).flatten();
-    unless_cancelled(match readers {
-        Some(readers) => readers.spawn_blocking(work),
-        None => tokio::task::spawn_blocking(work),
-    })
+        Self(builder.build().ok())
+    }
+}
+
+impl ReadPool {
+    /// As [`spawn_blocking`], on one of these threads.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, JoinError>> + Send {
+        // A test's paused clock waits only for its own runtime's threads.
+        unless_cancelled(match self.0.as_ref().filter(|_| has_workers()) {
+            Some(readers) => readers.spawn_blocking(work),
+            None => tokio::task::spawn_blocking(work),
+        })
+    }
+}
+
+impl Drop for ReadPool {
+    fn drop(&mut self) {
+        // Dropping a runtime waits for its threads, which neither a task nor one of those threads may do.
+        if let Some(readers) = self.0.take() {
+            readers.shutdown_background();
+        }
+    }
 }
 
 async fn unless_cancelled<T>(handle: JoinHandle<T>) -> Result<T, JoinError> {
@@ -163,11 +183,12 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn reads_wait_for_a_few_threads() {
         let gate = Arc::new(parking_lot::RwLock::new(()));
+        let pool = ReadPool::default();
         let reads: Vec<_> = {
             let _closed = gate.write();
             let read = |_| {
                 let gate = Arc::clone(&gate);
-                spawn_read(move || {
+                pool.spawn(move || {
                     let _open = gate.read();
                     thread::current().id()
                 })
@@ -177,6 +198,19 @@ mod tests {
         let threads = futures::future::try_join_all(reads).await.unwrap();
         let threads: HashSet<_> = threads.into_iter().collect();
         assert!(threads.len() <= 2 * READ_THREADS, "{}", threads.len());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn stuck_reads_hold_up_no_other_pool() {
+        let (stuck, other) = (ReadPool::default(), ReadPool::default());
+        let (mut gates, mut reads) = (Vec::new(), Vec::new());
+        for _ in 0..READ_THREADS {
+            let (gate, opened) = mpsc::channel::<()>();
+            gates.push(gate);
+            reads.push(stuck.spawn(move || opened.recv()));
+        }
+        let read = tokio::time::timeout(Duration::from_secs(30), other.spawn(|| 7));
+        assert_eq!(read.await.unwrap().unwrap(), 7);
     }
 
     #[test]

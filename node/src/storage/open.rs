@@ -198,6 +198,7 @@ impl Storage {
             cipher: Arc::new(cipher),
             segments: Arc::new(Segments::new(layout.journal.clone())),
             damage: Damage::new(&path),
+            readers: Arc::default(),
         };
         let (mut journal, high_water) = replay_past_damage(&records, dir, &layout.journal, &path)?;
         if let Some(cause) = records.engine.unchecked() {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     process::{
-        blocking::{spawn_blocking, spawn_read},
+        blocking::spawn_blocking,
         crash::{self, Point},
     },
     raft::{
@@ -215,8 +215,8 @@ impl BodyStore {
         read: fn(&Self, W) -> io::Result<T>,
     ) -> io::Result<T> {
         let _turn = self.reads.acquire().await.map_err(io::Error::other)?;
-        let store = self.clone();
-        spawn_read(move || read(&store, what)).await?
+        let (store, readers) = (self.clone(), &self.log.records.readers);
+        readers.spawn(move || read(&store, what)).await?
     }
 
     fn read_body(&self, body: BodyRef) -> io::Result<Option<Bytes>> {
@@ -324,7 +324,8 @@ impl BodyStore {
         }
         let (records, shard) = (self.log.records.clone(), self.log.shard);
         let read = move || stored_entry(&records, shard, index);
-        Ok(spawn_read(read).await.map_err(io::Error::other)??)
+        let read = self.log.records.readers.spawn(read);
+        Ok(read.await.map_err(io::Error::other)??)
     }
 
     /// Frees the memory of entries that were read, or written before the last call. They are read from disk then.

@@ -17,6 +17,7 @@ use super::{
     record::Problem,
 };
 use crate::{
+    process::blocking::ReadPool,
     raft::types::Entry,
     storage::{
         commit::journal::{Pinned, Segments},
@@ -51,6 +52,7 @@ pub(crate) struct Records {
     pub(crate) segments: Arc<Segments>,
     pub(crate) cipher: Arc<Cipher>,
     pub(crate) damage: Damage,
+    pub(crate) readers: Arc<ReadPool>,
 }
 
 impl Records {
