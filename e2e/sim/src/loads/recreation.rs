@@ -141,10 +141,16 @@ async fn consume(
             sleep(50 * MILLISECOND).await;
             continue;
         };
+        let deliveries = received.into_inner().deliveries;
+        // Through a node with slow links, a receive takes longer than a queue lives, and is empty for ever.
+        if deliveries.is_empty() && MAJORITY_HEALED.load(Ordering::Relaxed) {
+            nodes.rotate_left(1);
+            continue;
+        }
         let mut settlements = Vec::new();
         for pb::Delivery {
             receipt, message, ..
-        } in received.into_inner().deliveries
+        } in deliveries
         {
             let number: usize = str::from_utf8(&message.unwrap_or_default().data)?.parse()?;
             let queue = Receipt::decode("receipt", &receipt)
