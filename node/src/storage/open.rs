@@ -193,13 +193,8 @@ impl Storage {
         let path = layout.database.clone();
         let engine = Engine::open(&path, segment, memory, layout.lock)
             .map_err(|source| OpenError::of_engine(&path, source))?;
-        let records = Records {
-            engine: Arc::new(engine),
-            cipher: Arc::new(cipher),
-            segments: Arc::new(Segments::new(layout.journal.clone())),
-            damage: Damage::new(&path),
-            readers: Arc::default(),
-        };
+        let segments = Segments::new(layout.journal.clone());
+        let records = Records::new(engine, segments, cipher, Damage::new(&path));
         let (mut journal, high_water) = replay_past_damage(&records, dir, &layout.journal, &path)?;
         if let Some(cause) = records.engine.unchecked() {
             records.damage.report_table(&cause);

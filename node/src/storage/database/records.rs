@@ -56,6 +56,16 @@ pub(crate) struct Records {
 }
 
 impl Records {
+    pub(crate) fn new(engine: Engine, segments: Segments, cipher: Cipher, damage: Damage) -> Self {
+        Self {
+            engine: Arc::new(engine),
+            segments: Arc::new(segments),
+            cipher: Arc::new(cipher),
+            damage,
+            readers: Arc::default(),
+        }
+    }
+
     /// Reads and decodes one record, if it is there.
     pub(crate) fn get<T>(
         &self,
