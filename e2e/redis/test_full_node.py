@@ -78,6 +78,19 @@ def test_flushing_a_full_node_takes_little_memory_and_makes_room(node: Cluster) 
         until("there is room again", lambda page=page: wire(*small_keys(page)) == "+OK", 20)
 
 
+def test_deleting_keys_with_long_names_makes_room(tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    node = Cluster(tmp_path, 1, {"SHARDS": "4", "MEMORY_MIB": "192"}, front_ends=True)
+    request.addfinalizer(node.stop)
+    wires, keys = [Wire(node.redis_addresses[0]) for _ in range(16)], names(0, 1_000) + names(1, 1_000)[:500]
+    for database, wire in enumerate(wires):
+        assert wire("SELECT", database) == "+OK"
+        assert wire("MSET", *(word for name in keys for word in (name, ""))) == "+OK"
+    fill(wires[0], lambda page: ("RPUSH", "list", *names(page, 200)))
+    # Fewer keys than the shards remember for watches.
+    assert [wire("DEL", *keys) for wire in wires] == [len(keys)] * len(wires)
+    until("there is room again", lambda: not is_refused(wires[0]("RPUSH", "list", "more")), 30)
+
+
 def test_a_ttl_for_every_key_of_a_full_node_leaves_memory_to_locks(node: Cluster) -> None:
     wire = Wire(node.redis_addresses[0])
     pages = fill(wire, small_keys)

@@ -410,7 +410,7 @@ async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
     };
     let free_unused = || {
         for replica in node.replicas() {
-            replica.free_unused_memory();
+            replica.free_unused_memory(node.memory.is_tight());
         }
     };
     let mut meter = UserMeter::default();

@@ -68,11 +68,15 @@ impl UserMeter {
 }
 
 impl Replica {
-    /// Frees old log entries, and what only a finished snapshot or backup needed. A busy shard is left for the next call.
-    pub fn free_unused_memory(&self) {
+    /// Frees old log entries, and what only a finished snapshot or backup needed. If memory `is_tight`, it also shortens
+    /// the history for watches. A busy shard is left for the next call.
+    pub fn free_unused_memory(&self, is_tight: bool) {
         self.bodies.forget_old();
         if let Some(mut machine) = self.machine.try_write_for(Duration::ZERO) {
             machine.merge_layers();
+            if is_tight {
+                machine.shorten_history();
+            }
         }
     }
 

@@ -90,6 +90,13 @@ impl Machine {
         }
     }
 
+    /// See [`crate::cache::Memory::shorten_history`]. The replicated state stays as it is.
+    pub fn shorten_history(&mut self) {
+        if let Self::Data(shard) = self {
+            shard.cache.shorten_history();
+        }
+    }
+
     /// The latest time in its batches; the meta shard has none.
     #[must_use]
     pub const fn now(&self) -> ShardTime {

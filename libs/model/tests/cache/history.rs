@@ -9,7 +9,7 @@ use lockstep_model::{
         memory::{
             CacheCommand, Definition, Memory, Place,
             command::{RowWrite, ValueWrite},
-            history::MAX_HISTORY,
+            history::{MAX_HISTORY, SHORT_HISTORY_NAME_BYTES},
             query::Changes,
             redis::{Password, Redis, Text},
         },
@@ -119,6 +119,28 @@ fn pages_cover_the_history_and_what_is_older_is_missed() {
         (after, seen) = (to.0, seen + keys.len());
     }
     assert_eq!(seen, MAX_HISTORY - 2);
+}
+
+#[test]
+fn shortening_leaves_all_short_names_and_the_latest_long_ones() {
+    for (len, kept) in [
+        (128, MAX_HISTORY),
+        (1_024, SHORT_HISTORY_NAME_BYTES / 1_024),
+    ] {
+        let mut memory = memory(None);
+        let last = 2 * MAX_HISTORY as u64;
+        for index in 2..=last {
+            write(&mut memory, index, &format!("{index:a>len$}"), PUT);
+        }
+        let known = |memory: &Memory, count: usize| {
+            let changed = memory.changed_keys(LogIndex(last - count as u64));
+            changed.map(|(_, keys)| keys.len())
+        };
+        assert_eq!(known(&memory, MAX_HISTORY), Some(MAX_HISTORY));
+        memory.shorten_history();
+        assert_eq!(known(&memory, kept), Some(kept));
+        assert_eq!(known(&memory, kept + 1), None);
+    }
 }
 
 #[test]

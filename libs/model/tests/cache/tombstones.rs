@@ -209,6 +209,13 @@ fn a_namespace_has_an_estimate_of_its_memory_until_its_last_row_is_gone() {
 }
 
 #[test]
+fn the_estimate_counts_a_long_name_once_while_its_write_is_remembered() {
+    let (mut shard, keys) = (Shard::new(), keys(1, 1_000));
+    shard.write(&keys[0], PUT);
+    assert!((1_000..1_500).contains(&shard.memory().memory_of(NAMESPACE)));
+}
+
+#[test]
 fn archived_answers_take_little_memory_and_last_as_long_as_their_rows_would() {
     let (mut shard, keys) = (Shard::new(), keys(10_000, 16));
     shard.transact(&keys, PUT);

@@ -2,7 +2,7 @@
 //!
 //! Invariant: an estimate follows from the replicated state alone, but is no part of it, and no command depends on it.
 
-use super::{ALWAYS_INLINE_BYTES, Memory};
+use super::{ALWAYS_INLINE_BYTES, Memory, packed::MAX_PACKED_NAME_BYTES};
 use crate::cache::{collection::Collection, id::NamespaceId, lru::order::MAX_SHORT_NAME_BYTES};
 
 /// Bytes of a row beside its name and value: its numbers, and its share of the tree.
@@ -13,7 +13,7 @@ const TTL_BYTES: u64 = 4;
 const COLLECTION_BYTES: u64 = 64;
 /// Bytes of the answers beside a value, and of their entry in the index.
 const ANSWERS_BYTES: u64 = 300;
-/// The same for an answer that is packed into its row, beside the index's copy of the name.
+/// The same for an answer that is packed into its row, beside the index's copy of the name. A long name is shared.
 const PACKED_ANSWER_BYTES: u64 = 100;
 /// Bytes of a tombstone's entry in its index.
 pub(super) const TOMBSTONE_BYTES: u64 = 40;
@@ -50,6 +50,7 @@ pub(in crate::cache) const fn of_row(name: &[u8], value: u64, has_ttl: bool) -> 
 
 pub(super) const fn of_answers(name: &[u8], is_packed: bool) -> u64 {
     match is_packed {
+        true if name.len() > MAX_PACKED_NAME_BYTES => PACKED_ANSWER_BYTES,
         true => PACKED_ANSWER_BYTES + name.len() as u64,
         false => ANSWERS_BYTES,
     }

@@ -19,8 +19,11 @@ use crate::{
     types::{id::LogIndex, page::MAX_PAGE},
 };
 
-/// Changes that a shard remembers: about half a mebibyte, and several looks of a watch under the heaviest load.
+/// Changes that a shard remembers: about half a mebibyte with short names, and several looks of a watch under the
+/// heaviest load.
 pub const MAX_HISTORY: usize = 8_192;
+/// Bytes of names that [`Memory::shorten_history`] leaves: all changes, if their names have 128 bytes on average.
+pub const SHORT_HISTORY_NAME_BYTES: usize = 1 << 20;
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +31,7 @@ pub(super) struct History {
     /// All changes after the first of these entries, up to the second, are here. None before the first command.
     span: Option<(LogIndex, LogIndex)>,
     records: VecDeque<Record>,
+    name_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -48,27 +52,42 @@ impl History {
     pub(super) fn forget(&mut self, namespace: NamespaceId) {
         self.records
             .retain(|record| record.key.namespace() != namespace);
+        self.name_bytes = self.records.iter().map(|it| it.key.name().len()).sum();
     }
 
     /// It changes a key.
     pub(super) fn record(&mut self, key: &CacheKey, has_value: bool) {
-        let Some((after, index)) = &mut self.span else {
+        let Some((_, index)) = self.span else {
             return;
         };
-        if self.records.len() >= MAX_HISTORY
-            && let Some(oldest) = self.records.pop_front()
-        {
-            *after = oldest.index;
+        if self.records.len() >= MAX_HISTORY {
+            self.drop_oldest();
         }
+        self.name_bytes += key.name().len();
         self.records.push_back(Record {
-            index: *index,
+            index,
             key: key.clone(),
             has_value,
         });
     }
+
+    fn drop_oldest(&mut self) {
+        if let Some(oldest) = self.records.pop_front() {
+            self.name_bytes -= oldest.key.name().len();
+            self.span = self.span.map(|(_, last)| (oldest.index, last));
+        }
+    }
 }
 
 impl Memory {
+    /// Forgets the oldest changes of a history with long names. It would keep the names of deleted keys until newer
+    /// changes replace them, and a full node refuses those.
+    pub fn shorten_history(&mut self) {
+        while self.history.name_bytes > SHORT_HISTORY_NAME_BYTES {
+            self.history.drop_oldest();
+        }
+    }
+
     /// The present position, and the keys of all namespaces that changed after an entry, once for each change. None if
     /// the history does not cover that entry.
     #[must_use]

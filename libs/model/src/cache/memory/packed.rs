@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// A longer name is not copied into its row, but shared with the indexes of answers and of eviction.
-const MAX_PACKED_NAME_BYTES: usize = 128;
+pub(super) const MAX_PACKED_NAME_BYTES: usize = 128;
 
 type SharedName = Arc<[u8]>;
 
