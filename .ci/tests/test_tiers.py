@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -64,6 +65,18 @@ def test_make_test_has_the_features_of_the_other_targets() -> None:
     quick, everything = features("test"), features("run")
     assert any(line.startswith("lockstep-server ") for line in quick)
     assert quick - everything == set()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, cargo compiles RocksDB")
+def test_a_make_inside_another_links_the_rocksdb_of_its_own_profile(tmp_path: Path) -> None:
+    def linked(inherited: str, assertions: int) -> str:
+        make = ["make", "-s", "--eval", "linked: ; @echo $$ROCKSDB_LIB_DIR", "linked", f"ASSERTIONS={assertions}"]
+        return output("env", "-u", "ROCKSDB_COMPILE", f"ROCKSDB_LIB_DIR={inherited}", *make).strip()
+
+    light, full = (output(".ci/rocksdb", *options, "--dir").strip() for options in (["--light"], []))
+    assert light != full
+    assert (linked(light, 0), linked(full, 1)) == (full, light)
+    assert linked(str(tmp_path), 0) == str(tmp_path)
 
 
 def test_every_part_is_listed() -> None:
