@@ -65,7 +65,7 @@ def _round(access: Access, nth: int) -> None:
         (("DEL", PAGE + b":hash"), 1),
     ]
     access.insist(publisher, Batch(commands), page)
-    access.wait("the message", lambda: [b"message", channels[0], b"m"] in subscriber.ask("PING"))
+    subscriber.skip_to([b"message", channels[0], b"m"])
     rpc = access.rpc(node)
     _use_session(rpc, nth)
     if nth % _ROUNDS_PER_QUEUE == 0:

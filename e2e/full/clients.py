@@ -215,7 +215,7 @@ class DeafSubscribers(Crowd):
         subscriber = self.access.redis()
         subscriber.ask("SUBSCRIBE", "heard")
         self.access.insist(self.access.redis(node=-1), Batch([(("PUBLISH", "heard", "m"), 1)]))
-        self.access.wait("the message", lambda: [b"message", b"heard", b"m"] in subscriber.ask("PING"))
+        subscriber.skip_to([b"message", b"heard", b"m"])
 
 
 class Patterns(Clients):
@@ -247,8 +247,7 @@ class Patterns(Clients):
         publishers = [self.access.redis(node) for node in range(len(self.access.cluster.pids))]
         with ThreadPoolExecutor() as threads:
             list(threads.map(lambda redis: self.access.insist(redis, batch), publishers))
-        last = [b"pmessage", b"*:999:mail", b"app:user:999:mail", b"m"]
-        self.access.wait("the last message", lambda: last in self._first.ask("PING"))
+        self._first.skip_to([b"pmessage", b"*:999:mail", b"app:user:999:mail", b"m"])
 
 
 class Consumers(Clients):

@@ -102,6 +102,12 @@ class Connection:
         """Send a command, and leave its reply unread."""
         self.open().sendall(encode(*command))
 
+    def skip_to(self, message: list[bytes]) -> None:
+        """Read until a subscriber has this message. `ask` would hang if a message followed the end of its batch."""
+        wanted, received = _encode_reply(message), bytearray()
+        while wanted not in received:
+            self._receive(received)
+
     def open(self) -> socket.socket:
         """Connect and log in, unless that is done. Raises `OSError` if the node refuses."""
         if self._socket is None:
@@ -122,13 +128,16 @@ class Connection:
             self._socket = None
 
     def _exchange(self, request: bytes) -> bytes:
-        stream, received = self.open(), bytearray()
-        stream.sendall(request)
+        self.open().sendall(request)
+        received = bytearray()
         while not received.endswith(_END + b"\r\n"):
-            if not (data := stream.recv(1 << 16)):
-                raise ConnectionResetError(f"the connection was closed after {bytes(received[-200:])!r}")
-            received += data
+            self._receive(received)
         return bytes(received)
+
+    def _receive(self, received: bytearray) -> None:
+        if not (data := self.open().recv(1 << 16)):
+            raise ConnectionResetError(f"the connection was closed after {bytes(received[-200:])!r}")
+        received.extend(data)
 
 
 def is_error(reply: Any, *prefixes: str) -> bool:
