@@ -75,6 +75,8 @@ struct State {
     available: BTreeSet<PartitionId>,
     /// The next messages that are not plain, of partitions with consumers.
     heads: BTreeMap<PartitionId, Head>,
+    /// See [`Consumers::pause`].
+    paused: BTreeSet<QueueId>,
     /// Where the last turn ended, when there were too many partitions for one batch.
     turn: PartitionId,
     /// Of the last offer. Begins with the leader's term, so that it is above those of earlier leaders.
@@ -204,6 +206,11 @@ impl Consumers {
         }
     }
 
+    /// Stops deliveries from these queues, and lets all others go on from the next [`Self::retry`].
+    pub fn pause(&self, queues: BTreeSet<QueueId>) {
+        self.state.lock().paused = queues;
+    }
+
     /// The offers that belong into a batch with these commands, at most [`MAX_OFFERED`].
     pub fn offers(&self, commands: &[Command]) -> Vec<Offers> {
         let mut state = self.state.lock();
@@ -214,10 +221,14 @@ impl Consumers {
         let mut partitions: Vec<_> = state.available.union(&published).copied().collect();
         let next = partitions.partition_point(|partition| *partition <= state.turn);
         partitions.rotate_left(next);
-        let mut all = Vec::new();
+        let (mut all, mut withheld) = (Vec::new(), Vec::new());
         for partition in partitions {
             let offers = state.take(partition, published.contains(&partition));
             if offers.offers.is_empty() {
+                continue;
+            }
+            if state.paused.contains(&partition.queue) {
+                withheld.push(offers);
                 continue;
             }
             all.push(offers);
@@ -226,6 +237,11 @@ impl Consumers {
                 self.wanted.notify_one();
                 break;
             }
+        }
+        drop(state);
+        // Their credit goes back, so that a short poll ends, and a consumer can use it at other leaders.
+        for offers in &withheld {
+            self.answered(offers, None);
         }
         all
     }
@@ -577,6 +593,32 @@ mod tests {
             offered.extend(offers.iter().map(|offers| offers.partition));
         }
         assert_eq!(offered.len(), places.len());
+    }
+
+    #[test]
+    fn a_paused_queue_returns_credit_and_asks_for_it_again_afterwards() {
+        let consumers = Consumers::default();
+        let (paused, mut events) = consumers.register(partition(1), CONSUMER, 0);
+        let (other, _events) = consumers.register(partition(2), CONSUMER, 0);
+        let offered = || -> Vec<_> {
+            let offers = consumers.offers(&[]);
+            offers.iter().map(|offers| offers.partition).collect()
+        };
+        consumers.pause([QueueId(1)].into());
+        for (queue, place) in [(1, &paused), (2, &other)] {
+            consumers.available(partition(queue));
+            place.add_credit(5);
+        }
+        assert_eq!(events.try_recv(), Ok(ConsumerEvent::Ready));
+        assert_eq!(offered(), [partition(2)]);
+        assert_eq!(events.try_recv(), Ok(ConsumerEvent::Returned(5)));
+        assert!(events.is_empty());
+
+        consumers.pause(BTreeSet::new());
+        consumers.retry();
+        assert_eq!(events.try_recv(), Ok(ConsumerEvent::Ready));
+        paused.add_credit(5);
+        assert_eq!(offered(), [partition(1)]);
     }
 
     /// A leader of many days counts past the numbers with which the next one begins.

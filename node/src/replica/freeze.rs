@@ -5,6 +5,7 @@
 //! at the latest, whatever the caller does.
 
 use std::{
+    collections::BTreeSet,
     io,
     sync::Arc,
     time::{Duration, Instant},
@@ -42,6 +43,8 @@ const MAX_BACKUPS: usize = 2;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of entries after which a frozen state may hold mebibytes of pages that the shard has replaced.
 const COSTLY_BYTES: u64 = 256 << 10;
+/// How long a backup may keep a backlog from being drained. Draining is what gives a full node its memory back.
+const MAX_DELIVERY_PAUSE: Duration = Duration::from_secs(60);
 /// Bodies of a page that are read at once.
 const READS_AT_ONCE: usize = 64;
 /// Fewer bodies of an entry are read one by one: they may be all that is alive of it.
@@ -278,12 +281,18 @@ impl Frozen<'_> {
         Ok(all)
     }
 
-    /// Returns when the state has to be given up, and why.
+    /// Returns when the state has to be given up, and why. Before it comes to that, large queues deliver nothing: each
+    /// delivery can copy a page of this state, until the node would have to refuse everybody's writes.
     pub async fn revoked(&self) -> FreezeError {
         let since = Instant::now();
+        let mut paused_at = None;
         while since.elapsed() < MAX_AGE {
             sleep(CHECK_INTERVAL).await;
             let memory = &self.replica.memory;
+            let pauses = memory.is_critical()
+                && paused_at.get_or_insert_with(Instant::now).elapsed() < MAX_DELIVERY_PAUSE;
+            let paused = pauses.then(|| memory.sizable_queues());
+            self.replica.consumers.pause(paused.unwrap_or_default());
             let free_bytes = if memory.forbids_copies() {
                 0
             } else {
@@ -318,6 +327,7 @@ fn is_most_of_entry(bodies: &[BodyRef]) -> bool {
 
 impl Drop for Frozen<'_> {
     fn drop(&mut self) {
+        self.replica.consumers.pause(BTreeSet::new());
         metrics::get().backups.frozen.dec();
     }
 }

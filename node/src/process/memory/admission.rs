@@ -2,6 +2,10 @@
 //!
 //! Invariant: of two users of one kind, the larger is refused first.
 
+use std::collections::BTreeSet;
+
+use lockstep_model::queue::id::QueueId;
+
 use super::{LOW, Memory, MemoryUser, SHARED, TARGET};
 
 // Marks, in percent of the limit.
@@ -60,6 +64,19 @@ impl Memory {
         let users = self.users.read();
         let all = users.bytes.keys().copied();
         all.filter(|user| !self.admits_size(*user, users.judged_size(*user, None)))
+            .collect()
+    }
+
+    /// The queues that take more than 2 % of the limit, alone or with their tenant's.
+    #[must_use]
+    pub fn sizable_queues(&self) -> BTreeSet<QueueId> {
+        let users = self.users.read();
+        let all = users.bytes.keys().copied();
+        all.filter(|user| users.judged_size(*user, None) > self.mark(SMALL))
+            .filter_map(|user| match user {
+                MemoryUser::Queue(queue) => Some(queue),
+                MemoryUser::Locks | MemoryUser::Namespace(_) => None,
+            })
             .collect()
     }
 
