@@ -4,8 +4,9 @@
 # Invariant: no test is in two parts of `make ci`.
 
 readonly CI_PARTS=(tests simulation lints ports drills containers)
-readonly FULL_PARTS=(model new-seeds more-drills long-drills full-nodes large-nodes churn slow-nodes redis-programs sqs-programs
-    install oldest-rust compose kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
+readonly FULL_PARTS=(model new-seeds more-drills long-drills full-nodes crowded-nodes large-nodes churn slow-nodes
+    redis-programs sqs-programs install oldest-rust compose
+    kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
 
 # In the foreground, where sudo can ask for a password. If this fails, so does the step that needs the package.
 need() { .ci/setup.sh build "$@"; }
@@ -84,11 +85,16 @@ part_long_drills() {
     done
 }
 
-# The goals of these three refer to the optimized build.
+# The goals of these four refer to the optimized build.
 part_full_nodes() {
     need python
-    step full-nodes make e2e-full ASSERTIONS=0
-    step crowded-nodes make e2e-full ASSERTIONS=0 ARGS='--kinds clients --ballast 50 --skip restart replacement'
+    step full-nodes make e2e-full ASSERTIONS=0 ARGS='--kinds state'
+}
+
+part_crowded_nodes() {
+    need python
+    step crowded-nodes make e2e-full ASSERTIONS=0 ARGS='--kinds clients'
+    step with-ballast make e2e-full ASSERTIONS=0 ARGS='--kinds clients --ballast 50 --skip restart replacement'
 }
 
 part_large_nodes() {
