@@ -285,12 +285,11 @@ impl Frozen<'_> {
     /// delivery can copy a page of this state, until the node would have to refuse everybody's writes.
     pub async fn revoked(&self) -> FreezeError {
         let since = Instant::now();
-        let mut paused_at = None;
+        let mut pause = DeliveryPause::default();
         while since.elapsed() < MAX_AGE {
             sleep(CHECK_INTERVAL).await;
             let memory = &self.replica.memory;
-            let pauses = memory.is_critical()
-                && paused_at.get_or_insert_with(Instant::now).elapsed() < MAX_DELIVERY_PAUSE;
+            let pauses = pause.applies(memory.is_critical(), Instant::now());
             let paused = pauses.then(|| memory.sizable_queues());
             self.replica.consumers.pause(paused.unwrap_or_default());
             let free_bytes = if memory.forbids_copies() {
@@ -325,9 +324,43 @@ fn is_most_of_entry(bodies: &[BodyRef]) -> bool {
     bodies.len() >= MIN_RUN && last.is_some_and(|last| (last as usize) < 2 * bodies.len())
 }
 
+/// Decides when a backup stops the deliveries of large queues.
+#[derive(Default)]
+struct DeliveryPause {
+    began: Option<Instant>,
+}
+
+impl DeliveryPause {
+    fn applies(&mut self, is_memory_critical: bool, now: Instant) -> bool {
+        is_memory_critical && now - *self.began.get_or_insert(now) < MAX_DELIVERY_PAUSE
+    }
+}
+
 impl Drop for Frozen<'_> {
     fn drop(&mut self) {
         self.replica.consumers.pause(BTreeSet::new());
         metrics::get().backups.frozen.dec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deliveries_pause_only_within_a_minute_of_the_first_shortage() {
+        let (mut pause, began) = (DeliveryPause::default(), Instant::now());
+        for (second, is_critical, expected) in [
+            (0, false, false),
+            (100, true, true),
+            (110, false, false),
+            (159, true, true),
+            (160, true, false),
+            (170, false, false),
+            (180, true, false),
+        ] {
+            let now = began + Duration::from_secs(second);
+            assert_eq!(pause.applies(is_critical, now), expected, "at {second} s");
+        }
     }
 }
