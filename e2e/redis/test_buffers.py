@@ -22,15 +22,15 @@ LIMIT_MIB = 256
 class Node:
     """One node with little memory."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, index: int = 0) -> None:
         """Connect, and create database 0."""
-        self.cluster = cluster
+        self.cluster, self.index = cluster, index
         self.wire = self.connect()
         assert self.wire("SET", "small", 1) == "+OK"
 
     def connect(self) -> Wire:
         """A new connection."""
-        return Wire(self.cluster.redis_addresses[0])
+        return Wire(self.cluster.redis_addresses[self.index])
 
     def together(self, count: int, talk: Callable[[Wire, int], Any]) -> list[Any]:
         """What so many simultaneous clients get."""
@@ -40,7 +40,7 @@ class Node:
 
     def mib(self, field: str) -> int:
         """A figure of the process: `RssAnon`, or its peak with the program's own pages, `VmHWM`."""
-        status = Path(f"/proc/{self.cluster.pids[0]}/status").read_text()
+        status = Path(f"/proc/{self.cluster.pids[self.index]}/status").read_text()
         return int(status.split(f"{field}:")[1].split()[0]) >> 10
 
     def peak_mib(self) -> int:
@@ -49,7 +49,7 @@ class Node:
 
     def metric(self, name: str) -> float:
         """A gauge of the pool."""
-        with urllib.request.urlopen(f"http://{self.cluster.http_addresses[0]}/metrics") as page:
+        with urllib.request.urlopen(f"http://{self.cluster.http_addresses[self.index]}/metrics") as page:
             return float(page.read().decode().split(f"\nlockstep_buffers_{name} ")[1].split()[0])
 
 
@@ -60,6 +60,15 @@ def node(tmp_path: Path) -> Iterator[Node]:
     cluster = Cluster(tmp_path, 1, {"SHARDS": "1", "MEMORY_MIB": str(LIMIT_MIB)}, front_ends=True)
     try:
         yield Node(cluster)
+    finally:
+        cluster.stop()
+
+
+@pytest.fixture
+def nodes(tmp_path: Path) -> Iterator[list[Node]]:
+    cluster = Cluster(tmp_path, 3, {"SHARDS": "1", "MEMORY_MIB": str(LIMIT_MIB)}, front_ends=True)
+    try:
+        yield [Node(cluster, index) for index in range(3)]
     finally:
         cluster.stop()
 
@@ -142,6 +151,28 @@ def test_clients_that_do_not_read_give_way(node: Node, command: list[Any]) -> No
     assert len(node.wire("LRANGE", "l", 0, 99)) == 100
     assert node.peak_mib() < LIMIT_MIB
     assert len(slow) == 30
+
+
+def test_large_replies_from_another_node_take_turns(nodes: list[Node]) -> None:
+    elements = [b"e" * 100_000] * 60
+    assert nodes[0].wire("RPUSH", "l", *elements) == len(elements)
+    # At least one of the two does not lead the shard.
+    for node in nodes[:2]:
+        assert node.together(60, lambda wire, _: wire("LRANGE", "l", 0, -1) == elements) == [True] * 60
+    assert max(node.peak_mib() for node in nodes) < LIMIT_MIB * 0.75
+    until("the pools are empty", lambda: not any(node.metric("used_bytes") for node in nodes))
+
+
+def test_a_write_whose_reply_waits_for_room_is_applied_once(nodes: list[Node]) -> None:
+    script = "return {redis.call('INCR', KEYS[1]), redis.call('LRANGE', KEYS[2], 0, -1)}"
+    elements = [b"e" * 100_000] * 60
+    assert nodes[0].wire("RPUSH", "l", *elements) == len(elements)
+    for count, node in enumerate(nodes, 1):
+        assert node.wire("EVAL", script, 2, "count", "l") == [count, elements]
+    for node in nodes:
+        assert node.wire("RPUSH", "popped", *elements, "last") == len(elements) + 1
+        assert node.wire("LPOP", "popped", len(elements)) == elements
+        assert node.wire("LPOP", "popped", 2) == [b"last"]
 
 
 def test_a_client_that_stops_in_a_command_gives_way(node: Node) -> None:

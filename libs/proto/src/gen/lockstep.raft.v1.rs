@@ -837,6 +837,10 @@ pub struct RunCacheProgramsRequest {
     pub namespace: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "3")]
     pub programs: ::prost::alloc::vec::Vec<CacheProgram>,
+    /// The bytes of large replies that the sender has room for, beside each program's own credit. Older releases omit it,
+    /// and take whatever fits a message.
+    #[prost(uint64, optional, tag = "4")]
+    pub reply_credit: ::core::option::Option<u64>,
 }
 /// ReadCacheKeysRequest has the reads that waited together. Each but the first gets one response, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -901,6 +905,9 @@ pub struct CacheProgram {
     /// True if an earlier attempt may have taken effect.
     #[prost(bool, tag = "8")]
     pub is_repeat: bool,
+    /// A reply of up to so many bytes takes nothing from the request's credit.
+    #[prost(uint64, tag = "9")]
+    pub reply_credit: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunCacheProgramsResponse {
@@ -910,7 +917,7 @@ pub struct RunCacheProgramsResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CacheProgramOutcome {
-    #[prost(oneof = "cache_program_outcome::Outcome", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "cache_program_outcome::Outcome", tags = "1, 2, 3, 4, 5")]
     pub outcome: ::core::option::Option<cache_program_outcome::Outcome>,
 }
 /// Nested message and enum types in `CacheProgramOutcome`.
@@ -927,6 +934,9 @@ pub mod cache_program_outcome {
         /// It may have taken effect. Release 0.2.0 concludes the same from an outcome that it cannot read.
         #[prost(bool, tag = "4")]
         Unknown(bool),
+        /// Its reply has so many bytes, which exceeds the credit. This attempt has changed nothing.
+        #[prost(uint64, tag = "5")]
+        NeedsCredit(u64),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

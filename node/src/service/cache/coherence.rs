@@ -22,6 +22,7 @@ pub mod outbox;
 pub mod programs;
 pub mod read_streams;
 pub mod redis;
+pub mod reply_credit;
 pub mod reports;
 pub mod reserve;
 pub mod waiters;

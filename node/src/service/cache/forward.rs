@@ -108,7 +108,8 @@ impl Retry {
     pub(super) async fn after(&mut self, shard: ShardId, failure: Failure) -> Result<(), Fault> {
         let unknown = || Fault::from(CallError::Unknown(shard));
         match (failure, self.repeat) {
-            (Failure::NotDone, _) | (Failure::Unknown, Repeat::Harmless) => {}
+            (Failure::NotDone | Failure::NeedsCredit(_), _)
+            | (Failure::Unknown, Repeat::Harmless) => {}
             (Failure::Unknown, Repeat::Deduplicated) => self.is_in_doubt = true,
             (Failure::Unknown, Repeat::Unsafe) => return Err(unknown()),
             (Failure::Refused(fault), _)

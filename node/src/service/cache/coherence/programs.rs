@@ -5,10 +5,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
@@ -26,7 +23,11 @@ use tokio::{
     time::Instant,
 };
 
-use super::{events::Events, namespaces::Namespace};
+use super::{
+    events::Events,
+    namespaces::Namespace,
+    reply_credit::{Excess, OutstandingCredit, ReplyBudget},
+};
 use crate::error::fault::Fault;
 
 /// Most bytes of programs that wait: a few of the largest.
@@ -126,18 +127,27 @@ pub struct Task {
     pub may_block: bool,
     /// From then on it is not begun.
     pub deadline: Instant,
-    /// If another node has sent it: the bytes left in the one message that answers its batch. That node looks for the
-    /// home again if it is not here.
-    pub forwarded: Option<Arc<AtomicUsize>>,
+    /// If another node has sent it: what is left for the replies of its batch. That node looks for the home again if it
+    /// is not here.
+    pub forwarded: Option<Arc<ReplyBudget>>,
+    /// The size of a reply for which its client's node has made room.
+    pub reply_credit: usize,
 }
 
 impl Task {
-    /// Takes room for a reply. Without room the program has to come again, in another batch.
-    #[must_use]
-    pub fn has_room_for(&self, reply: &[u8]) -> bool {
-        let take = |left: usize| left.checked_sub(reply.len());
-        let room = self.forwarded.as_ref();
-        room.is_none_or(|room| room.fetch_update(Relaxed, Relaxed, take).is_ok())
+    /// Takes room for a reply.
+    ///
+    /// # Errors
+    /// Without room, so that the program has to come again.
+    pub fn take_room_for(&self, reply: &[u8]) -> Result<(), Failure> {
+        let Some(budget) = &self.forwarded else {
+            return Ok(());
+        };
+        let taken = budget.take(reply.len(), self.reply_credit);
+        taken.map_err(|excess| match excess {
+            Excess::OverMessage => Failure::NotDone,
+            Excess::OverCredit => Failure::NeedsCredit(reply.len()),
+        })
     }
 }
 
@@ -149,6 +159,8 @@ pub type Outcome = Result<Vec<u8>, Failure>;
 pub enum Failure {
     /// It has changed nothing, and may be tried again.
     NotDone,
+    /// The same, once its client's node has room for a reply of so many bytes.
+    NeedsCredit(usize),
     /// It may have taken effect, or may yet.
     Unknown,
     /// It must not be tried again.
@@ -188,6 +200,8 @@ pub type Queue = mpsc::UnboundedReceiver<Job>;
 
 /// See the module.
 pub struct Programs {
+    /// For the replies of the programs that this node has sent to their homes.
+    pub credit: OutstandingCredit,
     interpreter: OnceLock<Arc<dyn Interpreter>>,
     queues: RwLock<HashMap<(ShardId, NamespaceId), mpsc::UnboundedSender<Job>>>,
     room: Arc<Semaphore>,
@@ -220,6 +234,7 @@ impl Job {
 impl Default for Programs {
     fn default() -> Self {
         Self {
+            credit: OutstandingCredit::default(),
             interpreter: OnceLock::new(),
             queues: RwLock::default(),
             free_slots: Mutex::default(),

@@ -205,7 +205,7 @@ impl Held {
         let mut messages = std::mem::take(&mut self.messages);
         match failure {
             None => {}
-            Some(Failure::NotDone | Failure::Refused(_)) => return None,
+            Some(Failure::NotDone | Failure::NeedsCredit(_) | Failure::Refused(_)) => return None,
             Some(Failure::Unknown) => {
                 for message in &mut messages {
                     message.payload = Bytes::new();
@@ -225,7 +225,9 @@ impl Held {
     pub(super) fn answer(&mut self, failure: Option<&Failure>) {
         match failure {
             None => self.claims.drain(..).for_each(Claim::complete),
-            Some(Failure::NotDone | Failure::Refused(_)) => self.claims.clear(),
+            Some(Failure::NotDone | Failure::NeedsCredit(_) | Failure::Refused(_)) => {
+                self.claims.clear();
+            }
             // See `Self::doubt`.
             Some(Failure::Unknown) => {}
         }

@@ -2,11 +2,7 @@
 //!
 //! Invariant: a program travels one hop. Only the node of its client looks for another home.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, atomic::AtomicUsize},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -26,13 +22,13 @@ use super::{
 };
 use crate::{
     error::fault::Fault,
-    net::transport::MAX_PEER_MESSAGE_BYTES,
     service::{
         cache::{
             coherence::{
                 agent::CALL_TIMEOUT,
                 namespaces::Namespace,
                 programs::{Failure, Job, Language, Outcome, Task},
+                reply_credit::ReplyBudget,
             },
             convert, forward,
         },
@@ -79,6 +75,12 @@ async fn send(
     let latest = &latest.ok_or(Failure::NotDone)?.task;
     let namespace = encode_versioned(&latest.namespace.record).into();
     let programs = jobs.iter().map(|job| encode(&job.task)).collect();
+    let credit = context
+        .cache
+        .programs
+        .credit
+        .grant(context.broker.buffers());
+    let reply_credit = Some(credit.bytes as u64);
     // A program that begins just in time still has to commit.
     let deadline = latest.deadline + forward::GRACE;
     let answer = forward::call(context, home, deadline, |mut client, to| async move {
@@ -86,6 +88,7 @@ async fn send(
             to: Some(to),
             namespace,
             programs,
+            reply_credit,
         };
         client.run_cache_programs(request).await
     });
@@ -93,10 +96,15 @@ async fn send(
     let outcomes = outcomes.map(|outcome| match outcome.outcome {
         Some(Wire::Reply(reply)) => Ok(reply.into()),
         Some(Wire::NotDone(_)) => Err(Failure::NotDone),
+        Some(Wire::NeedsCredit(bytes)) => Err(Failure::NeedsCredit(size(bytes))),
         Some(Wire::Failure(failure)) => Err(forward::failed(failure).into()),
         Some(Wire::Unknown(_)) | None => Err(Failure::Unknown),
     });
     Ok(outcomes.collect())
+}
+
+fn size(bytes: u64) -> usize {
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 fn encode(task: &Task) -> wire::CacheProgram {
@@ -121,12 +129,13 @@ fn encode(task: &Task) -> wire::CacheProgram {
         code: task.code.clone(),
         may_block: task.may_block,
         patience_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+        reply_credit: task.reply_credit as u64,
     }
 }
 
 fn decode(
     namespace: &Arc<Namespace>,
-    room: &Arc<AtomicUsize>,
+    budget: &Arc<ReplyBudget>,
     program: wire::CacheProgram,
 ) -> Result<Task, Fault> {
     let language = match program.language() {
@@ -156,7 +165,8 @@ fn decode(
         code: program.code,
         may_block: program.may_block,
         deadline: Instant::now() + CALL_TIMEOUT.min(Duration::from_millis(program.patience_ms)),
-        forwarded: Some(Arc::clone(room)),
+        forwarded: Some(Arc::clone(budget)),
+        reply_credit: size(program.reply_credit),
     })
 }
 
@@ -171,10 +181,10 @@ pub async fn serve(
     let record = decode_versioned::<NamespaceRecord>(&request.namespace);
     let record = record.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
     let namespace = Arc::new(Namespace::new(record));
-    // A larger answer would be refused, after its writes were committed. The largest reply fits.
-    let room = Arc::new(AtomicUsize::new(MAX_PEER_MESSAGE_BYTES / 4 * 3));
+    let credit = request.reply_credit.map(size);
+    let budget = Arc::new(ReplyBudget::new(context.broker.buffers(), credit));
     let tasks = request.programs.into_iter();
-    let tasks: Result<Vec<_>, _> = tasks.map(|it| decode(&namespace, &room, it)).collect();
+    let tasks: Result<Vec<_>, _> = tasks.map(|it| decode(&namespace, &budget, it)).collect();
     let attempts = tasks?.into_iter();
     let attempts = attempts.map(|task| attempt(context, shard_of(context, &task), Arc::new(task)));
     let outcomes = join_all(attempts).await.into_iter().map(|outcome| {
@@ -182,6 +192,7 @@ pub async fn serve(
             Ok(reply) => Wire::Reply(reply.into()),
             Err(Failure::Unknown) => Wire::Unknown(true),
             Err(Failure::NotDone) => Wire::NotDone(true),
+            Err(Failure::NeedsCredit(bytes)) => Wire::NeedsCredit(bytes as u64),
             Err(Failure::Refused(fault)) => Wire::Failure(convert::failure(fault)),
         });
         wire::CacheProgramOutcome { outcome }

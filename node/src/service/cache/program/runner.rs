@@ -368,10 +368,11 @@ impl Batch {
         let (id, home) = (task.id?, &self.execution.source.home);
         Some(match home.memory(|memory| memory.program_status(id))? {
             ProgramStatus::New if !self.receipts.contains_key(&id.slot) => return None,
-            ProgramStatus::Done(reply) if task.has_room_for(reply.as_bytes()) => {
-                Ok(reply.as_bytes().to_vec())
+            ProgramStatus::Done(reply) => {
+                let reply = reply.as_bytes();
+                task.take_room_for(reply).map(|()| reply.to_vec())
             }
-            ProgramStatus::New | ProgramStatus::Done(_) => Err(Failure::NotDone),
+            ProgramStatus::New => Err(Failure::NotDone),
             ProgramStatus::NoRoom => Err(refusal(CallError::Busy)),
             ProgramStatus::Forgotten => Err(refusal(CallError::Unknown(home.shard()))),
         })
@@ -411,9 +412,7 @@ impl Batch {
 
     /// Finds room for the present program's reply, and for what it has written.
     fn admit(&mut self, task: &Task, reply: &[u8], view: &View) -> Result<(), Failure> {
-        if !task.has_room_for(reply) {
-            return Err(Failure::NotDone);
-        }
+        task.take_room_for(reply)?;
         let (home, record) = (&self.execution.source.home, &task.namespace.record);
         if let Some(quota) = self.quota.as_ref().filter(|it| !drains(it, view)) {
             let over = OverQuota::new(MemoryUser::Namespace(record.namespace), quota);

@@ -31,6 +31,7 @@ use crate::{
                 latency,
                 namespaces::Namespace,
                 programs::{Failure, Job, Language, Outcome, Queue, Task},
+                reply_credit::ProgramCredit,
             },
             forward::{Repeat, Retry},
         },
@@ -44,6 +45,8 @@ const MAX_BATCH_BYTES: usize = 2 << 20;
 const MAX_BATCH_KEYS: usize = MAX_KEYS_V3;
 /// A queue that has been empty for so long ends.
 const IDLE: Duration = Duration::from_secs(5);
+/// A program stops waiting for room for its reply so long before its deadline, because it still has to run.
+const TIME_TO_RUN: Duration = Duration::from_secs(3);
 
 /// Runs a program at the home of its keys, and returns its reply.
 ///
@@ -71,7 +74,7 @@ pub(in crate::service::cache) async fn submit(
     // The native API has the same bounds at every version.
     let is_native = language == Language::Transact;
     let bounds = if is_native { needed } else { present };
-    let mut task = Arc::new(Task {
+    let task = Task {
         id: slot.as_ref().map(|slot| slot.id),
         is_repeat: false,
         keys: checked(bounds, namespace, keys)?,
@@ -81,19 +84,9 @@ pub(in crate::service::cache) async fn submit(
         may_block,
         deadline: began + CALL_TIMEOUT,
         forwarded: None,
-    });
-    let shard = shard_of(context, &task);
-    let mut retry = Retry::new(repeat, task.deadline);
-    let done = loop {
-        let failure = match attempt(context, shard, Arc::clone(&task)).await {
-            Ok(reply) => break Ok(reply),
-            Err(failure) => failure,
-        };
-        if let Err(fault) = retry.after(shard, failure).await {
-            break Err(fault);
-        }
-        Arc::make_mut(&mut task).is_repeat = retry.is_in_doubt;
+        reply_credit: 0,
     };
+    let done = run(context, Arc::new(task), repeat).await;
     if !language.only_reads() {
         Counts::count(&context.cache.agent.counts.writes);
         latency::WRITES.observe(began.elapsed().as_secs_f64());
@@ -111,6 +104,35 @@ pub(in crate::service::cache) async fn submit(
         sleep(Duration::from_millis(lease.0)).await;
     }
     done
+}
+
+/// Attempts a task until it has a reply, or must not be tried again.
+async fn run(
+    context: &Arc<NodeContext>,
+    mut task: Arc<Task>,
+    repeat: Repeat,
+) -> Result<Vec<u8>, Fault> {
+    let shard = shard_of(context, &task);
+    let mut retry = Retry::new(repeat, task.deadline);
+    let mut credit: Option<ProgramCredit> = None;
+    loop {
+        let mut failure = match attempt(context, shard, Arc::clone(&task)).await {
+            Ok(reply) => return Ok(reply),
+            Err(failure) => failure,
+        };
+        if let Failure::NeedsCredit(bytes) = failure {
+            drop(credit.take());
+            let (buffers, deadline) = (context.broker.buffers(), task.deadline - TIME_TO_RUN);
+            match Box::pin(ProgramCredit::wait(buffers, bytes, deadline)).await {
+                Ok(granted) => credit = Some(granted),
+                Err(full) => failure = Fault::from(full).into(),
+            }
+        }
+        retry.after(shard, failure).await?;
+        let task = Arc::make_mut(&mut task);
+        task.is_repeat = retry.is_in_doubt;
+        task.reply_credit = credit.as_ref().map_or(0, |it| it.bytes);
+    }
 }
 
 pub(super) fn shard_of(context: &NodeContext, task: &Task) -> ShardId {

@@ -36,6 +36,7 @@ pub(in crate::service::cache) async fn unblock(
         deadline: Instant::now() + CALL_TIMEOUT,
         // So it travels no further.
         forwarded: Some(Arc::default()),
+        reply_credit: 0,
     };
     attempt(context, shard, Arc::new(task)).await.is_ok()
 }
