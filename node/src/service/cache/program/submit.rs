@@ -220,7 +220,8 @@ fn next_batch(waiting: &mut VecDeque<Job>) -> VecDeque<Job> {
             waiting.push_front(job);
             break;
         }
-        bytes += job.task.weight();
+        // The home holds a batch's replies until the last is built, and then copies them all into one message.
+        bytes += job.task.weight() + job.task.reply_credit;
         batch.push_back(job);
     }
     batch
