@@ -66,6 +66,11 @@ pub(super) fn family_options(family: Family, log_buffer: usize, cache: &Cache) -
     }
     let mut options = table_file_options();
     options.set_block_based_table_factory(&table);
+    if family == Family::Place {
+        // Its tables often hold only a deleted range, and overlap no other. RocksDB would move them down a level unread,
+        // and keep one for each flush. It cannot move a table to a level with another compression.
+        options.set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
+    }
     options.set_target_file_size_base(TABLE_BUFFERS * log_buffer as u64);
     // A compaction needs as much free space as it reads, and has to fit below the mark of a nearly full disk.
     options.set_max_compaction_bytes(LEVEL_BUFFERS * log_buffer as u64);
@@ -96,7 +101,7 @@ fn table_format() -> BlockBasedOptions {
 
 #[cfg(test)]
 mod tests {
-    use rocksdb::{DB, WriteOptions};
+    use rocksdb::{DB, WaitForCompactOptions, WriteBatch, WriteOptions};
 
     use super::*;
 
@@ -119,6 +124,24 @@ mod tests {
         cache.set_capacity(CACHE_BYTES);
         assert!(db.get(3_000_u64.to_be_bytes()).unwrap().is_some());
         cache.get_usage()
+    }
+
+    #[test]
+    fn tables_of_deleted_places_do_not_pile_up() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut options = family_options(Family::Place, 32 << 20, &block_cache(CACHE_BYTES));
+        options.create_if_missing(true);
+        let db = DB::open(&options, dir.path()).unwrap();
+        for purge in 0..20_u64 {
+            let mut batch = WriteBatch::default();
+            batch.delete_range((purge * 10).to_be_bytes(), (purge * 10 + 9).to_be_bytes());
+            db.write(batch).unwrap();
+            db.flush().unwrap();
+            db.wait_for_compact(&WaitForCompactOptions::default())
+                .unwrap();
+            let tables = db.live_files().unwrap().len();
+            assert!(tables <= 4, "{tables} tables after purge {purge}");
+        }
     }
 
     #[test]
