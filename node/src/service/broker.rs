@@ -129,6 +129,8 @@ pub struct Broker {
     heavy_matches: Semaphore,
     /// The turn of [`Self::in_turn`].
     heavy_changes: Semaphore,
+    /// How many subscriptions [`Self::abandon`] has ended since it last waited for the peers.
+    abandoned: tokio::sync::Mutex<usize>,
     /// [`Self::send`] keeps it up to date.
     has_listeners: AtomicBool,
     /// [`PEER_WAIT`], and more on a slow cluster. The links keep it up to date.
@@ -152,6 +154,7 @@ impl Broker {
             room: Arc::new(Semaphore::new(MAX_AWAITED_BYTES)),
             heavy_matches: Semaphore::new(MAX_HEAVY_MATCHES),
             heavy_changes: Semaphore::new(1),
+            abandoned: tokio::sync::Mutex::default(),
             has_listeners: AtomicBool::new(false),
             peer_wait: Mutex::new(PEER_WAIT),
             buffers,
@@ -198,7 +201,12 @@ impl Broker {
             }
             let candidates = self.state.lock().subscriptions.candidates(&topic.name);
             let cost = candidates.steps();
-            let find = move || candidates.matching().map(|(name, ())| name).collect();
+            let find = move || {
+                // `collect` would reuse the allocation of all candidates, and keep it for the whole batch.
+                let mut found = Vec::new();
+                found.extend(candidates.matching().map(|(name, ())| name));
+                found
+            };
             let found: Vec<Bytes> = if cost == 0 {
                 continue;
             } else if cost > MAX_WORKER_STEPS {

@@ -11,6 +11,10 @@ use tokio::runtime::Handle;
 use super::{Broker, Mailbox, Topic, subscriptions::MAX_WORKER_TOPICS};
 use crate::process::blocking::block_in_place_if;
 
+/// After so many abandoned subscriptions have ended, the next ones wait until the peers have heard. Each leaves an event in
+/// the backlog, and they end faster than the events travel.
+const ABANDONED_PER_SYNC: usize = 4_096;
+
 impl Broker {
     /// Runs a change of so many subscriptions. If they are many, it waits for its turn first. Cancel safe.
     pub async fn in_turn<T>(&self, topics: usize, change: impl FnOnce() -> T + Send) -> T {
@@ -55,32 +59,42 @@ impl Broker {
     /// Ends the subscriptions of a connection that is gone. If they are many, they end in their turn, and get no
     /// messages meanwhile.
     pub fn abandon(self: Arc<Self>, mailbox: Arc<Mailbox>, topics: BTreeSet<Topic>) {
-        let count = topics.len();
         let runtime = Handle::try_current().ok();
-        let Some(runtime) = runtime.filter(|_| count > MAX_WORKER_TOPICS) else {
+        let Some(runtime) = runtime.filter(|_| topics.len() > MAX_WORKER_TOPICS) else {
             return self.unsubscribe(&mailbox, &topics);
         };
         mailbox.discard();
         runtime.spawn(async move {
-            let end = || {
-                self.unsubscribe(&mailbox, &topics);
-                // Freeing them takes long too.
-                drop(topics);
-            };
-            self.in_turn(count, end).await;
+            let mut topics = topics.into_iter();
+            while topics.len() > 0 {
+                let mut abandoned = self.abandoned.lock().await;
+                let step = topics.len().min(ABANDONED_PER_SYNC);
+                let end = || {
+                    // Freeing them takes long too.
+                    let ending: Vec<Topic> = topics.by_ref().take(step).collect();
+                    self.unsubscribe(&mailbox, &ending);
+                };
+                self.in_turn(step, end).await;
+                *abandoned += step;
+                if *abandoned >= ABANDONED_PER_SYNC {
+                    *abandoned = 0;
+                    self.sync().await;
+                }
+            }
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use lockstep_model::NodeId;
-    use tokio::task::yield_now;
+    use tokio::{task::yield_now, time::sleep};
 
     use super::*;
     use crate::{
         process::memory::Memory,
-        service::broker::{Databases, Kind, Scope, TenantId},
+        service::broker::{Databases, Kind, Message, PEER_WAIT, Scope, TenantId},
     };
 
     const SCOPE: Scope = Scope {
@@ -88,6 +102,42 @@ mod tests {
         selected: Databases(1),
         allowed: Databases(1),
     };
+
+    fn subscribed(broker: &Broker, count: usize) -> (Arc<Mailbox>, BTreeSet<Topic>) {
+        let mailbox = Arc::new(Mailbox::new(SCOPE));
+        let topic = |nth: usize| Topic::new(Kind::Pattern, format!("*:{nth}").as_bytes());
+        let topics = (0..count).map(topic).collect();
+        assert!(broker.subscribe(&mailbox, &topics));
+        (mailbox, topics)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn abandoned_subscriptions_wait_for_a_peer_until_it_is_late() {
+        let buffers = Arc::new(Memory::new(None)).buffers();
+        let broker = Arc::new(Broker::among(NodeId(1), [NodeId(2)], buffers));
+        let (mailbox, topics) = subscribed(&broker, 2 * ABANDONED_PER_SYNC);
+        Arc::clone(&broker).abandon(mailbox, topics);
+        for (pause, left) in [(PEER_WAIT / 2, ABANDONED_PER_SYNC), (PEER_WAIT, 0)] {
+            sleep(pause).await;
+            assert_eq!(broker.names(SCOPE, Kind::Pattern).len(), left);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_matches_of_a_message_keep_no_room_for_other_patterns() {
+        let broker = Broker::among(NodeId(1), [], Arc::new(Memory::new(None)).buffers());
+        let _subscribed = subscribed(&broker, 1_000);
+        let message = Message {
+            topic: Topic::new(Kind::Channel, b"user:7"),
+            payload: Bytes::new(),
+            is_notification: false,
+        };
+        let event = Event::Message(message.encode(SCOPE, None));
+        let matches = broker.matches(vec![&event]).await;
+        let found = &matches[&b"user:7"[..]];
+        assert_eq!(found, &["*:7"]);
+        assert!(found.capacity() < 10, "room for {}", found.capacity());
+    }
 
     #[tokio::test]
     async fn many_abandoned_subscriptions_wait_for_their_turn_and_few_do_not() {
