@@ -93,7 +93,11 @@ def fill(asked: argparse.Namespace, whole: Report) -> None:
     for name in [name for word in asked.kinds for name in GROUPS.get(word, [word])]:
         reports = [whole.about(f"{name}_{mib}" if len(limits) > 1 else name) for mib in limits]
         for mib, report in zip(limits, reports, strict=True):
-            with scratch(report) as directory, limited(directory, mib, KINDS[name].settings, report) as cluster:
+            settings = dict(KINDS[name].settings)
+            if asked.ballast:
+                # The ballast is written through the Redis port.
+                settings.pop("REDIS_LISTEN", None)
+            with scratch(report) as directory, limited(directory, mib, settings, report) as cluster:
                 Filling(cluster, mib, report).run(KINDS[name], asked.skip, asked.ballast)
             for operation in ("restart", "replacement"):
                 first, this = (whole.figures.get(f"{it.subject}_{operation}") for it in (reports[0], report))

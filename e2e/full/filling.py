@@ -135,7 +135,8 @@ class Filling:
         with contextlib.ExitStack() as opened:
             lists = _Ballast(replace(self._access, opened=opened))
             while self._largest() < (self._access.mib << 20) * percent // 100:
-                if self._access.wait("an answer", lists.add) is Outcome.REFUSED:
+                outcome = self._access.wait("an answer", lambda: (it := lists.add()) is not Outcome.IN_DOUBT and it)
+                if outcome is Outcome.REFUSED:
                     break
 
     def _back_up(self, filler: Kind) -> float:
