@@ -67,6 +67,8 @@ const NO_COPIES: u64 = 94;
 const FULL_GAPS_UNTIL: u64 = 80;
 /// A node whose unusable gaps have this share says so, because deleting more may not help.
 const FRAGMENTED: u64 = 25;
+/// Stored replies take one part in so many of the free memory: the log and snapshots copy each of them several times.
+const REPLIES_SHARE: u64 = 4;
 /// [`LOW`] counts after so many looks in a row. A received snapshot of a full cache passes it for a moment, and must stop no lock.
 const LOW_LOOKS: u64 = 20;
 /// It also ends after so many looks in a row below it: the allocator may not return all that such a snapshot took.
@@ -177,6 +179,13 @@ impl Memory {
     #[must_use]
     pub fn has_room_for_a_copy(&self) -> bool {
         self.used() <= self.mark(EVICTING) / 2
+    }
+
+    /// Bytes of replies that a shard may store: a share of what is free below [`EVICTING`], and at least a hundredth of the limit.
+    #[must_use]
+    pub fn room_for_replies(&self) -> u64 {
+        let free = self.mark(EVICTING).saturating_sub(self.live());
+        (free / REPLIES_SHARE).max(self.mark(1))
     }
 
     /// Bytes that can become resident before the smallest queues and namespaces are refused.

@@ -147,3 +147,10 @@ fn locks_have_a_reserve_beyond_the_emergency_stop_while_they_are_small() {
     let found = [(93, 2), (93, 3), (95, 0), (40, 0)].map(has_reserve);
     assert_eq!(found, [true, false, false, false]);
 }
+
+#[test]
+fn the_room_for_replies_shrinks_with_free_memory_to_a_floor() {
+    let room_mib = |percent| Memory::using(percent).room_for_replies() >> 20;
+    assert_eq!([19, 51, 59, 90].map(room_mib), [10, 2, 1, 1]);
+    assert!(Memory::default().room_for_replies() > 1 << 40);
+}

@@ -13,6 +13,7 @@ mod execution;
 mod flow;
 mod language;
 mod pending;
+mod receipts;
 mod remote;
 mod runner;
 mod source;

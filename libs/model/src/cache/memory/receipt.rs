@@ -105,6 +105,12 @@ impl Receipts {
 }
 
 impl Memory {
+    /// Bytes of all stored replies.
+    #[must_use]
+    pub const fn reply_bytes(&self) -> usize {
+        self.receipts.bytes
+    }
+
     /// Whether a program has run.
     #[must_use]
     pub fn program_status(&self, id: ProgramId) -> ProgramStatus {

@@ -4,14 +4,13 @@
 //! Invariants: a database's messages reach the broker in the order of its commits. A program with messages is answered
 //! only once a majority of the nodes has them.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
 use lockstep_model::{
     ShardId,
     cache::{
         id::CacheKey,
-        memory::receipt::Receipt,
         view::{Found, View},
     },
 };
@@ -92,14 +91,14 @@ pub(super) fn number(messages: &mut [pb::BrokerMessage], shard: ShardId, view: &
     }
 }
 
-/// A program's receipt. It has the messages too, so that they outlive this leader.
-pub(super) fn receipt(
-    (language, sequence): (Language, u64),
-    reply: &[u8],
+/// What a program's receipt stores. It has the messages too, so that they outlive this leader.
+pub(super) fn stored_reply<'a>(
+    language: Language,
+    reply: &'a [u8],
     messages: &[pb::BrokerMessage],
-) -> Receipt {
+) -> Cow<'a, [u8]> {
     if messages.is_empty() || language != Language::FrontEnd {
-        return Receipt::new(sequence, reply);
+        return Cow::Borrowed(reply);
     }
     let stored = pb::BrokerReceipt {
         reply: Bytes::copy_from_slice(reply),
@@ -107,7 +106,7 @@ pub(super) fn receipt(
     };
     let mut bytes = stored.encode_to_vec();
     bytes.extend_from_slice(WITH_MESSAGES);
-    Receipt::new(sequence, &bytes)
+    Cow::Owned(bytes)
 }
 
 /// Answers a program that has come before. Its messages are sent again first: its leader may have died with them.

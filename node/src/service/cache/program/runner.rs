@@ -6,7 +6,7 @@
 //! Invariant: nobody is answered before all that the batch has read or written is committed.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -15,11 +15,7 @@ use lockstep_model::{
     CacheRefusal, ClusterVersion, Machine, Refusal, Reply,
     cache::{
         id::NamespaceId,
-        memory::{
-            commit::Commit,
-            definition::MAX_BYTES,
-            receipt::{ProgramStatus, Receipt, SlotId},
-        },
+        memory::{commit::Commit, definition::MAX_BYTES, receipt::ProgramStatus},
         view::{Finished, Need, View},
     },
     tenant,
@@ -32,6 +28,7 @@ use super::{
     execution::Execution,
     flow::{self, Held, Line, Ran},
     pending::Pending,
+    receipts::Receipts,
     source::{SharedSource, Source},
     window::WindowPermit,
 };
@@ -93,7 +90,7 @@ struct Batch {
     /// For the copies of its large writes.
     memory: Vec<MemoryReservation>,
     held: Held,
-    receipts: BTreeMap<SlotId, Receipt>,
+    receipts: Receipts,
 }
 
 impl Runner {
@@ -204,7 +201,7 @@ impl Runner {
             bytes: 0,
             memory: Vec::new(),
             held: Held::new(self.database),
-            receipts: BTreeMap::new(),
+            receipts: Receipts::new(home.reply_room()),
             execution: Execution::new(source, reservation, Arc::clone(&self.commits), events),
         };
         Ok((batch, view))
@@ -240,7 +237,7 @@ impl Runner {
         let mut commit = Commit {
             transaction: finished.transaction,
             collections: finished.collections,
-            receipts: std::mem::take(&mut batch.receipts),
+            receipts: batch.receipts.take(),
         };
         // All of the shard's requests wait while its leader applies an entry, so the leader does not repeat heavy edits.
         if commit.work() >= Machine::HEAVY_WORK {
@@ -367,7 +364,7 @@ impl Batch {
     fn earlier_outcome(&self, task: &Task) -> Option<Outcome> {
         let (id, home) = (task.id?, &self.execution.source.home);
         Some(match home.memory(|memory| memory.program_status(id))? {
-            ProgramStatus::New if !self.receipts.contains_key(&id.slot) => return None,
+            ProgramStatus::New if !self.receipts.contains(id.slot) => return None,
             ProgramStatus::Done(reply) => {
                 let reply = reply.as_bytes();
                 task.take_room_for(reply).map(|()| reply.to_vec())
@@ -395,11 +392,12 @@ impl Batch {
             flow::number(&mut events.messages, home.shard(), view);
             // A repeated pop that finds nothing must stop its first attempt, which may yet find something.
             if let Some(id) = task.id.filter(|_| has_effect || task.is_repeat) {
-                let receipt = flow::receipt((task.language, id.sequence), reply, &events.messages);
-                self.receipts.insert(id.slot, receipt);
+                let stored = flow::stored_reply(task.language, reply, &events.messages);
+                self.receipts.add(id, &stored);
             }
-            let served = events.claims.iter().filter_map(Claim::receipt);
-            self.receipts.extend(served);
+            for (id, reply) in events.claims.iter().filter_map(Claim::receipt) {
+                self.receipts.add(id, reply);
+            }
             self.held.keep(events, view);
         }
         self.held.ran.push(Ran {

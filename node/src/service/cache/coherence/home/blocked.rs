@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use lockstep_model::cache::{
     id::{CacheKey, NamespaceId},
-    memory::receipt::{ProgramId, ProgramStatus, Receipt, SlotId},
+    memory::receipt::{ProgramId, ProgramStatus, SlotId},
 };
 use tokio::{
     sync::{Notify, mpsc},
@@ -264,13 +264,13 @@ impl Claim {
 
     /// What the commit has to store, so that the command runs only once.
     #[must_use]
-    pub fn receipt(&self) -> Option<(SlotId, Receipt)> {
+    pub fn receipt(&self) -> Option<(ProgramId, &[u8])> {
         let (reply, _) = self
             .reply
             .as_ref()
             .filter(|(_, has_written)| *has_written)?;
         let (slot, sequence) = self.ticket?;
-        Some((slot, Receipt::new(sequence, reply)))
+        Some((ProgramId { slot, sequence }, reply))
     }
 
     /// It has found nothing, or the run is undone. It keeps its place.

@@ -180,6 +180,13 @@ impl ShardHome {
         most.saturating_sub(self.memory(Memory::patch_bytes).unwrap_or(most))
     }
 
+    /// Bytes by which this shard's stored replies may grow.
+    #[must_use]
+    pub fn reply_room(&self) -> usize {
+        let most = usize::try_from(self.node_memory().room_for_replies()).unwrap_or(usize::MAX);
+        most.saturating_sub(self.memory(Memory::reply_bytes).unwrap_or(most))
+    }
+
     /// True if a namespace takes so little memory that it may grow while others may not.
     fn is_small(&self, namespace: NamespaceId, tenant: Option<&str>) -> bool {
         let (memory, user) = (self.replica.node_memory(), MemoryUser::Namespace(namespace));
