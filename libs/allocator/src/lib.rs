@@ -6,10 +6,14 @@
 //!
 //! Invariant: freeing a block subtracts exactly what allocating it has added, so the estimate does not drift.
 
+mod purge;
+
 use std::{
     alloc::{GlobalAlloc, Layout},
     sync::atomic::{AtomicUsize, Ordering},
 };
+
+pub use purge::purge_promptly;
 
 /// Blocks of at least so many bytes are all counted.
 const LARGE_BYTES: usize = 2_048;

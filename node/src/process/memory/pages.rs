@@ -16,6 +16,28 @@ const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
 /// A node that has grown beyond this gets no more huge pages. The kernel would keep filling the holes that the allocator
 /// makes in them, so memory would never come back after a peak.
 pub(super) const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
+/// Pages that a busy node has freed within the allocator's usual delay can take so many bytes.
+const UNPURGED_BYTES: u64 = 96 << 20;
+/// Prompt purging frees memory itself, so it goes on for so many looks after the last shortage.
+const PROMPT_LOOKS: u32 = 100;
+
+/// Decides when freed pages go back to the system at once. That can double the CPU time of large values, so a node with
+/// enough spare memory keeps them for reuse.
+#[derive(Default)]
+pub(super) struct Purging {
+    looks_left: u32,
+}
+
+impl Purging {
+    /// Takes a look at the node's [spare](super::Memory::spare) bytes.
+    pub(super) const fn is_urgent(&mut self, spare: u64) -> bool {
+        self.looks_left = match spare < UNPURGED_BYTES {
+            true => PROMPT_LOOKS,
+            false => self.looks_left.saturating_sub(1),
+        };
+        self.looks_left > 0
+    }
+}
 
 /// Turns huge pages off for this process if it has little memory. Call it before any thread starts, because the first
 /// allocations of each thread would make several of them resident.
@@ -46,5 +68,19 @@ pub(super) fn stop_huge_pages() {
 pub(super) fn return_unused_pages() {
     for _ in 0..NUDGES {
         drop(black_box(Vec::<u8>::with_capacity(NUDGE_BYTES)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prompt_purging_outlasts_the_shortage() {
+        let mut purging = Purging::default();
+        assert!(!purging.is_urgent(UNPURGED_BYTES));
+        assert!(purging.is_urgent(UNPURGED_BYTES - 1));
+        let end = (1..1_000).find(|_| !purging.is_urgent(u64::MAX));
+        assert_eq!(end, Some(PROMPT_LOOKS));
     }
 }

@@ -33,6 +33,7 @@ pub async fn watch(
     let (mut share, mut gaps) = (Share::default(), Gaps::default());
     let mut baseline = Baseline::default();
     let mut has_grown = false;
+    let mut purging = pages::Purging::default();
     let mut looks = ticks.every(LOOK);
     for look in 0_u64.. {
         tokio::select! {
@@ -45,6 +46,7 @@ pub async fn watch(
             memory.read_limit();
         }
         memory.look(&mut gaps);
+        lockstep_allocator::purge_promptly(purging.is_urgent(memory.spare()));
         if !has_grown && memory.used() > pages::MAX_BYTES_IN_HUGE_PAGES {
             has_grown = true;
             pages::stop_huge_pages();
