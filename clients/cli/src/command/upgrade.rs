@@ -41,10 +41,24 @@ async fn finalize(client: &Client, to: Option<u32>, output: &Output) -> Result<(
             "the cluster is at version {cluster_version}, and a cluster version cannot be lowered"
         )));
     }
+    // A node of an older release reports success at the newest version that it knows.
+    if to.is_none()
+        && let Ok(status) = client.upgrade_status().await
+        && newest(&status) > Some(cluster_version)
+    {
+        return Err(Failure::Other(format!(
+            "the cluster stays at version {cluster_version}, because a node runs an older release: upgrade every node first"
+        )));
+    }
     match output.format() {
         Format::Json => output.json(&Finalized { cluster_version }),
         Format::Table => output.write(&format!("the cluster is at version {cluster_version}\n")),
     }
+}
+
+/// The newest cluster version that any node supports.
+fn newest(status: &UpgradeStatus) -> Option<u32> {
+    status.supported.values().map(|range| *range.end()).max()
 }
 
 fn node_table(status: &UpgradeStatus) -> Table {
@@ -86,8 +100,7 @@ pub(crate) fn summary(status: &UpgradeStatus) -> String {
             "cluster version unknown: {node}, which answered, runs a release from before cluster versions\n"
         );
     };
-    let newest = status.supported.values().map(|range| *range.end()).max();
-    let newest = newest.unwrap_or(version).max(version);
+    let newest = newest(status).unwrap_or(version).max(version);
     let mut waits = Vec::new();
     for node in &status.cluster.nodes {
         match status.supported.get(&node.id) {

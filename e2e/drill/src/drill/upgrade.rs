@@ -9,6 +9,7 @@ use lockstep_harness::{
     cluster::{ClusterOptions, Protection, READY_LIMIT},
     console::say,
     figure::{Figures, Goal},
+    poll::until,
 };
 use lockstep_model::ClusterVersion;
 use lockstep_proto::cache::v1::WritePolicy;
@@ -232,20 +233,20 @@ impl Upgrade {
     /// Beside an earlier node, a backup works as in that release, and the upgrade cannot be finalized.
     async fn cannot_finalize(&self) -> anyhow::Result<()> {
         let cluster = &self.exercise.cluster;
-        let before = self.version.0;
         let is_cut = self.version >= ClusterVersion::V4;
         let save = format!(
             "lockstepctl backup save - | lockstepctl -o json backup verify - | jq -e '.consistent == {is_cut}'"
         );
         let saved = cluster.script(&save, cluster.dir()).await;
         saved.context("a backup beside an earlier node")?;
-        match cluster.lockstepctl(&["upgrade", "finalize"]).await {
-            // An earlier node has answered, which knows no newer version.
-            Ok(said) if said.contains(&format!("is at version {before}\n")) => Ok(()),
-            Ok(said) => bail!("the upgrade was finalized beside an earlier node: {said}"),
-            Err(error) if error.to_string().contains("upgrade every node first") => Ok(()),
-            Err(error) => Err(error),
-        }
+        // An earlier node tells of the newer version only if a newer node has answered it in time.
+        let is_refused = || async {
+            match cluster.lockstepctl(&["upgrade", "finalize"]).await {
+                Err(error) if error.to_string().contains("upgrade every node first") => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        };
+        Ok(until("finalizing is refused", READY_LIMIT, is_refused).await?)
     }
 
     async fn finalize(&mut self) -> anyhow::Result<()> {
