@@ -180,12 +180,13 @@ def test_writes_with_large_replies_leave_memory_for_others(nodes: list[Node]) ->
     assert nodes[0].wire("RPUSH", "l", *[b"e" * 60_000] * 5) == 5
 
     def loop(wire: Wire, _: int) -> list[int]:
-        replies = (wire("EVAL", script, 2, "count", "l") for _ in range(50))
+        # Enough for a snapshot, if all replies were logged.
+        replies = (wire("EVAL", script, 2, "count", "l") for _ in range(80))
         # On a slow machine, some calls pass their deadline.
         return [reply[0] for reply in replies if isinstance(reply, list)]
 
     counts = [it for replies in nodes[0].together(30, loop) for it in replies]
-    assert len(set(counts)) == len(counts) > 1_000
+    assert len(set(counts)) == len(counts) > 2_000
     # The leader and the clients' node also have the replies in their pools, so the third node shows what is stored.
     least, _, most = sorted(node.peak_mib() for node in nodes)
     assert least < LIMIT_MIB * 0.5
