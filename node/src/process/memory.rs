@@ -99,6 +99,8 @@ pub struct Memory {
     calm_looks: AtomicU64,
     /// For how many more looks a namespace counts as shrinking.
     eviction_looks: AtomicU64,
+    /// For how many more looks it counts as having been above [`TARGET`].
+    half_full_looks: AtomicU64,
     low: AtomicBool,
     short: AtomicBool,
     tight: AtomicBool,

@@ -2,7 +2,7 @@
 //!
 //! Invariant: of two users of one kind, the larger is refused first.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use lockstep_model::queue::id::QueueId;
 
@@ -21,6 +21,8 @@ const SMALL: u64 = 2;
 const NEARLY_EMPTY: u64 = 85;
 /// Against that mark, a user's size counts so many times.
 const NEARLY_EMPTY_FACTOR: u64 = 32;
+/// After a large deletion, the voters' reports of a shortage can outlast this node's own by so many looks.
+const STALE_REPORT_LOOKS: u64 = 50;
 
 impl Memory {
     /// True if a user may grow although the voters of its shard are short of memory.
@@ -80,6 +82,20 @@ impl Memory {
             .collect()
     }
 
+    /// Takes in whether a look has found it above [`TARGET`].
+    pub(super) fn note_half_full(&self, is_half_full: bool) {
+        let left = self.half_full_looks.load(Ordering::Relaxed);
+        let left = match is_half_full {
+            true => STALE_REPORT_LOOKS,
+            false => left.saturating_sub(1),
+        };
+        self.half_full_looks.store(left, Ordering::Relaxed);
+    }
+
+    fn was_half_full(&self) -> bool {
+        self.used() > self.mark(TARGET) || self.half_full_looks.load(Ordering::Relaxed) > 0
+    }
+
     fn admits_size(&self, user: MemoryUser, bytes: u64) -> bool {
         let taken = match bytes <= self.mark(SMALL) {
             true => self.baseline(),
@@ -90,7 +106,7 @@ impl Memory {
             fits_below(SHARED) || taken + NEARLY_EMPTY_FACTOR * bytes <= self.mark(NEARLY_EMPTY);
         match user {
             // Far below its own mark, this node cannot tell how much the voters that are short have left.
-            MemoryUser::Namespace(_) => self.used() > self.mark(TARGET) && has_share,
+            MemoryUser::Namespace(_) => self.was_half_full() && has_share,
             MemoryUser::Queue(_) => !self.is_high() || has_share,
             MemoryUser::Locks => !self.is_high() || fits_below(LOW),
         }

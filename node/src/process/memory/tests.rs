@@ -154,3 +154,14 @@ fn the_room_for_replies_shrinks_with_free_memory_to_a_floor() {
     assert_eq!([19, 51, 59, 90].map(room_mib), [10, 2, 1, 1]);
     assert!(Memory::default().room_for_replies() > 1 << 40);
 }
+
+#[test]
+fn a_node_that_has_just_been_emptied_still_admits_small_namespaces() {
+    let (memory, user) = (Memory::using(30), MemoryUser::Namespace(NamespaceId(1)));
+    let admits = |is_half_full| {
+        memory.note_half_full(is_half_full);
+        memory.admits(user)
+    };
+    assert_eq!([false, true, false].map(admits), [false, true, true]);
+    assert!((0..100).any(|_| !admits(false)));
+}

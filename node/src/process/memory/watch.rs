@@ -52,6 +52,7 @@ pub async fn watch(
             pages::stop_huge_pages();
         }
         let is_half_full = memory.used() > memory.mark(TARGET);
+        memory.note_half_full(is_half_full);
         if is_aging || is_half_full {
             free_unused();
         }
