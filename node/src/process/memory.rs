@@ -69,6 +69,8 @@ const FULL_GAPS_UNTIL: u64 = 80;
 const FRAGMENTED: u64 = 25;
 /// Stored replies take one part in so many of the free memory: the log and snapshots copy each of them several times.
 const REPLIES_SHARE: u64 = 4;
+/// Stored replies leave so many bytes free below [`SHARED`]. In bytes, because their copies are no larger on a larger node.
+const REPLIES_MARGIN: u64 = 64 << 20;
 /// [`LOW`] counts after so many looks in a row. A received snapshot of a full cache passes it for a moment, and must stop no lock.
 const LOW_LOOKS: u64 = 20;
 /// It also ends after so many looks in a row below it: the allocator may not return all that such a snapshot took.
@@ -183,10 +185,12 @@ impl Memory {
         self.used() <= self.mark(EVICTING) / 2
     }
 
-    /// Bytes of replies that a shard may store: a share of what is free below [`EVICTING`], and at least a hundredth of the limit.
+    /// Bytes of replies that a shard may store: a share of what is free, and at least a hundredth of the limit.
+    /// What is below [`EVICTING`] counts as free on any node, however small.
     #[must_use]
     pub fn room_for_replies(&self) -> u64 {
-        let free = self.mark(EVICTING).saturating_sub(self.live());
+        let end = self.mark(SHARED).saturating_sub(REPLIES_MARGIN);
+        let free = end.max(self.mark(EVICTING)).saturating_sub(self.live());
         (free / REPLIES_SHARE).max(self.mark(1))
     }
 

@@ -1,4 +1,7 @@
-use lockstep_model::{cache::id::NamespaceId, queue::id::QueueId};
+use lockstep_model::{
+    cache::{id::NamespaceId, memory::receipt::MAX_STORED_BYTES},
+    queue::id::QueueId,
+};
 
 use super::*;
 
@@ -153,6 +156,18 @@ fn the_room_for_replies_shrinks_with_free_memory_to_a_floor() {
     let room_mib = |percent| Memory::using(percent).room_for_replies() >> 20;
     assert_eq!([19, 51, 59, 90].map(room_mib), [10, 2, 1, 1]);
     assert!(Memory::default().room_for_replies() > 1 << 40);
+}
+
+#[test]
+fn a_node_of_a_gibibyte_stores_all_replies_until_it_refuses_writes() {
+    let memory = Memory::default();
+    memory.limit.store(1 << 30, Ordering::Relaxed);
+    let stores_all = |used| {
+        memory.learn(used, 0);
+        memory.room_for_replies() >= MAX_STORED_BYTES as u64
+    };
+    let used = [memory.watermark(), memory.mark(HIGH)];
+    assert_eq!(used.map(stores_all), [true, false]);
 }
 
 #[test]
