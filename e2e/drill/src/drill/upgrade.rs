@@ -239,14 +239,21 @@ impl Upgrade {
         );
         let saved = cluster.script(&save, cluster.dir()).await;
         saved.context("a backup beside an earlier node")?;
-        // An earlier node tells of the newer version only if a newer node has answered it in time.
-        let is_refused = || async {
-            match cluster.lockstepctl(&["upgrade", "finalize"]).await {
-                Err(error) if error.to_string().contains("upgrade every node first") => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        };
-        Ok(until("finalizing is refused", READY_LIMIT, is_refused).await?)
+        // Each node is asked by itself, because the two releases answer differently.
+        for endpoint in cluster.endpoints() {
+            let finalize = format!(
+                "LOCKSTEP_ENDPOINTS={endpoint} lockstepctl --only-endpoints upgrade finalize"
+            );
+            // An earlier node tells of the newer version only if a newer node has answered it in time.
+            let is_refused = || async {
+                match cluster.script(&finalize, cluster.dir()).await {
+                    Err(error) if error.to_string().contains("upgrade every node first") => Ok(()),
+                    other => Err(format!("{endpoint}: {other:?}")),
+                }
+            };
+            until("finalizing is refused", READY_LIMIT, is_refused).await?;
+        }
+        Ok(())
     }
 
     async fn finalize(&mut self) -> anyhow::Result<()> {
