@@ -209,6 +209,40 @@ async fn a_leader_whose_answers_come_too_late_for_a_lease_says_so() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn metrics_come_quickly_and_name_queues_while_the_meta_shard_is_slow() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("slow-metrics").with_shards(1);
+    with_cluster(options.with_links(), LIMIT, async |cluster| {
+        let cluster = &*cluster;
+        Application::start(cluster).await?.is_served("v").await?;
+        // Without a lease, a follower's query takes two round trips: longer than `Cluster::metrics` waits.
+        set_round_trips(cluster, Duration::from_millis(800))?;
+        until("a leader has lost its lease", STEP, || async {
+            let said = |at| cluster.said(at, "no majority confirms it in time");
+            let has_lost = (0..cluster.size()).any(|at| said(at).is_ok_and(|times| times > 0));
+            has_lost.then_some(()).ok_or_else(|| "none has".to_owned())
+        })
+        .await?;
+        until(
+            "all nodes answer, and one names the queue",
+            STEP,
+            || async {
+                let mut messages = 0.0;
+                for at in 0..cluster.size() {
+                    let samples = cluster.metrics(at).await;
+                    let samples = samples.map_err(|error| format!("{error:#}"))?;
+                    messages += samples.sum_of("lockstep_queue_messages", &[r#"queue="q""#]);
+                }
+                let is_named = messages > 0.5;
+                is_named.then_some(()).ok_or_else(|| "none does".to_owned())
+            },
+        )
+        .await?;
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_serves_at_both_ends_of_the_heartbeat_interval() -> anyhow::Result<()> {
     for interval in [10, 300] {
         let options = ClusterOptions::new("heartbeats").with_shards(1);

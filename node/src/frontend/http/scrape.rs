@@ -78,7 +78,7 @@ fn figures() -> &'static Figures {
 pub async fn render(node: Option<&NodeContext>, storage: &Storage) -> String {
     let figures = figures();
     if let Some(node) = node {
-        figures.queues.learn_names(node).await;
+        figures.queues.learn_names(&node.router).await;
     }
     figures.render(node, storage)
 }

@@ -4,7 +4,11 @@
 //! [`MAX_NAMED`] queues have series of their own, the same ones on every node; the series without a name are
 //! those of all others together.
 
-use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use lockstep_model::{
     Answer, Machine, MetaAnswer, MetaQuery, Query, QueueAnswer, QueueQuery, ShardId,
@@ -28,10 +32,11 @@ use crate::{cluster::router::Router, replica::Replica, telemetry::metrics};
 const MAX_NAMED: u32 = 200;
 /// Partitions of such a queue with series of their own; the others of a shard are added up.
 const MAX_NUMBERED: u32 = 16;
-/// How long the meta shard may take to say which these are; beyond, the last ones stay.
-const NAMES_LIMIT: Duration = Duration::from_millis(500);
-/// The same on a slow cluster, whose scrapes must not fail: half of Prometheus's default timeout.
-const MAX_NAMES_LIMIT: Duration = Duration::from_secs(5);
+/// How long a scrape waits for the queues' names before it uses the last ones. It is short, because metrics matter most
+/// when the meta shard is slow or has no quorum.
+const NAMES_WAIT: Duration = Duration::from_millis(250);
+/// How long the query for the names goes on in the background.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Of which queue, and where.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -69,7 +74,7 @@ struct Refusal {
 #[derive(Default)]
 pub(super) struct Queues {
     /// Those that have names in the series.
-    names: Mutex<BTreeMap<QueueId, String>>,
+    names: Arc<Mutex<BTreeMap<QueueId, String>>>,
     messages: Family<Standing, Gauge<u64, AtomicU64>>,
     bytes: Family<Place, Gauge<u64, AtomicU64>>,
     oldest: Family<Place, Gauge<f64, AtomicU64>>,
@@ -138,19 +143,22 @@ impl Queues {
         );
     }
 
-    /// Learns which queues have names in the series.
-    pub(super) async fn learn_names(&self, router: &Router) {
-        let query = Query::Meta(MetaQuery::Queues {
-            after: None,
-            limit: MAX_NAMED,
+    /// Learns which queues have names in the series. An answer that is too late for this scrape serves the next one.
+    pub(super) async fn learn_names(&self, router: &Arc<Router>) {
+        let (router, known) = (Arc::clone(router), Arc::clone(&self.names));
+        let learning = tokio::spawn(async move {
+            let query = Query::Meta(MetaQuery::Queues {
+                after: None,
+                limit: MAX_NAMED,
+            });
+            let answer = timeout(NAMES_TIMEOUT, router.query(ShardId::META, query)).await;
+            if let Ok(Ok(Answer::Meta(MetaAnswer::Queues(page)))) = answer {
+                let names = page.rows.into_iter();
+                let names = names.map(|record| (record.queue, record.name.as_str().to_owned()));
+                *known.lock() = names.collect();
+            }
         });
-        let limit = router.health.allow(NAMES_LIMIT, 3).min(MAX_NAMES_LIMIT);
-        let answer = timeout(limit, router.query(ShardId::META, query)).await;
-        if let Ok(Ok(Answer::Meta(MetaAnswer::Queues(page)))) = answer {
-            let names = page.rows.into_iter();
-            let names = names.map(|record| (record.queue, record.name.as_str().to_owned()));
-            *self.names.lock() = names.collect();
-        }
+        let _late = timeout(NAMES_WAIT, learning).await;
     }
 
     /// Only one at a time, and until the series are read.
