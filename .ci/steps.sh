@@ -51,7 +51,7 @@ count() {
 # The first lines of a step's output that tell of a failure, and its last ones.
 excerpt() {
     {
-        grep --max-count 8 -E '^ *(FAIL|SKIPPED|ERROR|[Ee]rror|violation:|drill .* failed|a node panicked)' "$1"
+        grep --max-count 8 -E '^ *(FAIL|SKIPPED|ERROR|[Ee]rror|violation:|drill .* failed|the drill could not|a node panicked)' "$1"
         tail -n 8 "$1"
     } | cut -c 1-500 | sed 's/^/| /'
 }
