@@ -14,7 +14,7 @@ mod replace;
 mod source;
 mod stream;
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc};
 
 use bytes::BytesMut;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
@@ -34,7 +34,6 @@ use lockstep_proto::{
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     task::spawn_blocking,
-    time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -67,8 +66,6 @@ use crate::{
 const MAX_AT_ONCE: usize = 1;
 /// Parts that wait for the connection.
 const PARTS_AHEAD: usize = 4;
-/// How long the client may take to read the final error.
-const LAST_WORD: Duration = Duration::from_secs(1);
 
 /// Permits for backups and restores.
 pub struct Turns(Arc<Semaphore>);
@@ -115,9 +112,13 @@ pub fn save(
 ) -> Result<Parts, Fault> {
     let services = [Service::Queue, Service::Cache].map(|it| (it, request.with_contents));
     let right = right_to_all(access, Verb::Read, services)?;
-    let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
+    let (parts, outgoing) = mpsc::channel(PARTS_AHEAD + 1);
     tokio::spawn(async move {
         let _turn = turn;
+        // The error has a slot of its own, so that a client that has stalled still learns the cause.
+        let Ok(error_slot) = parts.reserve().await else {
+            return;
+        };
         let saving = right.during_stream(Box::pin(save_all(&router, request, &parts)));
         let saved = tokio::select! {
             saved = stop.run_until_cancelled(saving) => saved,
@@ -125,8 +126,7 @@ pub fn save(
             () = parts.closed() => return,
         };
         if let Err(status) = saved.unwrap_or_else(|| Err(stopping().into())) {
-            // A client that is gone, or does not read, notices the missing end.
-            let _ = timeout(LAST_WORD, parts.send(Err(status))).await;
+            error_slot.send(Err(status));
         }
     });
     Ok(ReceiverStream::new(outgoing))

@@ -1,5 +1,7 @@
 //! A backup is of one moment, whatever happens while it is read, and its shards are released however it ends.
 
+use std::{pin::pin, time::Duration};
+
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use lockstep_client::{Backup, BackupPart, Client, NamespaceSettings, QueueSettings};
@@ -11,7 +13,7 @@ use lockstep_harness::{
 use lockstep_proto::raft::v1::{
     self as pb, freeze_shard_request::Step, peer_service_client::PeerServiceClient,
 };
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Streaming, transport::Endpoint};
 
@@ -25,6 +27,8 @@ use crate::clients::{connect, connect_node};
 const BALLAST: &str = "the-ballast";
 const BALLAST_MESSAGES: usize = 32;
 const BALLAST_BYTES: usize = 512 << 10;
+/// Between two parts of a slow read, which takes less than the ballast in a minute.
+const READ_PAUSE: Duration = Duration::from_secs(2);
 
 const FILL: &str = "
     for queue in step-1 step-2; do lockstepctl queue create $queue --partitions 1; done
@@ -61,6 +65,20 @@ async fn rest(mut backup: Backup) -> anyhow::Result<Vec<BackupPart>> {
         parts.push(part);
     }
     Ok(parts)
+}
+
+/// Reads slowly until `work` is done, because a node ends a backup that stays unread for 30 s.
+async fn read_during(
+    backup: &mut Backup,
+    work: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<Vec<BackupPart>> {
+    let (mut parts, mut work) = (Vec::new(), pin!(work));
+    loop {
+        match timeout(READ_PAUSE, &mut work).await {
+            Ok(done) => return done.map(|()| parts),
+            Err(_) => parts.push(backup.next().await?.context("the backup has ended")?),
+        }
+    }
 }
 
 /// Writes until a node has purged all that shard 1 has had so far.
@@ -106,11 +124,12 @@ async fn what_moves_or_changes_during_a_backup_is_restored_as_it_was() -> anyhow
         let leader = cluster.leader_of(1).await.context("no leader")?;
         let other = (leader + 1) % cluster.size();
         let coordinator = connect_node(cluster, other).await?;
-        let (backup, head) = begin(&coordinator).await?;
+        let (mut backup, head) = begin(&coordinator).await?;
         shell(cluster, cluster.dir(), MEANWHILE).await?;
         cluster.make_leader(1, other).await?;
-        purge_log(cluster, &client, leader).await?;
-        let parts = [vec![head], rest(backup).await?].concat();
+        // A node that has sent a snapshot to a follower keeps its log for another minute.
+        let early = read_during(&mut backup, purge_log(cluster, &client, leader)).await?;
+        let parts = [vec![head], early, rest(backup).await?].concat();
         wait_frozen(cluster, &[0, 1, 2], 0).await?;
         Ok(parts)
     })
@@ -150,6 +169,25 @@ async fn a_backup_whose_client_or_node_dies_fails_and_releases_all() -> anyhow::
         wait_frozen(cluster, &[first, second], 2).await?;
         cluster.kill(first).await?;
         wait_frozen(cluster, &[second], 0).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_stalls_learns_why_its_backup_has_ended() -> anyhow::Result<()> {
+    with_cluster(alone("backup-stalls", 1), LIMIT, async |cluster| {
+        let (stalling, other) = (connect(cluster).await?, connect(cluster).await?);
+        fill(cluster, &stalling).await?;
+        let (backup, _) = begin(&stalling).await?;
+        until("the node takes another backup", LIMIT, || async {
+            let begun = begin(&other).await;
+            begun.map(drop).map_err(|error| error.to_string())
+        })
+        .await?;
+        let error = rest(backup).await.err().context("the backup went on")?;
+        let cause = "no part of the backup was taken for 30 s";
+        ensure!(error.to_string().contains(cause), "{error}");
+        Ok(())
     })
     .await
 }
