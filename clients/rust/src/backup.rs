@@ -5,12 +5,12 @@
 
 mod verify;
 
-use std::time::Duration;
+use std::{error::Error as _, time::Duration};
 
 use lockstep_proto::cluster::v1::{self as pb, backup_part::Part};
 use prost::Message as _;
 use tokio::time::timeout;
-use tonic::Streaming;
+use tonic::{Status, Streaming};
 
 pub use self::verify::{BackupSummary, BackupVerifier};
 use crate::error::{BackupError, RequestError, ServerError};
@@ -298,7 +298,7 @@ impl Backup {
             after: PART_LIMIT,
             last: format!("{} did not come", self.order.expected()),
         })?;
-        let next = next.map_err(|status| ServerError::from_status(&status))?;
+        let next = next.map_err(|status| stream_error(&status))?;
         let Some(response) = next else {
             self.order.finish()?;
             return Ok(None);
@@ -307,6 +307,18 @@ impl Backup {
         self.order.take(&part)?;
         Ok(Some(part))
     }
+}
+
+/// The error that ended a backup. A node explains its own errors, but the transport's name neither cause nor remedy.
+fn stream_error(status: &Status) -> ServerError {
+    let mut error = ServerError::from_status(status);
+    if status.source().is_some() {
+        error.message = format!(
+            "the connection broke during the backup, so take it again; the node may have stopped, or this program was paused: {}",
+            error.message
+        );
+    }
+    error
 }
 
 #[cfg(test)]

@@ -165,9 +165,11 @@ async fn a_backup_whose_client_or_node_dies_fails_and_releases_all() -> anyhow::
         wait_frozen(cluster, &[first, second], 0).await?;
 
         // Two nodes are enough for the next one. Only one of them is its coordinator.
-        let (_backup, _) = begin(&one).await?;
+        let (backup, _) = begin(&one).await?;
         wait_frozen(cluster, &[first, second], 2).await?;
         cluster.kill(first).await?;
+        let error = rest(backup).await.err().context("the backup went on")?;
+        ensure!(error.to_string().contains("take it again"), "{error}");
         wait_frozen(cluster, &[second], 0).await
     })
     .await
