@@ -63,8 +63,10 @@ const EXHAUSTED: u64 = 90;
 /// The reserve for locks ends here too.
 const NO_COPIES: u64 = 94;
 
-/// Up to this share of resident memory, the gaps of a large deletion can count in full.
+/// Up to this share of resident memory, the gaps of a large deletion can always count in full.
 const FULL_GAPS_UNTIL: u64 = 80;
+/// That credit fades over at least this share, because resident memory varies on an idle node too.
+const GAPS_FADE: u64 = 2;
 /// A node whose unusable gaps have this share says so, because deleting more may not help.
 const FRAGMENTED: u64 = 25;
 /// Stored replies take one part in so many of the free memory: the log and snapshots copy each of them several times.
@@ -91,8 +93,10 @@ pub struct Memory {
     live: AtomicU64,
     /// The latest [`baseline::Baseline`]; 0 before the first.
     baseline: AtomicU64,
-    /// See [`Gaps::resident_after_deletion`].
+    /// Up to so many resident bytes, the gaps of the latest large deletion count in full; 0 before the first.
     used_after_deletion: AtomicU64,
+    /// Bytes of gaps that count as live memory.
+    unusable_gaps: AtomicU64,
     /// Bytes of recent [`Self::claim`]s, which `live` may not show yet.
     claimed: AtomicU64,
     /// For how many looks in a row it was above [`LOW`].
@@ -106,7 +110,6 @@ pub struct Memory {
     low: AtomicBool,
     short: AtomicBool,
     tight: AtomicBool,
-    fragmented: AtomicBool,
     users: RwLock<Users>,
     tenants: tenants::Tenants,
     buffers: buffers::Pool,
@@ -282,7 +285,7 @@ impl Memory {
             return None;
         };
         let largest = tenants::listed("The largest users are", &self.largest_users());
-        let remedy = match self.fragmented.load(Ordering::Relaxed) {
+        let remedy = match self.unusable_gaps.load(Ordering::Relaxed) > self.mark(FRAGMENTED) {
             true => "much of it is fragmented, so restart the nodes one at a time",
             false => "delete data, or add memory",
         };
@@ -302,11 +305,19 @@ impl Memory {
 
     fn look(&self, gaps: &mut Gaps) {
         if let Some(used) = host::resident() {
-            let bytes = gaps.measure(used, lockstep_allocator::allocated());
-            self.used_after_deletion
-                .store(gaps.resident_after_deletion(), Ordering::Relaxed);
-            self.learn(used, bytes);
+            self.measure(gaps, used, lockstep_allocator::allocated());
         }
+    }
+
+    /// A backup or a drain can take a full node above [`FULL_GAPS_UNTIL`], so the node may reuse what was resident at its
+    /// peak. Values that do not fit into the gaps make no new peak, so they cannot raise that bound round by round.
+    fn measure(&self, gaps: &mut Gaps, used: u64, allocated: u64) {
+        let bytes = gaps.measure(used, allocated);
+        let (least, most) = (self.mark(FULL_GAPS_UNTIL), self.mark(LOW));
+        let bound = gaps.resident_at_peak().clamp(least, most);
+        let start = gaps.resident_after_deletion().min(bound);
+        self.used_after_deletion.store(start, Ordering::Relaxed);
+        self.learn(used, bytes);
     }
 
     /// New values may not fit into the gaps, so gaps count for less as resident memory nears the last mark. After a large
@@ -314,8 +325,8 @@ impl Memory {
     fn usable_gaps(&self, used: u64, gaps: u64) -> u64 {
         let sure = gaps.min(self.mark(LOW).saturating_sub(used));
         let start = self.used_after_deletion.load(Ordering::Relaxed);
-        let start = start.min(self.mark(FULL_GAPS_UNTIL));
         let end = start.midpoint(self.mark(LOW));
+        let end = end.max(start.saturating_add(self.mark(GAPS_FADE)));
         if start == 0 || used >= end {
             return sure;
         }
@@ -326,8 +337,8 @@ impl Memory {
     fn learn(&self, used: u64, gaps: u64) {
         let usable = self.usable_gaps(used, gaps);
         let live = used.saturating_sub(usable);
-        let is_fragmented = gaps.saturating_sub(usable) > self.mark(FRAGMENTED);
-        self.fragmented.store(is_fragmented, Ordering::Relaxed);
+        self.unusable_gaps
+            .store(gaps.saturating_sub(usable), Ordering::Relaxed);
         self.used.store(used, Ordering::Relaxed);
         self.live.store(live, Ordering::Relaxed);
         let faded = self.claimed.load(Ordering::Relaxed).div_ceil(CLAIM_LOOKS);

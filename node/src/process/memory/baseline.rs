@@ -14,20 +14,35 @@ const MAX_OVERHEAD_PERCENT: u64 = 8;
 /// See the module. All sizes are in bytes.
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
-    /// The last result, and what all users took then.
-    last: Option<(u64, u64)>,
+    last: Option<Measurement>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    baseline: u64,
+    live: u64,
+    /// What all users took.
+    users: u64,
 }
 
 impl Baseline {
-    /// The baseline now.
-    pub(super) fn measure(&mut self, live: u64, users: u64, limit: u64) -> u64 {
-        let expected = self.last.map_or(live, |(baseline, before)| {
-            let change = users.cast_signed() - before.cast_signed();
-            baseline.saturating_add_signed(GROWTH_FACTOR * change)
+    /// The baseline now. `gaps` is the part of `live` that deletions have freed.
+    pub(super) fn measure(&mut self, live: u64, gaps: u64, users: u64, limit: u64) -> u64 {
+        let max_overhead = limit / 100 * MAX_OVERHEAD_PERCENT;
+        let expected = self.last.map_or(live, |last| {
+            let mut change = GROWTH_FACTOR * (users.cast_signed() - last.users.cast_signed());
+            // Other leaders may still admit a large user, whose values then fill the gaps and take no more memory.
+            if gaps > max_overhead {
+                change = change.min(live.saturating_sub(last.live).cast_signed());
+            }
+            last.baseline.saturating_add_signed(change)
         });
-        let least = live.saturating_sub(limit / 100 * MAX_OVERHEAD_PERCENT);
-        let baseline = expected.clamp(least, live);
-        self.last = Some((baseline, users));
+        let baseline = expected.clamp(live.saturating_sub(max_overhead), live);
+        self.last = Some(Measurement {
+            baseline,
+            live,
+            users,
+        });
         baseline
     }
 }
@@ -39,10 +54,20 @@ mod tests {
     #[test]
     fn it_follows_what_users_store_and_hides_a_bounded_overhead() {
         let mut baseline = Baseline::default();
-        let mut after = |live, users| baseline.measure(live, users, 1_000);
+        let mut after = |live, users| baseline.measure(live, 0, users, 1_000);
         assert_eq!([after(500, 300), after(560, 340)], [500, 560]);
         assert_eq!([after(600, 340), after(555, 340)], [560, 555]);
         assert_eq!([after(600, 330), after(600, 340)], [535, 555]);
         assert_eq!([after(800, 340), after(800, 400)], [720, 800]);
+    }
+
+    #[test]
+    fn values_that_fill_gaps_do_not_raise_it() {
+        let mut baseline = Baseline::default();
+        let mut after = |live, gaps, users| baseline.measure(live, gaps, users, 1_000);
+        assert_eq!([after(860, 0, 500), after(860, 300, 250)], [860, 780]);
+        assert_eq!(after(860, 200, 340), 780);
+        assert_eq!(after(880, 200, 360), 800, "these did not fit");
+        assert_eq!(after(880, 50, 390), 860, "the gaps are used up");
     }
 }

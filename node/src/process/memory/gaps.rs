@@ -34,6 +34,11 @@ impl Gaps {
         freed.saturating_sub(returned)
     }
 
+    /// Resident memory at the moment at which the most was allocated.
+    pub(super) const fn resident_at_peak(&self) -> u64 {
+        self.resident_at_peak
+    }
+
     /// Resident memory at the end of the latest large deletion; 0 before the first. New values fit into the gaps for as
     /// long as it stays there.
     pub(super) const fn resident_after_deletion(&self) -> u64 {

@@ -69,6 +69,38 @@ fn a_large_deletion_makes_room_near_the_limit_while_new_values_fit() {
 }
 
 #[test]
+fn draining_makes_room_although_it_has_raised_resident_memory() {
+    let (memory, mut gaps) = (of_a_thousand_bytes(), Gaps::default());
+    let mut is_high = |used, allocated| {
+        memory.measure(&mut gaps, used, allocated);
+        memory.is_high()
+    };
+    assert_eq!([is_high(760, 660), is_high(880, 750)], [true, true]);
+    assert_eq!([is_high(850, 400), is_high(855, 450)], [false, false]);
+    assert!(is_high(870, 470), "the new values do not fit");
+}
+
+#[test]
+fn values_that_never_fit_cannot_take_a_node_to_its_limit() {
+    for (peak, most) in [(630, 830), (850, 870), (930, 880)] {
+        let (memory, mut gaps) = (of_a_thousand_bytes(), Gaps::default());
+        memory.measure(&mut gaps, peak, peak - 100);
+        let mut used = peak.min(860);
+        for _ in 0..50 {
+            let mut allocated = 100;
+            memory.measure(&mut gaps, used, allocated);
+            while !memory.is_high() {
+                (used, allocated) = (used + 1, allocated + 1);
+                memory.measure(&mut gaps, used, allocated);
+            }
+            // A passing overhead, whose end counts as a large deletion.
+            memory.measure(&mut gaps, used, allocated + 200);
+        }
+        assert!(used <= most, "{used} after a peak of {peak}");
+    }
+}
+
+#[test]
 fn the_largest_users_are_refused_first_and_locks_last() {
     let (large, small) = (MemoryUser::Queue(QueueId(1)), MemoryUser::Queue(QueueId(2)));
     let [database, sessions] = [1, 2].map(|id| MemoryUser::Namespace(NamespaceId(id)));

@@ -60,7 +60,8 @@ pub async fn watch(
         if is_aging || (is_watched && look.is_multiple_of(USERS_LOOKS)) {
             let users = measure();
             let stored = users.bytes.values().sum();
-            let bytes = baseline.measure(memory.live(), stored, memory.limit());
+            let unusable = memory.unusable_gaps.load(Ordering::Relaxed);
+            let bytes = baseline.measure(memory.live(), unusable, stored, memory.limit());
             memory.baseline.store(bytes, Ordering::Relaxed);
             *memory.users.write() = users;
         }
