@@ -89,6 +89,8 @@ pub struct Agent {
     waiting: Arc<AtomicUsize>,
     /// The most of these.
     max_waiting: AtomicUsize,
+    /// Bytes of small calls that wait beyond that bound.
+    waiting_in_reserve: Arc<AtomicUsize>,
     unread: Unread,
     /// True once nothing is acknowledged before it is committed.
     is_stopping: AtomicBool,
@@ -171,6 +173,7 @@ impl Agent {
             hand: AtomicUsize::new(0),
             waiting: Arc::default(),
             max_waiting: AtomicUsize::new(MAX_WAITING_BYTES),
+            waiting_in_reserve: Arc::default(),
             unread: Unread::new(),
             is_stopping: AtomicBool::new(false),
             calls: AtomicU64::new(1),

@@ -27,6 +27,11 @@ use super::{
 };
 use crate::service::cache::coherence::{counts::Counts, lines::Segment, now};
 
+/// Calls of up to so many bytes have a reserve, so that a few large values do not refuse everybody's reads and small writes.
+const SMALL_CALL_BYTES: usize = 16 << 10;
+/// The reserve is one part in so many of the bytes that may wait.
+const RESERVE_PARTS: usize = 8;
+
 /// A call that has its place among those of its key.
 pub struct Pending {
     agent: Arc<Agent>,
@@ -52,6 +57,18 @@ impl Drop for Pending {
 struct Held {
     waiting: Arc<AtomicUsize>,
     bytes: usize,
+}
+
+impl Held {
+    /// Counts `bytes`, unless more than `most` are waiting.
+    fn take(waiting: &Arc<AtomicUsize>, bytes: usize, most: usize) -> Option<Self> {
+        let before = waiting.fetch_add(bytes, Ordering::Relaxed);
+        let held = Self {
+            waiting: Arc::clone(waiting),
+            bytes,
+        };
+        (before <= most).then_some(held)
+    }
 }
 
 impl Drop for Held {
@@ -107,15 +124,12 @@ impl Agent {
             | Operation::Touch { .. } => 0,
         };
         let bytes = CALL_BYTES + key.name().len() + value;
-        let waiting = self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        let held = Held {
-            waiting: Arc::clone(&self.waiting),
-            bytes,
-        };
-        match waiting > self.max_waiting.load(Ordering::Relaxed) {
-            true => Err(CallError::Busy),
-            false => Ok(held),
+        let most = self.max_waiting.load(Ordering::Relaxed);
+        let mut held = Held::take(&self.waiting, bytes, most);
+        if held.is_none() && bytes <= SMALL_CALL_BYTES {
+            held = Held::take(&self.waiting_in_reserve, bytes, most / RESERVE_PARTS);
         }
+        held.ok_or(CallError::Busy)
     }
 
     /// Makes room for another line. Lines that cannot go may take as much again as lines may.

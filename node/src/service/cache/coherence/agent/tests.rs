@@ -171,7 +171,11 @@ async fn calls_that_wait_are_bounded_in_bytes() {
     };
     let waiting: Vec<_> = (0..8).map(|nth| put(nth).unwrap()).collect();
     assert_eq!(put(9).err(), Some(CallError::Busy));
-    drop(waiting);
+    let reserve = MAX_WAITING_BYTES / 8 / (CALL_BYTES + 8) + 1;
+    let read = |nth| agent.enqueue(asked(10 + nth as u64, Operation::Get)).ok();
+    let small: Vec<_> = (0..reserve + 9).map_while(read).collect();
+    assert_eq!(small.len(), reserve, "small calls have a bounded reserve");
+    drop((waiting, small));
     assert!(put(9).is_ok());
 }
 
