@@ -385,13 +385,17 @@ impl World {
             let found = claims.find(|(_, claim)| claim.is_terminating);
             found.map(|(ordinal, _)| *ordinal)
         };
-        while terminating(self).is_some() {
+        for _ in 0..PATIENCE {
+            if terminating(self).is_none() {
+                return;
+            }
             self.await_everyone();
             if let Some(ordinal) = terminating(self) {
                 self.pods.remove(&ordinal);
                 self.kubernetes();
             }
         }
+        panic!("a deleted claim never goes");
     }
 
     /// Left alone, with all machines or all but one for ever.

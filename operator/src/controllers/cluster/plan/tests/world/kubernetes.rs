@@ -60,7 +60,9 @@ impl World {
         // With its Node object, a machine's pods are deleted.
         self.pods
             .retain(|_, pod| pod.host.is_none_or(|host| hosts[host] != Host::Gone));
-        let Some(set) = &self.set else { return };
+        let Some(set) = &self.set else {
+            return self.release_claims();
+        };
         let (replicas, revision, storage) = (set.replicas, set.revision, set.storage);
         let image = set.image.clone();
         let class = set.class.as_deref().unwrap_or("standard").to_owned();
@@ -68,9 +70,7 @@ impl World {
             pod.is_deleted = true;
         }
         self.remove_deleted();
-        let pods = &self.pods;
-        self.claims
-            .retain(|ordinal, claim| !claim.is_terminating || pods.contains_key(ordinal));
+        self.release_claims();
         for ordinal in 0..replicas {
             let uid = self.number();
             self.claims.entry(ordinal).or_insert(WorldClaim {
@@ -181,5 +181,12 @@ impl World {
             )
         });
         self.absences = counted.collect::<BTreeMap<_, _>>();
+    }
+
+    /// A deleted claim goes once no pod uses it, also while there is no `StatefulSet`.
+    fn release_claims(&mut self) {
+        let pods = &self.pods;
+        self.claims
+            .retain(|ordinal, claim| !claim.is_terminating || pods.contains_key(ordinal));
     }
 }
