@@ -3,7 +3,10 @@ use lockstep_model::{
     queue::id::QueueId,
 };
 
-use super::*;
+use super::{
+    measurement::{CALM_LOOKS, LOW_LOOKS},
+    *,
+};
 
 impl Memory {
     /// Of a process that uses so many percent of its 100 MiB.
