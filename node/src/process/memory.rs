@@ -60,7 +60,7 @@ const LOW_UNTIL: u64 = 83;
 /// would write on.
 const EXHAUSTED: u64 = 90;
 /// Above this share of resident memory, no captured state may cause another copy: a few bytes of log can cause many.
-/// The reserve for locks ends here too.
+/// The reserves for locks and for nearly empty users end here too.
 const NO_COPIES: u64 = 94;
 
 /// A node whose unusable gaps have this share says so, because deleting more may not help.

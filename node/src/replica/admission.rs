@@ -127,8 +127,7 @@ impl Replica {
         user: MemoryUser,
         tenant: Option<&str>,
     ) -> Option<RequestError> {
-        let is_refused = room == Room::MemoryLow
-            || (room == Room::MemoryShort && !self.memory.admits_of(user, tenant));
+        let is_refused = room.is_short() && !room.spares(&self.memory, user, tenant);
         is_refused.then(|| RequestError::MemoryLow {
             users: self.memory.explain(user, tenant),
         })

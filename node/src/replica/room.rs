@@ -15,7 +15,7 @@ use openraft::async_runtime::WatchReceiver as _;
 
 use super::Replica;
 use crate::{
-    process::memory::Memory,
+    process::memory::{Memory, MemoryUser},
     raft::config::MAX_UNAPPLIED_ENTRIES,
     storage::{Level, Space},
 };
@@ -67,6 +67,18 @@ impl Room {
     #[must_use]
     pub fn is_short(self) -> bool {
         self > Self::Tight
+    }
+
+    /// True if a user is so small that a shortage of memory does not stop it.
+    #[must_use]
+    pub fn spares(self, memory: &Memory, user: MemoryUser, tenant: Option<&str>) -> bool {
+        match self {
+            Self::Ample | Self::Tight | Self::MemoryShort => {
+                memory.admits_of(user, tenant) || memory.has_reserve_for(user, tenant)
+            }
+            Self::MemoryLow => memory.has_reserve_for(user, tenant),
+            Self::DiskLow => false,
+        }
     }
 }
 

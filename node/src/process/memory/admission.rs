@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use lockstep_model::queue::id::QueueId;
 
-use super::{LOW, Memory, MemoryUser, SHARED, TARGET};
+use super::{LOW, Memory, MemoryUser, NO_COPIES, SHARED, TARGET};
 
 // Marks, in percent of the limit.
 
@@ -21,6 +21,11 @@ const SMALL: u64 = 2;
 const NEARLY_EMPTY: u64 = 85;
 /// Against that mark, a user's size counts so many times.
 const NEARLY_EMPTY_FACTOR: u64 = 32;
+/// With gaps of this share, nearly empty queues and namespaces have a reserve. Passing buffers leave smaller ones.
+const RESERVE_GAPS: u64 = 6;
+/// That reserve ends when the users of at most one part in so many of the limit are not [`SMALL`] together, or hundreds of
+/// them could use up the reserve for locks.
+const TINY_PARTS: u64 = 200;
 /// After a large deletion, the voters' reports of a shortage can outlast this node's own by so many looks.
 const STALE_REPORT_LOOKS: u64 = 50;
 
@@ -58,6 +63,26 @@ impl Memory {
         let locks = self.users.read().bytes.get(&MemoryUser::Locks).copied();
         // Far below its own marks, this node cannot tell what is small for the voters that have no memory.
         self.is_high() && !self.forbids_copies() && locks.is_some_and(|it| it <= self.mark(SMALL))
+    }
+
+    /// True if a nearly empty queue or namespace grows although nothing else does. Draining a backlog first takes more
+    /// resident memory, but leaves gaps that are far larger than such a user.
+    #[must_use]
+    pub fn has_reserve_for(&self, user: MemoryUser, tenant: Option<&str>) -> bool {
+        let used = self.used();
+        let gaps = used.saturating_sub(self.live()) + self.unusable_gaps.load(Ordering::Relaxed);
+        let bytes = self.users.read().judged_size(user, tenant);
+        // Far below its own marks, this node cannot tell what is small for the voters that have no memory.
+        user != MemoryUser::Locks
+            && used > self.mark(SHARED)
+            && gaps >= self.mark(RESERVE_GAPS)
+            && used + NEARLY_EMPTY_FACTOR * bytes <= self.mark(NO_COPIES)
+            && self.taken_by_tiny_users() <= self.mark(SMALL)
+    }
+
+    fn taken_by_tiny_users(&self) -> u64 {
+        let (users, most) = (self.users.read(), self.limit() / TINY_PARTS);
+        users.bytes.values().filter(|bytes| **bytes <= most).sum()
     }
 
     /// The users that it does not [admit](Self::admits).

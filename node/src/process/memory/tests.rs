@@ -7,6 +7,7 @@ use super::{
     measurement::{CALM_LOOKS, LOW_LOOKS},
     *,
 };
+use crate::replica::room::Room;
 
 impl Memory {
     /// Of a process that uses so many percent of its 100 MiB.
@@ -184,6 +185,35 @@ fn locks_have_a_reserve_beyond_the_emergency_stop_while_they_are_small() {
     };
     let found = [(93, 2), (93, 3), (95, 0), (40, 0)].map(has_reserve);
     assert_eq!(found, [true, false, false, false]);
+}
+
+#[test]
+fn only_a_drained_node_has_a_reserve_for_nearly_empty_users() {
+    let [small, tiny] = [1, 2].map(|id| MemoryUser::Queue(QueueId(id)));
+    let users = [tiny, small, MemoryUser::Locks];
+    let spared = |percent: u64, gaps: u64| {
+        let memory = Memory::using(0);
+        memory.learn(percent << 20, gaps << 20);
+        memory.users.write().bytes = [(small, 300 << 10), (tiny, 50 << 10)].into();
+        users.map(|user| Room::MemoryLow.spares(&memory, user, None))
+    };
+    assert_eq!(spared(91, 15), [true, false, false]);
+    assert_eq!(spared(93, 15), [false; 3], "the reserve shrinks");
+    assert_eq!(spared(91, 3), [false; 3], "the node is really full");
+    assert_eq!(spared(84, 15), [true, true, false], "others have no memory");
+    assert_eq!(spared(80, 15), [false; 3], "they may be smaller");
+}
+
+#[test]
+fn many_nearly_empty_users_cannot_use_up_the_reserve_for_locks() {
+    let has_reserve = |count: u64| {
+        let memory = Memory::using(0);
+        memory.learn(91 << 20, 15 << 20);
+        let queues = (1..=count).map(|id| (MemoryUser::Queue(QueueId(id)), 64 << 10));
+        memory.users.write().bytes = queues.collect();
+        memory.has_reserve_for(MemoryUser::Queue(QueueId(1)), None)
+    };
+    assert_eq!([32, 33].map(has_reserve), [true, false]);
 }
 
 #[test]

@@ -29,7 +29,6 @@ use crate::{
     error::{fault::Fault, over_quota::OverQuota},
     process::memory::{MemoryUser, Shortage},
     raft::batch_bytes::LARGE_BYTES,
-    replica::room::Room,
     service::{
         cache::coherence::{
             agent::{self, Pending},
@@ -286,7 +285,7 @@ fn admit(
     };
     // A node that does not hold the shard cannot tell how large the namespace is there, so it goes by the home.
     let is_small = || match context.replica(shard) {
-        Some(replica) => replica.room() <= Room::MemoryShort && memory.admits_of(user, tenant),
+        Some(replica) => replica.room().spares(memory, user, tenant),
         None => home_admits() && is_reported(),
     };
     let is_refused = match no_room {

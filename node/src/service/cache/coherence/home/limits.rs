@@ -190,7 +190,7 @@ impl ShardHome {
     /// True if a namespace takes so little memory that it may grow while others may not.
     fn is_small(&self, namespace: NamespaceId, tenant: Option<&str>) -> bool {
         let (memory, user) = (self.replica.node_memory(), MemoryUser::Namespace(namespace));
-        self.replica.room() <= Room::MemoryShort && memory.admits_of(user, tenant)
+        self.replica.room().spares(memory, user, tenant)
     }
 
     pub(super) fn pressure(&self, namespace: NamespaceId) -> Pressure {
