@@ -27,7 +27,7 @@ from rpc import failures
 
 from clients import Clients
 
-OPERATIONS = ("backup", "restart", "replacement")
+OPERATIONS = ("backup", "restart", "replacement", "restore")
 
 _FAILOVERS = ("restart", "replacement")
 # Not the first, which clients crowd.
@@ -54,6 +54,7 @@ class Filling:
         self._rpc = self._admin.rpc()
         self._phases: list[tuple[str, float]] = [("start", 0.0)]
         self._peak = 0
+        self._backup = cluster.directory / "backup"
 
     def run(self, kind: type[Kind], skipped: Collection[str], ballast: int) -> None:
         """Go through all phases but the skipped ones. Clients find `ballast` percent of the memory in use."""
@@ -73,6 +74,8 @@ class Filling:
             self._report.figure("peak_memory", self._peak / 2**20, "MiB", goal=self._access.mib, required=True)
             self._report.figure("kills", self._cluster.kills(), "count", goal=0, required=True)
             self._judge(neighbour.finish())
+            if self._backup.exists() and "restore" not in skipped and not issubclass(kind, Clients):
+                self._restore()
 
     def _go_through(self, kind: type[Kind], skipped: Collection[str]) -> None:
         self._admin.wait("the cluster is whole", self._is_whole)
@@ -86,8 +89,8 @@ class Filling:
         if not issubclass(kind, Clients):
             self._use_new_namespace()
         self._report.figure("elections", self._elections() - elections, "count", goal=0)
-        operations = (lambda: self._back_up(filler), self._restart, self._replace)
-        for name, operation in zip(OPERATIONS, operations, strict=True):
+        operations = {"backup": lambda: self._back_up(filler), "restart": self._restart, "replacement": self._replace}
+        for name, operation in operations.items():
             if name not in skipped:
                 self._begin("refill")
                 filler.fill()
@@ -140,22 +143,34 @@ class Filling:
                     break
 
     def _back_up(self, filler: Kind) -> float:
-        file, began = self._cluster.directory / "backup", time.monotonic()
-        command: list[str | Path] = [program("lockstepctl"), "backup", "save", file]
-        environment = self._cluster.admin.environment | {"LOCKSTEP_ENDPOINTS": ",".join(self._cluster.endpoints)}
+        began = time.monotonic()
         with ThreadPoolExecutor(1) as thread:
-            timeout = self._access.patience
-            backup = thread.submit(
-                lambda: subprocess.run(
-                    command, env=environment, capture_output=True, text=True, timeout=timeout, check=False
-                )
-            )
+            backup = thread.submit(self._run_backup_command, "save")
             while not backup.done() and filler.work_beside_backup():
                 pass
-        ended = backup.result()
-        assert ended.returncode == 0, ended.stderr
-        file.unlink()
+        backup.result()
         return time.monotonic() - began
+
+    def _restore(self) -> None:
+        """The backup of a full cluster must fit into new nodes of the same size."""
+        self._begin("restore")
+        for at in range(NODES):
+            self._cluster.lose_disk(at)
+        for at in range(NODES):
+            self._cluster.start(at)
+        self._cluster.wait_ready()
+        began = time.monotonic()
+        self._run_backup_command("restore")
+        self._report.figure("restore", time.monotonic() - began, "s")
+        self._report.figure("restore_memory", self._largest() / 2**20, "MiB")
+        self._report.figure("restore_kills", self._cluster.kills(), "count", goal=0, required=True)
+
+    def _run_backup_command(self, verb: str) -> None:
+        command: list[str | Path] = [program("lockstepctl"), "backup", verb, self._backup]
+        environment = self._cluster.admin.environment | {"LOCKSTEP_ENDPOINTS": ",".join(self._cluster.endpoints)}
+        timeout = self._access.patience
+        ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=timeout, check=False)
+        assert ended.returncode == 0, ended.stderr
 
     def _restart(self) -> float:
         self._cluster.terminate(_STOPPED_NODE)

@@ -137,7 +137,7 @@ impl Memory {
         self.short.load(Ordering::Relaxed)
     }
 
-    /// True while large queues are refused. What cannot say how large it is, such as a restore, stops then too.
+    /// True while large queues are refused.
     #[must_use]
     pub fn is_high(&self) -> bool {
         self.live() > self.mark(HIGH)

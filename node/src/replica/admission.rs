@@ -51,8 +51,12 @@ impl Replica {
             // The meta shard has admitted these settings, and their namespace serves nothing until it has them.
             Command::Cache(CacheCommand::Set { .. }) => false,
             // Values go through their home, which admits them itself.
-            Command::Cache(_) | Command::Restore(_) => {
+            Command::Cache(_) => {
                 room == Room::MemoryLow || (room == Room::MemoryShort && self.memory.is_high())
+            }
+            Command::Restore(_) => {
+                room == Room::MemoryLow
+                    || (room == Room::MemoryShort && !self.memory.admits_restore())
             }
             // The meta shard's tables have bounds of their own.
             Command::Meta(_) | Command::Expire | Command::Clock(_) => room == Room::MemoryLow,

@@ -56,6 +56,12 @@ impl Memory {
         self.baseline() <= self.mark(FEW_LOCKS)
     }
 
+    /// True if a restore may go on. It has the cluster to itself, and brings what may have filled nodes of the same size.
+    #[must_use]
+    pub fn admits_restore(&self) -> bool {
+        self.baseline() <= self.mark(SHARED)
+    }
+
     /// True if sessions with few locks go on although nothing else does. All locks together are small, so refusing
     /// them would save next to nothing.
     #[must_use]

@@ -34,6 +34,8 @@ use crate::{
 
 /// How long a replay can be repeated: after that, partitions have forgotten which of its messages they stored.
 const REPLAY_LIFE: Millis = PRODUCER_LIFE;
+const NO_MEMORY: &str = "the restore is unfinished, because the nodes have no memory for the rest of the backup: give them more \
+    memory, then repeat the restore, which goes on where it stopped";
 
 /// A cluster that is claimed for a backup.
 pub(super) struct Claim {
@@ -267,8 +269,17 @@ impl Claim {
             piece,
             bodies: bodies.collect(),
         };
-        accepted(router.store(shard, command.into(), bytes).await?)
+        let stored = router.store(shard, command.into(), bytes).await;
+        accepted(stored.map_err(|error| explain_shortage(error.into()))?)
     }
+}
+
+/// The usual remedy for a lack of memory is to consume or delete data, which an unfinished restore hides.
+fn explain_shortage(mut fault: Fault) -> Fault {
+    if fault.reason == Reason::MemoryLow {
+        NO_MEMORY.clone_into(&mut fault.message);
+    }
+    fault
 }
 
 fn by_shard<T>(items: Vec<T>, shard_of: impl Fn(&T) -> ShardId) -> BTreeMap<ShardId, Vec<T>> {
@@ -297,5 +308,25 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
         | Piece::MoveTasks(_)
         | Piece::Quotas(_)
         | Piece::Accounts(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::route_error::RouteError;
+
+    #[test]
+    fn a_restore_without_memory_does_not_advise_deleting_hidden_data() {
+        let (shard, users) = (ShardId(1), String::new());
+        let usual = Fault::from(RouteError::MemoryLow { shard, users });
+        let explained = explain_shortage(usual.clone());
+        assert!(explained.message.starts_with("the restore is unfinished"));
+        assert_eq!(
+            (explained.code, explained.reason),
+            (usual.code, usual.reason)
+        );
+        let other = Fault::from(RouteError::DiskLow { shard });
+        assert_eq!(explain_shortage(other.clone()), other);
     }
 }
