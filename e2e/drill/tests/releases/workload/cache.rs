@@ -42,12 +42,15 @@ async fn rewrite(cache: &Cache) -> anyhow::Result<()> {
     let before = contents(cache).await?;
     for (key, value) in &before {
         let replaced = cache.put(key, "1").if_value(value.clone()).await?;
-        ensure!(replaced.is_written(), "{key:?}");
-        ensure!(cache.increment(key, 1).await? == 2, "{key:?}");
-        ensure!(cache.touch(key, HOUR).await?.is_written(), "{key:?}");
-        ensure!(cache.delete(key).await?.is_written(), "{key:?}");
+        ensure!(replaced.is_written(), "replacing {key:?}: {replaced:?}");
+        let sum = cache.increment(key, 1).await?;
+        ensure!(sum == 2, "incrementing {key:?}: {sum}");
+        let touched = cache.touch(key, HOUR).await?;
+        ensure!(touched.is_written(), "touching {key:?}: {touched:?}");
+        let deleted = cache.delete(key).await?;
+        ensure!(deleted.is_written(), "deleting {key:?}: {deleted:?}");
         let restored = cache.put(key, value.clone()).if_absent().await?;
-        ensure!(restored.is_written(), "{key:?}");
+        ensure!(restored.is_written(), "restoring {key:?}: {restored:?}");
     }
     let after = contents(cache).await?;
     ensure!(after == before, "was {before:?}\nis {after:?}");
