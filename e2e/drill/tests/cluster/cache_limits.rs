@@ -184,6 +184,65 @@ async fn an_evicting_namespace_takes_every_write_and_keeps_its_size() -> anyhow:
     .await
 }
 
+/// Creates an evicting namespace whose limit has room for ten values, and stores them.
+async fn fill_evicting(client: &Client, name: &str, policy: WritePolicy) -> anyhow::Result<Cache> {
+    let settings = NamespaceSettings {
+        max_bytes: Some(10_000),
+        ..limited(policy)
+    };
+    let namespaces = client.namespaces();
+    namespaces
+        .create_with_eviction(name, &settings, Eviction::Lru)
+        .await?;
+    let cache = client.cache(name);
+    cache.put_many((0..10).map(|nth| (key(nth), VALUE))).await?;
+    ensure!(cache.keys("", 100, "").await?.items.len() == 10);
+    Ok(cache)
+}
+
+/// Deletes each key of [`fill_evicting`], and puts it again.
+async fn replace_keys(cache: &Cache) -> anyhow::Result<()> {
+    for key in (0..10).map(key) {
+        ensure!(cache.delete(&key).await?.is_written(), "{key} was evicted");
+        ensure!(cache.put(&key, VALUE).await?.is_written());
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_evicting_namespace_evicts_nothing_while_its_keys_fit() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("cache-fits").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = connect(cluster).await?;
+        for (name, policy) in POLICIES {
+            let cache = fill_evicting(&client, name, policy).await?;
+            replace_keys(&cache).await.context(name)?;
+            ensure!(cache.keys("", 100, "").await?.items.len() == 10, "{name}");
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// A change of leader takes the lines from writes that have already got their credit.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_leader_evicts_no_key_that_fits() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("cache-fits-moved").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = connect(cluster).await?;
+        let names: Vec<_> = (0..32).map(|nth| format!("n{nth}")).collect();
+        let caches = names.iter();
+        let caches = caches.map(|name| fill_evicting(&client, name, WritePolicy::Back));
+        let caches = try_join_all(caches).await?;
+        for round in 0..60 {
+            let replaced = try_join_all(caches.iter().map(replace_keys));
+            tokio::try_join!(replaced, cluster.make_leader(1, round % 3))?;
+        }
+        Ok(())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_at_any_node_and_in_near_caches_save_keys_from_eviction() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-lru").with_shards(1);

@@ -153,13 +153,16 @@ impl Lru {
         victim.is_some() && stored.is_none()
     }
 
-    /// The values to delete next, so that `wanted` more bytes fit. [`Self::applied`] has to follow for each.
-    pub fn victims(&mut self, memory: &Memory, wanted: u64) -> Vec<(CacheKey, Version)> {
+    /// The values to delete next, so that the namespace fits after `growth` bytes, which may be negative.
+    /// [`Self::applied`] has to follow for each.
+    pub fn victims(&mut self, memory: &Memory, growth: i64) -> Vec<(CacheKey, Version)> {
         let mut victims = Vec::new();
         let Some(limit) = self.limit(memory) else {
             return victims;
         };
-        let keep = limit.max_bytes.saturating_sub(wanted);
+        let keep = limit
+            .max_bytes
+            .saturating_add_signed(growth.saturating_neg());
         let known = (self.order.len() + self.leaving.len()) as u64;
         // A restore adds keys behind the home's back, and expiry may remove some.
         if known + known / 16 < limit.keys {

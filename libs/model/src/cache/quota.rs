@@ -8,6 +8,8 @@
 //! from the next reports.
 
 mod ledger;
+#[cfg(test)]
+mod tests;
 
 pub use ledger::Ledger;
 
@@ -36,10 +38,12 @@ pub enum Counted {
 pub struct Report {
     /// Credit that is unspent, or spent on writes that are not committed.
     pub held: u64,
-    /// What the first waiting write needs.
+    /// What the first write needs that the agent has no credit for.
     pub needed: u64,
-    /// What all waiting writes need.
+    /// What all such writes need.
     pub wanted: u64,
+    /// What uncommitted writes and deletions will free.
+    pub freed: u64,
 }
 
 /// The home's answer to a [`Report`].
@@ -212,16 +216,19 @@ impl Quota {
         Some(ticket)
     }
 
-    /// True if a write waits for credit.
+    /// True if the credit is too little for the waiting writes.
     #[must_use]
-    pub fn is_waiting(&self) -> bool {
-        !self.waiting.is_empty()
+    pub const fn lacks_credit(&self) -> bool {
+        self.wanted > self.credit
     }
 
     /// True if neither side has anything to remember: it can be dropped.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.credit == 0 && self.uncommitted.is_empty() && !self.is_waiting() && !self.is_on_ledger
+        self.credit == 0
+            && self.uncommitted.is_empty()
+            && self.waiting.is_empty()
+            && !self.is_on_ledger
     }
 
     /// What to tell the home now. One report is under way at a time.
@@ -230,11 +237,21 @@ impl Quota {
             self.credit = 0;
         }
         self.reported = (self.last_ticket, self.total.shrunk);
-        let first = self.waiting.first_key_value();
+        // The home evicts for what is wanted, so a write must not be able to go on before it is granted that. A write that
+        // has its credit and waits for its line asks for no more, and credit that is too little for the next goes back.
+        let (mut covered, mut needed) = (0, 0);
+        for (_, bytes) in self.waiting.values() {
+            if covered + bytes > self.credit {
+                (self.credit, needed) = (covered, *bytes);
+                break;
+            }
+            covered += bytes;
+        }
         let report = Report {
             held: self.credit + self.total.grown,
-            needed: first.map_or(0, |(_, (_, needed))| *needed),
-            wanted: self.wanted,
+            needed,
+            wanted: self.wanted - covered,
+            freed: self.total.shrunk,
         };
         self.is_on_ledger = report != Report::default();
         report

@@ -30,6 +30,7 @@ fn ask(ledger: &mut Ledger, at: u64, node: u64, (held, needed): (u64, u64), byte
         held,
         needed,
         wanted: needed,
+        freed: 0,
     };
     let limit = Limit {
         max_bytes: 1_000,
@@ -100,8 +101,8 @@ fn write(memory: &mut Memory, index: u64, nth: u16) {
         .unwrap();
 }
 
-fn victims(lru: &mut Lru, memory: &Memory, wanted: u64) -> Vec<CacheKey> {
-    let victims = lru.victims(memory, wanted);
+fn victims(lru: &mut Lru, memory: &Memory, growth: i64) -> Vec<CacheKey> {
+    let victims = lru.victims(memory, growth);
     victims.into_iter().map(|(key, _)| key).collect()
 }
 

@@ -747,6 +747,8 @@ pub struct CacheQuota {
     pub needed: u64,
     #[prost(uint64, tag = "4")]
     pub wanted: u64,
+    #[prost(uint64, tag = "5")]
+    pub freed: u64,
 }
 /// CacheCredit is a `lockstep_model::cache::quota::Credit`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -100,6 +100,7 @@ fn to_wire(shard: ShardId, used: &[CacheKey], credit: &[(NamespaceId, Report)]) 
         held: report.held,
         needed: report.needed,
         wanted: report.wanted,
+        freed: report.freed,
     });
     pb::CacheReport {
         shard: shard.0,
@@ -128,6 +129,7 @@ pub(super) fn serve(
                 held: quota.held,
                 needed: quota.needed,
                 wanted: quota.wanted,
+                freed: quota.freed,
             };
             let namespace = NamespaceId(quota.namespace_id);
             let credit = home

@@ -62,8 +62,8 @@ impl Ledger {
         let account = Account {
             report: Report {
                 held: report.held.saturating_add(granted),
-                needed: report.needed,
                 wanted: report.wanted.saturating_sub(granted) * u64::from(will_fit),
+                ..report
             },
             heard: now,
             waits_since: (waits && will_fit).then_some(since),
@@ -84,11 +84,13 @@ impl Ledger {
             .retain(|_, account| now.since(account.heard) < SILENCE);
     }
 
-    /// Bytes of writes that wait for room.
+    /// Bytes of writes that wait for room, less what uncommitted writes will free.
     #[must_use]
-    pub fn wanted(&self) -> u64 {
-        let wanted = self.accounts.values().map(|account| account.report.wanted);
-        wanted.fold(0, u64::saturating_add)
+    pub fn growth(&self) -> i64 {
+        self.accounts.values().fold(0, |sum: i64, account| {
+            sum.saturating_add_unsigned(account.report.wanted)
+                .saturating_sub_unsigned(account.report.freed)
+        })
     }
 
     /// True if no agent holds or wants anything.

@@ -44,7 +44,7 @@ impl Reports {
 
     /// True if a write waits for credit.
     pub fn is_urgent(&self) -> bool {
-        self.quotas.lock().values().any(Quota::is_waiting)
+        self.quotas.lock().values().any(Quota::lacks_credit)
     }
 
     /// What to tell the home about credit now.

@@ -68,9 +68,9 @@ impl Budget {
         if needed > 0 {
             let mut report = self.account.report.lock();
             let credit = self.tell(Report {
-                held: report.held,
                 needed,
                 wanted: report.wanted + needed,
+                ..*report
             });
             report.held += credit.granted;
             self.granted += credit.granted;

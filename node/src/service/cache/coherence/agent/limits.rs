@@ -46,9 +46,9 @@ impl Agent {
                 has_unsent: slot.line.has_unsent(),
                 is_away: state == Mesi::Invalid && slot.line.is_busy(),
             };
-            let was = (quota.is_idle(), quota.is_waiting());
+            let was = (quota.is_idle(), quota.lacks_credit());
             quota.settle(&slot.key, &allowance, stepped);
-            if was != (quota.is_idle(), quota.is_waiting()) {
+            if was != (quota.is_idle(), quota.lacks_credit()) {
                 self.reports_due.notify_waiters();
             }
         }

@@ -73,8 +73,8 @@ impl State {
         let Some(lru) = lru.filter(|_| memory.evicts(namespace)) else {
             return Vec::new();
         };
-        let wanted = self.ledgers.get(&namespace).map_or(0, Ledger::wanted);
-        lru.victims(memory, wanted)
+        let growth = self.ledgers.get(&namespace).map_or(0, Ledger::growth);
+        lru.victims(memory, growth)
     }
 
     fn lru(&mut self, memory: &Memory, namespace: NamespaceId) -> Option<&mut Lru> {
