@@ -189,6 +189,8 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
+    use lockstep_model::queue::id::QueueId;
+
     use super::{Room::*, *};
 
     fn judged(voters: usize, others: &[(Room, bool)]) -> (Room, bool) {
@@ -220,5 +222,20 @@ mod tests {
         assert!(!judged(3, &[sound, exhausted]).1);
         assert!(!judged(3, &[sound]).1);
         assert!(!judged(1, &[]).1);
+    }
+
+    #[test]
+    fn only_a_drained_node_has_a_reserve_for_nearly_empty_users() {
+        let [small, tiny] = [1, 2].map(|id| MemoryUser::Queue(QueueId(id)));
+        let users = [tiny, small, MemoryUser::Locks];
+        let spared = |percent: u64, gaps: u64| {
+            let memory = Memory::with_gaps(percent, gaps, &[(small, 300 << 10), (tiny, 50 << 10)]);
+            users.map(|user| MemoryLow.spares(&memory, user, None))
+        };
+        assert_eq!(spared(91, 15), [true, false, false]);
+        assert_eq!(spared(93, 15), [false; 3], "the reserve shrinks");
+        assert_eq!(spared(91, 3), [false; 3], "the node is really full");
+        assert_eq!(spared(84, 15), [true, true, false], "others have no memory");
+        assert_eq!(spared(80, 15), [false; 3], "they may be smaller");
     }
 }

@@ -7,7 +7,6 @@ use super::{
     measurement::{CALM_LOOKS, LOW_LOOKS},
     *,
 };
-use crate::replica::room::Room;
 
 impl Memory {
     /// Of a process that uses so many percent of its 100 MiB.
@@ -16,6 +15,14 @@ impl Memory {
         memory.limit.store(100 << 20, Ordering::Relaxed);
         memory.learn(percent << 20, 0);
         Arc::new(memory)
+    }
+
+    /// As [`Self::using`], where so many MiB of that are gaps, and these users have so many bytes.
+    pub(crate) fn with_gaps(percent: u64, gaps: u64, users: &[(MemoryUser, u64)]) -> Arc<Self> {
+        let memory = Self::using(0);
+        memory.learn(percent << 20, gaps << 20);
+        memory.users.write().bytes = users.iter().copied().collect();
+        memory
     }
 }
 
@@ -185,23 +192,6 @@ fn locks_have_a_reserve_beyond_the_emergency_stop_while_they_are_small() {
     };
     let found = [(93, 2), (93, 3), (95, 0), (40, 0)].map(has_reserve);
     assert_eq!(found, [true, false, false, false]);
-}
-
-#[test]
-fn only_a_drained_node_has_a_reserve_for_nearly_empty_users() {
-    let [small, tiny] = [1, 2].map(|id| MemoryUser::Queue(QueueId(id)));
-    let users = [tiny, small, MemoryUser::Locks];
-    let spared = |percent: u64, gaps: u64| {
-        let memory = Memory::using(0);
-        memory.learn(percent << 20, gaps << 20);
-        memory.users.write().bytes = [(small, 300 << 10), (tiny, 50 << 10)].into();
-        users.map(|user| Room::MemoryLow.spares(&memory, user, None))
-    };
-    assert_eq!(spared(91, 15), [true, false, false]);
-    assert_eq!(spared(93, 15), [false; 3], "the reserve shrinks");
-    assert_eq!(spared(91, 3), [false; 3], "the node is really full");
-    assert_eq!(spared(84, 15), [true, true, false], "others have no memory");
-    assert_eq!(spared(80, 15), [false; 3], "they may be smaller");
 }
 
 #[test]
