@@ -6,6 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use lockstep_model::{
     queue::{PRODUCER_LIFE, route::shard_of_partition},
 };
 use lockstep_proto::cluster::v1 as pb;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::{
@@ -28,12 +30,16 @@ use super::{
 };
 use crate::{
     cluster::{router::Router, wall_time::WallTime},
-    error::{fault::Fault, reason::Reason},
+    error::{fault::Fault, reason::Reason, route_error::RouteError},
     service::{context::NodeContext, queues::propagate},
 };
 
 /// How long a replay can be repeated: after that, partitions have forgotten which of its messages they stored.
 const REPLAY_LIFE: Millis = PRODUCER_LIFE;
+/// How long a piece waits for memory. A node that has just started, or writes a snapshot, is short of it for some seconds.
+const MEMORY_WAIT: Duration = Duration::from_secs(15);
+/// Between two attempts to store such a piece.
+const MEMORY_RETRY: Duration = Duration::from_millis(250);
 const NO_MEMORY: &str = "the restore is unfinished, because the nodes have no memory for the rest of the backup: give them more \
     memory, then repeat the restore, which goes on where it stopped";
 
@@ -269,17 +275,29 @@ impl Claim {
             piece,
             bodies: bodies.collect(),
         };
-        let stored = router.store(shard, command.into(), bytes).await;
-        accepted(stored.map_err(|error| explain_shortage(error.into()))?)
+        let store = || router.store(shard, command.clone().into(), bytes.clone());
+        accepted(wait_for_memory(store).await?)
     }
 }
 
-/// The usual remedy for a lack of memory is to consume or delete data, which an unfinished restore hides.
-fn explain_shortage(mut fault: Fault) -> Fault {
-    if fault.reason == Reason::MemoryLow {
-        NO_MEMORY.clone_into(&mut fault.message);
+/// Repeats `store` while it is refused for lack of memory, for up to [`MEMORY_WAIT`].
+async fn wait_for_memory<T, F>(store: impl Fn() -> F) -> Result<T, Fault>
+where
+    F: Future<Output = Result<T, RouteError>>,
+{
+    let deadline = Instant::now() + MEMORY_WAIT;
+    loop {
+        let mut fault = match store().await.map_err(Fault::from) {
+            Err(fault) if fault.reason == Reason::MemoryLow => fault,
+            stored => return stored,
+        };
+        if Instant::now() >= deadline {
+            // The usual remedy is to consume or delete data, which an unfinished restore hides.
+            NO_MEMORY.clone_into(&mut fault.message);
+            return Err(fault);
+        }
+        sleep(MEMORY_RETRY).await;
     }
-    fault
 }
 
 fn by_shard<T>(items: Vec<T>, shard_of: impl Fn(&T) -> ShardId) -> BTreeMap<ShardId, Vec<T>> {
@@ -314,19 +332,33 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::route_error::RouteError;
 
-    #[test]
-    fn a_restore_without_memory_does_not_advise_deleting_hidden_data() {
-        let (shard, users) = (ShardId(1), String::new());
-        let usual = Fault::from(RouteError::MemoryLow { shard, users });
-        let explained = explain_shortage(usual.clone());
+    const SHARD: ShardId = ShardId(1);
+
+    fn memory_low() -> RouteError {
+        let (shard, users) = (SHARD, String::new());
+        RouteError::MemoryLow { shard, users }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restore_outlasts_a_passing_shortage() {
+        let end = Instant::now() + Duration::from_secs(5);
+        let store = || async { (Instant::now() >= end).then_some(7).ok_or_else(memory_low) };
+        assert_eq!(wait_for_memory(store).await, Ok(7));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restore_without_memory_does_not_advise_deleting_hidden_data() {
+        let usual = Fault::from(memory_low());
+        let refused = wait_for_memory(|| async { Err::<(), _>(memory_low()) });
+        let explained = refused.await.unwrap_err();
         assert!(explained.message.starts_with("the restore is unfinished"));
         assert_eq!(
             (explained.code, explained.reason),
             (usual.code, usual.reason)
         );
-        let other = Fault::from(RouteError::DiskLow { shard });
-        assert_eq!(explain_shortage(other.clone()), other);
+        let (started, other) = (Instant::now(), || RouteError::DiskLow { shard: SHARD });
+        let refused = wait_for_memory(|| async { Err::<(), _>(other()) }).await;
+        assert_eq!((refused, Instant::now()), (Err(other().into()), started));
     }
 }
