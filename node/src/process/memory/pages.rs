@@ -16,8 +16,9 @@ const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
 /// A node that has grown beyond this gets no more huge pages. The kernel would keep filling the holes that the allocator
 /// makes in them, so memory would never come back after a peak.
 pub(super) const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
-/// Pages that a busy node has freed within the allocator's usual delay can take so many bytes.
-const UNPURGED_BYTES: u64 = 96 << 20;
+/// Pages that a busy node has freed within the allocator's usual delay can take so many bytes, with what it adds
+/// between two looks.
+const UNPURGED_BYTES: u64 = 128 << 20;
 /// Prompt purging frees memory itself, so it goes on for so many looks after the last shortage.
 const PROMPT_LOOKS: u32 = 100;
 
