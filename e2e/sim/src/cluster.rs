@@ -140,6 +140,7 @@ impl Node {
             if ended.is_err() || !told.is_cancelled() {
                 report::fail(|| format!("the node has ended: {ended:?}"));
             }
+            lockstep_node::process::blocking::shut_down(runtime);
         });
         self.running = Some(Running {
             process,
