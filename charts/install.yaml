@@ -4509,7 +4509,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 spec:
@@ -4532,7 +4532,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 
@@ -4544,7 +4544,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 rules:
@@ -4627,7 +4627,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 rules:
@@ -4656,7 +4656,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -4672,7 +4672,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -4689,7 +4689,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 roleRef:
@@ -4708,7 +4708,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 roleRef:
@@ -4730,7 +4730,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 rules:
@@ -4751,7 +4751,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 roleRef:
@@ -4772,7 +4772,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 spec:
@@ -4794,7 +4794,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lockstep-operator
     app.kubernetes.io/instance: lockstep
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: lockstep
 spec:
@@ -4808,7 +4808,7 @@ spec:
       labels:
         app.kubernetes.io/name: lockstep-operator
         app.kubernetes.io/instance: lockstep
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: lockstep
     spec:

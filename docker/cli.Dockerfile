@@ -51,7 +51,7 @@ RUN /runtime-root /root-of-image lockstepctl
 
 FROM scratch
 ARG REVISION=unknown
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="lockstepctl" \
       org.opencontainers.image.description="The command line of Lockstep" \
       org.opencontainers.image.version="${VERSION}" \

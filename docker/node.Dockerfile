@@ -57,7 +57,7 @@ RUN /runtime-root /root-of-image lockstep-node
 
 FROM scratch
 ARG REVISION=unknown
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="lockstep-node" \
       org.opencontainers.image.description="A node of a Lockstep cluster: locks on Raft" \
       org.opencontainers.image.version="${VERSION}" \

@@ -50,7 +50,7 @@ RUN /runtime-root /root-of-image lockstep-operator
 
 FROM scratch
 ARG REVISION=unknown
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="lockstep-operator" \
       org.opencontainers.image.description="The Kubernetes operator of Lockstep" \
       org.opencontainers.image.version="${VERSION}" \

@@ -7,7 +7,7 @@ spec:
   nodes: 5
   replicationFactor: 3
   shards: 5
-  image: registry.example.com/lockstep-node:0.4.0
+  image: registry.example.com/lockstep-node:0.5.0
   storage:
     size: 50Gi
     storageClassName: fast-ssd

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::LocalBoxFuture;
 use lockstep_model::meta::{Untold, UntoldNamespace};
-use lockstep_proto::raft::v1::peer_service_server::PeerServiceServer;
+use lockstep_proto::raft::v2::peer_service_server::PeerServiceServer;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},

@@ -6,7 +6,7 @@ from typing import Any
 
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorSet
 
-_PEERS = "lockstep.raft.v1"
+_PEERS = "lockstep.raft.v2"
 
 
 def files(source: Path) -> Any:

@@ -44,9 +44,9 @@ pub mod queue {
 
 /// What nodes say to each other.
 pub mod raft {
-    /// Version 1.
-    pub mod v1 {
-        include!("gen/lockstep.raft.v1.rs");
+    /// Version 2.
+    pub mod v2 {
+        include!("gen/lockstep.raft.v2.rs");
     }
 }
 

@@ -15,7 +15,7 @@ use lockstep_model::{
     ClockCommand, ClusterVersion, Command, Machine, Millis, NodeId, ShardId, ShardTime, Timestamp,
     clock::Clock,
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use tokio_util::sync::CancellationToken;
 

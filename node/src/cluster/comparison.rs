@@ -16,7 +16,7 @@ use futures::future::join_all;
 use lockstep_model::{Batch, NodeId, ShardId, ShardTime};
 use lockstep_proto::{
     cluster::v1::{ReplicaComparison, ReplicaVerdict, ShardComparison},
-    raft::v1 as pb,
+    raft::v2 as pb,
 };
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{sleep, timeout};

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc, time::Durat
 use bytes::Bytes;
 use futures::FutureExt as _;
 use lockstep_model::{Answer, MetaAnswer, NodeId, ShardId};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::{
     sync::mpsc,

@@ -27,7 +27,7 @@ use lockstep_model::{
     placement,
     ring::{RING_VERSION, ROUND_ROBIN_RING_VERSION},
 };
-use lockstep_proto::{cluster::v1::NodeSecurity, raft::v1 as pb};
+use lockstep_proto::{cluster::v1::NodeSecurity, raft::v2 as pb};
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,

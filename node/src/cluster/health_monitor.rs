@@ -10,7 +10,7 @@ use std::{
 };
 
 use lockstep_model::{NodeId, ShardId, meta::NodeRecord};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::{
     task::{AbortHandle, JoinSet},

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use lockstep_model::meta::NodeRecord;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 
 use crate::cluster::router::Router;

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use lockstep_model::placement::planner::Plan;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use parking_lot::Mutex;
 
 /// Time between two rounds of the driver. A move takes a few rounds.

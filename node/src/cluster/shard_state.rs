@@ -13,7 +13,7 @@ use std::{
 
 use futures::Stream;
 use lockstep_model::ShardId;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::{
     sync::mpsc,

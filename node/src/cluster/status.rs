@@ -14,7 +14,7 @@ use lockstep_model::{
     ClusterVersion, NodeId, ShardId, VersionRange,
     meta::{ClusterView, Lifecycle, NodeRecord},
 };
-use lockstep_proto::{cluster::v1 as pb, raft::v1 as raft_pb};
+use lockstep_proto::{cluster::v1 as pb, raft::v2 as raft_pb};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::timeout;
 

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use lockstep_model::{
     Answer, ClusterVersion, MetaAnswer, MetaQuery, NodeId, Query, ShardId, meta::MAX_NAMES,
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{Millis, NodeId, ShardId, Timestamp};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::{Instant, timeout_at};
 
 use super::router::Router;

@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, cache::id::NamespaceId};
-use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
+use lockstep_proto::raft::v2::{self as pb, peer_service_server::PeerService};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 

@@ -8,7 +8,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 use lockstep_model::{NodeId, ShardId};
-use lockstep_proto::raft::v1::{self as pb, peer_service_client::PeerServiceClient};
+use lockstep_proto::raft::v2::{self as pb, peer_service_client::PeerServiceClient};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use lockstep_model::NodeId;
-use lockstep_proto::raft::v1::{self as pb, change_replicas_request::Change};
+use lockstep_proto::raft::v2::{self as pb, change_replicas_request::Change};
 use openraft::{ChangeMembers, Precondition, async_runtime::WatchReceiver as _};
 use tokio::time::timeout;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use lockstep_envelope::Keyring;
-use lockstep_proto::raft::v1::ProbeRequest;
+use lockstep_proto::raft::v2::ProbeRequest;
 use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},

@@ -33,7 +33,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::NodeId;
-use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+use lockstep_proto::raft::v2::{self as pb, broker_event::Event};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},

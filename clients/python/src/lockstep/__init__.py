@@ -89,7 +89,7 @@ from lockstep.errors import (
     UnreachableError,
 )
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 __all__ = [
     "UNLIMITED",

@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 use anyhow::{Context as _, ensure};
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
 use lockstep_model::VersionRange;
-use lockstep_proto::raft::v1::{JoinRequest, peer_service_client::PeerServiceClient};
+use lockstep_proto::raft::v2::{JoinRequest, peer_service_client::PeerServiceClient};
 use serde_json::json;
 
 use crate::stored::{Recorded, ask};

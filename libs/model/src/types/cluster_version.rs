@@ -21,8 +21,10 @@ impl ClusterVersion {
     pub const V3: Self = Self(3);
     /// Release 0.3.0. Its formats are frozen.
     pub const V4: Self = Self(4);
-    /// Release 0.4.0: new formats, commands and rules of applying belong here.
+    /// Release 0.4.0. Its formats are frozen.
     pub const V5: Self = Self(5);
+    /// Release 0.5.0: new formats, commands and rules of applying belong here.
+    pub const V6: Self = Self(6);
 }
 
 impl fmt::Display for ClusterVersion {
@@ -43,8 +45,8 @@ pub struct VersionRange {
 impl VersionRange {
     /// Those of this build.
     pub const SUPPORTED: Self = Self {
-        min: ClusterVersion::V2,
-        max: ClusterVersion::V5,
+        min: ClusterVersion::V6,
+        max: ClusterVersion::V6,
     };
     /// Those of a node that reports none.
     pub const UNREPORTED: Self = Self {

@@ -14,7 +14,7 @@ const PROTOS: [&str; 7] = [
     "lockstep/cluster/v1/cluster.proto",
     "lockstep/lock/v1/lock.proto",
     "lockstep/queue/v1/queue.proto",
-    "lockstep/raft/v1/raft.proto",
+    "lockstep/raft/v2/raft.proto",
     "lockstep/session/v1/session.proto",
 ];
 
@@ -24,7 +24,7 @@ fn generate(root: &Path, out: &Path) {
     tonic_prost_build::configure()
         .out_dir(out)
         // Bodies are handed on without a copy.
-        .bytes(".lockstep.raft.v1")
+        .bytes(".lockstep.raft.v2")
         .bytes(".lockstep.queue.v1")
         .bytes(".lockstep.cache.v1")
         .emit_rerun_if_changed(false)

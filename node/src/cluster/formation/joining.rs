@@ -8,7 +8,7 @@ use lockstep_model::{
     Answer, Command, MetaAnswer, MetaCommand, MetaReply, NodeId, Reply, ShardId,
     meta::{ClusterView, NodeRecord},
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tonic::Status;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::ClusterVersion;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tonic::Code;
 

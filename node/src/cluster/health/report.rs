@@ -8,7 +8,7 @@ use std::{
 };
 
 use lockstep_model::{NodeId, ShardId, placement::planner::Penalty};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 
 use crate::replica::room::Room;
 

@@ -4,7 +4,7 @@
 //! one only after it has ceased to be a member.
 
 use lockstep_model::{Command, MetaCommand, NodeId, Reply, ShardId, placement::planner::Step};
-use lockstep_proto::raft::v1::{self as pb, change_replicas_request::Change};
+use lockstep_proto::raft::v2::{self as pb, change_replicas_request::Change};
 use tokio::time::{Duration, timeout};
 
 use super::observe::Observation;

@@ -15,7 +15,7 @@ use lockstep_model::{
     meta::{ClusterView, Layout, NodeRecord},
     placement::planner::{NodeState, Observed, ShardView},
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 
 use crate::cluster::{health::report::Report, leadership::MAX_LAG, router::Router, status};

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{NodeId, ShardId};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::timeout;
 use tonic::{Code, Response, Status};

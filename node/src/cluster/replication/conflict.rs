@@ -6,7 +6,7 @@
 //! Invariant: a replica that has found a conflict takes no snapshot until it has committed a later entry, or is emptied.
 
 use lockstep_model::ShardId;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::async_runtime::WatchReceiver as _;
 use prost::Message as _;
 use tonic::Status;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use lockstep_model::{LogIndex, ShardId, codec, live_bodies::LiveBodies};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;

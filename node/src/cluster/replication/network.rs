@@ -10,7 +10,7 @@ use std::{future::Future, sync::Arc};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use lockstep_model::{NodeId, ShardId};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::{
     OptionalSend,
     base::{BoxFuture, BoxStream},

@@ -7,7 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::ShardId;
-use lockstep_proto::raft::v1::{self as pb, install_snapshot_request::Part};
+use lockstep_proto::raft::v2::{self as pb, install_snapshot_request::Part};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@
 
 use std::{future::Future, io, pin::pin, sync::Arc, time::Duration};
 
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::{
     OptionalSend, StorageError,
     errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable},

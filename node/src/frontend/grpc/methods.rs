@@ -5,7 +5,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use futures::future::BoxFuture;
-use lockstep_proto::raft::v1::peer_service_server::SERVICE_NAME as PEERS;
+use lockstep_proto::raft::v2::peer_service_server::SERVICE_NAME as PEERS;
 use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
 use tonic::{
     Request, Response, Status, Streaming,

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use lockstep_model::{NodeId, ShardId};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tonic::Status;
 
 use super::PeerServer;

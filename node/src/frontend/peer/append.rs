@@ -2,7 +2,7 @@
 //!
 //! Invariant: it is answered, in words if no replica could take it.
 
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tonic::Status;
 
 use super::PeerServer;

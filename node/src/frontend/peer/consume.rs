@@ -3,7 +3,7 @@
 //! Invariant: deliveries stay charged to the node's pool until the connection has taken them.
 
 use http_body_util::BodyExt as _;
-use lockstep_proto::raft::v1::{self as pb, consume_partition_request::Request};
+use lockstep_proto::raft::v2::{self as pb, consume_partition_request::Request};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Status, Streaming, body::Body};

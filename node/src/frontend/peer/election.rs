@@ -2,7 +2,7 @@
 //!
 //! Invariant: Raft sees neither unless the replica is [eligible](crate::replica::eligibility).
 
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::{async_runtime::WatchReceiver as _, raft::TransferLeaderError};
 use tonic::{Request, Response, Status};
 

@@ -8,7 +8,7 @@ use std::{future::Future, pin::Pin, sync::Arc};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{Command, LogIndex, Query, SessionId, ShardId, body::BodyRef, name::Name};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tonic::{Status, Streaming};
 
 use crate::{

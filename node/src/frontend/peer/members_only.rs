@@ -12,7 +12,7 @@ use std::{
 };
 
 use futures::future::{BoxFuture, join_all};
-use lockstep_proto::raft::v1::peer_service_server::SERVICE_NAME as PEERS;
+use lockstep_proto::raft::v2::peer_service_server::SERVICE_NAME as PEERS;
 use prost_reflect::DescriptorPool;
 use tokio::{
     sync::Mutex,

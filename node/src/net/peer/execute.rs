@@ -8,7 +8,7 @@ use std::{collections::HashMap, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use lockstep_model::{Answer, Millis, NodeId, Reply, ShardId, name::Name};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,

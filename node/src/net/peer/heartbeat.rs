@@ -8,7 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use lockstep_model::NodeId;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::{
     sync::{mpsc, oneshot},
     task::yield_now,

@@ -4,7 +4,7 @@
 //! its name. Nobody speaks for a removed node. The tables may be old, so a newer id than theirs is believed.
 
 use lockstep_model::NodeId;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tonic::{Request, Status};
 
 use crate::net::{

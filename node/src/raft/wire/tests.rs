@@ -1,7 +1,7 @@
 //! Every message comes back as it was sent, and one that lacks a part is refused by name.
 
 use bytes::Bytes;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest};
 
 use super::{

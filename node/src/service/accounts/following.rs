@@ -9,7 +9,7 @@ use futures::future::join_all;
 use lockstep_model::{
     Answer, ClusterVersion, MetaAnswer, MetaQuery, Query, ShardId, accounts::Accounts,
 };
-use lockstep_proto::raft::v1::RefreshAccountsRequest;
+use lockstep_proto::raft::v2::RefreshAccountsRequest;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 

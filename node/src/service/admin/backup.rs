@@ -29,7 +29,7 @@ use lockstep_model::{
 };
 use lockstep_proto::{
     cluster::v1::{self as pb, backup_part::Part},
-    raft::v1 as raft_pb,
+    raft::v2 as raft_pb,
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},

@@ -14,7 +14,7 @@ use lockstep_model::{
     ClusterVersion, Command, MetaCommand, NodeId, Reply, ShardId, VersionRange,
     meta::{ClusterView, NodeRecord},
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 
 use crate::{

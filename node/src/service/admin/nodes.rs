@@ -8,7 +8,7 @@ use std::time::Duration;
 use lockstep_model::{
     Command, MetaCommand, MetaRefusal, MetaReply, NodeId, Refusal, Reply, ShardId, meta::Lifecycle,
 };
-use lockstep_proto::{cluster::v1 as pb, raft::v1 as raft_pb};
+use lockstep_proto::{cluster::v1 as pb, raft::v2 as raft_pb};
 use tokio::time::timeout;
 
 use crate::{

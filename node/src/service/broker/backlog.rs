@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lockstep_proto::raft::v1::{BrokerEvent, broker_event::Event};
+use lockstep_proto::raft::v2::{BrokerEvent, broker_event::Event};
 
 /// A few of the largest messages.
 pub(super) const MAX_BYTES: usize = 64 << 20;

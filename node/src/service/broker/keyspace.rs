@@ -13,7 +13,7 @@ use lockstep_model::{
     Answer, ClusterVersion, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Query, Reply, ShardId,
     meta::notifications::NotificationChange,
 };
-use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+use lockstep_proto::raft::v2::{self as pb, broker_event::Event};
 use tokio::time::sleep;
 
 use super::{Broker, Classes, DatabaseId, Databases, Mailbox, Notifier, TenantId, Topic, Tracker};

@@ -10,7 +10,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{NodeId, ShardId};
-use lockstep_proto::raft::v1::{SendBrokerEventsRequest, SendBrokerEventsResponse};
+use lockstep_proto::raft::v2::{SendBrokerEventsRequest, SendBrokerEventsResponse};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use lockstep_model::meta::notifications::{MAX_NOTIFYING_DATABASES, Notifications};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 
 use super::{DatabaseId, Databases, Kind, Message, TenantId, Topic};
 

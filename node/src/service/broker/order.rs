@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lockstep_proto::raft::v1::BrokerOrder;
+use lockstep_proto::raft::v2::BrokerOrder;
 
 /// How long a database or a connection is remembered: longer than a backlog keeps a message, or a node repeats a program.
 const MEMORY: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 
 use super::{Databases, TenantId};
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use lockstep_model::NodeId;
-use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+use lockstep_proto::raft::v2::{self as pb, broker_event::Event};
 
 use super::{
     DatabaseId, Kind, Topic,

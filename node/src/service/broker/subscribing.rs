@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use lockstep_proto::raft::v1::broker_event::Event;
+use lockstep_proto::raft::v2::broker_event::Event;
 use parking_lot::MutexGuard;
 use tokio::runtime::Handle;
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 
 use super::{
     Candidates, Closed, Content, DatabaseId, Databases, Delivery, Mailbox, Scope, TenantId,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 
 use super::{DatabaseId, Databases, Kind, Message, Scope, TenantId, Topic};
 use crate::process::memory::Buffers;

@@ -11,7 +11,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use lockstep_model::{
     ClusterVersion, ShardId, cache::id::CacheKey, codec::encode_versioned, meta::NamespaceRecord,
 };
-use lockstep_proto::raft::v1::{AwaitCacheKeysRequest as Report, AwaitCacheKeysResponse as Notice};
+use lockstep_proto::raft::v2::{AwaitCacheKeysRequest as Report, AwaitCacheKeysResponse as Notice};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;

@@ -22,7 +22,7 @@ use lockstep_model::{
     },
     codec::decode_versioned,
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::sync::oneshot;
 
 pub use self::serve::serve;

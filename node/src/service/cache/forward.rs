@@ -6,7 +6,7 @@
 use std::{error::Error, time::Duration};
 
 use lockstep_model::{NodeId, ShardId};
-use lockstep_proto::{cache::v1 as pb, raft::v1::Addressee};
+use lockstep_proto::{cache::v1 as pb, raft::v2::Addressee};
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Code, Response, Status};
 

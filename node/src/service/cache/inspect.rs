@@ -14,7 +14,7 @@ use lockstep_model::{
     cache::{id::CacheKey, message::Mode},
     meta::NodeRecord,
 };
-use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
+use lockstep_proto::{cache::v1 as pb, raft::v2 as wire};
 use tokio::time::timeout;
 
 use super::convert;

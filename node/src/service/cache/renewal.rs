@@ -12,7 +12,7 @@ use lockstep_model::{
         lease::Renewal,
     },
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tonic::Status;
 

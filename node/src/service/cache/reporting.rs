@@ -12,7 +12,7 @@ use lockstep_model::{
         quota::{Credit, Report},
     },
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::service::{cache::coherence::lease::Lease, context::NodeContext};

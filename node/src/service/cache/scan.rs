@@ -15,7 +15,7 @@ use lockstep_model::{
     meta::NamespaceRecord,
     page::MAX_PAGE_BYTES,
 };
-use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
+use lockstep_proto::{cache::v1 as pb, raft::v2 as wire};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{convert, definitions, elements::wire_kind};

@@ -13,7 +13,7 @@ use futures::future::{BoxFuture, FutureExt as _, join, join_all};
 use lockstep_model::{Millis, NodeId, ShardId, cache::id::BootTime};
 use lockstep_proto::{
     cache::v1::{self as pb, operation_result::Result as Outcome},
-    raft::v1 as wire,
+    raft::v2 as wire,
 };
 use tokio::time::Instant;
 use tonic::Status;

@@ -25,7 +25,7 @@ use lockstep_model::{
         message::{LineToAgent, LineToHome},
     },
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use rand::Rng as _;
 use tokio::{
     task::JoinSet,

@@ -19,7 +19,7 @@ use std::{
 };
 
 use lockstep_model::{Revision, ShardId, locks::change::Change};
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use rand::seq::IndexedRandom as _;
 use tokio::{
     sync::mpsc,

@@ -18,7 +18,7 @@ use lockstep_model::{
         query::ConsumerView,
     },
 };
-use lockstep_proto::{queue::v1 as pb, raft::v1 as wire};
+use lockstep_proto::{queue::v1 as pb, raft::v2 as wire};
 use tokio::time::timeout;
 
 use super::definitions::Queue;

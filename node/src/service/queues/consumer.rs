@@ -21,7 +21,7 @@ use lockstep_model::{
 };
 use lockstep_proto::{
     queue::v1 as pb,
-    raft::v1::{
+    raft::v2::{
         self as wire, consume_partition_request::Request, consume_partition_response::Response,
     },
 };

@@ -10,7 +10,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use lockstep_model::{Timestamp, body::Body, queue::id::QueueName};
 use lockstep_proto::{
     queue::v1 as pb,
-    raft::v1::{MessageEnvelope, MovedFrom},
+    raft::v2::{MessageEnvelope, MovedFrom},
 };
 use prost::Message as _;
 

@@ -19,7 +19,7 @@ use lockstep_model::{
         },
     },
 };
-use lockstep_proto::raft::v1::{
+use lockstep_proto::raft::v2::{
     self as pb, consume_partition_request::Request, consume_partition_response::Response,
 };
 use tokio::{sync::mpsc, time::sleep};

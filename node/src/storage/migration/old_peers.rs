@@ -5,7 +5,7 @@
 //!
 //! Invariant: a replica that stands with its migrated state asks only nodes that are known not to be old.
 
-use lockstep_proto::raft::v1::{self as pb, peer_service_client::PeerServiceClient};
+use lockstep_proto::raft::v2::{self as pb, peer_service_client::PeerServiceClient};
 use tonic::{Code, Response, Status, transport::Channel};
 
 use super::first_entries;

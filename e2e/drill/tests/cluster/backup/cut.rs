@@ -10,7 +10,7 @@ use lockstep_harness::{
     credentials::channel,
     poll::until,
 };
-use lockstep_proto::raft::v1::{
+use lockstep_proto::raft::v2::{
     self as pb, freeze_shard_request::Step, peer_service_client::PeerServiceClient,
 };
 use tokio::{sync::mpsc, time::timeout};

@@ -6,7 +6,7 @@ use lockstep_harness::{
     credentials::channel_as,
     poll::until,
 };
-use lockstep_proto::raft::v1::{self as pb, peer_service_client::PeerServiceClient};
+use lockstep_proto::raft::v2::{self as pb, peer_service_client::PeerServiceClient};
 use tonic::{
     Code,
     transport::{Channel, Endpoint},

@@ -98,7 +98,7 @@ fn paths() -> anyhow::Result<Vec<String>> {
     for file in files
         .file
         .iter()
-        .filter(|file| file.package() != "lockstep.raft.v1")
+        .filter(|file| file.package() != "lockstep.raft.v2")
     {
         for service in &file.service {
             paths.extend(

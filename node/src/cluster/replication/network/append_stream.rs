@@ -12,7 +12,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future::OptionFuture, stream};
 use lockstep_model::ShardId;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use openraft::{
     OptionalSend,
     base::BoxStream,

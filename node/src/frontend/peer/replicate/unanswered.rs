@@ -15,7 +15,7 @@ use futures::{
     stream::FuturesUnordered,
 };
 use lockstep_model::ShardId;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::task::coop::unconstrained;
 
 use crate::{

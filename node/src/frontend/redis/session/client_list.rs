@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use lockstep_model::{ShardId, meta::NodeRecord};
-use lockstep_proto::raft::v1 as wire;
+use lockstep_proto::raft::v2 as wire;
 use tokio::time::timeout;
 
 use super::Session;

@@ -15,7 +15,7 @@ use std::{
 };
 
 use lockstep_model::ShardId;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::{

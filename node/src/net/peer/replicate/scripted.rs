@@ -2,7 +2,7 @@
 
 use std::{future::poll_fn, sync::Arc};
 
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::time::Instant;
 
 use super::{Lane, outbox::Outbox};

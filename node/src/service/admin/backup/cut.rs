@@ -17,7 +17,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use lockstep_model::{Answer, NodeId, Query, ShardId};
-use lockstep_proto::raft::v1::{self as pb, freeze_shard_request::Step};
+use lockstep_proto::raft::v2::{self as pb, freeze_shard_request::Step};
 use rand::Rng as _;
 use tokio::{
     sync::mpsc,
@@ -36,7 +36,7 @@ use crate::{
     service::context::NodeContext,
 };
 
-const PATH: &str = "/lockstep.raft.v1.PeerService/FreezeShard";
+const PATH: &str = "/lockstep.raft.v2.PeerService/FreezeShard";
 /// For how long attempts begin: several elections, and well within the minute that clients wait for the first part.
 const RETRY_LIMIT: Duration = Duration::from_secs(25);
 /// Least time between two attempts, in limits of a pause, so that writers run for longer than they pause. Up to as much

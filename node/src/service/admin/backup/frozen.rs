@@ -6,7 +6,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use lockstep_model::{Query, ShardId};
-use lockstep_proto::raft::v1::{self as pb, freeze_shard_request::Step};
+use lockstep_proto::raft::v2::{self as pb, freeze_shard_request::Step};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;

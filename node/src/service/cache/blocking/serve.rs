@@ -15,7 +15,7 @@ use lockstep_model::{
     codec::decode_versioned,
     meta::NamespaceRecord,
 };
-use lockstep_proto::raft::v1::{CacheServedWaiter, CacheWaiter};
+use lockstep_proto::raft::v2::{CacheServedWaiter, CacheWaiter};
 use tokio::{
     sync::mpsc,
     time::{Instant, interval},

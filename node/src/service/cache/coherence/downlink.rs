@@ -12,7 +12,7 @@ use lockstep_model::{
         message::{LineToAgent, LineToHome},
     },
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

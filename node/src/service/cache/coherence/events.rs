@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use lockstep_model::cache::id::CacheKey;
-use lockstep_proto::raft::v1::BrokerMessage;
+use lockstep_proto::raft::v2::BrokerMessage;
 use prost::Message as _;
 
 use super::home::{Claim, ShardHome};

@@ -10,7 +10,7 @@ use lockstep_model::{
     },
     codec::{Decode, Encode, decode_versioned, encode_versioned},
 };
-use lockstep_proto::raft::v1::CacheLineMessage;
+use lockstep_proto::raft::v2::CacheLineMessage;
 
 /// Bytes of a letter beside those of the key and the value, about.
 const FIXED_BYTES: usize = 128;

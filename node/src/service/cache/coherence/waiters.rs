@@ -18,7 +18,7 @@ use lockstep_model::{
     codec::encode_versioned,
     meta::NamespaceRecord,
 };
-use lockstep_proto::raft::v1 as wire;
+use lockstep_proto::raft::v2 as wire;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},

@@ -21,7 +21,7 @@ use lockstep_model::{
     codec::encode_versioned,
     page::MAX_PAGE,
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tonic::{Status, Streaming};
 
 use super::{ScanPage, unpack};

@@ -14,7 +14,7 @@ use lockstep_model::{
         view::{Found, View},
     },
 };
-use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+use lockstep_proto::raft::v2::{self as pb, broker_event::Event};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::oneshot;

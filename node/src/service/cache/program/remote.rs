@@ -12,7 +12,7 @@ use lockstep_model::{
     codec::{decode_versioned, encode_versioned},
     meta::NamespaceRecord,
 };
-use lockstep_proto::raft::v1::{self as wire, cache_program_outcome::Outcome as Wire};
+use lockstep_proto::raft::v2::{self as wire, cache_program_outcome::Outcome as Wire};
 use tokio::time::Instant;
 
 use super::{

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, future::join, stream::BoxStream};
 use lockstep_model::Revision;
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::raft::v2 as pb;
 use tokio::sync::mpsc;
 use tonic::Status;
 

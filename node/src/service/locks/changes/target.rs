@@ -3,7 +3,7 @@
 //! Invariant: names and prefixes are within the bounds of names.
 
 use lockstep_model::{LockName, id::MAX_LOCK_NAME_BYTES, locks::change::Change, shard::Shard};
-use lockstep_proto::raft::v1::watch_shard_request as pb;
+use lockstep_proto::raft::v2::watch_shard_request as pb;
 
 /// One lock, or many.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use lockstep_model::{
         id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionNumber},
     },
 };
-use lockstep_proto::raft::v1::{
+use lockstep_proto::raft::v2::{
     self as wire, consume_partition_request::Request, consume_partition_response::Response,
 };
 use rand::Rng as _;
@@ -37,7 +37,7 @@ const REQUESTS_AHEAD: usize = 64;
 /// Answers that wait for the consumer.
 const ANSWERS_AHEAD: usize = 4;
 /// The method that serves a partition to another node.
-const PATH: &str = "/lockstep.raft.v1.PeerService/ConsumePartition";
+const PATH: &str = "/lockstep.raft.v2.PeerService/ConsumePartition";
 
 /// What a consumer tells a partition.
 pub(super) struct Order {

@@ -3,7 +3,7 @@
 //! Invariant: once it expects no deliveries, all that is leased to it has arrived, also across changes of leaders.
 
 use lockstep_model::queue::id::DeliveryNumber;
-use lockstep_proto::raft::v1::consume_partition_request::Request;
+use lockstep_proto::raft::v2::consume_partition_request::Request;
 
 use super::{Consumer, News};
 

@@ -14,7 +14,7 @@ use lockstep_model::{
     },
     meta::MAX_NAMESPACES,
 };
-use lockstep_proto::raft::v1::broker_event::Event;
+use lockstep_proto::raft::v2::broker_event::Event;
 use parking_lot::Mutex;
 use tokio::{sync::OnceCell, time::timeout};
 

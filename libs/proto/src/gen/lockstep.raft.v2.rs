@@ -2138,11 +2138,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Replicate",
+                "/lockstep.raft.v2.PeerService/Replicate",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Replicate"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Replicate"));
             self.inner.streaming(req, path, codec).await
         }
         /// Heartbeats of many shards in one message, answered in any order: a shard that is slow to answer
@@ -2164,11 +2164,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Heartbeat",
+                "/lockstep.raft.v2.PeerService/Heartbeat",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Heartbeat"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Heartbeat"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Has the callee read the users and roles again, because they have changed.
@@ -2189,12 +2189,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/RefreshAccounts",
+                "/lockstep.raft.v2.PeerService/RefreshAccounts",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "RefreshAccounts"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "RefreshAccounts"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2213,11 +2213,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Vote",
+                "/lockstep.raft.v2.PeerService/Vote",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Vote"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Vote"));
             self.inner.unary(req, path, codec).await
         }
         /// Hands leadership of a shard to the callee, or tells it to whom it is handed.
@@ -2238,12 +2238,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/TransferLeader",
+                "/lockstep.raft.v2.PeerService/TransferLeader",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "TransferLeader"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "TransferLeader"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2265,12 +2265,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/GetSnapshotOffset",
+                "/lockstep.raft.v2.PeerService/GetSnapshotOffset",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "GetSnapshotOffset"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "GetSnapshotOffset"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2294,12 +2294,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/InstallSnapshot",
+                "/lockstep.raft.v2.PeerService/InstallSnapshot",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "InstallSnapshot"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "InstallSnapshot"),
                 );
             self.inner.client_streaming(req, path, codec).await
         }
@@ -2321,11 +2321,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/GetKeptEntry",
+                "/lockstep.raft.v2.PeerService/GetKeptEntry",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "GetKeptEntry"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "GetKeptEntry"));
             self.inner.unary(req, path, codec).await
         }
         /// Log entries that a snapshot refers to, because bodies in them are alive. They go before the snapshot, in
@@ -2349,11 +2349,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/KeepEntries",
+                "/lockstep.raft.v2.PeerService/KeepEntries",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "KeepEntries"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "KeepEntries"));
             self.inner.client_streaming(req, path, codec).await
         }
         /// A committed log entry, for a caller whose own copy is damaged. DATA_LOSS if the callee's is damaged too.
@@ -2374,11 +2374,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ReadEntry",
+                "/lockstep.raft.v2.PeerService/ReadEntry",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadEntry"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "ReadEntry"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks a shard's leader whether the caller may delete its damaged replica, which it keeps closed meanwhile. The
@@ -2400,12 +2400,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/PrepareRebuild",
+                "/lockstep.raft.v2.PeerService/PrepareRebuild",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "PrepareRebuild"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "PrepareRebuild"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2428,13 +2428,13 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ExchangeAcknowledged",
+                "/lockstep.raft.v2.PeerService/ExchangeAcknowledged",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new(
-                        "lockstep.raft.v1.PeerService",
+                        "lockstep.raft.v2.PeerService",
                         "ExchangeAcknowledged",
                     ),
                 );
@@ -2458,11 +2458,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/CompareShard",
+                "/lockstep.raft.v2.PeerService/CompareShard",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "CompareShard"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "CompareShard"));
             self.inner.unary(req, path, codec).await
         }
         /// The digest of a replica's state at an index.
@@ -2483,11 +2483,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/GetDigest",
+                "/lockstep.raft.v2.PeerService/GetDigest",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "GetDigest"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "GetDigest"));
             self.inner.unary(req, path, codec).await
         }
         /// Tells a replica how its digest compared with the others'.
@@ -2508,12 +2508,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ReportVerdict",
+                "/lockstep.raft.v2.PeerService/ReportVerdict",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ReportVerdict"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ReportVerdict"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2537,12 +2537,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ConsumePartition",
+                "/lockstep.raft.v2.PeerService/ConsumePartition",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ConsumePartition"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ConsumePartition"),
                 );
             self.inner.streaming(req, path, codec).await
         }
@@ -2564,12 +2564,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ListQueueClients",
+                "/lockstep.raft.v2.PeerService/ListQueueClients",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ListQueueClients"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ListQueueClients"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2591,12 +2591,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ListRedisClients",
+                "/lockstep.raft.v2.PeerService/ListRedisClients",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ListRedisClients"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ListRedisClients"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2621,12 +2621,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ExchangeCacheLines",
+                "/lockstep.raft.v2.PeerService/ExchangeCacheLines",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ExchangeCacheLines"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ExchangeCacheLines"),
                 );
             self.inner.streaming(req, path, codec).await
         }
@@ -2651,12 +2651,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/AwaitCacheKeys",
+                "/lockstep.raft.v2.PeerService/AwaitCacheKeys",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "AwaitCacheKeys"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "AwaitCacheKeys"),
                 );
             self.inner.streaming(req, path, codec).await
         }
@@ -2678,12 +2678,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/RenewCacheLeases",
+                "/lockstep.raft.v2.PeerService/RenewCacheLeases",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "RenewCacheLeases"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "RenewCacheLeases"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2705,12 +2705,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ExecuteInCache",
+                "/lockstep.raft.v2.PeerService/ExecuteInCache",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ExecuteInCache"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ExecuteInCache"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2732,12 +2732,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/RunCachePrograms",
+                "/lockstep.raft.v2.PeerService/RunCachePrograms",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "RunCachePrograms"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "RunCachePrograms"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2761,12 +2761,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ReadCacheKeys",
+                "/lockstep.raft.v2.PeerService/ReadCacheKeys",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadCacheKeys"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ReadCacheKeys"),
                 );
             self.inner.streaming(req, path, codec).await
         }
@@ -2788,12 +2788,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/WriteCacheBack",
+                "/lockstep.raft.v2.PeerService/WriteCacheBack",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "WriteCacheBack"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "WriteCacheBack"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2815,12 +2815,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/InspectCacheLine",
+                "/lockstep.raft.v2.PeerService/InspectCacheLine",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "InspectCacheLine"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "InspectCacheLine"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2842,11 +2842,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Execute",
+                "/lockstep.raft.v2.PeerService/Execute",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Execute"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Execute"));
             self.inner.streaming(req, path, codec).await
         }
         /// Messages, subscriptions and scripts of a node's Redis clients. Release 0.2.0 lacks it.
@@ -2867,12 +2867,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/SendBrokerEvents",
+                "/lockstep.raft.v2.PeerService/SendBrokerEvents",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "SendBrokerEvents"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "SendBrokerEvents"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2891,11 +2891,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Probe",
+                "/lockstep.raft.v2.PeerService/Probe",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Probe"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Probe"));
             self.inner.unary(req, path, codec).await
         }
         /// Gives the callee the founders' plan to store. Repeating it is harmless.
@@ -2913,11 +2913,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Found",
+                "/lockstep.raft.v2.PeerService/Found",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Found"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Found"));
             self.inner.unary(req, path, codec).await
         }
         /// Has the callee durably mark its data directory with a cluster version, so that no release without support for
@@ -2939,13 +2939,13 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/PrepareClusterVersion",
+                "/lockstep.raft.v2.PeerService/PrepareClusterVersion",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new(
-                        "lockstep.raft.v1.PeerService",
+                        "lockstep.raft.v2.PeerService",
                         "PrepareClusterVersion",
                     ),
                 );
@@ -2969,12 +2969,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ReplicaStatus",
+                "/lockstep.raft.v2.PeerService/ReplicaStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ReplicaStatus"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ReplicaStatus"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2996,11 +2996,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ReadClock",
+                "/lockstep.raft.v2.PeerService/ReadClock",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadClock"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "ReadClock"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks for a node id. Repeating it with the same nonce gives the same.
@@ -3018,11 +3018,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Join",
+                "/lockstep.raft.v2.PeerService/Join",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Join"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Join"));
             self.inner.unary(req, path, codec).await
         }
         /// The cluster's tables, and who leads what the callee holds: at once, and whenever it changes.
@@ -3043,11 +3043,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Follow",
+                "/lockstep.raft.v2.PeerService/Follow",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Follow"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Follow"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Changes the members of a shard that the callee leads, if they are still those that the caller saw.
@@ -3068,12 +3068,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ChangeReplicas",
+                "/lockstep.raft.v2.PeerService/ChangeReplicas",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ChangeReplicas"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ChangeReplicas"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -3095,11 +3095,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/HandOver",
+                "/lockstep.raft.v2.PeerService/HandOver",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "HandOver"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "HandOver"));
             self.inner.unary(req, path, codec).await
         }
         /// Lets the callee lead again after a HandOver of all its shards. Release 0.2.0 lacks it.
@@ -3120,12 +3120,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ResumeLeadership",
+                "/lockstep.raft.v2.PeerService/ResumeLeadership",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ResumeLeadership"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ResumeLeadership"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -3147,11 +3147,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/GetHealth",
+                "/lockstep.raft.v2.PeerService/GetHealth",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "GetHealth"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "GetHealth"));
             self.inner.unary(req, path, codec).await
         }
         /// What the tenants that have a quota take in some of the callee's replicas. While there are quotas, a node asks the
@@ -3173,12 +3173,12 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/GetTenantMemory",
+                "/lockstep.raft.v2.PeerService/GetTenantMemory",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new("lockstep.raft.v1.PeerService", "GetTenantMemory"),
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "GetTenantMemory"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -3200,11 +3200,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/ReadShard",
+                "/lockstep.raft.v2.PeerService/ReadShard",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadShard"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "ReadShard"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Freezes the state of a shard that the callee leads, and reads it for a backup. Each request gets one answer. The end
@@ -3228,11 +3228,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/FreezeShard",
+                "/lockstep.raft.v2.PeerService/FreezeShard",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "FreezeShard"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "FreezeShard"));
             self.inner.streaming(req, path, codec).await
         }
         /// The changes of a shard's holders, as a replica on the callee applies them.
@@ -3253,11 +3253,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/WatchShard",
+                "/lockstep.raft.v2.PeerService/WatchShard",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "WatchShard"));
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "WatchShard"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
@@ -3749,7 +3749,7 @@ pub mod peer_service_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/lockstep.raft.v1.PeerService/Replicate" => {
+                "/lockstep.raft.v2.PeerService/Replicate" => {
                     #[allow(non_camel_case_types)]
                     struct ReplicateSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -3797,7 +3797,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/Heartbeat" => {
+                "/lockstep.raft.v2.PeerService/Heartbeat" => {
                     #[allow(non_camel_case_types)]
                     struct HeartbeatSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -3843,7 +3843,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/RefreshAccounts" => {
+                "/lockstep.raft.v2.PeerService/RefreshAccounts" => {
                     #[allow(non_camel_case_types)]
                     struct RefreshAccountsSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -3888,7 +3888,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/Vote" => {
+                "/lockstep.raft.v2.PeerService/Vote" => {
                     #[allow(non_camel_case_types)]
                     struct VoteSvc<T: PeerService>(pub Arc<T>);
                     impl<T: PeerService> tonic::server::UnaryService<super::VoteRequest>
@@ -3931,7 +3931,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/TransferLeader" => {
+                "/lockstep.raft.v2.PeerService/TransferLeader" => {
                     #[allow(non_camel_case_types)]
                     struct TransferLeaderSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -3976,7 +3976,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/GetSnapshotOffset" => {
+                "/lockstep.raft.v2.PeerService/GetSnapshotOffset" => {
                     #[allow(non_camel_case_types)]
                     struct GetSnapshotOffsetSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4022,7 +4022,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/InstallSnapshot" => {
+                "/lockstep.raft.v2.PeerService/InstallSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct InstallSnapshotSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4070,7 +4070,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/GetKeptEntry" => {
+                "/lockstep.raft.v2.PeerService/GetKeptEntry" => {
                     #[allow(non_camel_case_types)]
                     struct GetKeptEntrySvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4115,7 +4115,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/KeepEntries" => {
+                "/lockstep.raft.v2.PeerService/KeepEntries" => {
                     #[allow(non_camel_case_types)]
                     struct KeepEntriesSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4162,7 +4162,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ReadEntry" => {
+                "/lockstep.raft.v2.PeerService/ReadEntry" => {
                     #[allow(non_camel_case_types)]
                     struct ReadEntrySvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4207,7 +4207,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/PrepareRebuild" => {
+                "/lockstep.raft.v2.PeerService/PrepareRebuild" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareRebuildSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4252,7 +4252,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ExchangeAcknowledged" => {
+                "/lockstep.raft.v2.PeerService/ExchangeAcknowledged" => {
                     #[allow(non_camel_case_types)]
                     struct ExchangeAcknowledgedSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4298,7 +4298,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/CompareShard" => {
+                "/lockstep.raft.v2.PeerService/CompareShard" => {
                     #[allow(non_camel_case_types)]
                     struct CompareShardSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4343,7 +4343,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/GetDigest" => {
+                "/lockstep.raft.v2.PeerService/GetDigest" => {
                     #[allow(non_camel_case_types)]
                     struct GetDigestSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4388,7 +4388,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ReportVerdict" => {
+                "/lockstep.raft.v2.PeerService/ReportVerdict" => {
                     #[allow(non_camel_case_types)]
                     struct ReportVerdictSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4433,7 +4433,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ConsumePartition" => {
+                "/lockstep.raft.v2.PeerService/ConsumePartition" => {
                     #[allow(non_camel_case_types)]
                     struct ConsumePartitionSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4481,7 +4481,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ListQueueClients" => {
+                "/lockstep.raft.v2.PeerService/ListQueueClients" => {
                     #[allow(non_camel_case_types)]
                     struct ListQueueClientsSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4527,7 +4527,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ListRedisClients" => {
+                "/lockstep.raft.v2.PeerService/ListRedisClients" => {
                     #[allow(non_camel_case_types)]
                     struct ListRedisClientsSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4573,7 +4573,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ExchangeCacheLines" => {
+                "/lockstep.raft.v2.PeerService/ExchangeCacheLines" => {
                     #[allow(non_camel_case_types)]
                     struct ExchangeCacheLinesSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4622,7 +4622,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/AwaitCacheKeys" => {
+                "/lockstep.raft.v2.PeerService/AwaitCacheKeys" => {
                     #[allow(non_camel_case_types)]
                     struct AwaitCacheKeysSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4670,7 +4670,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/RenewCacheLeases" => {
+                "/lockstep.raft.v2.PeerService/RenewCacheLeases" => {
                     #[allow(non_camel_case_types)]
                     struct RenewCacheLeasesSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4716,7 +4716,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ExecuteInCache" => {
+                "/lockstep.raft.v2.PeerService/ExecuteInCache" => {
                     #[allow(non_camel_case_types)]
                     struct ExecuteInCacheSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4761,7 +4761,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/RunCachePrograms" => {
+                "/lockstep.raft.v2.PeerService/RunCachePrograms" => {
                     #[allow(non_camel_case_types)]
                     struct RunCacheProgramsSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4807,7 +4807,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ReadCacheKeys" => {
+                "/lockstep.raft.v2.PeerService/ReadCacheKeys" => {
                     #[allow(non_camel_case_types)]
                     struct ReadCacheKeysSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4855,7 +4855,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/WriteCacheBack" => {
+                "/lockstep.raft.v2.PeerService/WriteCacheBack" => {
                     #[allow(non_camel_case_types)]
                     struct WriteCacheBackSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4900,7 +4900,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/InspectCacheLine" => {
+                "/lockstep.raft.v2.PeerService/InspectCacheLine" => {
                     #[allow(non_camel_case_types)]
                     struct InspectCacheLineSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4946,7 +4946,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/Execute" => {
+                "/lockstep.raft.v2.PeerService/Execute" => {
                     #[allow(non_camel_case_types)]
                     struct ExecuteSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -4994,7 +4994,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/SendBrokerEvents" => {
+                "/lockstep.raft.v2.PeerService/SendBrokerEvents" => {
                     #[allow(non_camel_case_types)]
                     struct SendBrokerEventsSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5040,7 +5040,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/Probe" => {
+                "/lockstep.raft.v2.PeerService/Probe" => {
                     #[allow(non_camel_case_types)]
                     struct ProbeSvc<T: PeerService>(pub Arc<T>);
                     impl<T: PeerService> tonic::server::UnaryService<super::ProbeRequest>
@@ -5083,7 +5083,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/Found" => {
+                "/lockstep.raft.v2.PeerService/Found" => {
                     #[allow(non_camel_case_types)]
                     struct FoundSvc<T: PeerService>(pub Arc<T>);
                     impl<T: PeerService> tonic::server::UnaryService<super::FoundRequest>
@@ -5126,7 +5126,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/PrepareClusterVersion" => {
+                "/lockstep.raft.v2.PeerService/PrepareClusterVersion" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareClusterVersionSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5172,7 +5172,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ReplicaStatus" => {
+                "/lockstep.raft.v2.PeerService/ReplicaStatus" => {
                     #[allow(non_camel_case_types)]
                     struct ReplicaStatusSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5217,7 +5217,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ReadClock" => {
+                "/lockstep.raft.v2.PeerService/ReadClock" => {
                     #[allow(non_camel_case_types)]
                     struct ReadClockSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5262,7 +5262,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/Join" => {
+                "/lockstep.raft.v2.PeerService/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: PeerService>(pub Arc<T>);
                     impl<T: PeerService> tonic::server::UnaryService<super::JoinRequest>
@@ -5305,7 +5305,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/Follow" => {
+                "/lockstep.raft.v2.PeerService/Follow" => {
                     #[allow(non_camel_case_types)]
                     struct FollowSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5351,7 +5351,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ChangeReplicas" => {
+                "/lockstep.raft.v2.PeerService/ChangeReplicas" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeReplicasSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5396,7 +5396,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/HandOver" => {
+                "/lockstep.raft.v2.PeerService/HandOver" => {
                     #[allow(non_camel_case_types)]
                     struct HandOverSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5441,7 +5441,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ResumeLeadership" => {
+                "/lockstep.raft.v2.PeerService/ResumeLeadership" => {
                     #[allow(non_camel_case_types)]
                     struct ResumeLeadershipSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5486,7 +5486,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/GetHealth" => {
+                "/lockstep.raft.v2.PeerService/GetHealth" => {
                     #[allow(non_camel_case_types)]
                     struct GetHealthSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5531,7 +5531,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/GetTenantMemory" => {
+                "/lockstep.raft.v2.PeerService/GetTenantMemory" => {
                     #[allow(non_camel_case_types)]
                     struct GetTenantMemorySvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5576,7 +5576,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/ReadShard" => {
+                "/lockstep.raft.v2.PeerService/ReadShard" => {
                     #[allow(non_camel_case_types)]
                     struct ReadShardSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5622,7 +5622,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/FreezeShard" => {
+                "/lockstep.raft.v2.PeerService/FreezeShard" => {
                     #[allow(non_camel_case_types)]
                     struct FreezeShardSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5670,7 +5670,7 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/lockstep.raft.v1.PeerService/WatchShard" => {
+                "/lockstep.raft.v2.PeerService/WatchShard" => {
                     #[allow(non_camel_case_types)]
                     struct WatchShardSvc<T: PeerService>(pub Arc<T>);
                     impl<
@@ -5751,7 +5751,7 @@ pub mod peer_service_server {
         }
     }
     /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "lockstep.raft.v1.PeerService";
+    pub const SERVICE_NAME: &str = "lockstep.raft.v2.PeerService";
     impl<T> tonic::server::NamedService for PeerServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
