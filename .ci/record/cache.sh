@@ -25,6 +25,7 @@ fill_cache() {
     lockstepctl cache transact "$1-seats" del a2 incr sold -1
     lockstepctl cache ns declare "$1-local" --write-policy back-local
     lockstepctl cache incr "$1-local" visits --by 7
+    lockstepctl cache ns create "$1-taken-over" --max-bytes 9000
     lockstepctl cache ns create "$1-gone"
     lockstepctl cache put "$1-gone" key value
     lockstepctl cache ns rm "$1-gone"
@@ -35,10 +36,36 @@ fill_cache() {
     lockstepctl cache put "$1-timed" expired bob --ttl 100ms
 }
 
+# A namespace of each write policy.
+fill_policies() {
+    local policy
+    for policy in back back-local through; do
+        lockstepctl cache ns create "$1-$policy" --write-policy $policy
+        lockstepctl cache put "$1-$policy" kept first
+        lockstepctl cache put "$1-$policy" kept "$policy"
+        lockstepctl cache put "$1-$policy" deleted value
+        lockstepctl cache del "$1-$policy" deleted
+        lockstepctl cache incr "$1-$policy" counter --by 3
+        await has_keys "$1-$policy" 2
+    done
+}
+
+has_keys() { lockstepctl cache ns describe "$1" -o json | jq -e ".keys == $2"; }
+
+describe_policies() {
+    local policy
+    for policy in back back-local through; do
+        ask cache scan "$1-$policy"
+        ask cache ns describe "$1-$policy"
+    done
+}
+
 describe_cache() {
     local namespace
     for namespace in "$1" "$1-lru" "$1-seats" "$1-local"; do
         ask cache scan "$namespace"
         ask cache ns describe "$namespace"
     done
+    ask cache ns describe "$1-declared"
+    ask cache ns describe "$1-taken-over"
 }

@@ -1,4 +1,4 @@
-# What .ci/record-data stores of locks and accounts, and asks about them.
+# What .ci/record-data stores of locks, accounts and quotas, and asks about them.
 
 has_users() { lockstepctl lock show "$1" -o json | jq -e ".holder_count + .waiter_count == $2"; }
 
@@ -50,6 +50,13 @@ fill_accounts() {
         lockstepctl user add "$1-gone" --allow 'lock read *'
         lockstepctl user rm "$1-gone"
     } >/dev/null
+}
+
+fill_quotas() {
+    lockstepctl quota set "$1" --memory 1Mi
+    lockstepctl quota set "$1" --memory 64Mi
+    lockstepctl quota set "$1-gone" --memory 1Mi
+    lockstepctl quota rm "$1-gone"
 }
 
 describe_locks() {

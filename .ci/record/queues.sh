@@ -25,7 +25,7 @@ fill_queues() {
     echo poison | lockstepctl queue publish "$1-dead"
     lockstepctl queue consume "$1-dead" --count 1 --exec false 2>/dev/null || true
     await has_message "$1-dead" dead
-    lockstepctl queue declare "$1-declared"
+    lockstepctl queue create "$1-taken-over" --partitions 1
 
     lockstepctl queue create "$1-keyed.fifo" --partitions 4 --id-window 24h
     echo purged | lockstepctl queue publish "$1-keyed.fifo" --key customer-1 --id purged
@@ -101,7 +101,7 @@ describe_queues() {
         ask queue peek "$1$queue"
     done
     ask queue peek "$1-keyed.fifo" --limit 100
-    for queue in -paused -dead -declared; do
+    for queue in -paused -dead -declared -taken-over; do
         ask queue describe "$1$queue"
     done
     ask topic describe "$1"

@@ -68,6 +68,11 @@ SET $1:$(repeat 1500 '#:') 'a long key'"
         redis "DEL $1:deleted:$kind"
     done
     redis "SET $1:lasting:string text EX $CENTURY"
+    # Writes to a part of a long string are logged as patches.
+    redis "SET $1:patched $(repeat 2000 '#,')"
+    redis "SETRANGE $1:patched 4000 patch"
+    redis "APPEND $1:patched end"
+    redis "CONFIG SET notify-keyspace-events $([[ $1 == early ]] && echo Ex || echo KEgx)"
     for database in 1 2 3 4; do
         redis "SELECT $database
 $(session_keys "$1" | sed -E "s/.*(...)/HSET & $(repeat 6 ' f# value-#-0\\1-')/")"
@@ -129,6 +134,7 @@ describe_redis() {
     ask_port redis HMGET "$1:user" name visits gone binary
     ask_port redis HLEN "$1:large"
     ask_port redis HMGET "$1:large" "$(repeat 1000 'field-# ')"
+    ask_port redis GET "$1:patched"
     ask_port redis BITPOS "$1:bitmap" 1
     ask_port redis GET "$1:$(repeat 1500 '#:')"
     for key in "$1" "$1":{lasting,expired,deleted,edited}; do
@@ -166,4 +172,5 @@ describe_databases() {
         ask cache ns describe "$namespace"
     done
     ask cache scan shop.redis-1
+    ask_port redis CONFIG GET notify-keyspace-events
 }
