@@ -67,7 +67,7 @@ PREFIX = $(HOME)/.local
 
 # For the targets that say so: make run ARGS=--check
 ARGS =
-# Which parts of `make ci` or `make ci-full`.
+# Which parts of `make ci`, `ci-full` or `ci-release`.
 PARTS =
 # Which drill.
 NAME =
@@ -240,7 +240,7 @@ WITH_REDIS_PROGRAMS := $(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' REDIS_PROGRAMS='$(RED
 	PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(REDIS_PROGRAMS)/venv/bin/python'
 .PHONY: redis-programs e2e-redis-programs e2e-redis-jobs e2e-redis-reconnects
 redis-programs: build
-	@.ci/setup.sh python node redis-programs
+	@.ci/setup.sh python node redis-programs micromamba
 	e2e/redis/programs/prepare '$(REDIS_PROGRAMS)'
 
 e2e-redis-programs: redis-programs ## Run well-known Python, Node.js, Ruby and PHP programs on the Redis port (ARGS="sidekiq bull")
@@ -271,7 +271,7 @@ e2e-sqs: sqs-clients ## Have Celery and sqs-consumer finish 10,000 tasks each wh
 	@$(WITH_SQS) e2e/sqs/workers.py $(ARGS)
 
 e2e-sqs-tools: sqs-clients ## Run Celery from 5.3 on, Debian's and the current AWS CLI, and OpenTofu (ARGS="-k celery")
-	@.ci/setup.sh awscli
+	@.ci/setup.sh awscli micromamba
 	e2e/sqs/prepare-tools '$(CARGO_TARGET_DIR)/sqs-tools'
 	@SQS_TOOLS='$(CARGO_TARGET_DIR)/sqs-tools' $(WITH_SQS) -m pytest --verbose e2e/sqs/tools.py $(ARGS)
 
@@ -285,7 +285,7 @@ bench-sqs: benchmarks ## Measure SQS's protocol beside gRPC, and idle long polls
 	@$(BENCH)
 
 .PHONY: test-interfaces record-interfaces
-test-interfaces: build operator python-client go-tools ## Compare the interfaces with those of every release
+test-interfaces: build operator python-client go-tools ## Compare the interfaces with those of the last release
 	@$(SUITES) interfaces $(ARGS)
 
 record-interfaces: build operator python-client go-tools ## Record this commit's interfaces as a release's: NAME=<commit>
@@ -478,14 +478,15 @@ lint-shell: ## Run shellcheck on new shell scripts
 	@.ci/setup.sh shellcheck
 	.ci/new-files shell | xargs shellcheck --external-sources --shell bash
 
-.PHONY: test-install test-oldest-rust ci-full dist
+.PHONY: test-install test-oldest-rust ci-full ci-release dist
 test-install: rocksdb ## Check `cargo install --git` of the CLI and the node, and `cargo package` of the SDK
 	@.ci/try-install
 
 test-oldest-rust: rocksdb ## Build the programs with the oldest Rust that Cargo.toml promises
 	@.ci/oldest-rust
 
-dist: setup $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel go charts": these)
+# Only the programs need Rust.
+dist: $(if $(filter programs,$(or $(ARGS),programs)),setup) $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel go charts": these)
 	@.ci/dist '$(BIN)' $(ARGS)
 
 deny: ## Check dependencies' licences, duplicates and sources (ARGS=advisories: known vulnerabilities, from RustSec)
@@ -495,8 +496,11 @@ deny: ## Check dependencies' licences, duplicates and sources (ARGS=advisories: 
 ci: ## Run everything that has to pass before a change lands (PARTS="tests lints": these)
 	@.ci/run $(PARTS)
 
-ci-full: ## Run all other checks, which takes hours (PARTS="model compose": these, each in under an hour)
+ci-full: ## Run the nightly checks, about five hours (PARTS="model-check new-seeds": these)
 	@.ci/run $(or $(PARTS),full)
+
+ci-release: ## Run the checks that only a release needs, about five hours more (PARTS="install compose": these)
+	@.ci/run $(or $(PARTS),release)
 
 clean: ## Remove everything that was built, RocksDB included, and the demo's data
 	cargo clean

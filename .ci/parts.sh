@@ -1,12 +1,16 @@
 # shellcheck shell=bash disable=SC2034 # .ci/run uses the lists
-# To be sourced by .ci/run: the parts of `make ci` and `make ci-full`. Each builds what it needs, so it can run alone.
+# To be sourced by .ci/run: the parts of `make ci`, `ci-full` and `ci-release`. Each builds what it needs, so it can run alone.
 #
 # Invariant: no test is in two parts of `make ci`.
 
+# For every change.
 readonly CI_PARTS=(tests simulation lints ports drills containers)
-readonly FULL_PARTS=(model new-seeds more-drills long-drills full-nodes crowded-nodes large-nodes churn slow-nodes
-    redis-programs sqs-programs install oldest-rust compose
-    kubernetes-{first,shared,own,last} kubernetes-from-{7f1a9c18,38f53c1,d300cc9,7544b96})
+# Every night. Together they may take five hours on two cores, without their builds.
+readonly FULL_PARTS=(model-check new-seeds more-drills long-drills gray-nodes full-nodes redis-programs sqs-programs
+    kubernetes-shared {kubernetes,compose}-from-46cadaa1)
+# For a release, beside the other two lists.
+readonly RELEASE_PARTS=(model-cases crowded-nodes large-nodes churn redis-reconnects sqs-fairness install bench-code
+    oldest-rust compose kubernetes-{first,own,last})
 
 # In the foreground, where sudo can ask for a password. If this fails, so does the step that needs the package.
 need() { .ci/setup.sh build "$@"; }
@@ -61,8 +65,7 @@ part_containers() {
 
 # --- make ci-full ---
 
-part_model() {
-    step model-cases make test-model
+part_model_check() {
     step model-check make check-model
     step fuzz make fuzz SECONDS=300
 }
@@ -80,16 +83,48 @@ part_long_drills() {
     step model-based make drill NAME=model ARGS='--cycles 30'
     step flood make drill NAME=flood ARGS='--cycles 20'
     local name
-    for name in gray evict reclaim topic-rate; do
+    for name in evict reclaim topic-rate; do
         step "$name" make drill NAME="$name"
     done
 }
 
-# The goals of these four refer to the optimized build.
+part_gray_nodes() {
+    need faults
+    step gray make drill NAME=gray
+    local fault
+    for fault in slow-links slow-syncs slow-cpu; do
+        step "$fault" make drill NAME=gray ARGS="--fault $fault"
+    done
+}
+
+# The goals of e2e/full refer to the optimized build.
 part_full_nodes() {
     need python
     step full-nodes make e2e-full ASSERTIONS=0 ARGS='--kinds state'
 }
+
+part_redis_programs() {
+    need python node tcl redis-programs micromamba
+    step redis-listeners make test-redis ARGS='tcl-tracking redis-py-pubsub'
+    step redis-programs make e2e-redis-programs
+    step redis-jobs make e2e-redis-jobs
+}
+
+part_sqs_programs() {
+    need python node awscli micromamba
+    local target
+    for target in sqs sqs-tools sqs-restarts; do
+        step "$target" make "e2e-$target"
+    done
+}
+
+part_kubernetes_shared() { kubernetes kubernetes-shared stage-shared; }
+part_kubernetes_from_46cadaa1() { kubernetes from-46cadaa1 from_46cadaa1 46cadaa1; }
+part_compose_from_46cadaa1() { compose compose-from-46cadaa1 from_46cadaa1 46cadaa1; }
+
+# --- make ci-release ---
+
+part_model_cases() { step model-cases make test-model; }
 
 part_crowded_nodes() {
     need python
@@ -98,45 +133,34 @@ part_crowded_nodes() {
 }
 
 part_large_nodes() {
-    need python
-    step large-nodes make e2e-full ASSERTIONS=0 ARGS='--mib 512 5120 --kinds large'
+    need python micromamba
+    step large-nodes make e2e-full ASSERTIONS=0 ARGS='--mib 512 max --kinds large'
     step lru make e2e-full ASSERTIONS=0 ARGS='--kinds lru'
     step sizes make e2e-full ASSERTIONS=0 ARGS=sizes
 }
 
-# The rest of the part's hour is for the build.
 part_churn() {
     need python
     step churn make e2e-full ASSERTIONS=0 ARGS='churn --minutes 35'
 }
 
-part_slow_nodes() {
-    need faults
-    local fault
-    for fault in slow-links slow-syncs slow-cpu; do
-        step "$fault" make drill NAME=gray ARGS="--fault $fault"
-    done
-}
-
-part_redis_programs() {
-    need python node tcl redis-programs
-    step redis-listeners make test-redis ARGS='tcl-tracking redis-py-pubsub'
-    step redis-programs make e2e-redis-programs
-    step redis-jobs make e2e-redis-jobs
+part_redis_reconnects() {
+    need python node redis-programs micromamba
     step redis-reconnects make e2e-redis-reconnects
 }
 
-part_sqs_programs() {
-    need python node awscli
-    local target
-    for target in sqs sqs-tools sqs-restarts sqs-fairness; do
-        step "$target" make "e2e-$target"
-    done
+part_sqs_fairness() {
+    need python
+    step sqs-fairness make e2e-sqs-fairness
 }
 
 part_install() {
     need
     step install make test-install
+}
+
+part_bench_code() {
+    need
     step bench-code make test-bench
 }
 
@@ -148,13 +172,8 @@ part_oldest_rust() {
 part_compose() { compose compose-all; }
 
 part_kubernetes_first() { kubernetes kubernetes-first stage-first; }
-part_kubernetes_shared() { kubernetes kubernetes-shared stage-shared; }
 part_kubernetes_own() { kubernetes kubernetes-own stage-own; }
 part_kubernetes_last() { kubernetes kubernetes-last stage-last; }
-part_kubernetes_from_7f1a9c18() { kubernetes from-7f1a9c18 from_7f1a9c18 7f1a9c18; }
-part_kubernetes_from_38f53c1() { kubernetes from-38f53c1 from_38f53c1 38f53c1; }
-part_kubernetes_from_d300cc9() { kubernetes from-d300cc9 from_d300cc9 d300cc9; }
-part_kubernetes_from_7544b96() { kubernetes from-7544b96 'from_7544b96 stranded' 7544b96 d300cc9; }
 
 # --- containers ---
 
@@ -164,9 +183,12 @@ BUILDER=(env)
 # The targets of the scenarios must not build them again on the host.
 readonly MAKE_AS_BUILT=(make --old-file=build --old-file=operator)
 
-# kubernetes STEP SCENARIOS [RELEASE...]: the scenarios get the programs of these releases.
+# programs_of RELEASE: the variable that names the directory which .ci/release-programs fills.
+programs_of() { echo "PROGRAMS_${1^^}=${XDG_CACHE_HOME:-$HOME/.cache}/lockstep/releases/${1:0:7}"; }
+
+# kubernetes STEP SCENARIOS [RELEASE]: the scenarios get the programs of that release.
 kubernetes() {
-    local name=$1 scenarios=$2 release options variables=(BINARIES=prebuilt)
+    local name=$1 scenarios=$2 release=${3:-} variables=(BINARIES=prebuilt)
     if [[ -n ${CI_SKIP_CONTAINERS:-} ]]; then
         skip "$name" 'another job runs them'
         return
@@ -175,24 +197,26 @@ kubernetes() {
         return
     fi
     step "build-$name" "${BUILDER[@]}" make build operator ASSERTIONS=1
-    for release in "${@:3}"; do
-        options=()
-        # Only an upgrade of the charts needs that release's operator.
-        [[ $scenarios != "from_$release" ]] || options=(--operator)
-        step "build-$release" "${BUILDER[@]}" .ci/release-programs "${options[@]}" "$release"
-        variables+=("PROGRAMS_${release^^}=${XDG_CACHE_HOME:-$HOME/.cache}/lockstep/releases/${release:0:7}")
-    done
+    if [[ -n $release ]]; then
+        step "build-$release" "${BUILDER[@]}" .ci/release-programs --operator "$release"
+        variables+=("$(programs_of "$release")")
+    fi
     step "$name" env "${variables[@]}" "${MAKE_AS_BUILT[@]}" e2e-kube ARGS="$scenarios"
 }
 
-# compose STEP [SCENARIOS]
+# compose STEP [SCENARIOS [RELEASE]]: likewise.
 compose() {
+    local release=${3:-} variables=()
     if [[ -n ${CI_SKIP_CONTAINERS:-} ]]; then
         skip "$1" 'another job runs them'
         return
     fi
     step "build-$1" "${BUILDER[@]}" make build ASSERTIONS=1
-    local scenarios=("${MAKE_AS_BUILT[@]}" e2e-compose ARGS="${2:-}")
+    if [[ -n $release ]]; then
+        step "build-$release" "${BUILDER[@]}" .ci/release-programs "$release"
+        variables+=("$(programs_of "$release")")
+    fi
+    local scenarios=(env "${variables[@]}" "${MAKE_AS_BUILT[@]}" e2e-compose ARGS="${2:-}")
     if [[ ! -x $DOCKER_UP ]] || docker info >/dev/null 2>&1; then
         step "$1" "${scenarios[@]}"
     else

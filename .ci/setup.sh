@@ -3,7 +3,7 @@
 # RocksDB, and a check of Rust's version. The others are the cases of `missing`.
 #
 # On Debian and its relatives it says what is missing, and then installs it; elsewhere, and for Rust everywhere, it
-# only says so. It is silent when nothing is missing. `--tools` prints the directory into which it installs cargo's tools.
+# only says so. It is silent when nothing is missing. `--tools` prints the directory into which it installs other tools.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly tools=${XDG_CACHE_HOME:-$HOME/.cache}/lockstep/tools
@@ -79,7 +79,7 @@ missing() {
                 [[ $(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null) == installed ]] || echo "$package"
             done
             ;;
-        nextest | deny | test-packages) ;;
+        nextest | deny | micromamba | test-packages) ;;
         *)
             echo "setup: unknown need: $1" >&2
             return 1
@@ -116,8 +116,14 @@ for tool in "nextest@$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/next
     at_least "${tool#*@}" "$found" || crates+=("cargo-$tool")
 done
 
+# Debian has none either. It installs Traefik, OpenTofu and Redis 8 from conda-forge. On other systems, the scripts that need it say so.
+readonly MICROMAMBA=https://github.com/mamba-org/micromamba-releases/releases/download/2.9.0-0/micromamba-linux-64
+readonly MICROMAMBA_SHA256=366cd9cd8be14df1ab8ed50352a82111082a36686b2d389fdb79a92c3fafb3e3
+lacks_micromamba() { is_needed micromamba && ! has micromamba && [[ $(uname -sm) == 'Linux x86_64' ]]; }
+
 ((${#packages[@]} == 0)) || ! has apt-get || echo "setup: will install as root, with apt-get: ${packages[*]}"
 ((${#crates[@]} == 0)) || echo "setup: will compile into $tools: ${crates[*]}"
+! lacks_micromamba || echo "setup: will download into $tools: $MICROMAMBA"
 if is_needed test-packages && [[ ! -d ${CARGO_TARGET_DIR:?run it through make}/python || ! -d node/console/node_modules ]]; then
     echo "setup: will download into $CARGO_TARGET_DIR: Python and npm packages, and Debian's Redis and Prometheus"
     echo 'setup: will download npm packages into node/console, e2e/redis, e2e/stores and examples/typescript'
@@ -149,7 +155,24 @@ if is_needed build; then
     fi
 fi
 
-if ((${#crates[@]} > 0)); then
-    env -u CARGO_TARGET_DIR -u RUSTFLAGS CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
-        cargo install --quiet --locked --debug --root "$tools" "${crates[@]}"
+if lacks_micromamba; then
+    mkdir -p "$tools/bin"
+    download=$(mktemp "$tools/micromamba.XXXXXX")
+    trap 'rm -f "$download"' EXIT
+    curl --fail --silent --show-error --location --retry 5 --output "$download" "$MICROMAMBA"
+    if ! sha256sum --check --status <<<"$MICROMAMBA_SHA256  $download"; then
+        echo "setup: $MICROMAMBA has the wrong checksum" >&2
+        exit 1
+    fi
+    chmod 0755 "$download"
+    mv "$download" "$tools/bin/micromamba"
 fi
+
+for crate in ${crates[@]+"${crates[@]}"}; do
+    # Nextest's command to update itself takes fifty more crates.
+    features=
+    [[ $crate != cargo-nextest@* ]] || features='--no-default-features --features=default-no-update'
+    # shellcheck disable=SC2086 # they are words
+    env -u CARGO_TARGET_DIR -u RUSTFLAGS CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+        cargo install --quiet --locked --debug --root "$tools" $features "$crate"
+done

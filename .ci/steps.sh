@@ -3,7 +3,7 @@
 #
 # Invariant: a test that did not run is a failure, unless its step names it in a line `SKIPPED ...` that .ci/skips.txt has.
 
-# Seconds after which a step is stopped and fails, as do all that have not run. `make ci-full` renews it for each part.
+# Seconds after which a step is stopped and fails, as do all that have not run. Parts outside `make ci` each get their own.
 LIMIT=${CI_LIMIT:-5220}
 # How long a step that is out of time may take to stop the processes that it started.
 readonly GRACE=60
@@ -73,7 +73,7 @@ record() {
         f=$((f + s - listed)) s=$listed
     fi
     passed=$((passed + p)) failed=$((failed + f)) skipped=$((skipped + s))
-    summary+=$(printf '%-17s %5d s  passed: %d, failed: %d, skipped: %d' "$name" "$3" "$p" "$f" "$s")$'\n'
+    summary+=$(printf '%-27s %5d s  passed: %d, failed: %d, skipped: %d' "$name" "$3" "$p" "$f" "$s")$'\n'
     ((f == 0)) || reasons+=$'\n'"=== $name failed"$'\n'$(excerpt "$log")$'\n'
 }
 

@@ -1,4 +1,4 @@
-"""`make test`, `make ci` and `make ci-full` leave nothing out unnoticed, and compile no dependency twice."""
+"""`make test`, `ci`, `ci-full` and `ci-release` leave nothing out unnoticed, and compile no dependency twice."""
 
 import os
 import re
@@ -8,8 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
+LISTS = ("--list", "--list-full", "--list-release")
 PASSED = '<testcase name="named" classname="c">\n<system-out>test named ... ok\n</system-out>\n</testcase>'
 FAILED = '<testcase name="broken" classname="c">\n<failure type="exit">skipped: no</failure>\n</testcase>'
 SKIPPED = '<testcase name="mounts" classname="c">\n<system-err>skipped: no root\n</system-err>\n</testcase>'
@@ -80,17 +82,35 @@ def test_a_make_inside_another_links_the_rocksdb_of_its_own_profile(tmp_path: Pa
 
 
 def test_every_part_is_listed() -> None:
-    listed = output(".ci/run", "--list").split() + output(".ci/run", "--list-full").split()
+    listed = [part for option in LISTS for part in output(".ci/run", option).split()]
     defined = re.findall(r"^part_(\w+)\(\)", (ROOT / ".ci/parts.sh").read_text(), re.M)
     assert [name.replace("-", "_") for name in listed] == defined
 
 
-def test_ci_full_runs_every_kubernetes_scenario() -> None:
+def test_a_release_is_published_only_after_every_list() -> None:
+    jobs = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
+    assert tuple(jobs[name]["with"]["list"] for name in jobs["publish"]["needs"] if "uses" in jobs[name]) == LISTS
+
+
+def test_the_workflow_runs_exactly_the_parts_with_containers_on_the_host() -> None:
+    script = """source .ci/parts.sh
+        need() { :; }; step() { :; }; begin() { :; }; finish() { :; }; finish_all() { :; }
+        kubernetes() { echo "$part"; }; compose() { echo "$part"; }
+        for part in "${CI_PARTS[@]}" "${FULL_PARTS[@]}" "${RELEASE_PARTS[@]}"; do "part_${part//-/_}"; done"""
+    condition = yaml.safe_load((ROOT / ".github/workflows/parts.yml").read_text())["jobs"]["run"]["env"]["ON_HOST"]
+    prefixes = tuple(re.findall(r"'(\w+)'", condition))
+    on_host = {part for option in LISTS for part in output(".ci/run", option).split() if part.startswith(prefixes)}
+    assert on_host == set(output("bash", "-euc", script).split())
+
+
+def test_a_release_runs_every_kubernetes_scenario() -> None:
     stages = """nproc() { :; }; source e2e/kube/stages.sh
         run_in_turn() { echo "$@"; }; run_lanes() { echo "${@:2}"; }; ensure_installed() { :; }; scale_operator() { :; }
         source .ci/parts.sh
         kubernetes() { if [[ $2 == stage-* ]]; then run_stage "$2"; else echo "$2"; fi; }
-        for part in "${FULL_PARTS[@]}"; do [[ $part != kubernetes-* ]] || "part_${part//-/_}"; done"""
+        for part in "${FULL_PARTS[@]}" "${RELEASE_PARTS[@]}"; do
+            [[ $part != kubernetes-* ]] || "part_${part//-/_}"
+        done"""
     scripts = "".join(path.read_text() for path in (ROOT / "e2e/kube/scenarios").glob("*.sh"))
     assert set(output("bash", "-euc", stages).split()) == set(re.findall(r"^scenario_(\w+)\(\)", scripts, re.M))
 

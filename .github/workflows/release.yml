@@ -1,28 +1,41 @@
-# A tag such as v0.3.0 runs CI and the nightly checks, makes the files of `make dist` for amd64 and arm64, and publishes
-# them: images and charts under ghcr.io/OWNER/REPOSITORY, and all files as a release.
+# A tag such as v0.5.0 runs `make ci`, `ci-full` and `ci-release`, makes the files of `make dist` for amd64 and arm64, and
+# publishes them: images and charts under ghcr.io/OWNER/REPOSITORY, and all files as a release.
+#
+# Started by hand on a branch, it only runs the checks.
 name: Release
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
   ci:
-    uses: ./.github/workflows/ci.yml
+    uses: ./.github/workflows/parts.yml
+    with:
+      list: --list
 
   ci-full:
-    uses: ./.github/workflows/nightly.yml
+    uses: ./.github/workflows/parts.yml
+    with:
+      list: --list-full
+
+  ci-release:
+    uses: ./.github/workflows/parts.yml
+    with:
+      list: --list-release
 
   dist:
+    if: github.ref_type == 'tag'
     strategy:
       matrix:
         include:
           - { runner: ubuntu-24.04, parts: images wheel go charts }
           - { runner: ubuntu-24.04-arm, parts: images }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v4
       - name: The tag names this version
@@ -45,7 +58,7 @@ jobs:
             !dist/SHA256SUMS
 
   publish:
-    needs: [ci, ci-full, dist]
+    needs: [ci, ci-full, ci-release, dist]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

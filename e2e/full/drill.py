@@ -20,7 +20,7 @@ import native
 import sizes
 from filling import OPERATIONS, Filling
 from kind import Kind
-from limited import LimitedDeployment
+from limited import LimitedDeployment, largest_limit
 from report import Report
 
 import clients
@@ -124,12 +124,19 @@ def measure_sizes(asked: argparse.Namespace, whole: Report) -> None:
             sizes.measure(sizes.ITEMS[name], directory, asked.mib[0] if asked.mib else sizes.MIB, report)
 
 
+def mebibytes(argument: str) -> int:
+    """Parse a value of `--mib`."""
+    return largest_limit() if argument == "max" else int(argument)
+
+
 def main() -> None:
     """Run what the command line asks for."""
     drills = {"fill": fill, "churn": run_churn, "sizes": measure_sizes}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("drill", nargs="?", choices=drills, default="fill")
-    parser.add_argument("--mib", type=int, nargs="+", help="each node's memory limit; `fill` takes several")
+    parser.add_argument(
+        "--mib", type=mebibytes, nargs="+", help="each node's memory limit, or `max`; `fill` takes several"
+    )
     parser.add_argument("--kinds", nargs="+", choices=[*GROUPS, *KINDS], default=list(GROUPS), help="for `fill`")
     parser.add_argument("--skip", nargs="+", choices=OPERATIONS, default=[], help="for `fill`")
     parser.add_argument(

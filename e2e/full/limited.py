@@ -5,11 +5,25 @@ Invariant: the groups are children of this process's own, and are removed at the
 
 import os
 import shutil
+import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
 from cluster import NODES
 from deployment import Deployment
+
+# Ten times the usual limit.
+_MOST_MIB = 5_120
+
+
+def largest_limit() -> int:
+    """The largest memory limit, in MiB, at which this machine can hold the nodes when they are full."""
+    (free_kib,) = (line.split()[1] for line in Path("/proc/meminfo").read_text().splitlines() if "MemAvailable" in line)
+    # One share is for the drill and the page cache.
+    by_memory = (int(free_kib) >> 10) // (NODES + 1)
+    # A node's disk may hold its state in the log and in a snapshot, and there is the backup.
+    by_disk = (shutil.disk_usage(tempfile.gettempdir()).free >> 20) // (2 * NODES + 1)
+    return min(_MOST_MIB, by_memory, by_disk)
 
 
 def create_groups(mib: int) -> list[Path]:
