@@ -72,7 +72,6 @@ impl Services {
         let locks = Arc::new(LockServer {
             ends: SessionEnds::default(),
             owners: Owners::default(),
-            elections_as_locks: config.elections_as_locks,
             entry: entry.clone(),
             stop: stop.clone(),
         });

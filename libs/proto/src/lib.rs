@@ -58,10 +58,6 @@ pub mod session {
     }
 }
 
-/// The metadata, as key and value, by which a client says which version of the interfaces it was written for. Clients
-/// older than version 3 send none.
-pub const API_VERSION: (&str, &str) = ("lockstep-api-version", "3");
-
 /// Metadata with any value, on a `Sessions` or `ExecuteStream` that its client can do without. Nodes count such streams
 /// apart from the others, so batching never costs a caller a stream that it needs.
 pub const OPTIONAL_STREAM: &str = "lockstep-optional-stream";

@@ -39,7 +39,6 @@ pub struct Caller {
     budget: Arc<Budget>,
     address: Option<SocketAddr>,
     is_audited: bool,
-    is_unversioned: bool,
 }
 
 /// A caller that has proven who it is.
@@ -130,7 +129,6 @@ impl Caller {
             budget: Arc::clone(&remote.budget),
             address: remote.address,
             is_audited: false,
-            is_unversioned: false,
         }
     }
 
@@ -153,19 +151,6 @@ impl Caller {
 
     pub(super) const fn is_audited(&self) -> bool {
         self.is_audited
-    }
-
-    /// Marks a gRPC client that sends no API version: one of the first two releases.
-    #[must_use]
-    pub const fn unversioned(mut self) -> Self {
-        self.is_unversioned = true;
-        self
-    }
-
-    /// See [`Self::unversioned`].
-    #[must_use]
-    pub const fn is_unversioned(&self) -> bool {
-        self.is_unversioned
     }
 
     /// What its connection has left for streams inside of streams.

@@ -125,8 +125,6 @@ pub struct Config {
     pub encryption_key_file: Option<PathBuf>,
     /// More host names that a node without authentication answers to.
     pub allowed_hosts: AllowedHosts,
-    /// Show every election as an exclusive lock to clients that send no API version.
-    pub elections_as_locks: bool,
     /// Only a caller with the right `admin` creates a queue or a namespace by declaring or using it.
     pub declare_needs_admin: bool,
     /// Where traces go; none: there are none.
@@ -321,7 +319,6 @@ impl Checker {
             tls_mode,
             allowed_hosts,
             encryption_key_file: raw.encryption_key_file,
-            elections_as_locks: raw.elections_as_locks,
             declare_needs_admin: raw.declare_needs_admin,
             otlp_endpoint: raw.otlp_endpoint,
             log: raw.log,

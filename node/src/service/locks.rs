@@ -2,8 +2,7 @@
 //!
 //! `entry` lists the operations, and `service` and `sessions` have their bodies.
 //! `operation` handles locks on the session stream, and `convert` is
-//! the one place that translates between wire types and the model's. `legacy` and
-//! `legacy_sessions` are what clients of the first release need beyond that.
+//! the one place that translates between wire types and the model's.
 
 pub mod acquire;
 pub mod changes;
@@ -14,8 +13,6 @@ pub mod detached;
 pub mod entry;
 pub mod hold_timer;
 pub mod lanes;
-pub mod legacy;
-mod legacy_sessions;
 mod listing;
 pub mod look;
 #[expect(

@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, ensure};
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
-use lockstep_proto::lock::v1 as pb;
+use lockstep_proto::{
+    lock::v1 as pb,
+    session::v1::{CloseSessionRequest, OpenSessionRequest},
+};
 
 const LIMIT: Duration = Duration::from_secs(150);
 /// Enough to have some in each of four shards.
@@ -14,12 +17,12 @@ const LOCKS: usize = 32;
 /// greatest.
 async fn take_locks(cluster: &Cluster, lock_shards: u32, floor: u64) -> anyhow::Result<u64> {
     ensure!(cluster.status(0).await?.lock_shards == lock_shards);
-    let mut locks = cluster.locks(0)?;
-    let open = pb::OpenSessionRequest {
+    let (mut sessions, mut locks) = (cluster.sessions(0)?, cluster.locks(0)?);
+    let open = OpenSessionRequest {
         ttl_ms: 600_000,
-        ..pb::OpenSessionRequest::default()
+        ..OpenSessionRequest::default()
     };
-    let session_id = locks.open_session(open).await?.into_inner().session_id;
+    let session_id = sessions.open_session(open).await?.into_inner().session_id;
     let spec = |nth| pb::LockSpec {
         name: format!("lock-{nth}"),
         mode: pb::LockMode::Exclusive.into(),
@@ -45,9 +48,12 @@ async fn take_locks(cluster: &Cluster, lock_shards: u32, floor: u64) -> anyhow::
         tokens.iter().all(|token| *token > floor),
         "{tokens:?} after {floor}"
     );
-    locks
-        .close_session(pb::CloseSessionRequest { session_id })
-        .await?;
+    let close = CloseSessionRequest {
+        session_id,
+        at_once: true,
+        ..CloseSessionRequest::default()
+    };
+    sessions.close_session(close).await?;
     tokens.into_iter().max().context("nothing is held")
 }
 

@@ -14,7 +14,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Limited};
-use lockstep_proto::{API_VERSION, OPTIONAL_STREAM};
+use lockstep_proto::OPTIONAL_STREAM;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body, service::Routes};
@@ -162,10 +162,7 @@ impl Shared {
         let (declaration, authorizer) = (method.declaration, &self.services.authorizer);
         let (head, body) = request.into_parts();
         let identifying = authorizer.identify_bearer(remote, &head.headers, declaration.method);
-        let mut caller = identifying.await?;
-        if !head.headers.contains_key(API_VERSION.0) {
-            caller = caller.unversioned();
-        }
+        let caller = identifying.await?;
         let serves = match is_administrative(declaration.path) {
             true => Ok(()),
             false => self.services.entry.admit_client(remote),

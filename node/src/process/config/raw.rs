@@ -167,9 +167,6 @@ keys! {
     limit_mib_in_flight["MIB"]: u32 = 256;
     /// Encrypt the data directory with the first key in this file.
     encryption_key_file["FILE"]: Option<PathBuf> = None;
-    /// Show every election as an exclusive lock to clients that send no API version, so that observers of the first
-    /// release see every leader [default: false]
-    elections_as_locks["BOOL"]: bool = false;
     /// Demand the right `admin` of a caller that creates a queue or a namespace by `declare`, by SQS's CreateQueue, or by
     /// the first write to a Redis database [default: false]
     declare_needs_admin["BOOL"]: bool = false;

@@ -23,8 +23,7 @@ use lockstep_model::{
 };
 use lockstep_proto::{lock::v1 as pb, session::v1::SessionInfo};
 
-use super::legacy::{Api, Reader, unmarked};
-use crate::error::fault::Fault;
+use crate::{error::fault::Fault, storage::migration::legacy_marks::unmarked};
 
 /// Rows in a page where the client does not say.
 const DEFAULT_PAGE: u32 = 100;
@@ -204,14 +203,9 @@ pub fn value(bytes: &[u8]) -> Result<Value, Fault> {
 /// An owner tag.
 ///
 /// # Errors
-/// If it is too long.
-pub fn owner(text: &str, api: Api) -> Result<Owner, Fault> {
-    let owner = match api {
-        Api::Current => Owner::named(text),
-        // That release's SDK makes up owners that begin with `~`.
-        Api::Legacy => Owner::new(text),
-    };
-    owner.map_err(|error| Fault::invalid("owner", error.to_string()))
+/// If it is too long, or begins with `~`.
+pub fn owner(text: &str) -> Result<Owner, Fault> {
+    Owner::named(text).map_err(|error| Fault::invalid("owner", error.to_string()))
 }
 
 /// How long to wait.
@@ -271,7 +265,7 @@ const fn sizes(mode: Mode) -> (u32, u32) {
 
 /// A change of a holder.
 #[must_use]
-pub fn change(change: Change, reader: Reader) -> pb::Change {
+pub fn change(change: Change) -> pb::Change {
     let (permits, size) = sizes(change.mode);
     pb::Change {
         revision: change.revision.0,
@@ -287,7 +281,7 @@ pub fn change(change: Change, reader: Reader) -> pb::Change {
         .into(),
         session_id: change.session.0,
         owner: unmarked(&change.owner),
-        mode: mode(reader.sees(change.mode, &change.owner)).into(),
+        mode: mode(change.mode).into(),
         token: change.token.0,
         value: change.value.as_bytes().to_vec(),
         permits,
@@ -322,10 +316,10 @@ pub fn deadlock(deadlock: &Deadlock) -> pb::Deadlock {
 
 /// A grant.
 #[must_use]
-pub fn grant(grant: &Grant, api: Api) -> pb::Grant {
+pub fn grant(grant: &Grant) -> pb::Grant {
     pb::Grant {
         name: grant.name.as_str().to_owned(),
-        mode: mode(api.granted(grant.mode)).into(),
+        mode: mode(grant.mode).into(),
         token: grant.token.0,
         holds: grant.holds,
     }
@@ -333,7 +327,7 @@ pub fn grant(grant: &Grant, api: Api) -> pb::Grant {
 
 /// A lock as listed.
 #[must_use]
-pub fn lock_info(shard: u32, view: LockView, reader: Reader) -> pb::LockInfo {
+pub fn lock_info(shard: u32, view: LockView) -> pb::LockInfo {
     pb::LockInfo {
         name: view.name.as_str().to_owned(),
         shard,
@@ -345,7 +339,7 @@ pub fn lock_info(shard: u32, view: LockView, reader: Reader) -> pb::LockInfo {
                 pb::Holder {
                     session_id: holder.session.0,
                     owner: unmarked(&holder.owner),
-                    mode: mode(reader.sees(holder.mode, &holder.owner)).into(),
+                    mode: mode(holder.mode).into(),
                     token: holder.token.0,
                     holds: holder.holds,
                     since_ms: holder.since.0,
@@ -364,7 +358,7 @@ pub fn lock_info(shard: u32, view: LockView, reader: Reader) -> pb::LockInfo {
                 pb::Waiter {
                     session_id: waiter.session.0,
                     owner: unmarked(&waiter.owner),
-                    mode: mode(reader.sees(waiter.mode, &waiter.owner)).into(),
+                    mode: mode(waiter.mode).into(),
                     upgrade: waiter.upgrade,
                     since_ms: waiter.since.0,
                     position,

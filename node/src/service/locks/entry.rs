@@ -82,14 +82,4 @@ operations! {
         Read, |_, need| need.all();
     unary ListDeadlocks list_deadlocks(pb::ListDeadlocksRequest) -> pb::ListDeadlocksResponse:
         Read, |_, need| need.all();
-
-    // The first release's twins of the session calls.
-    unary OpenSession legacy_open_session(pb::OpenSessionRequest) -> pb::OpenSessionResponse:
-        Use, |_, need| need.any(), checked_by_body;
-    unary KeepAlive legacy_keep_alive(pb::KeepAliveRequest) -> pb::KeepAliveResponse:
-        Use, |_, need| need.any(), checked_by_body, unpaced;
-    unary CloseSession legacy_close_session(pb::CloseSessionRequest) -> pb::CloseSessionResponse:
-        Use, |_, need| need.any(), checked_by_body, unpaced;
-    unary ListSessions legacy_list_sessions(pb::ListSessionsRequest) -> pb::ListSessionsResponse:
-        Read, |_, need| need.all();
 }

@@ -10,7 +10,7 @@ use lockstep_model::{
 };
 use lockstep_proto::lock::v1 as pb;
 
-use super::{convert, legacy::Reader};
+use super::convert;
 use crate::{cluster::router::Router, error::fault::Fault};
 
 /// A session, and its locks.
@@ -39,7 +39,7 @@ pub async fn session(router: &Router, session: SessionId) -> Result<pb::GetSessi
     let page = Page::merge(pages, MAX_PAGE, |view| view.name.clone());
     let locks = page.rows.into_iter().map(|view| {
         let shard = router.directory().shard_of_lock(&view.name);
-        convert::lock_info(shard.0, view, Reader::Current)
+        convert::lock_info(shard.0, view)
     });
     Ok(pb::GetSessionResponse {
         locks: locks.collect(),

@@ -14,7 +14,6 @@ use lockstep_proto::lock::v1 as pb;
 use super::{
     acquire::{Acquisition, Undo, acquire, undo},
     convert,
-    legacy::{self, Api},
 };
 use crate::{
     cluster::router::{RouteError, Router, unexpected},
@@ -28,26 +27,15 @@ use crate::{
 pub fn acquisition(
     request: RequestId,
     operation: Option<pb::AcquireOperation>,
-    api: Api,
 ) -> Result<Acquisition, Fault> {
     let operation = operation.ok_or_else(|| Fault::invalid("operation", "must be set"))?;
-    let mut acquisition = Acquisition {
+    Ok(Acquisition {
         request,
-        owner: convert::owner(&operation.owner, api)?,
+        owner: convert::owner(&operation.owner)?,
         locks: convert::lock_specs(&operation.locks)?,
         wait: convert::wait(operation.wait)?,
         value: convert::value(&operation.value)?,
-    };
-    if api == Api::Legacy {
-        let Acquisition {
-            owner,
-            locks,
-            value,
-            ..
-        } = &mut acquisition;
-        legacy::translate(owner, locks, value);
-    }
-    Ok(acquisition)
+    })
 }
 
 /// Changes the value of a hold.
@@ -199,18 +187,14 @@ pub async fn carry_out(
     router: &Router,
     request: RequestId,
     operation: Option<pb::operation::Operation>,
-    api: Api,
 ) -> Result<pb::operation_result::Result, Fault> {
     use pb::{operation::Operation, operation_result::Result as Done};
     Ok(match operation {
         Some(Operation::Acquire(operation)) => {
-            let granted = acquire(router, acquisition(request, Some(operation), api)?).await;
+            let granted = acquire(router, acquisition(request, Some(operation))?).await;
             let grants = granted.map_err(|failed| failed.fault)?;
             Done::Granted(pb::Grants {
-                grants: grants
-                    .iter()
-                    .map(|grant| convert::grant(grant, api))
-                    .collect(),
+                grants: grants.iter().map(convert::grant).collect(),
             })
         }
         Some(Operation::Release(operation)) => Done::Released(pb::Released {
@@ -223,7 +207,7 @@ pub async fn carry_out(
         Some(Operation::Upgrade(operation)) => {
             let grant = Box::pin(upgrade(router, request, Some(operation))).await?;
             Done::Granted(pb::Grants {
-                grants: vec![convert::grant(&grant, api)],
+                grants: vec![convert::grant(&grant)],
             })
         }
         Some(Operation::Downgrade(operation)) => {

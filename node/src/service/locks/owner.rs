@@ -13,7 +13,7 @@ use lockstep_model::{SessionId, session::MAX_LABELS, tenant::OWNER_LABEL as OWNE
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
-use super::{legacy::Api, look};
+use super::look;
 use crate::{
     auth::Access, cluster::router::Router, error::fault::Fault, service::recent_map::RecentMap,
 };
@@ -28,7 +28,7 @@ const IDLE: Duration = Duration::from_secs(300);
 
 /// The owners of the sessions that are used here.
 #[derive(Clone)]
-pub struct Owners(Arc<Mutex<RecentMap<SessionId, Opener>>>);
+pub struct Owners(Arc<Mutex<RecentMap<SessionId, Owner>>>);
 
 impl Default for Owners {
     fn default() -> Self {
@@ -38,13 +38,6 @@ impl Default for Owners {
 
 /// None: it was opened while nobody asked who calls, and is everybody's.
 type Owner = Option<Arc<str>>;
-
-/// What the labels of a session say about the client that opened it.
-#[derive(Clone, Default)]
-struct Opener {
-    owner: Owner,
-    api: Api,
-}
 
 impl Owners {
     /// Lets the owner of a session use it. One that is over is left to whoever finds that out.
@@ -85,23 +78,6 @@ impl Owners {
         Ok(())
     }
 
-    /// By which rules a session is served.
-    ///
-    /// # Errors
-    /// If its home has to be asked, and does not answer.
-    pub async fn api(
-        &self,
-        router: &Router,
-        session: SessionId,
-        secret: &[u8],
-    ) -> Result<Api, Fault> {
-        // Clients of the first release never get a secret.
-        if !secret.is_empty() {
-            return Ok(Api::Current);
-        }
-        Ok(self.of(router, session).await?.api)
-    }
-
     /// The owner of a session, unless the caller proves that the session is its own.
     async fn other(
         &self,
@@ -113,27 +89,21 @@ impl Owners {
         let Some(caller) = access.name() else {
             return Ok(None);
         };
-        Ok(self
-            .of(router, session)
-            .await?
-            .owner
-            .filter(|owner| owner != caller || id_of(secret) != session))
+        let owner = self.of(router, session).await?;
+        Ok(owner.filter(|owner| owner != caller || id_of(secret) != session))
     }
 
-    async fn of(&self, router: &Router, session: SessionId) -> Result<Opener, Fault> {
+    async fn of(&self, router: &Router, session: SessionId) -> Result<Owner, Fault> {
         let known = self.0.lock().get(&session);
-        if let Some(opener) = known {
-            return Ok(opener);
+        if let Some(owner) = known {
+            return Ok(owner);
         }
         let Some(mut found) = look::at_home(router, session).await? else {
-            return Ok(Opener::default());
+            return Ok(None);
         };
-        let opener = Opener {
-            owner: found.labels.remove(OWNER).map(Into::into),
-            api: Api::of(&found.labels),
-        };
-        self.0.lock().insert(session, opener.clone());
-        Ok(opener)
+        let owner: Owner = found.labels.remove(OWNER).map(Into::into);
+        self.0.lock().insert(session, owner.clone());
+        Ok(owner)
     }
 }
 

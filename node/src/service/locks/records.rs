@@ -5,8 +5,8 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use lockstep_model::{
-    Answer, ClusterVersion, LockAnswer, LockCommand, LockName, LockQuery, LockReply, Millis, Query,
-    Reply, Timestamp,
+    Answer, LockAnswer, LockCommand, LockName, LockQuery, LockReply, Millis, Query, Reply,
+    Timestamp,
     locks::{
         command::{HoldRef, MAX_HOLD_RANGE},
         mode::MAX_PERMITS,
@@ -138,10 +138,6 @@ impl LockServer {
         let limit = convert::page_size(request.page_size)?;
         page_start(&request.prefix, &request.page_token)?;
         let router = self.router()?;
-        if router.directory().version() < ClusterVersion::V4 {
-            // There are none, and an older node could not read the query.
-            return Ok(pb::ListLockRecordsResponse::default());
-        }
         let (prefix, after) = (request.prefix.as_str(), request.page_token.as_str());
         let fetch = |after: String, limit| {
             fetch_records(&router, prefix, LockName::new(&after).ok(), limit)

@@ -17,7 +17,6 @@ use super::{
     convert, cycle,
     detached::detached,
     lanes::Lanes,
-    legacy::{self, Api, Reader},
     listing, look, operation,
     owner::Owners,
     stream::{self, SessionStream, Shared, acked, acked_below, session_id, unary_serial},
@@ -44,8 +43,6 @@ pub struct LockServer {
     pub ends: SessionEnds,
     /// Whose they are.
     pub owners: Owners,
-    /// The setting of that name.
-    pub elections_as_locks: bool,
     /// Cancelled when the node stops.
     pub stop: CancellationToken,
 }
@@ -64,10 +61,6 @@ impl LockServer {
             buffers: self.entry.memory().buffers(),
             budget: Arc::clone(call.caller().budget()),
         })
-    }
-
-    fn reader(&self, call: &Call) -> Reader {
-        Reader::of(call.caller().is_unversioned(), self.elections_as_locks)
     }
 
     /// Lets a request use a session that is its caller's.
@@ -145,13 +138,7 @@ impl LockServer {
             &request.acked,
         )?;
         let router = self.router()?;
-        let api = if request.operation.as_ref().is_some_and(legacy::is_ambiguous) {
-            let secret = &request.session_secret;
-            self.owners.api(&router, id.session, secret).await?
-        } else {
-            Api::Current
-        };
-        let acquisition = operation::acquisition(id, request.operation, api)?;
+        let acquisition = operation::acquisition(id, request.operation)?;
         let names = acquisition.locks.iter().map(|lock| lock.name.as_str());
         // Without a serial, it ends with its call anyway.
         let waiter = Waiter::of(&router, call.access(), id, names);
@@ -161,10 +148,7 @@ impl LockServer {
         };
         let grants = grants.map_err(|fault| cycle::redacted(call.access(), fault))?;
         Ok(pb::AcquireResponse {
-            grants: grants
-                .iter()
-                .map(|grant| convert::grant(grant, api))
-                .collect(),
+            grants: grants.iter().map(convert::grant).collect(),
         })
     }
 
@@ -237,7 +221,7 @@ impl LockServer {
         };
         let grant = grant.map_err(|fault| cycle::redacted(call.access(), fault))?;
         Ok(pb::UpgradeResponse {
-            grant: Some(convert::grant(&grant, Api::Current)),
+            grant: Some(convert::grant(&grant)),
         })
     }
 
@@ -295,12 +279,12 @@ impl LockServer {
 
     pub(super) async fn watch(
         &self,
-        call: &Call,
+        _: &Call,
         request: pb::WatchRequest,
     ) -> Result<watch::Answers, Fault> {
-        let (reader, stop) = (self.reader(call), self.stop.child_token());
+        let stop = self.stop.child_token();
         let buffers = self.entry.memory().buffers();
-        let news = watch::serve(self.router()?, buffers, request, reader, stop)?;
+        let news = watch::serve(self.router()?, buffers, request, stop)?;
         Ok(news)
     }
 
@@ -340,10 +324,9 @@ impl LockServer {
 
     pub(super) async fn get_lock(
         &self,
-        call: &Call,
+        _: &Call,
         request: pb::GetLockRequest,
     ) -> Result<pb::GetLockResponse, Fault> {
-        let reader = self.reader(call);
         let name = convert::name("name", &request.name)?;
         let router = self.router()?;
         let shard = router.directory().shard_of_lock(&name);
@@ -352,7 +335,7 @@ impl LockServer {
             .await?
         {
             Answer::Lock(LockAnswer::Lock(view)) => Ok(pb::GetLockResponse {
-                lock: Some(convert::lock_info(shard.0, view, reader)),
+                lock: Some(convert::lock_info(shard.0, view)),
             }),
             _ => Err(wrong_answer()),
         }
@@ -363,7 +346,6 @@ impl LockServer {
         call: &Call,
         request: pb::ListLocksRequest,
     ) -> Result<pb::ListLocksResponse, Fault> {
-        let reader = self.reader(call);
         let router = self.router()?;
         let limit = convert::page_size(request.page_size)?;
         let after = page_start(&request.prefix, &request.page_token)?;
@@ -375,7 +357,7 @@ impl LockServer {
         let locks = page.rows.into_iter();
         Ok(pb::ListLocksResponse {
             locks: locks
-                .map(|view| convert::lock_info(shard_of(&view).0, view, reader))
+                .map(|view| convert::lock_info(shard_of(&view).0, view))
                 .collect(),
             next_page_token: next.unwrap_or_default(),
         })

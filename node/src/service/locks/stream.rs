@@ -25,7 +25,7 @@ use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{cycle, legacy::Api, operation, owner::Owners, waiter::Waiter};
+use super::{cycle, operation, owner::Owners, waiter::Waiter};
 use crate::{
     auth::{Access, Right, Verb},
     cluster::router::{RouteError, Router, unexpected},
@@ -45,7 +45,7 @@ type Pending = Pin<Box<dyn Future<Output = Event> + Send>>;
 
 /// Something that a future of this stream has finished with.
 enum Event {
-    Attached(SessionId, Api, pb::StreamAttached),
+    Attached(SessionId, pb::StreamAttached),
     Answer(pb::session_response::Response),
     Ended(Fault),
     Failed(Status),
@@ -85,8 +85,7 @@ async fn attach(shared: Shared, access: Access, attach: pb::AttachStream) -> Res
             epoch: 0,
         }
     };
-    let api = owners.api(router, session, &attach.session_secret).await?;
-    Ok(Event::Attached(session, api, attached))
+    Ok(Event::Attached(session, attached))
 }
 
 async fn end_of(session: SessionId, shared: Shared) -> Event {
@@ -116,8 +115,6 @@ pub struct SessionStream<Requests> {
     /// them.
     blocked_in: BTreeMap<Serial, Vec<ShardId>>,
     phase: Phase,
-    /// Known once the stream is attached.
-    api: Api,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -181,7 +178,6 @@ impl<Requests> SessionStream<Requests> {
             pending: FuturesUnordered::from_iter([stopped]),
             blocked_in: BTreeMap::new(),
             phase: Phase::Unattached,
-            api: Api::Current,
         }
     }
 
@@ -226,8 +222,7 @@ impl<Requests> SessionStream<Requests> {
     fn tell(&mut self, event: Event) -> Option<Result<pb::SessionResponse, Status>> {
         use pb::session_response::Response;
         match event {
-            Event::Attached(session, api, attached) => {
-                self.api = api;
+            Event::Attached(session, attached) => {
                 self.phase = Phase::Open(session);
                 self.pending
                     .push(Box::pin(end_of(session, self.shared.clone())));
@@ -347,25 +342,20 @@ impl<Requests> SessionStream<Requests> {
             }
             Some(_) | None => Ok((slot, self.access.charge(&operation)?)),
         });
-        let (span, api) = (span_of(&operation), self.api);
+        let span = span_of(&operation);
         self.pending.push(Box::pin(async move {
             let result = match (allowed, waiter) {
                 (Ok(_charge), Some(waiter)) => {
                     let (waiter, right) = *waiter;
                     let waiting = Box::pin(async move {
-                        operation::carry_out(&router, request, operation.operation, api).await
+                        operation::carry_out(&router, request, operation.operation).await
                     });
                     span.around(right.during(Box::pin(waiter.run(waiting))))
                         .await
                 }
                 (Ok(_charge), None) => {
-                    span.around(operation::carry_out(
-                        &router,
-                        request,
-                        operation.operation,
-                        api,
-                    ))
-                    .await
+                    span.around(operation::carry_out(&router, request, operation.operation))
+                        .await
                 }
                 (Err(fault), _) => Err(fault),
             };

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use super::{convert, legacy::Reader};
+use super::convert;
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
@@ -38,7 +38,6 @@ pub fn serve(
     router: Arc<Router>,
     buffers: Buffers,
     request: pb::WatchRequest,
-    reader: Reader,
     stop: CancellationToken,
 ) -> Result<Answers, Fault> {
     let target = target(request.target)?;
@@ -60,7 +59,6 @@ pub fn serve(
                 shard,
                 target.clone(),
                 position,
-                reader,
                 responses.clone(),
             )
         });
@@ -91,7 +89,6 @@ fn positions(
     let mut after = BTreeMap::new();
     for (at, position) in positions.iter().enumerate() {
         let of = match position.cluster_id.as_str() {
-            // Clients of the first release do not know the field.
             "" => Ok(cluster),
             id => id.parse::<ClusterId>(),
         };
@@ -137,7 +134,6 @@ async fn follow(
     shard: ShardId,
     target: Target,
     after: Option<Revision>,
-    reader: Reader,
     responses: Responses,
 ) {
     let (sender, mut news) = mpsc::channel(1);
@@ -150,7 +146,7 @@ async fn follow(
                 return;
             };
             match told {
-                Ok(told) => place.send(Ok(response(cluster, shard, told, reader))),
+                Ok(told) => place.send(Ok(response(cluster, shard, told))),
                 Err(broken) => {
                     place.send(Err(broken_off(shard, broken).into()));
                     return;
@@ -161,16 +157,12 @@ async fn follow(
     tokio::join!(following, telling);
 }
 
-fn response(cluster: ClusterId, shard: ShardId, news: News, reader: Reader) -> Charged {
+fn response(cluster: ClusterId, shard: ShardId, news: News) -> Charged {
     let message = pb::WatchResponse {
         cluster_id: cluster.to_string(),
         shard: shard.0,
         revision: news.revision.map_or(0, |revision| revision.0),
-        changes: news
-            .changes
-            .into_iter()
-            .map(|change| convert::change(change, reader))
-            .collect(),
+        changes: news.changes.into_iter().map(convert::change).collect(),
     };
     (message, news.charge)
 }

@@ -16,9 +16,6 @@ from lockstep.errors import InvalidArgumentError
 
 __all__ = ["Credentials"]
 
-# Tells nodes that this client knows elections as a mode of their own, whoever leads.
-_API_VERSION = ("lockstep-api-version", "3")
-
 File = Path | str | None
 # A node takes 16 KiB of headers. Beyond that HTTP/2 refuses the call, which looks like an outage.
 _MAX_TOKEN_BYTES = 16_000
@@ -93,14 +90,14 @@ class Credentials:
         elif self.token is not None:
             source, token = "token=", self.token
         else:
-            return (_API_VERSION,)
+            return ()
         if not token:
             raise InvalidArgumentError(f"{source} has no token")
         if not (token.isascii() and token.isprintable()):
             raise InvalidArgumentError(f"{source} must have one token, and nothing else")
         if len(token) > _MAX_TOKEN_BYTES:
             raise InvalidArgumentError(f"{source} has over {_MAX_TOKEN_BYTES:,} bytes: get a token with fewer groups")
-        return (_API_VERSION, ("authorization", f"Bearer {token}"))
+        return (("authorization", f"Bearer {token}"),)
 
     def _refuse_password(self) -> NoReturn:
         raise InvalidArgumentError(f"{self.key} is encrypted: decrypt it, for example with `openssl pkey`")

@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 79] = [
+pub(crate) const CLIENT_METHODS: [&str; 75] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -24,10 +24,6 @@ pub(crate) const CLIENT_METHODS: [&str; 79] = [
     "/lockstep.session.v1.SessionService/KeepAlive",
     "/lockstep.session.v1.SessionService/CloseSession",
     "/lockstep.session.v1.SessionService/ListSessions",
-    "/lockstep.lock.v1.LockService/OpenSession",
-    "/lockstep.lock.v1.LockService/KeepAlive",
-    "/lockstep.lock.v1.LockService/CloseSession",
-    "/lockstep.lock.v1.LockService/ListSessions",
     "/lockstep.lock.v1.LockService/GetSession",
     "/lockstep.lock.v1.LockService/Session",
     "/lockstep.lock.v1.LockService/Acquire",
