@@ -151,12 +151,6 @@ impl Authorizer {
         }
     }
 
-    /// A warning for each line of `rights` that release 0.2.0 reads as another rule.
-    pub(crate) fn reinterpreted_rights(&self) -> Vec<String> {
-        let of = |gate: &Arc<Gate>| gate.rules.borrow().rights.reinterpreted.clone();
-        self.gate.as_ref().map(of).unwrap_or_default()
-    }
-
     /// The revision of the users and roles in use; none before the first have come.
     pub(crate) fn revision(&self) -> Option<u64> {
         Some(

@@ -134,7 +134,7 @@ pub struct Queues {
     index: Index,
     /// The entry in hand; no part of the state.
     entry: Entry,
-    /// True if it has advanced the clock, which only happens from cluster version 3 on.
+    /// True if it has advanced the clock. Stored entries that do not must keep their effect, so some rules depend on this.
     is_advanced: bool,
     /// How many of its bodies were seen.
     bodies: u32,

@@ -13,8 +13,6 @@ pub(super) const EVERYBODY: &str = "*";
 #[derive(Debug, Default)]
 pub(super) struct Rights {
     rules: HashMap<String, Vec<Rule>>,
-    /// A warning for each line that release 0.2.0 reads as another rule.
-    pub(super) reinterpreted: Vec<String>,
 }
 
 /// A line that is no rule.
@@ -57,20 +55,10 @@ impl FromStr for Rights {
                     at + 1
                 );
             }
-            let (is_quoted, released) = (rule.contains('"'), rule.parse::<Rule>());
+            let is_quoted = rule.contains('"');
             let (rule, warning) =
                 line::parse(rule).map_err(|what| RightsError { line: at + 1, what })?;
             let [.., name] = rule.words();
-            if released.as_ref() != Ok(&rule) {
-                let before = released.map_or_else(
-                    |_| "refuses this line".to_owned(),
-                    |it| format!("reads the name as {:?}", it.words()[2]),
-                );
-                rights.reinterpreted.push(format!(
-                    "rights, line {}: the rule of {who:?} is for {name:?}, while release 0.2.0 {before}; check that this is what you mean",
-                    at + 1
-                ));
-            }
             if let Some(warning) = warning {
                 tracing::warn!("rights, line {}: {warning}", at + 1);
             } else if !is_quoted && name.contains([' ', ',']) {
@@ -88,22 +76,6 @@ impl FromStr for Rights {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn each_line_that_release_0_2_0_reads_otherwise_is_noted() {
-        let text = "intern * admin * # not before March\nshop lock use a\nquoted lock use \"*\"\ntill lock use till # 1";
-        let rights: Rights = text.parse().unwrap();
-        let lines = rights.reinterpreted.iter();
-        let lines: Vec<_> = lines.filter_map(|it| Some(it.split_once(':')?.0)).collect();
-        assert_eq!(
-            lines,
-            ["rights, line 1", "rights, line 3", "rights, line 4"]
-        );
-        assert!(
-            rights.reinterpreted[2]
-                .contains(r#"for "till", while release 0.2.0 reads the name as "till # 1""#)
-        );
-    }
 
     #[test]
     fn a_list_of_callers_is_misleading() {

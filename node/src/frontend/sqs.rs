@@ -33,7 +33,7 @@ use axum::{
     middleware::from_fn,
     response::{IntoResponse as _, Response},
 };
-use lockstep_model::{ClusterId, ClusterVersion};
+use lockstep_model::ClusterId;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
@@ -49,7 +49,7 @@ use super::{
 };
 use crate::{
     auth::{Caller, LARGE_ANSWER_BYTES, answer_dropped, charged},
-    error::{fault::Fault, route_error::RouteError},
+    error::fault::Fault,
     net::transport::{Acceptor, origin::Remote},
     process::memory::Buffers,
     service::{
@@ -215,14 +215,8 @@ impl Server {
         Ok(buffered::answer(&self.buffers, remote, reply)?.into())
     }
 
-    /// Refuses at an older version even what would work there: a message could be received, and never deleted.
     fn cluster(&self) -> Result<ClusterId, Fault> {
-        let router = self.services.entry.router()?;
-        let (needed, present) = (ClusterVersion::V3, router.directory().version());
-        if present < needed {
-            return Err(RouteError::VersionTooLow { needed, present }.into());
-        }
-        Ok(router.directory().cluster)
+        Ok(self.services.entry.router()?.directory().cluster)
     }
 }
 

@@ -1,10 +1,9 @@
 //! What applications create for themselves without the right `admin`: see [`Declared`].
 //!
-//! Invariant: nothing here is sent before cluster version 5. Until then, all counts as an administrator's.
+//! Invariant: whatever the meta shard does not list as declared counts as an administrator's.
 
 use lockstep_model::{
-    Answer, ClusterVersion, Command, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId,
-    meta::Declared,
+    Answer, Command, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId, meta::Declared,
 };
 
 use crate::{
@@ -51,10 +50,10 @@ impl Change {
 
     /// The command for the meta shard, given the definition's.
     #[must_use]
-    pub fn command(self, router: &Router, define: MetaCommand) -> Command {
-        match self == Self::Declare && router.directory().version() >= ClusterVersion::V5 {
-            true => MetaCommand::Declare(Box::new(define)).into(),
-            false => define.into(),
+    pub fn command(self, define: MetaCommand) -> Command {
+        match self {
+            Self::Declare => MetaCommand::Declare(Box::new(define)).into(),
+            Self::Create | Self::Update(_) => define.into(),
         }
     }
 }
@@ -64,12 +63,10 @@ impl Change {
 /// # Errors
 /// If the meta shard does not answer.
 pub async fn read(router: &Router) -> Result<Declared, Fault> {
-    if router.directory().version() >= ClusterVersion::V5
-        && let Answer::Meta(MetaAnswer::Declared(declared)) = router
-            .query(ShardId::META, Query::Meta(MetaQuery::Declared))
-            .await?
-    {
-        return Ok(declared);
-    }
-    Ok(Declared::default())
+    let query = Query::Meta(MetaQuery::Declared);
+    let Answer::Meta(MetaAnswer::Declared(declared)) = router.query(ShardId::META, query).await?
+    else {
+        return Ok(Declared::default());
+    };
+    Ok(declared)
 }

@@ -73,7 +73,7 @@ pub enum LockQuery {
         /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
-    /// Records by name. Nodes before cluster version 4 cannot read this.
+    /// Records by name.
     Records {
         /// Only names with this prefix.
         prefix: String,

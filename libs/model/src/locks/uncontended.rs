@@ -1,7 +1,7 @@
 //! Fast paths for a lock that nobody else holds or waits for: one search of the table, where the general paths take four
 //! to acquire and eight to release.
 //!
-//! Invariant: state, reply and changes are exactly those of the general paths, which older replicas take. Such a lock has
+//! Invariant: state, reply and changes are exactly those of the general paths. Such a lock has
 //! no queue to settle and no cycle to break. Where a fast path does not apply, it changes nothing.
 
 use super::{

@@ -20,9 +20,8 @@ use super::{
 };
 use crate::types::{
     body::Body,
-    cluster_version::ClusterVersion,
     id::{Millis, Timestamp},
-    properties::{V2, V3, V4, V5, properties},
+    properties::properties,
 };
 
 /// Most messages in one command: bounds the work of one step, and what one answer says.
@@ -262,51 +261,42 @@ const EACH: usize = 24;
 
 // Settling is repeatable: what is settled a second time counts as nothing.
 properties!(QueueCommand, {
-    // command                           since grows  repeatable waits weight
+    // command                           grows  repeatable waits weight
     Set { definition, .. } =>
-        definition.min_cluster_version(), false, true, None, EACH + definition.hosted.len() * 2;
-    Remove { .. }                     => V2,   false, true,      None, 0;
+        false, true, None, EACH + definition.hosted.len() * 2;
+    Remove { .. }                     => false, true,      None, 0;
     Publish { messages, .. } =>
-        V2, true, messages.iter().all(NewMessage::is_identified), None, messages.iter().map(NewMessage::weight).sum();
-    OpenProducer { .. }               => V2,   false, true,      None, 0;
-    CloseProducer { .. }              => V3,   false, true,      None, 0;
-    InOrder(inner, _)                 => V3,   inner.grows(), inner.repeatable(), None, inner.weight();
+        true, messages.iter().all(NewMessage::is_identified), None, messages.iter().map(NewMessage::weight).sum();
+    OpenProducer { .. }               => false, true,      None, 0;
+    CloseProducer { .. }              => false, true,      None, 0;
+    InOrder(inner, _)                 => inner.grows(), inner.repeatable(), None, inner.weight();
     WithFormerIds(inner, ids) =>
-        V5, inner.grows(), inner.repeatable(), None, inner.weight() + ids.iter().flatten().map(|id| id.as_str().len()).sum::<usize>();
-    Attach { .. }                     => V2,   false, true,      None, 0;
-    Detach { .. }                     => V2,   false, true,      None, 0;
-    Offer { offers, .. }              => V2,   false, true,      None, offers.len() * EACH;
-    Settle { verdicts, .. }           => V2,   false, true,      None, verdicts.len() * EACH;
-    OfferFor { offers, .. }           => V3,   false, true,      None, offers.len() * EACH;
-    MarkOldest { .. }                 => V3,   false, true,      None, EACH;
+        inner.grows(), inner.repeatable(), None, inner.weight() + ids.iter().flatten().map(|id| id.as_str().len()).sum::<usize>();
+    Attach { .. }                     => false, true,      None, 0;
+    Detach { .. }                     => false, true,      None, 0;
+    Offer { offers, .. }              => false, true,      None, offers.len() * EACH;
+    Settle { verdicts, .. }           => false, true,      None, verdicts.len() * EACH;
+    OfferFor { offers, .. }           => false, true,      None, offers.len() * EACH;
+    MarkOldest { .. }                 => false, true,      None, EACH;
     SettleWithErrors { verdicts, errors, .. } =>
-        V3, false, true, None, verdicts.len() * EACH + errors.iter().map(DeliveryError::weight).sum::<usize>();
-    RedriveEach { sequences, .. }     => V3,   false, true,      None, sequences.len() * 8;
-    MoveEach { sequences, .. }        => V4,   false, true,      None, sequences.len() * 8;
-    DropEach { sequences, .. }        => V3,   false, true,      None, sequences.len() * 8;
-    ExpireDue                         => V2,   false, true,      None, 0;
-    ReceiveMoved { messages, .. }     => V2,   true,  true,      None, messages.iter().map(MovedMessage::weight).sum();
-    ConfirmMoves { moves, .. }        => V2,   false, true,      None, moves.len() * 8;
-    AbandonMoves { moves, .. }        => V2,   false, true,      None, moves.len() * 8;
-    Redrive { .. }                    => V2,   false, true,      None, 0;
-    Purge { .. }                      => V2,   false, true,      None, 0;
-    PurgeAll { .. }                   => V3,   false, true,      None, 0;
-    SettleBySequence { verdicts, .. } => V3,   false, true,      None, verdicts.len() * EACH;
-    OfferWithSqs { offers, .. }       => V4,   false, true,      None, offers.len() * 2 * EACH;
-    ForgetIds { .. }                  => V4,   false, true,      None, 0;
-    LimitRows(limits)                 => V5,   false, true,      None, limits.queues.len() * 8;
+        false, true, None, verdicts.len() * EACH + errors.iter().map(DeliveryError::weight).sum::<usize>();
+    RedriveEach { sequences, .. }     => false, true,      None, sequences.len() * 8;
+    MoveEach { sequences, .. }        => false, true,      None, sequences.len() * 8;
+    DropEach { sequences, .. }        => false, true,      None, sequences.len() * 8;
+    ExpireDue                         => false, true,      None, 0;
+    ReceiveMoved { messages, .. }     => true,  true,      None, messages.iter().map(MovedMessage::weight).sum();
+    ConfirmMoves { moves, .. }        => false, true,      None, moves.len() * 8;
+    AbandonMoves { moves, .. }        => false, true,      None, moves.len() * 8;
+    Redrive { .. }                    => false, true,      None, 0;
+    Purge { .. }                      => false, true,      None, 0;
+    PurgeAll { .. }                   => false, true,      None, 0;
+    SettleBySequence { verdicts, .. } => false, true,      None, verdicts.len() * EACH;
+    OfferWithSqs { offers, .. }       => false, true,      None, offers.len() * 2 * EACH;
+    ForgetIds { .. }                  => false, true,      None, 0;
+    LimitRows(limits)                 => false, true,      None, limits.queues.len() * 8;
 });
 
 impl QueueCommand {
-    /// As [`Self::InOrder`], in a cluster that knows it.
-    #[must_use]
-    pub fn in_order(self, version: ClusterVersion, after: Option<ProducerSequence>) -> Self {
-        if version < ClusterVersion::V3 {
-            return self;
-        }
-        Self::InOrder(Box::new(self), after)
-    }
-
     /// The command inside [`Self::InOrder`] and [`Self::WithFormerIds`], or else this one.
     #[must_use]
     pub const fn unwrapped(&self) -> &Self {
@@ -430,7 +420,7 @@ pub enum MoveCause {
     },
     /// It gets another chance where it came from.
     Redrive,
-    /// A move task sends it anew. Only [`QueueCommand::MoveEach`] begins such a move, so none precedes cluster version 4.
+    /// A move task sends it anew. Only [`QueueCommand::MoveEach`] begins such a move.
     Task {
         /// The destination's delay, up to [`MAX_SPAN`]. Data shards do not know it: the node that delivers fills it in.
         delay: Millis,

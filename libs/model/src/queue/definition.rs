@@ -14,7 +14,7 @@ use crate::{
         Decode, DecodeError, Encode, Reader, Sink, check_bounds, check_count, fields, put_count,
         tagged,
     },
-    types::{cluster_version::ClusterVersion, id::Millis},
+    types::id::Millis,
 };
 
 /// Most partitions of a queue: one for each data shard that there may be.
@@ -103,7 +103,7 @@ pub struct Definition {
     pub labels: Labels,
 }
 
-/// The settings that cluster version 3 has brought. They are encoded only if one of them is used.
+/// Settings that are encoded only if one of them is used.
 #[derive(Default, PartialEq)]
 struct Extension {
     retention: Option<Millis>,
@@ -117,22 +117,12 @@ fields!(Extension {
     labels
 });
 
-/// The bits of the byte that ends a definition of cluster version 2.
+/// The bits of the byte that comes before the extension, or ends a definition without one.
 const CLOSED: u8 = 1;
 const REQUIRE_ENCRYPTION: u8 = 2;
 const EXTENDED: u8 = 4;
 
 impl Definition {
-    /// See [`crate::Command::min_cluster_version`].
-    #[must_use]
-    pub const fn min_cluster_version(&self) -> ClusterVersion {
-        if self.is_extended() || self.max_deliveries == UNLIMITED_DELIVERIES {
-            ClusterVersion::V3
-        } else {
-            ClusterVersion::V2
-        }
-    }
-
     const fn is_extended(&self) -> bool {
         self.retention.is_some() || self.count_timeouts || !self.labels.is_empty()
     }

@@ -55,7 +55,7 @@ pub enum QueueEffect {
         /// The partition.
         partition: PartitionId,
     },
-    /// Instead of [`Self::Available`], if the next message is not a plain one. Not before cluster version 3.
+    /// Instead of [`Self::Available`], if the next message is not a plain one. Only in an entry that advances the clock.
     AvailableFor {
         /// The partition.
         partition: PartitionId,

@@ -77,7 +77,7 @@ pub(super) enum Saved {
         row: Row,
         error: Option<ErrorText>,
     },
-    /// Of a message that came before. From cluster version 4 on.
+    /// Of a message that came before.
     FirstReceived {
         sequence: Sequence,
         time: Timestamp,
@@ -97,11 +97,6 @@ pub(super) struct Counters {
 }
 
 impl Item {
-    /// True if nodes cannot read it before cluster version 4.
-    pub(crate) const fn needs_version_4(&self) -> bool {
-        matches!(self.saved, Saved::FirstReceived { .. })
-    }
-
     /// Visits the ids of the other queues that it names.
     pub(crate) fn for_each_queue(&mut self, mut visit: impl FnMut(&mut QueueId)) {
         match &mut self.saved {

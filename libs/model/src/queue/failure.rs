@@ -1,4 +1,4 @@
-//! What is known of messages' failed tries, apart from their number. Empty until cluster version 3.
+//! What is known of messages' failed tries, apart from their number.
 //!
 //! Invariants: all of it is about messages that are there; error texts take at most [`MAX_ERROR_TOTAL`] bytes.
 

@@ -1,7 +1,7 @@
 //! Loads a partition from a backup.
 //!
 //! Invariants: messages keep their sequences and all that is known of them, whatever limits the queue has by now. What
-//! was leased is ready. Before cluster version 4 the pages come from different moments and may contradict each other; the state never does.
+//! was leased is ready. The pages of a backup without a cut may contradict each other; the state never does.
 
 use super::{
     MAX_IDS, MAX_ROWS, PRODUCER_LIFE, QueueRefusal, Queues,

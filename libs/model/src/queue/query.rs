@@ -38,7 +38,7 @@ pub enum QueueQuery {
         /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
-    /// As [`Self::Peek`], with error texts. Nodes know it from cluster version 3 on.
+    /// As [`Self::Peek`], with error texts.
     Inspect {
         /// The partition.
         partition: PartitionId,
@@ -49,7 +49,7 @@ pub enum QueueQuery {
         /// Only dead letters: messages that are dead or moving, or were given up elsewhere and are not leased.
         dead_only: bool,
     },
-    /// How many dead letters of other queues wait in these queues. Nodes know it from cluster version 4 on.
+    /// How many dead letters of other queues wait in these queues.
     Received {
         /// Only the first [`crate::types::page::MAX_PAGE`] count.
         queues: Vec<QueueId>,

@@ -50,7 +50,7 @@ pub enum Published {
     Stored(Sequence),
     /// It was stored before, by an earlier try.
     Duplicate,
-    /// A message of its id was stored before, under this sequence. From cluster version 3 on.
+    /// A message of its id was stored before, under this sequence.
     DuplicateOf(Sequence),
     /// It is not stored.
     Refused(QueueRefusal),

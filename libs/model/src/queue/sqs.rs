@@ -1,4 +1,4 @@
-//! Messages that a client of Amazon SQS has received. There are none before cluster version 4.
+//! Messages that a client of Amazon SQS has received.
 //!
 //! Such a client may finish its job after the timeout. So a message without a key is not given up when its last try ends,
 //! but when it would be delivered again.

@@ -113,7 +113,7 @@ tagged!(Numberer, "numberer", {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RememberedId {
     pub(crate) until: ShardTime,
-    /// Of the message that had it; none before cluster version 3. A snapshot has it in a section of its own.
+    /// Of the message that had it; none if its entry did not advance the clock. A snapshot has it in a section of its own.
     pub(crate) sequence: Option<Sequence>,
 }
 

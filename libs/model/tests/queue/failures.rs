@@ -1,4 +1,4 @@
-//! Suspects, error texts and dead letters, as they are from cluster version 3 on.
+//! Suspects, error texts and dead letters, in entries that advance the clock.
 
 use lockstep_model::{
     LogIndex, Millis, ShardTime,

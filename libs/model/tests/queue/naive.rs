@@ -330,7 +330,7 @@ impl Naive {
             | QueueCommand::ForgetIds { .. }
             | QueueCommand::LimitRows(_)
             | QueueCommand::SettleBySequence { .. }
-            | QueueCommand::DropEach { .. } => panic!("histories are of cluster version 2"),
+            | QueueCommand::DropEach { .. } => panic!("histories lack these commands"),
             QueueCommand::ExpireDue => Ok(self.expire()),
             QueueCommand::ReceiveMoved {
                 partition,

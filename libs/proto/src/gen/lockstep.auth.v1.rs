@@ -146,8 +146,8 @@ pub struct AddTokenRequest {
     /// It may have 16 tokens.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
-    /// SHA-256 of the whole token, 32 bytes. A token is the user's name, a dot, and 256 random bits in
-    /// hexadecimal digits. From cluster version 4 on it may be any random text that no other user has.
+    /// SHA-256 of the whole token, 32 bytes. A token is any random text that no other user has, such as the user's
+    /// name, a dot, and 256 random bits in hexadecimal digits.
     #[prost(bytes = "vec", tag = "2")]
     pub sha256: ::prost::alloc::vec::Vec<u8>,
     /// See `Token.expires_at_ms`.
@@ -595,7 +595,7 @@ pub mod auth_service_client {
                 .insert(GrpcMethod::new("lockstep.auth.v1.AuthService", "ExportTokens"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives a tenant a memory quota, or changes it. Needs cluster version 5.
+        /// Gives a tenant a memory quota, or changes it.
         pub async fn put_quota(
             &mut self,
             request: impl tonic::IntoRequest<super::PutQuotaRequest>,
@@ -620,7 +620,7 @@ pub mod auth_service_client {
                 .insert(GrpcMethod::new("lockstep.auth.v1.AuthService", "PutQuota"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a tenant's quota. Succeeds if it has none. Needs cluster version 5.
+        /// Deletes a tenant's quota. Succeeds if it has none.
         pub async fn delete_quota(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteQuotaRequest>,
@@ -761,7 +761,7 @@ pub mod auth_service_server {
             tonic::Response<super::ExportTokensResponse>,
             tonic::Status,
         >;
-        /// Gives a tenant a memory quota, or changes it. Needs cluster version 5.
+        /// Gives a tenant a memory quota, or changes it.
         async fn put_quota(
             &self,
             request: tonic::Request<super::PutQuotaRequest>,
@@ -769,7 +769,7 @@ pub mod auth_service_server {
             tonic::Response<super::PutQuotaResponse>,
             tonic::Status,
         >;
-        /// Deletes a tenant's quota. Succeeds if it has none. Needs cluster version 5.
+        /// Deletes a tenant's quota. Succeeds if it has none.
         async fn delete_quota(
             &self,
             request: tonic::Request<super::DeleteQuotaRequest>,

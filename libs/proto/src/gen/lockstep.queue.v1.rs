@@ -271,7 +271,7 @@ pub struct GetQueueRequest {
     /// Also fill in `topics`.
     #[prost(bool, tag = "2")]
     pub with_topics: bool,
-    /// Also fill in `in_dead_letter_queue` and each partition's `dead_letters_received`, from cluster version 4 on.
+    /// Also fill in `in_dead_letter_queue` and each partition's `dead_letters_received`.
     #[prost(bool, tag = "3")]
     pub with_dead_letters: bool,
 }
@@ -504,7 +504,7 @@ pub struct Stored {
     pub sequence: u64,
 }
 /// Duplicate says where the first message of this id was stored. Both are 0 if it was known by its producer's number, or
-/// stored before cluster version 3.
+/// if its id was stored without its place.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Duplicate {
     #[prost(uint32, tag = "80")]
@@ -550,7 +550,7 @@ pub struct PublishStreamRequest {
 pub struct PublishStreamResponse {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
-    /// Requests of this stream may have `follows`. Needs cluster version 3.
+    /// Requests of this stream may have `follows`. A node always sets it.
     #[prost(bool, tag = "4")]
     pub can_pipeline: bool,
     #[prost(oneof = "publish_stream_response::Outcome", tags = "2, 3")]
@@ -680,7 +680,7 @@ pub struct Nack {
     /// Not before so many milliseconds: up to a year.
     #[prost(uint64, tag = "1")]
     pub delay_ms: u64,
-    /// Why the try failed. The message keeps the first 1,024 bytes, from cluster version 3 on.
+    /// Why the try failed. The message keeps the first 1,024 bytes.
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -758,7 +758,7 @@ pub struct Delivery {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Origin {
-    /// Its name. Messages that were given up before release 0.2.0 may have its number instead.
+    /// Its name. A message that was stored without that name may have the queue's number instead.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
@@ -911,7 +911,7 @@ pub struct MessageExcerpt {
 pub struct PurgeRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Also drop the messages that are with consumers, whose leases are then lost. Needs cluster version 3.
+    /// Also drop the messages that are with consumers, whose leases are then lost.
     #[prost(bool, tag = "80")]
     pub in_flight: bool,
 }
@@ -2951,7 +2951,7 @@ pub mod topic_service_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// TopicService copies each message to the queues that subscribe to its topic. A topic itself stores no messages. It
-    /// needs cluster version 3, and goes by the rules for queues: `queue use events` also covers the topic `events`.
+    /// goes by the rules for queues: `queue use events` also covers the topic `events`.
     #[derive(Debug, Clone)]
     pub struct TopicServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3357,7 +3357,7 @@ pub mod topic_service_server {
         >;
     }
     /// TopicService copies each message to the queues that subscribe to its topic. A topic itself stores no messages. It
-    /// needs cluster version 3, and goes by the rules for queues: `queue use events` also covers the topic `events`.
+    /// goes by the rules for queues: `queue use events` also covers the topic `events`.
     #[derive(Debug)]
     pub struct TopicServiceServer<T> {
         inner: Arc<T>,

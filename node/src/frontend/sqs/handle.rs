@@ -5,11 +5,11 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
-use lockstep_model::{ClusterId, ClusterVersion};
+use lockstep_model::ClusterId;
 
 /// Longest handle that is decoded: twice the longest that is given out.
 const MAX_HANDLE_BYTES: usize = 160;
-/// Goes before a leading `-`, which command lines take for an option. Nodes of cluster version 3 cannot read it.
+/// Goes before a leading `-`, which command lines take for an option.
 const ESCAPE: char = '.';
 
 fn checksum(cluster: ClusterId, receipt: &[u8]) -> [u8; 8] {
@@ -17,9 +17,9 @@ fn checksum(cluster: ClusterId, receipt: &[u8]) -> [u8; 8] {
     xxhash_rust::xxh3::xxh3_64_with_seed(receipt, seed).to_le_bytes()
 }
 
-pub(super) fn encode(cluster: ClusterId, version: ClusterVersion, receipt: &[u8]) -> String {
+pub(super) fn encode(cluster: ClusterId, receipt: &[u8]) -> String {
     let mut handle = URL_SAFE_NO_PAD.encode([&checksum(cluster, receipt)[..], receipt].concat());
-    if handle.starts_with('-') && version >= ClusterVersion::V4 {
+    if handle.starts_with('-') {
         handle.insert(0, ESCAPE);
     }
     handle
@@ -41,16 +41,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_new_handle_begins_with_a_dash_and_old_ones_still_work() {
-        let cluster = ClusterId([7; 16]);
-        let has_dashes = [ClusterVersion::V3, ClusterVersion::V4].map(|version| {
-            let dashes = (0..1_000_u32).map(u32::to_le_bytes).filter(|receipt| {
-                let handle = encode(cluster, version, receipt);
-                assert_eq!(decode(cluster, &handle).unwrap(), receipt[..]);
-                handle.starts_with('-')
-            });
-            dashes.count() > 0
-        });
-        assert_eq!(has_dashes, [true, false]);
+    fn a_leading_dash_is_escaped_and_a_handle_works_either_way() {
+        let (cluster, mut escaped) = (ClusterId([7; 16]), 0);
+        for receipt in (0..1_000_u32).map(u32::to_le_bytes) {
+            let handle = encode(cluster, &receipt);
+            assert!(!handle.starts_with('-'), "{handle}");
+            assert_eq!(decode(cluster, &handle).unwrap(), receipt[..]);
+            if let Some(bare) = handle.strip_prefix(ESCAPE) {
+                assert_eq!(decode(cluster, bare).unwrap(), receipt[..]);
+                escaped += 1;
+            }
+        }
+        assert!(escaped > 0);
     }
 }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lockstep_model::{
-    ClusterVersion, Timestamp,
+    Timestamp,
     queue::{command::SqsMode, id::Sequence},
 };
 use lockstep_proto::queue::v1 as pb;
@@ -115,7 +115,6 @@ impl Call<'_> {
         let wait = wait.unwrap_or_else(|| attributes::wait_seconds(definition));
         let hidden = hidden.or_else(|| attributes::hides_nothing(definition).then_some(0));
         let entry = &self.server.services.entry;
-        let version = entry.router()?.directory().version();
         let receiving = async {
             let _guard = entry.drain().guard()?;
             let wait = Duration::from_secs(wait.into());
@@ -135,7 +134,7 @@ impl Call<'_> {
         };
         let messages = deliveries
             .into_iter()
-            .map(|delivered| self.convert(queue, request, version, delivered));
+            .map(|delivered| self.convert(queue, request, delivered));
         reply(&Received {
             messages: messages.collect(),
         })
@@ -220,13 +219,7 @@ impl Call<'_> {
         Ok(hidden)
     }
 
-    fn convert(
-        &self,
-        queue: &Queue,
-        request: &Receive,
-        version: ClusterVersion,
-        delivered: Delivered,
-    ) -> Message {
+    fn convert(&self, queue: &Queue, request: &Receive, delivered: Delivered) -> Message {
         let mut delivery = delivered.delivery;
         let name = queue.record.name.as_str();
         let content = delivery.message.take().unwrap_or_default();
@@ -274,7 +267,7 @@ impl Call<'_> {
         }
         Message {
             message_id,
-            receipt_handle: handle::encode(self.cluster, version, &receipt),
+            receipt_handle: handle::encode(self.cluster, &receipt),
             md5: message::md5(body.as_bytes()),
             body,
             attributes,

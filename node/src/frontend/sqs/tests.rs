@@ -158,7 +158,7 @@ fn nesting_and_width_are_bounded_outside_of_strings() {
 #[test]
 fn a_handle_opens_only_unchanged_and_in_its_own_cluster() {
     let (own, other) = (ClusterId([1; 16]), ClusterId([2; 16]));
-    let text = handle::encode(own, lockstep_model::ClusterVersion::V4, b"receipt");
+    let text = handle::encode(own, b"receipt");
     assert_eq!(handle::decode(own, &text).unwrap(), b"receipt"[..]);
     assert_eq!(handle::decode(other, &text), None);
     for end in 0..text.len() {

@@ -6,9 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use lockstep_model::{
-    Answer, ClusterVersion, MetaAnswer, MetaQuery, Query, ShardId, accounts::Accounts,
-};
+use lockstep_model::{Answer, MetaAnswer, MetaQuery, Query, ShardId, accounts::Accounts};
 use lockstep_proto::raft::v2::RefreshAccountsRequest;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -70,16 +68,7 @@ pub async fn announce(router: &Router, authorizer: &Authorizer) {
 /// Follows the table until cancelled.
 pub async fn follow(router: Arc<Router>, authorizer: Authorizer, stop: CancellationToken) {
     let following = async {
-        let mut warned = Vec::new();
         loop {
-            // Release 0.2.0 may have read the same file, and may again.
-            if router.directory().version() < ClusterVersion::V4 {
-                let warnings = authorizer.reinterpreted_rights();
-                for warning in warnings.iter().filter(|it| !warned.contains(*it)) {
-                    tracing::warn!("{warning}");
-                }
-                warned = warnings;
-            }
             refresh(&router, &authorizer).await;
             router.ticks.sleep(PERIOD).await;
         }

@@ -4,8 +4,7 @@
 //! themselves.
 
 use lockstep_model::{
-    Answer, ClusterVersion, MetaAnswer, MetaCommand, MetaQuery, Query, Reply, ShardId,
-    meta::quotas::QuotaChange,
+    Answer, MetaAnswer, MetaCommand, MetaQuery, Query, Reply, ShardId, meta::quotas::QuotaChange,
 };
 use lockstep_proto::auth::v1 as pb;
 
@@ -59,10 +58,6 @@ impl AuthServer {
         _: pb::ListQuotasRequest,
     ) -> Result<pb::ListQuotasResponse, Fault> {
         let router = self.entry.router()?;
-        // An older leader could not read the question.
-        if router.directory().version() < ClusterVersion::V5 {
-            return Ok(pb::ListQuotasResponse::default());
-        }
         let query = Query::Meta(MetaQuery::Quotas);
         let Answer::Meta(MetaAnswer::Quotas(quotas)) = router.query(ShardId::META, query).await?
         else {

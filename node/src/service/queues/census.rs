@@ -124,7 +124,7 @@ async fn clients(
     found
 }
 
-/// None if the node is down, or runs a release that does not know the call.
+/// None if the node is down.
 async fn ask(router: &Router, node: &NodeRecord, queue: QueueId) -> Option<Vec<pb::ConsumerInfo>> {
     let peer = router.peers().get(node.node, &node.peer_address).ok()?;
     let request = wire::ListQueueClientsRequest {

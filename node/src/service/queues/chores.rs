@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lockstep_model::{ClusterVersion, Machine, QueueCommand, ShardTime};
+use lockstep_model::{Machine, QueueCommand, ShardTime};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -62,9 +62,7 @@ async fn look_after(replica: &Replica, router: &Router) {
             retried = Instant::now();
             replica.consumers.retry();
         }
-        if router.directory().version() >= ClusterVersion::V5 {
-            replica.limit_rows().await;
-        }
+        replica.limit_rows().await;
         // If it fails, they are still over at the next look.
         let _ = replica.end_timers().await;
         if since.elapsed() >= router.health.allow(GRACE, 4) {

@@ -107,7 +107,7 @@ pub fn repack(
     Ok(join(&envelope, &data))
 }
 
-/// The name of the queue that gave a dead letter up; none if that was before release 0.2.0.
+/// The name of the queue that gave a dead letter up; none if its stored envelope lacks it.
 #[must_use]
 pub fn source(body: Bytes) -> Option<QueueName> {
     QueueName::new(&split(body).ok()?.0.source).ok()

@@ -9,7 +9,7 @@ use std::{
 
 use futures::future::try_join_all;
 use lockstep_model::{
-    Answer, ClusterVersion, Query, QueueAnswer, QueueQuery, ShardId,
+    Answer, Query, QueueAnswer, QueueQuery, ShardId,
     queue::id::{PartitionId, QueueId},
 };
 use lockstep_proto::queue::v1 as pb;
@@ -24,8 +24,7 @@ use crate::{
 /// How long the dead-letter queue may take to answer: less than clients give an attempt.
 const OTHER_QUEUE_LIMIT: Duration = Duration::from_secs(2);
 
-/// How many wait in each partition that these queues have on a shard: all, or those of one `source`. Nothing before
-/// cluster version 4.
+/// How many wait in each partition that these queues have on a shard: all, or those of one `source`.
 ///
 /// # Errors
 /// If the shard does not answer.
@@ -35,9 +34,6 @@ pub async fn on_shard(
     queues: Vec<QueueId>,
     source: Option<QueueId>,
 ) -> Result<Vec<(PartitionId, u64)>, RouteError> {
-    if !is_supported(router) {
-        return Ok(Vec::new());
-    }
     let query = Query::Queue(QueueQuery::Received { queues, source });
     let Answer::Queue(QueueAnswer::Received(counts)) = router.query(shard, query).await? else {
         return Ok(Vec::new());
@@ -58,17 +54,11 @@ pub(super) async fn add(
             .copied()
             .unwrap_or_default();
     }
-    if is_supported(router) {
-        let limit = router.health.allow(OTHER_QUEUE_LIMIT, 4);
-        found.in_dead_letter_queue = timeout(limit, sent(router, queue))
-            .await
-            .unwrap_or_default();
-    }
+    let limit = router.health.allow(OTHER_QUEUE_LIMIT, 4);
+    found.in_dead_letter_queue = timeout(limit, sent(router, queue))
+        .await
+        .unwrap_or_default();
     Ok(())
-}
-
-fn is_supported(router: &Router) -> bool {
-    router.directory().version() >= ClusterVersion::V4
 }
 
 async fn sent(router: &Router, source: &Queue) -> Option<u64> {

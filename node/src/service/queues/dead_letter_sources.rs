@@ -6,7 +6,7 @@
 //! Invariant: a detached source gives no message up for its number of deliveries.
 
 use lockstep_model::{
-    Answer, ClusterVersion, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId,
+    Answer, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId,
     meta::QueueRecord,
     queue::{
         Definition, Labels,
@@ -21,7 +21,7 @@ use serde::Deserialize;
 use super::{convert, definitions, entry::Queues, propagate, service::changed};
 use crate::{
     auth::{Caller, Service, Verb},
-    cluster::router::{RouteError, Router},
+    cluster::router::Router,
     error::{fault::Fault, reason::Reason},
 };
 
@@ -82,19 +82,15 @@ fn is_allowed(source: &QueueName, target: &Definition) -> bool {
         .is_none_or(allows)
 }
 
-/// Checks that a queue may have its `RedriveAllowPolicy`. A new one must not exclude a detached source,
+/// Checks that a new queue may have its `RedriveAllowPolicy`. It must not exclude a detached source,
 /// whose `RedrivePolicy` would then look active and do nothing.
 pub(super) async fn check_policy(
     router: &Router,
     name: &QueueName,
     definition: &Definition,
-    is_new: bool,
 ) -> Result<(), Fault> {
     if definition.labels.get(RedriveAllowPolicy::LABEL).is_none() {
         return Ok(());
-    }
-    if !is_new {
-        return check_version(router);
     }
     let sources = Box::pin(list(router, name)).await?;
     let Some(source) = sources
@@ -122,18 +118,8 @@ pub(super) fn check_allowed(source: &QueueName, target: &QueueRecord) -> Result<
     Err(Fault::invalid("settings.dead_letter_queue", words))
 }
 
-/// Nodes of release 0.2.0 cannot read the queries for sources and move tasks, and enforce no policy.
-pub(super) fn check_version(router: &Router) -> Result<(), Fault> {
-    let (needed, present) = (ClusterVersion::V4, router.directory().version());
-    if present < needed {
-        return Err(RouteError::VersionTooLow { needed, present }.into());
-    }
-    Ok(())
-}
-
 /// The queues whose dead-letter queue has this name, detached ones too.
 pub(super) async fn list(router: &Router, name: &QueueName) -> Result<Vec<QueueRecord>, Fault> {
-    check_version(router)?;
     let mut all: Vec<QueueRecord> = Vec::new();
     loop {
         let query = Query::Meta(MetaQuery::DeadLetterSources {
@@ -158,9 +144,6 @@ pub(super) async fn reattach(
     name: &QueueName,
     exempt: &[QueueId],
 ) -> Result<(), Fault> {
-    if check_version(router).is_err() {
-        return Ok(());
-    }
     for mut source in list(router, name).await? {
         let Some(detached) = source.definition.labels.detached_dead_letter() else {
             continue;

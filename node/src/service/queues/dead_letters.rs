@@ -7,7 +7,7 @@ use std::{collections::HashMap, time::Duration};
 
 use futures::future::{join_all, try_join_all};
 use lockstep_model::{
-    Answer, ClusterVersion, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
+    Answer, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
     body::BodyRef,
     page::MAX_PAGE,
     queue::{
@@ -24,7 +24,7 @@ use super::{
     definitions::{self, Queue},
 };
 use crate::{
-    cluster::router::{RouteError, Router},
+    cluster::router::Router,
     error::{fault::Fault, reason::Reason},
     service::queues::propagate::{self, queue_reply},
 };
@@ -61,18 +61,8 @@ impl From<Tally> for pb::RedriveResponse {
     }
 }
 
-/// Nodes of the release before cannot tell dead letters from other messages.
-pub(super) fn check_version(router: &Router) -> Result<(), Fault> {
-    let (needed, present) = (ClusterVersion::V3, router.directory().version());
-    if present < needed {
-        return Err(RouteError::VersionTooLow { needed, present }.into());
-    }
-    Ok(())
-}
-
 /// Does something with all dead letters of a queue.
 pub(super) async fn all(router: &Router, queue: &Queue, action: Action) -> Result<Tally, Fault> {
-    check_version(router)?;
     let jobs: Vec<_> = queue
         .partitions()
         .map(|number| Job::new(router, queue, number, action))
@@ -98,7 +88,6 @@ pub(super) async fn one(
     (partition, sequence): (u32, u64),
     action: Action,
 ) -> Result<Tally, Fault> {
-    check_version(router)?;
     let number = convert::partition_number(partition, &queue.record.definition)?;
     let mut job = Job::new(router, queue, number, action);
     let mut found = job.page(Sequence(sequence.saturating_sub(1)), 1).await?;

@@ -164,7 +164,6 @@ impl Queues {
     ) -> Result<(Arc<Router>, Queue), MoveTaskError> {
         access.may(verb, [name.as_str()])?;
         let router = self.0.entry.router()?;
-        dead_letter_sources::check_version(&router)?;
         let record = definitions::of_name(&router, name).await?;
         let record = record.ok_or(MoveTaskError::NoQueue("SourceArn"))?;
         let queue = Queue::new(record, router.directory().settings.queue_shards());

@@ -216,7 +216,7 @@ async fn deliver(
         if moves.is_empty() {
             continue;
         }
-        let command = command.in_order(router.directory().version(), None);
+        let command = QueueCommand::InOrder(Box::new(command), None);
         let mut reply = router
             .store(shard, command.clone().into(), bodies.clone())
             .await?;

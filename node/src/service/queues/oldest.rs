@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use lockstep_model::{ClusterVersion, QueueCommand, queue::Oldest};
+use lockstep_model::{QueueCommand, queue::Oldest};
 use tokio::sync::watch;
 
 use super::{definitions::Queue, receipt::Receipt};
@@ -95,9 +95,8 @@ impl Arrivals {
 async fn send(router: Arc<Router>, queue: Arc<Queue>, mut reports: watch::Receiver<Report>) {
     while reports.changed().await.is_ok() {
         let report = *reports.borrow_and_update();
-        let is_known = router.directory().version() >= ClusterVersion::V3;
         let is_needed = !queue.record.definition.count_timeouts;
-        let Some((receipt, oldest)) = report.filter(|_| is_known && is_needed) else {
+        let Some((receipt, oldest)) = report.filter(|_| is_needed) else {
             continue;
         };
         let partition = receipt.partition;

@@ -23,7 +23,6 @@ use prost::Message as _;
 
 use super::{
     content, convert,
-    dead_letters::check_version,
     definitions::{Queue, of_id, view},
     partition::moved_from,
     receive::ENOUGH,
@@ -87,25 +86,13 @@ impl Peek<'_> {
             queue: self.queue.record.queue,
             number: self.number,
         };
-        let dead_only = self.dead_only;
-        let query = match check_version(self.router) {
-            Ok(()) => QueueQuery::Inspect {
-                partition,
-                after,
-                limit,
-                dead_only,
-            },
-            Err(fault) if dead_only => return Err(fault),
-            Err(_) => QueueQuery::Peek {
-                partition,
-                after,
-                limit,
-            },
+        let query = QueueQuery::Inspect {
+            partition,
+            after,
+            limit,
+            dead_only: self.dead_only,
         };
         let answer = self.router.query(shard, Query::Queue(query)).await?;
-        if let Answer::Queue(QueueAnswer::Messages(views)) = answer {
-            return Ok(views.into_iter().map(|view| (view, None)).collect());
-        }
         let Answer::Queue(QueueAnswer::Inspected(views)) = answer else {
             return Ok(Vec::new());
         };

@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::join_all;
 use lockstep_model::{
-    ClusterVersion, QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
+    QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
     queue::{
         Published,
         command::{MAX_MESSAGES, NewMessage, Numbering},
@@ -231,7 +231,7 @@ impl Publisher {
     /// Has the partitions of a queue forget a producer.
     ///
     /// # Errors
-    /// If a shard does not answer, or the cluster's version is too low.
+    /// If a shard does not answer.
     pub async fn close(&self, router: &Router, queue: &Queue, producer: u64) -> Result<(), Fault> {
         if producer == 0 {
             return Err(Fault::invalid("producer_id", "must not be 0"));
@@ -322,7 +322,6 @@ impl Publisher {
         let mut groups: BTreeMap<_, Vec<Incoming>> = BTreeMap::new();
         let scopes_ids = sqs::is_fifo(queue.record.name.as_str())
             && sqs::deduplicates_by_group(&queue.record.definition);
-        let version = router.directory().version();
         let mut room = messages.len();
         for mut incoming in messages {
             // A message comes here again if its queue was deleted and created anew.
@@ -338,18 +337,17 @@ impl Publisher {
                 (None, None, Some(producer)) => partition_of_producer(producer.id, partitions),
                 (None, None, None) => *anywhere.get_or_insert_with(|| self.anywhere(router, queue)),
             };
-            // After the partition is chosen, so that an id leads to the same one in every cluster version.
+            // After the partition is chosen, so that an id leads to the one that may remember its former id.
             if scopes_ids {
-                let former = sqs::scope_id(&mut incoming.message, version);
-                // Version 4 stored a message without a key under this id too, in the id's own partition. A cluster with
-                // this ring was founded at version 4 or later, so such an id is not this message's.
+                let former = sqs::scope_id(&mut incoming.message);
+                // A cluster that was founded with this ring has always scoped the ids of messages with a key. In the id's
+                // own partition, the bare id can only be that of a message without one.
                 let is_ambiguous = |id: &MessageId| {
                     incoming.message.key.is_some()
                         && router.directory().settings.ring_version >= ROUND_ROBIN_RING_VERSION
                         && partition_of_id(id, partitions) == partition
                 };
-                incoming.former_id =
-                    former.filter(|id| version >= ClusterVersion::V5 && !is_ambiguous(id));
+                incoming.former_id = former.filter(|id| !is_ambiguous(id));
             }
             // Most requests go to one partition.
             let group = groups
@@ -402,7 +400,7 @@ impl Publisher {
                 producer: numbering,
                 messages: group.iter().map(|one| one.message.clone()).collect(),
             };
-            let mut command = command.in_order(router.directory().version(), after);
+            let mut command = QueueCommand::InOrder(Box::new(command), after);
             if group.iter().any(|one| one.former_id.is_some()) {
                 let ids = group.iter().map(|one| one.former_id.clone());
                 command = QueueCommand::WithFormerIds(Box::new(command), ids.collect());

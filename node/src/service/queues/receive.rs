@@ -69,7 +69,7 @@ pub struct ReceiveOptions {
     pub most: u32,
     /// How long it waits for the first.
     pub wait: Duration,
-    /// Set for a client of Amazon SQS, from cluster version 4 on.
+    /// Set for a client of Amazon SQS.
     pub sqs: Option<SqsMode>,
 }
 

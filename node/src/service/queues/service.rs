@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use lockstep_model::{
-    ClusterVersion, MetaCommand, MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardId,
-    ShardTime,
+    MetaCommand, MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardId, ShardTime,
     meta::{MAX_MANAGER_BYTES, QueueRecord},
     queue::{
         Definition,
@@ -29,7 +28,7 @@ use tonic::{Status, Streaming};
 use self::publish_stream::publish_all;
 use super::{
     census, convert, dead_letter_counts, dead_letter_sources,
-    dead_letters::{self, Action, Tally},
+    dead_letters::{self, Action},
     definitions::{self, Definitions, Queue, view},
     deletion, listing,
     locate::locate,
@@ -158,7 +157,9 @@ impl QueueServer {
             }
         }
         let is_new = present.is_none();
-        dead_letter_sources::check_policy(&router, &name, &definition, is_new).await?;
+        if is_new {
+            dead_letter_sources::check_policy(&router, &name, &definition).await?;
+        }
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
         }
@@ -184,7 +185,7 @@ impl QueueServer {
         };
         let (queue, revision) = changed(
             router
-                .command(ShardId::META, change.command(router, command))
+                .command(ShardId::META, change.command(command))
                 .await?,
         )?;
         let record = QueueRecord {
@@ -507,8 +508,7 @@ impl QueueServer {
         request: pb::PurgeRequest,
     ) -> Result<pb::PurgeResponse, Fault> {
         let (router, queue) = self.look_up(&request.queue).await?;
-        let forgets_ids =
-            sqs::is_fifo(&request.queue) && router.directory().version() >= ClusterVersion::V4;
+        let forgets_ids = sqs::is_fifo(&request.queue);
         let purge = |partition, below| {
             let mut commands = vec![if request.in_flight {
                 QueueCommand::PurgeAll { partition, below }
@@ -528,15 +528,7 @@ impl QueueServer {
         request: pb::RedriveRequest,
     ) -> Result<pb::RedriveResponse, Fault> {
         let (router, queue) = self.look_up(&request.queue).await?;
-        let tally = if dead_letters::check_version(&router).is_ok() {
-            dead_letters::all(&router, &queue, Action::Redrive).await?
-        } else {
-            let redrive = |partition, below| vec![QueueCommand::Redrive { partition, below }];
-            Tally {
-                done: to_all(&router, &queue, redrive).await?,
-                ..Tally::default()
-            }
-        };
+        let tally = dead_letters::all(&router, &queue, Action::Redrive).await?;
         Ok(tally.into())
     }
 

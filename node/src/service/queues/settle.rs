@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use lockstep_model::{
-    ClusterVersion, QueueCommand, QueueReply,
+    QueueCommand, QueueReply,
     queue::{
         ErrorText,
         command::{DeliveryError, MAX_VERDICTS, MessageVerdict, Settlement, Verdict},
@@ -92,8 +92,7 @@ async fn settle_part(
         let words = "the receipt is of another queue, or of one of this name that was deleted";
         return Err(Fault::invalid("receipt", words));
     }
-    let command =
-        by_sequence(first.partition, part).unwrap_or_else(|| by_lease(router, first, part));
+    let command = by_sequence(first.partition, part).unwrap_or_else(|| by_lease(first, part));
     let reply = propagate::command(router, queue, first.partition.number, command).await?;
     let QueueReply::Settled(counts) = queue_reply(reply)? else {
         return Ok(Vec::new());
@@ -117,7 +116,7 @@ fn by_sequence(partition: PartitionId, part: &[(usize, &Said)]) -> Option<QueueC
     })
 }
 
-fn by_lease(router: &Router, first: Receipt, part: &[(usize, &Said)]) -> QueueCommand {
+fn by_lease(first: Receipt, part: &[(usize, &Said)]) -> QueueCommand {
     let verdicts = part.iter().map(|(_, said)| Verdict {
         from: said.receipt.number,
         to: said.receipt.number,
@@ -129,8 +128,7 @@ fn by_lease(router: &Router, first: Receipt, part: &[(usize, &Said)]) -> QueueCo
     });
     let (verdicts, errors): (Vec<_>, Vec<_>) = (verdicts.collect(), errors.collect());
     let (partition, consumer) = (first.partition, first.consumer);
-    // During an upgrade the try still has to fail, though without its text.
-    if errors.is_empty() || router.directory().version() < ClusterVersion::V3 {
+    if errors.is_empty() {
         QueueCommand::Settle {
             partition,
             consumer,

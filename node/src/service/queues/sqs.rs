@@ -3,7 +3,7 @@
 //! Invariant: a queue's delay and deduplication by content are not among them. They apply only to what SQS clients send or move.
 
 use lockstep_model::{
-    ClusterVersion, Millis,
+    Millis,
     queue::{Definition, command::NewMessage, id::MessageId},
 };
 use lockstep_proto::queue::v1 as pb;
@@ -71,15 +71,10 @@ pub fn group_prefix(group: &str) -> String {
 
 /// Confines a message's id to its group, unless the SQS port has done so. Returns the id that it had, if that has changed.
 ///
-/// From cluster version 5 on, messages without a key are a group too. An id without a prefix is then always one from
-/// before the upgrade, and is forgotten within one id window.
-pub(super) fn scope_id(message: &mut NewMessage, version: ClusterVersion) -> Option<MessageId> {
-    let group = match &message.key {
-        Some(key) if version >= ClusterVersion::V4 => key.as_str(),
-        None if version >= ClusterVersion::V5 => "",
-        // A retry at an older node would have another id.
-        Some(_) | None => return None,
-    };
+/// Messages without a key are a group too. So a stored id without a prefix is always a former one, and is forgotten
+/// within one id window.
+pub(super) fn scope_id(message: &mut NewMessage) -> Option<MessageId> {
+    let group = message.key.as_ref().map_or("", |key| key.as_str());
     let (prefix, id) = (group_prefix(group), message.id.as_ref()?.as_str());
     if id.starts_with(&prefix) {
         return None;

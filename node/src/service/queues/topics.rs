@@ -12,7 +12,7 @@ use lockstep_model::{
     topic::{Topic, TopicChange, TopicRefusal},
 };
 
-use super::{dead_letters::check_version, propagate::answered};
+use super::propagate::answered;
 use crate::{
     cluster::router::{RouteError, Router},
     error::fault::Fault,
@@ -21,7 +21,7 @@ use crate::{
 /// The topic as it is now.
 ///
 /// # Errors
-/// If there is none, the cluster's version is too low, or the meta shard does not answer.
+/// If there is none, or the meta shard does not answer.
 pub async fn look_up(router: &Router, name: Name) -> Result<Topic, Fault> {
     let query = MetaQuery::Topic { name: name.clone() };
     let MetaAnswer::Topic(topic) = ask(router, query).await? else {
@@ -33,7 +33,7 @@ pub async fn look_up(router: &Router, name: Name) -> Result<Topic, Fault> {
 /// Topics by name, after one.
 ///
 /// # Errors
-/// If the cluster's version is too low, or the meta shard does not answer.
+/// If the meta shard does not answer.
 pub async fn page(router: &Router, after: Option<Name>, limit: u32) -> Result<Page<Topic>, Fault> {
     let MetaAnswer::Topics(page) = ask(router, MetaQuery::Topics { after, limit }).await? else {
         return Err(wrong_answer());
@@ -49,9 +49,7 @@ pub async fn subscriptions(
     router: &Router,
     wanted: impl Fn(&Name, &Name) -> bool,
 ) -> Result<Vec<(Name, Name)>, Fault> {
-    let (mut found, mut after) = (Vec::new(), None);
-    // An older cluster has no topics.
-    let mut more = check_version(router).is_ok();
+    let (mut found, mut after, mut more) = (Vec::new(), None, true);
     while more {
         let topics = page(router, after.take(), MAX_PAGE).await?;
         more = topics.more;
@@ -68,7 +66,6 @@ pub async fn subscriptions(
 }
 
 async fn ask(router: &Router, query: MetaQuery) -> Result<MetaAnswer, Fault> {
-    check_version(router)?;
     let Answer::Meta(answer) = router.query(ShardId::META, Query::Meta(query)).await? else {
         return Err(wrong_answer());
     };

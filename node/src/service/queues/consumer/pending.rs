@@ -65,7 +65,7 @@ impl Consumer {
         self.call == 1 && self.places.iter().any(|place| place.epoch.is_none())
     }
 
-    /// Asks the partitions that have not been idle during this call whether they are now. Needs cluster version 4.
+    /// Asks the partitions that have not been idle during this call whether they are now.
     pub fn probe(&self) {
         for (at, place) in self.places.iter().enumerate() {
             if place.idle_in != self.call {

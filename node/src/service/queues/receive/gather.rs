@@ -5,7 +5,6 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use lockstep_model::ClusterVersion;
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -45,12 +44,11 @@ pub(super) async fn gather(
     consumer.begin_call();
     consumer.resize(options.most);
     let began = Instant::now();
-    let can_probe = router.directory().version() >= ClusterVersion::V4;
     let mut all: Vec<Delivered> = Vec::new();
     let mut bytes = 0;
     while all.len() < options.most as usize && bytes < ENOUGH {
         let news = if all.is_empty() {
-            first(&router.health, consumer, began, options.wait, can_probe).await
+            first(&router.health, consumer, began, options.wait).await
         } else {
             timeout(LINGER, consumer.next()).await.ok()
         };
@@ -98,9 +96,7 @@ async fn first(
     consumer: &mut Consumer,
     began: Instant,
     wait: Duration,
-    can_probe: bool,
 ) -> Option<News> {
-    let wait = if can_probe { wait } else { wait.max(PATIENCE) };
     if let Ok(news) = timeout_at(began + wait, consumer.next()).await {
         return Some(news);
     }

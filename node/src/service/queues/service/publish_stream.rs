@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use lockstep_model::ClusterVersion;
 use lockstep_proto::queue::v1::{self as pb, publish_stream_response::Outcome};
 use prost::Message as _;
 use tokio::sync::mpsc;
@@ -50,8 +49,7 @@ pub(super) async fn publish_all(
                 let mut publish = request.publish.unwrap_or_default();
                 sqs::correct_sender(&access, &mut publish.messages);
                 let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
-                let can_pipeline = router.directory().version() >= ClusterVersion::V3;
-                let allowed = check_follows(request.follows, &publish, can_pipeline).and(allowed);
+                let allowed = check_follows(request.follows, &publish).and(allowed);
                 let allowed = allowed.and_then(|charge| admit(&buffers, &publish, under_way.is_empty()).map(|room| (charge, room)));
                 let place = pipeline.place(request.follows, publish.messages.last().map_or(0, |last| last.number));
                 under_way.push(async move {
@@ -66,7 +64,7 @@ pub(super) async fn publish_all(
                     pb::PublishStreamResponse {
                         request_id: request.request_id,
                         outcome: Some(outcome),
-                        can_pipeline,
+                        can_pipeline: true,
                     }
                 });
             }
@@ -107,20 +105,12 @@ fn admit(
     })
 }
 
-fn check_follows(
-    follows: u64,
-    publish: &pb::PublishRequest,
-    can_pipeline: bool,
-) -> Result<(), Fault> {
+fn check_follows(follows: u64, publish: &pb::PublishRequest) -> Result<(), Fault> {
     let is_numbered =
         || publish.producer_id != 0 && publish.messages.iter().all(|one| one.number != 0);
-    let words = match follows {
-        0 => return Ok(()),
-        _ if !can_pipeline => {
-            "must be 0 until an answer has can_pipeline: that needs cluster version 3"
-        }
-        _ if !is_numbered() => "needs producer_id, and a number on every message",
-        _ => return Ok(()),
-    };
+    if follows == 0 || is_numbered() {
+        return Ok(());
+    }
+    let words = "needs producer_id, and a number on every message";
     Err(Fault::invalid("follows", words))
 }

@@ -1,10 +1,10 @@
 //! Serves `Receive`, also for the SQS port.
 //!
-//! Invariant: partitions hear of SQS clients only from cluster version 4 on.
+//! Invariant: a call that finds its queue deleted goes on with the next queue of that name, if there is one.
 
 use std::{sync::Arc, time::Duration};
 
-use lockstep_model::{ClusterVersion, queue::command::SqsMode};
+use lockstep_model::queue::command::SqsMode;
 use lockstep_proto::queue::v1 as pb;
 
 use super::QueueServer;
@@ -45,7 +45,7 @@ impl QueueServer {
         let options = ReceiveOptions {
             most,
             wait: Duration::from_millis(request.wait_ms),
-            sqs: sqs.filter(|_| router.directory().version() >= ClusterVersion::V4),
+            sqs,
         };
         let client = self.entry.connected().client(call.caller());
         let receive = |queue| {
