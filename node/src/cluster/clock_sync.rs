@@ -12,8 +12,7 @@ use std::{
 };
 
 use lockstep_model::{
-    ClockCommand, ClusterVersion, Command, Machine, Millis, NodeId, ShardId, ShardTime, Timestamp,
-    clock::Clock,
+    ClockCommand, Command, Machine, Millis, NodeId, ShardId, ShardTime, Timestamp, clock::Clock,
 };
 use lockstep_proto::raft::v2 as pb;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
@@ -73,18 +72,13 @@ async fn keep(replica: &Replica, router: &Router) {
             if checked.take().is_some() {
                 telemetry::metrics::get().clocks.forget(replica.shard);
             }
-            if !replica.time.is_synced() && replica.leader().is_some() && is_on(replica, router) {
+            if !replica.time.is_synced() && replica.leader().is_some() {
                 ask_voters(replica, router).await;
             }
         } else if checked.is_none_or(|checked| checked.elapsed() >= CHECK) {
             checked = check(replica, router).await.map(|()| Instant::now());
         }
     }
-}
-
-/// True from cluster version 3 on. The directory may not know yet what the shard's log shows.
-fn is_on(replica: &Replica, router: &Router) -> bool {
-    router.directory().version() >= ClusterVersion::V3 || stored(replica) != Clock::default()
 }
 
 fn stored(replica: &Replica) -> Clock {
@@ -100,10 +94,6 @@ async fn check(replica: &Replica, router: &Router) -> Option<()> {
     if !time.is_synced() {
         // Until then the state may lack the origin.
         replica.confirm_leadership().await.ok()?;
-    }
-    if !is_on(replica, router) {
-        time.set_synced();
-        return None;
     }
     let walls = ask_voters(replica, router).await?;
     let at = BootTime::now().millis();

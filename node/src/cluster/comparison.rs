@@ -21,7 +21,7 @@ use lockstep_proto::{
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{replication::snapshot_receive::machine, router::Router};
 use crate::{
@@ -199,10 +199,6 @@ fn outcome(node: NodeId, answer: Result<String, Status>) -> ReplicaComparison {
     };
     match answer {
         Ok(digest) => outcome.digest = digest,
-        Err(status) if status.code() == Code::Unimplemented => {
-            outcome.set_verdict(ReplicaVerdict::Unsupported);
-            outcome.problem = "it runs a release without digests".to_owned();
-        }
         Err(status) => outcome.problem = status.message().to_owned(),
     }
     outcome

@@ -36,7 +36,7 @@ pub struct PeerHealth {
     pub silence: Duration,
     /// How long that answer took.
     pub round_trip: Duration,
-    /// Its last report; none if it has not answered yet, or runs a release without reports.
+    /// Its last report; none if it has not answered yet.
     pub report: Option<Arc<Report>>,
 }
 
@@ -174,11 +174,11 @@ impl Health {
     }
 
     /// A peer has answered.
-    pub fn answered(&self, node: NodeId, report: Option<Report>, round_trip: Duration) {
+    pub fn answered(&self, node: NodeId, report: Report, round_trip: Duration) {
         if let Some(answer) = self.peers.lock().get_mut(&node) {
             answer.at = Instant::now();
             answer.round_trip = round_trip;
-            answer.report = report.map(Arc::new);
+            answer.report = Some(Arc::new(report));
         }
     }
 
@@ -211,7 +211,7 @@ mod tests {
                 write_latency: Duration::from_millis(*sync),
                 ..Report::default()
             };
-            health.answered(*node, Some(report), Duration::from_millis(*round_trip));
+            health.answered(*node, report, Duration::from_millis(*round_trip));
         }
         health.set_verdict(Arc::new(Verdict {
             reachable: nodes.into_iter().collect(),

@@ -17,7 +17,6 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 
 use crate::{
     cluster::{
@@ -216,11 +215,11 @@ async fn probe_peer(router: Arc<Router>, record: NodeRecord, limit: Duration) {
     };
     let to = Some(router.peers().addressee(record.node, ShardId::META));
     let (mut client, asked) = (peer.quick_client(), Instant::now());
-    let report = match timeout(limit, client.get_health(pb::GetHealthRequest { to })).await {
-        Ok(Ok(answer)) => Some(answer.into_inner().into()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => None,
-        Ok(Err(_)) | Err(_) => return peer.liveness.set_round_trip(Duration::ZERO),
+    let Ok(Ok(answer)) = timeout(limit, client.get_health(pb::GetHealthRequest { to })).await
+    else {
+        return peer.liveness.set_round_trip(Duration::ZERO);
     };
+    let report = answer.into_inner().into();
     peer.liveness.set_round_trip(asked.elapsed());
     router.health.answered(record.node, report, asked.elapsed());
 }

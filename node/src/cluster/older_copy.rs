@@ -11,10 +11,9 @@ use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use lockstep_model::{NodeId, ShardId, meta::NodeRecord};
 use lockstep_proto::raft::v2 as pb;
 use tokio::time::{Instant, timeout};
-use tonic::Code;
 
 use super::{router::Router, status};
-use crate::{net::peer::Peer, process::blocking::spawn_blocking, storage::Storage};
+use crate::{process::blocking::spawn_blocking, storage::Storage};
 
 /// How long the start waits for the other nodes before it opens the replicas.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
@@ -129,25 +128,8 @@ async fn ask(router: &Router, record: &NodeRecord) -> Option<Vec<pb::Acknowledge
         node_id: me,
         acknowledged: heard(&status::local(router), me, record.node.0),
     };
-    match peer.client().exchange_acknowledged(request).await {
-        Ok(answer) => Some(answer.into_inner().acknowledged),
-        Err(status) if status.code() == Code::Unimplemented => ask_older(router, &peer).await,
-        Err(_) => None,
-    }
-}
-
-/// The same of a node of release 0.2.0. These calls name no addressee, so the answers must.
-async fn ask_older(router: &Router, peer: &Peer) -> Option<Vec<pb::Acknowledged>> {
-    let (mut for_replicas, mut for_probe) = (peer.client(), peer.client());
-    let answers = tokio::try_join!(
-        for_replicas.replica_status(pb::ReplicaStatusRequest {}),
-        for_probe.probe(pb::ProbeRequest::default()),
-    );
-    let (status, probe) = answers.ok()?;
-    let (status, probe) = (status.into_inner(), probe.into_inner());
-    let directory = router.directory();
-    let is_it = status.node_id == peer.node.0 && probe.cluster_id.as_ref() == directory.cluster.0;
-    is_it.then(|| heard(&status.replicas, peer.node.0, directory.me.0))
+    let answer = peer.client().exchange_acknowledged(request).await.ok()?;
+    Some(answer.into_inner().acknowledged)
 }
 
 /// What a leader's replicas say of another node's.

@@ -21,7 +21,7 @@ use std::{
 use futures::future::join_all;
 use handovers::{CHECK_AFTER, Handovers};
 use lockstep_model::{
-    ClusterVersion, MetaCommand, NodeId, Reply, ShardId,
+    MetaCommand, NodeId, Reply, ShardId,
     meta::{ClusterView, Lifecycle},
     placement::planner::{Observed, Plan, Step, next_layout, plan},
 };
@@ -100,9 +100,7 @@ impl Driver {
         self.record(&view, &observation).await;
         self.give_up_the_lost(&view).await;
         self.forget_the_replaced(&view).await;
-        if view.version >= ClusterVersion::V4 {
-            self.renew_layout(&mut observation.observed).await;
-        }
+        self.renew_layout(&mut observation.observed).await;
         let mut plan = plan(&observation.observed);
         self.router.placement.set(&plan);
         self.hold_back(&view, &observation, &mut plan);

@@ -6,9 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use lockstep_model::{
-    Answer, ClusterVersion, MetaAnswer, MetaQuery, NodeId, Query, ShardId, meta::MAX_NAMES,
-};
+use lockstep_model::{Answer, MetaAnswer, MetaQuery, NodeId, Query, ShardId, meta::MAX_NAMES};
 use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -29,10 +27,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn follow(router: Arc<Router>, memory: Arc<Memory>, stop: CancellationToken) {
     let meta = async {
         while !stop.is_cancelled() {
-            if router.directory().version() >= ClusterVersion::V5 {
-                read_quotas(&router, &memory).await;
-                read_names(&router, &memory).await;
-            }
+            read_quotas(&router, &memory).await;
+            read_names(&router, &memory).await;
             router.ticks.sleep(META_PERIOD).await;
         }
     };

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lockstep_model::{ClusterVersion, Millis, NodeId, ShardId, Timestamp};
+use lockstep_model::{Millis, NodeId, ShardId, Timestamp};
 use tokio::time::sleep;
 
 use super::{
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     error::{fault::Fault, reason::Reason},
-    process::{boot_time::BootTime, clock},
+    process::boot_time::BootTime,
 };
 
 /// For how long silent nodes are asked again, if their answers are needed.
@@ -47,15 +47,11 @@ pub struct WallTime {
 }
 
 impl WallTime {
-    /// Asks all nodes that hold a replica. Before cluster version 3 they cannot answer, and this node's clock counts.
+    /// Asks all nodes that hold a replica.
     ///
     /// # Errors
     /// If fewer than three answer, and these are no majority.
     pub async fn read(router: &Router, median: Median) -> Result<Self, Fault> {
-        if router.directory().version() < ClusterVersion::V3 {
-            let (read, at) = (clock::now(), BootTime::now());
-            return Ok(Self { read, at });
-        }
         let (others, since) = (other_nodes(router), Instant::now());
         let nodes = others.len() + 1;
         let enough = ENOUGH.min(nodes / 2 + 1);

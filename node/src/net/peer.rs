@@ -242,7 +242,7 @@ pub(crate) mod tests {
             last_node: NodeId(2),
             revision: 1,
             lifecycles: BTreeMap::new(),
-            version: lockstep_model::ClusterVersion::V2,
+            version: lockstep_model::VersionRange::SUPPORTED.min,
         };
         let directory = Arc::new(Directory::new(NodeId(1), view));
         let dialer = Dialer::new(BTreeMap::new(), Tls::OFF);

@@ -4,7 +4,7 @@
 //! count u32 | for each body: end u32, checksum u32 | bodies | batch
 //! ```
 //!
-//! Numbers are little-endian; a body's end counts from where the first one begins. From cluster version 3 on, an entry
+//! Numbers are little-endian; a body's end counts from where the first one begins. An entry
 //! that is purged from the log can be *trimmed* to the bodies that are still alive:
 //!
 //! ```text

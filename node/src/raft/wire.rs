@@ -245,26 +245,19 @@ pub fn vote_request(
         to: Some(to),
         vote: Some(vote(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id),
-        leadership_transfer: request.leadership_transfer_from.is_some(),
         transfer_from: request.leadership_transfer_from.as_ref().map(vote),
         pre_vote,
     }
 }
 
-/// A request for a vote, at a replica whose own vote is `own_vote`.
+/// A request for a vote.
 ///
 /// # Errors
 /// If a part is missing.
-pub fn to_vote_request(
-    request: pb::VoteRequest,
-    own_vote: Vote,
-) -> Result<VoteRequest<TypeConfig>, Missing> {
+pub fn to_vote_request(request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Missing> {
     let mut decoded = VoteRequest::new(to_vote(request.vote)?, request.last_log_id.map(to_log_id));
-    decoded.leadership_transfer_from = match request.transfer_from {
-        named @ Some(_) => Some(to_vote(named)?),
-        // Release 0.2.0 does not name the leader that hands over.
-        None => request.leadership_transfer.then_some(own_vote),
-    };
+    let transfer_from = request.transfer_from.map(|from| to_vote(Some(from)));
+    decoded.leadership_transfer_from = transfer_from.transpose()?;
     Ok(decoded)
 }
 

@@ -4,7 +4,7 @@
 //! But a replica that has just started only knows the time of its last batch. It has to be *synced* before it serves
 //! queues or the cache: `cluster/clock_sync.rs` does that.
 //!
-//! Invariant: it never goes back. Before cluster version 3 it is the shard's time.
+//! Invariant: it never goes back. Until a leader has started it, it is the shard's time.
 
 use std::{
     sync::{
@@ -23,7 +23,7 @@ use crate::process::boot_time::BootTime;
 /// See the module.
 pub struct ExpiryClock {
     shard: Arc<ShardClock>,
-    /// None until the cluster is known to be at version 3.
+    /// None until the clock is known to be started.
     anchor: Mutex<Option<Anchor>>,
     is_synced: AtomicBool,
 }
@@ -67,20 +67,20 @@ impl ExpiryClock {
         Duration::from_millis(time.since(self.now()).0)
     }
 
-    /// The time; none before cluster version 3.
+    /// The time; none until the clock is started.
     #[must_use]
     pub fn replicated(&self) -> Option<ShardTime> {
         let is_replicated = self.anchor.lock().is_some();
         is_replicated.then(|| self.now())
     }
 
-    /// The command that tells the state machine the time; none before cluster version 3.
+    /// The command that tells the state machine the time; none until the clock is started.
     #[must_use]
     pub fn advance(&self) -> Option<ClockCommand> {
         self.replicated().map(|time| ClockCommand::Advance { time })
     }
 
-    /// It is at least this late. Only for a cluster at version 3.
+    /// It is at least this late. This starts the clock.
     pub fn raise(&self, time: ShardTime) {
         let at = BootTime::now();
         let mut anchor = self.anchor.lock();

@@ -93,7 +93,7 @@ impl Replica {
         }
     }
 
-    /// Logs which queues get no new rows, if that has changed. Needs cluster version 5.
+    /// Logs which queues get no new rows, if that has changed.
     pub async fn limit_rows(&self) {
         let mut limits = RowLimits::default();
         let mut queues = self.memory.queues_without_reserve();

@@ -1,6 +1,6 @@
 //! Ending the TTLs and delays of messages on time, and keeping expired values out of scans.
 //!
-//! Invariant: from cluster version 3 on, a query about queues sees no TTL or delay that was over when it came.
+//! Invariant: a query about queues sees no TTL or delay that was over when it came.
 
 use lockstep_model::{Answer, Command, Machine, Query, ShardTime};
 

@@ -191,11 +191,9 @@ pub struct VoteRequest {
     pub vote: ::core::option::Option<RaftVote>,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
-    #[prost(bool, tag = "4")]
-    pub leadership_transfer: bool,
     #[prost(bool, tag = "5")]
     pub pre_vote: bool,
-    /// The vote of the leader that hands over. Release 0.2.0 omits it.
+    /// The vote of the leader that hands over.
     #[prost(message, optional, tag = "6")]
     pub transfer_from: ::core::option::Option<RaftVote>,
 }
@@ -207,7 +205,7 @@ pub struct VoteResponse {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
-    /// With a granted vote: for how many milliseconds the voter has heard no leader of an earlier term. Release 0.2.0 omits it.
+    /// With a granted vote: for how many milliseconds the voter has heard no leader of an earlier term.
     #[prost(uint64, optional, tag = "170")]
     pub leader_silence_ms: ::core::option::Option<u64>,
 }
@@ -411,7 +409,7 @@ pub mod consume_partition_request {
         Recall(super::RecallCredit),
         #[prost(message, tag = "45")]
         Reserved(super::ReservedCredit),
-        /// Answered by `idle` with the same number, if a receive has nothing to wait for. From cluster version 4 on.
+        /// Answered by `idle` with the same number, if a receive has nothing to wait for.
         #[prost(uint64, tag = "46")]
         Probe(u64),
     }
@@ -434,7 +432,7 @@ pub struct AttachConsumer {
     /// So much credit may wait at the partition for messages. What is above it and finds none is given back.
     #[prost(uint32, tag = "7")]
     pub standing_credit: u32,
-    /// It receives for clients of Amazon SQS; from a FIFO queue. From cluster version 4 on.
+    /// It receives for clients of Amazon SQS; from a FIFO queue.
     #[prost(bool, tag = "8")]
     pub is_sqs: bool,
     #[prost(bool, tag = "9")]
@@ -442,7 +440,7 @@ pub struct AttachConsumer {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecallCredit {}
-/// PartitionHead says what a partition's next message is: `lockstep_model::queue::Head`. From cluster version 3 on.
+/// PartitionHead says what a partition's next message is: `lockstep_model::queue::Head`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionHead {
     #[prost(bool, tag = "1")]
@@ -602,7 +600,7 @@ pub struct CacheLineMessage {
     /// An encoded `lockstep_model::cache::id::CacheKey`, and a `LineToHome` or a `LineToAgent`.
     #[prost(bytes = "bytes", tag = "4")]
     pub message: ::prost::bytes::Bytes,
-    /// With a grant or a committed write: for how long the value lives on. Unset if it has no TTL, and by release d300cc9.
+    /// With a grant or a committed write: for how long the value lives on. Unset if it has no TTL.
     #[prost(uint64, optional, tag = "55")]
     pub ttl_ms: ::core::option::Option<u64>,
 }
@@ -624,20 +622,18 @@ pub struct ExchangeCacheLinesResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitCacheKeysRequest {
-    /// The first message of a stream has these three, and no waiters.
+    /// The first message of a stream has these two, `record` and `node_id`, and no waiters.
     #[prost(message, optional, tag = "1")]
     pub to: ::core::option::Option<Addressee>,
     #[prost(uint32, tag = "2")]
     pub shard: u32,
-    #[prost(uint64, tag = "3")]
-    pub namespace: u64,
-    /// Those that begin to wait, or were woken and found nothing.
+    /// Those that begin to wait, or ask to leave.
     #[prost(message, repeated, tag = "4")]
     pub waiting: ::prost::alloc::vec::Vec<CacheWaiter>,
     /// The ids of those that wait no more.
     #[prost(uint64, repeated, tag = "5")]
     pub left: ::prost::alloc::vec::Vec<u64>,
-    /// In the first message: the namespace's record, in the model's encoding. Waiters with a command need it.
+    /// In the first message: the namespace's record, in the model's encoding.
     #[prost(bytes = "bytes", tag = "11")]
     pub record: ::prost::bytes::Bytes,
     /// In the first message: the caller.
@@ -651,16 +647,13 @@ pub struct CacheWaiter {
     pub id: u64,
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The kind of collection that it waits for, in the model's encoding.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub kind: ::prost::bytes::Bytes,
     /// For how long it has waited, in microseconds. The longest wait is served first.
     #[prost(uint64, tag = "4")]
     pub waited_us: u64,
-    /// The command that the home runs for it. From cluster version 5 on.
+    /// The command that the home runs for it.
     #[prost(message, optional, tag = "10")]
     pub command: ::core::option::Option<CacheWaiterCommand>,
-    /// It has a command, and asks to be forgotten. It is then woken, unless it has been served.
+    /// It asks to be forgotten. It is then woken, unless it has been served.
     #[prost(bool, tag = "11")]
     pub is_leaving: bool,
 }
@@ -689,7 +682,7 @@ pub struct CacheServedWaiter {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitCacheKeysResponse {
-    /// The ids of the waiters that are to try again. Those with a command are forgotten, and have taken nothing.
+    /// The ids of the waiters that are to try again. They are forgotten, and have taken nothing.
     #[prost(uint64, repeated, tag = "1")]
     pub woken: ::prost::alloc::vec::Vec<u64>,
     /// In the first answer: how many clients of all nodes wait in this namespace and shard.
@@ -775,7 +768,6 @@ pub struct CacheLease {
     #[prost(message, repeated, tag = "170")]
     pub claims: ::prost::alloc::vec::Vec<CacheUsedKey>,
     /// The home answers without waiting for a majority. The agent keeps its lines by that, but answers nothing from them.
-    /// From cluster version 5 on.
     #[prost(bool, tag = "171")]
     pub keep_alive: bool,
 }
@@ -811,9 +803,9 @@ pub struct CacheLeaseAnswer {
     /// Of the namespaces that were named, those that have a limit.
     #[prost(uint64, repeated, tag = "60")]
     pub limited_namespaces: ::prost::alloc::vec::Vec<u64>,
-    /// The shard's expiry clock; absent before cluster version 3.
-    #[prost(uint64, optional, tag = "61")]
-    pub expiry_time_ms: ::core::option::Option<u64>,
+    /// The home's expiry clock.
+    #[prost(uint64, tag = "61")]
+    pub expiry_time_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteInCacheRequest {
@@ -839,10 +831,9 @@ pub struct RunCacheProgramsRequest {
     pub namespace: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "3")]
     pub programs: ::prost::alloc::vec::Vec<CacheProgram>,
-    /// The bytes of large replies that the sender has room for, beside each program's own credit. Older releases omit it,
-    /// and take whatever fits a message.
-    #[prost(uint64, optional, tag = "4")]
-    pub reply_credit: ::core::option::Option<u64>,
+    /// The bytes of large replies that the sender has room for, beside each program's own credit.
+    #[prost(uint64, tag = "4")]
+    pub reply_credit: u64,
 }
 /// ReadCacheKeysRequest has the reads that waited together. Each but the first gets one response, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -898,7 +889,7 @@ pub struct CacheProgram {
     /// After so many milliseconds it is not begun any more.
     #[prost(uint64, tag = "5")]
     pub patience_ms: u64,
-    /// With `sequence`, the id under which the reply of a program that writes is stored. From cluster version 4 on.
+    /// With `sequence`, the id under which the reply of a program that writes is stored.
     #[prost(fixed64, tag = "6")]
     pub slot: u64,
     /// Ascending in the slot; 0 if it has no id.
@@ -933,7 +924,7 @@ pub mod cache_program_outcome {
         NotDone(bool),
         #[prost(message, tag = "3")]
         Failure(super::super::super::cache::v1::Failure),
-        /// It may have taken effect. Release 0.2.0 concludes the same from an outcome that it cannot read.
+        /// It may have taken effect.
         #[prost(bool, tag = "4")]
         Unknown(bool),
         /// Its reply has so many bytes, which exceeds the credit. This attempt has changed nothing.
@@ -1602,7 +1593,7 @@ pub struct SendBrokerEventsRequest {
 /// Acknowledges all events of the request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SendBrokerEventsResponse {
-    /// The node that has applied them; none if it runs release 0.2.0.
+    /// The node that has applied them.
     #[prost(message, optional, tag = "1")]
     pub sender: ::core::option::Option<BrokerHeader>,
     /// It has started, or missed events, since the last snapshot.
@@ -1652,13 +1643,13 @@ pub mod broker_event {
         /// It has flushed scripts.
         #[prost(message, tag = "6")]
         FlushScripts(super::BrokerFlush),
-        /// It has written keys that clients may have cached. From cluster version 5 on.
+        /// It has written keys that clients may have cached.
         #[prost(message, tag = "12")]
         Invalidation(super::BrokerInvalidation),
-        /// It has set `notify-keyspace-events`. From cluster version 5 on.
+        /// It has set `notify-keyspace-events`.
         #[prost(message, tag = "13")]
         Notifications(super::BrokerNotifications),
-        /// Keyspace notifications may be lost, so their subscribers are closed. From cluster version 5 on.
+        /// Keyspace notifications may be lost, so their subscribers are closed.
         #[prost(message, tag = "14")]
         MissedNotifications(super::BrokerMissedNotifications),
     }
@@ -1736,7 +1727,7 @@ pub struct BrokerTopic {
     /// Whose databases these are: 16 bytes of the SHA-256 of the tenant's name, or empty for `redis-N`.
     #[prost(bytes = "bytes", tag = "6")]
     pub tenant: ::prost::bytes::Bytes,
-    /// It names a connection that takes invalidations, or a database that is tracked. From cluster version 5 on.
+    /// It names a connection that takes invalidations, or a database that is tracked.
     #[prost(bool, tag = "12")]
     pub is_tracking: bool,
 }
@@ -1749,7 +1740,7 @@ pub struct BrokerMessage {
     /// Its content.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: ::prost::bytes::Bytes,
-    /// From cluster version 5 on.
+    /// Unset if neither a client nor a program has published it.
     #[prost(message, optional, tag = "8")]
     pub order: ::core::option::Option<BrokerOrder>,
 }
@@ -1787,7 +1778,7 @@ pub struct BrokerOrder {
     #[prost(bool, tag = "10")]
     pub is_in_doubt: bool,
 }
-/// A program's reply with its messages, as a receipt stores them. From cluster version 5 on.
+/// A program's reply with its messages, as a receipt stores them.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BrokerReceipt {
     /// What the program has returned.
@@ -1850,7 +1841,7 @@ pub enum CacheReadKind {
     Snapshot = 2,
     /// A prefix; the next cursor, and keys with their kinds.
     Scan = 3,
-    /// Keys as for a snapshot; the replies of `code`, as its front end encodes them. From cluster version 5 on.
+    /// Keys as for a snapshot; the replies of `code`, as its front end encodes them.
     Commands = 4,
 }
 impl CacheReadKind {
@@ -1892,7 +1883,7 @@ pub enum CacheLanguage {
     Read = 3,
     /// No code: it deletes its keys.
     Delete = 4,
-    /// It deletes a page of keys after the one in the code. From cluster version 4 on.
+    /// It deletes a page of keys after the one in the code.
     Flush = 5,
     /// The code is a `lockstep.cache.v1.GetElementsRequest`.
     Elements = 10,
@@ -1949,7 +1940,7 @@ pub enum ExecuteErrorKind {
     DiskLow = 6,
     /// Nothing was done: the leader's memory is nearly full, and the request needs room.
     MemoryLow = 7,
-    /// Nothing was done: the request would add to a tenant that has used up its quota. From cluster version 5 on.
+    /// Nothing was done: the request would add to a tenant that has used up its quota.
     OverQuota = 8,
 }
 impl ExecuteErrorKind {
@@ -2410,7 +2401,7 @@ pub mod peer_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Two nodes tell each other what the other has acknowledged to them as leaders. After its start, a node takes part in
-        /// Raft with another only when it has heard that. Release 0.2.0 lacks this call; its ReplicaStatus says as much.
+        /// Raft with another only when it has heard that.
         pub async fn exchange_acknowledged(
             &mut self,
             request: impl tonic::IntoRequest<super::ExchangeAcknowledgedRequest>,
@@ -2573,7 +2564,7 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// A user's connections to the callee's Redis port. Releases up to 0.3.0 lack it.
+        /// A user's connections to the callee's Redis port.
         pub async fn list_redis_clients(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRedisClientsRequest>,
@@ -2631,7 +2622,7 @@ pub mod peer_service_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Tells a home on the callee which clients wait for its keys to get elements, and hears their replies, or which are to
-        /// try again. They are forgotten when the stream ends. Needs cluster version 4.
+        /// try again. They are forgotten when the stream ends.
         pub async fn await_cache_keys(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -2714,7 +2705,7 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Runs programs at the home of their keys, which is on the callee. Needs cluster version 3.
+        /// Runs programs at the home of their keys, which is on the callee.
         pub async fn run_cache_programs(
             &mut self,
             request: impl tonic::IntoRequest<super::RunCacheProgramsRequest>,
@@ -2741,7 +2732,7 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Reads keys whose home is on the callee, without lines. From cluster version 4 on.
+        /// Reads keys whose home is on the callee, without lines.
         pub async fn read_cache_keys(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -2849,7 +2840,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Execute"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Messages, subscriptions and scripts of a node's Redis clients. Release 0.2.0 lacks it.
+        /// Messages, subscriptions and scripts of a node's Redis clients.
         pub async fn send_broker_events(
             &mut self,
             request: impl tonic::IntoRequest<super::SendBrokerEventsRequest>,
@@ -2978,7 +2969,7 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The clocks of the callee and of its replica of a shard. From cluster version 3 on.
+        /// The clocks of the callee and of its replica of a shard.
         pub async fn read_clock(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadClockRequest>,
@@ -3102,7 +3093,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "HandOver"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lets the callee lead again after a HandOver of all its shards. Release 0.2.0 lacks it.
+        /// Lets the callee lead again after a HandOver of all its shards.
         pub async fn resume_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::ResumeLeadershipRequest>,
@@ -3129,7 +3120,7 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The callee's judgement of itself. Every node asks every other, four times a second. Release 0.2.0 lacks it.
+        /// The callee's judgement of itself. Every node asks every other, four times a second.
         pub async fn get_health(
             &mut self,
             request: impl tonic::IntoRequest<super::GetHealthRequest>,
@@ -3155,7 +3146,7 @@ pub mod peer_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// What the tenants that have a quota take in some of the callee's replicas. While there are quotas, a node asks the
-        /// leaders of the shards that it does not hold, five times a second. From cluster version 5 on.
+        /// leaders of the shards that it does not hold, five times a second.
         pub async fn get_tenant_memory(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTenantMemoryRequest>,
@@ -3371,7 +3362,7 @@ pub mod peer_service_server {
             tonic::Status,
         >;
         /// Two nodes tell each other what the other has acknowledged to them as leaders. After its start, a node takes part in
-        /// Raft with another only when it has heard that. Release 0.2.0 lacks this call; its ReplicaStatus says as much.
+        /// Raft with another only when it has heard that.
         async fn exchange_acknowledged(
             &self,
             request: tonic::Request<super::ExchangeAcknowledgedRequest>,
@@ -3428,7 +3419,7 @@ pub mod peer_service_server {
             tonic::Response<super::ListQueueClientsResponse>,
             tonic::Status,
         >;
-        /// A user's connections to the callee's Redis port. Releases up to 0.3.0 lack it.
+        /// A user's connections to the callee's Redis port.
         async fn list_redis_clients(
             &self,
             request: tonic::Request<super::ListRedisClientsRequest>,
@@ -3461,7 +3452,7 @@ pub mod peer_service_server {
             + std::marker::Send
             + 'static;
         /// Tells a home on the callee which clients wait for its keys to get elements, and hears their replies, or which are to
-        /// try again. They are forgotten when the stream ends. Needs cluster version 4.
+        /// try again. They are forgotten when the stream ends.
         async fn await_cache_keys(
             &self,
             request: tonic::Request<tonic::Streaming<super::AwaitCacheKeysRequest>>,
@@ -3485,7 +3476,7 @@ pub mod peer_service_server {
             tonic::Response<super::ExecuteInCacheResponse>,
             tonic::Status,
         >;
-        /// Runs programs at the home of their keys, which is on the callee. Needs cluster version 3.
+        /// Runs programs at the home of their keys, which is on the callee.
         async fn run_cache_programs(
             &self,
             request: tonic::Request<super::RunCacheProgramsRequest>,
@@ -3499,7 +3490,7 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Reads keys whose home is on the callee, without lines. From cluster version 4 on.
+        /// Reads keys whose home is on the callee, without lines.
         async fn read_cache_keys(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReadCacheKeysRequest>>,
@@ -3534,7 +3525,7 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::ExecuteRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ExecuteStream>, tonic::Status>;
-        /// Messages, subscriptions and scripts of a node's Redis clients. Release 0.2.0 lacks it.
+        /// Messages, subscriptions and scripts of a node's Redis clients.
         async fn send_broker_events(
             &self,
             request: tonic::Request<super::SendBrokerEventsRequest>,
@@ -3569,7 +3560,7 @@ pub mod peer_service_server {
             tonic::Response<super::ReplicaStatusResponse>,
             tonic::Status,
         >;
-        /// The clocks of the callee and of its replica of a shard. From cluster version 3 on.
+        /// The clocks of the callee and of its replica of a shard.
         async fn read_clock(
             &self,
             request: tonic::Request<super::ReadClockRequest>,
@@ -3609,7 +3600,7 @@ pub mod peer_service_server {
             tonic::Response<super::HandOverResponse>,
             tonic::Status,
         >;
-        /// Lets the callee lead again after a HandOver of all its shards. Release 0.2.0 lacks it.
+        /// Lets the callee lead again after a HandOver of all its shards.
         async fn resume_leadership(
             &self,
             request: tonic::Request<super::ResumeLeadershipRequest>,
@@ -3617,7 +3608,7 @@ pub mod peer_service_server {
             tonic::Response<super::ResumeLeadershipResponse>,
             tonic::Status,
         >;
-        /// The callee's judgement of itself. Every node asks every other, four times a second. Release 0.2.0 lacks it.
+        /// The callee's judgement of itself. Every node asks every other, four times a second.
         async fn get_health(
             &self,
             request: tonic::Request<super::GetHealthRequest>,
@@ -3626,7 +3617,7 @@ pub mod peer_service_server {
             tonic::Status,
         >;
         /// What the tenants that have a quota take in some of the callee's replicas. While there are quotas, a node asks the
-        /// leaders of the shards that it does not hold, five times a second. From cluster version 5 on.
+        /// leaders of the shards that it does not hold, five times a second.
         async fn get_tenant_memory(
             &self,
             request: tonic::Request<super::GetTenantMemoryRequest>,

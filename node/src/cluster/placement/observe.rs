@@ -222,7 +222,7 @@ fn members(replica: &pb::Replica) -> Members {
     }
 }
 
-/// What a node has last reported; a healthy node's report if it runs an earlier release.
+/// What a node has last reported; a healthy node's report if it has not answered yet.
 fn health_of(router: &Router, node: NodeId) -> Arc<Report> {
     if node == router.directory().me {
         return Arc::new(router.health.report());

@@ -15,7 +15,6 @@ use openraft::{
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 
 use super::kept_entries;
 use crate::{
@@ -131,14 +130,13 @@ async fn transfer(
     Ok(SnapshotResponse::new(vote))
 }
 
-/// How much the follower already has. Older versions keep nothing, and do not know this call.
+/// How much the follower already has.
 async fn offset(client: &mut PeerClient, head: &pb::SnapshotHead) -> Result<u64, Failed> {
     let question = pb::GetSnapshotOffsetRequest {
         head: Some(head.clone()),
     };
     match timeout(PROGRESS, client.get_snapshot_offset(question)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().offset),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(0),
         Ok(Err(status)) => Err(unreachable(status.message())),
         Err(_) => Err(unreachable("the follower does not say what it has of it")),
     }

@@ -21,8 +21,7 @@ pub(super) async fn vote(
     let replica = server.replica(request.to.take())?;
     server.admit(&sender, request.vote.as_ref())?;
     let pre_vote = request.pre_vote;
-    let own_vote = replica.raft.metrics().borrow_watched().vote;
-    let request = wire::to_vote_request(request, own_vote).map_err(malformed)?;
+    let request = wire::to_vote_request(request).map_err(malformed)?;
     if let Some(withheld) = replica.eligibility.refuses(&request, BootTime::now()) {
         let (vote, mut last) = {
             let metrics = replica.raft.metrics();

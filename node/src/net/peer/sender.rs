@@ -81,7 +81,7 @@ mod tests {
             last_node: NodeId(3),
             revision: 1,
             lifecycles: BTreeMap::new(),
-            version: lockstep_model::ClusterVersion::V2,
+            version: lockstep_model::VersionRange::SUPPORTED.min,
         };
         Directory::new(NodeId(1), view)
     }

@@ -127,12 +127,8 @@ fn a_hand_over_names_the_successor() {
 
 #[test]
 fn a_vote_request_names_the_leader_that_hands_over() {
-    let (leader, own_vote) = (Vote::new_committed(7, 1), Vote::new_committed(7, 3));
-    let decoded = |request| {
-        to_vote_request(request, own_vote)
-            .unwrap()
-            .leadership_transfer_from
-    };
+    let leader = Vote::new_committed(7, 1);
+    let decoded = |request| to_vote_request(request).unwrap().leadership_transfer_from;
     let mut request = VoteRequest::new(Vote::new(8, 2), Some(at(4)));
     assert_eq!(
         decoded(vote_request(pb::Addressee::default(), &request, false)),
@@ -140,8 +136,6 @@ fn a_vote_request_names_the_leader_that_hands_over() {
     );
 
     request.leadership_transfer_from = Some(leader);
-    let mut sent = vote_request(pb::Addressee::default(), &request, false);
-    assert_eq!(decoded(sent.clone()), Some(leader));
-    sent.transfer_from = None;
-    assert_eq!(decoded(sent), Some(own_vote), "as release 0.2.0 sends it");
+    let sent = vote_request(pb::Addressee::default(), &request, false);
+    assert_eq!(decoded(sent), Some(leader));
 }
