@@ -44,17 +44,14 @@ def test_old_hashes_and_new_collections_survive(tmp_path: Path) -> None:
         # How much is left of their TTLs depends on the date.
         wire("DEL", "early:timed", "late:timed")
         assert wire.pipeline([("HINCRBY", "late:user", "visits", 1), ("EXPIRE", "early:large", 7_200)]) == [43, 1]
-        assert "finalize" in wire("SADD", "set", "")
-        assert "streams need cluster version 5" in wire("XADD", "stream", "*", "f", 1)
         assert json.loads(cluster.ctl("-o", "json", "cache", "get", "redis-0", "early:large"))["length"] == 1_000
-        cluster.ctl("upgrade", "finalize")
-        until("the upgrade has reached the home", lambda: wire("SADD", "set", "") == 1)
+        assert wire("SADD", "set", "") == 1
 
         # One old hash grows beyond its old limit, one is renamed, and the others stay as they were stored.
         assert wire("HSET", "early:large", "page", b"x" * 100_000) == 1
         assert wire("RENAME", "late:large", "moved") == "+OK"
         fill(wire, 2_000)
-        until("the home has version 5", lambda: wire("XADD", "first", "1-1", "f", 1) == b"1-1")
+        assert wire("XADD", "first", "1-1", "f", 1) == b"1-1"
         fill_streams(wire, 20_000)
         assert wire("RPUSH", "wide", *(bytes([it]) * 100_000 for it in range(50))) == 50
         expected = contents(wire)

@@ -1,4 +1,4 @@
-"""Hashes that fitted a node's memory in an earlier release still do."""
+"""More collections than a node's memory holds: hashes stay on disk, and an evicting database evicts."""
 
 from collections.abc import Iterator
 from pathlib import Path

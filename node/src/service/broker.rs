@@ -291,7 +291,7 @@ impl Broker {
         let bytes: usize = events.iter().map(backlog::weight).sum();
         let permits = u32::try_from(bytes.min(MAX_AWAITED_BYTES)).unwrap_or_default();
         let room = Arc::clone(&self.room).acquire_many_owned(permits).await;
-        // Only from cluster version 5 on does a message have an order.
+        // A keyspace notification that no program has numbered has no order.
         let is_ordered = |it: &Event| matches!(it, Event::Message(it) if it.order.is_some());
         let needs_majority = events.iter().any(is_ordered);
         Broadcast {
@@ -314,8 +314,8 @@ impl Broker {
         self.state.lock().backlog.end()
     }
 
-    /// Waits until every peer that answers has the events. From cluster version 5 on, messages must also be on a majority
-    /// of the nodes, which then know who lacks them: so they outlive this node, or their loss is reported.
+    /// Waits until every peer that answers has the events. Messages must also be on a majority of the nodes, which then
+    /// know who lacks them: so they outlive this node, or their loss is reported.
     ///
     /// # Errors
     /// If no majority has them in time.

@@ -9,7 +9,7 @@ pub enum Mistake {
     LeasePerPair,
     /// A new home waits for the agents' leases, but not for its predecessor's.
     WaitsOneLease,
-    /// A deposed home renews without a majority, as in release 0.2.0, and its successor does not wait for that.
+    /// A deposed home renews without a majority, and its successor does not wait for that.
     RenewsUnconfirmed,
     /// An agent begins a lease without claiming the keys whose writes it has not committed.
     ClaimsNothing,

@@ -36,7 +36,8 @@ pub struct Setting {
     pub evicts: bool,
     /// True if requests for leases travel like other messages; else they are answered at once.
     pub slow_leases: bool,
-    /// True at cluster version 4: a majority confirms each renewal, and a new home waits for a lease from the last one.
+    /// True if a majority confirms each renewal, and a new home waits for a lease from the last one. Otherwise it has no
+    /// reports of its voters, and waits for its predecessor's lease too.
     pub confirms_renewals: bool,
     /// True if agents renew their leases although they neither have nor want a line.
     pub renews_idle: bool,

@@ -4,9 +4,9 @@
 
 mod codec;
 mod edit;
+pub(super) mod flat_hash;
 mod form;
 mod leaf;
-pub(super) mod legacy;
 mod packed;
 pub mod stream;
 mod tree;
@@ -116,7 +116,7 @@ impl Collection {
     #[must_use]
     pub fn counted_bytes(&self) -> u64 {
         match self.kind() == Kind::Hash {
-            true => legacy::length(self) as u64,
+            true => flat_hash::length(self) as u64,
             false => self.bytes(),
         }
     }

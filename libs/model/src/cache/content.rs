@@ -55,7 +55,7 @@ pub enum Told {
     Unchanged,
     /// There was no number to add to; kept as above.
     NotANumber,
-    /// The key has no value, and is marked as being loaded. From cluster version 4 on.
+    /// The key has no value, and is marked as being loaded.
     Loading,
 }
 
@@ -104,18 +104,6 @@ impl Answers {
     pub fn is_loading(&self, version: Version) -> bool {
         let last = self.kept.last();
         last.is_some_and(|last| last.told == Told::Loading && last.version == version)
-    }
-
-    /// True if any of them is [`Told::Loading`], which older releases cannot decode.
-    pub(crate) const fn has_loading(&self) -> bool {
-        let mut rest = self.kept.as_slice();
-        while let [answer, later @ ..] = rest {
-            if matches!(answer.told, Told::Loading) {
-                return true;
-            }
-            rest = later;
-        }
-        false
     }
 
     /// True if an operation that is not found may have been carried out nevertheless.

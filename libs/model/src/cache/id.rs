@@ -12,7 +12,6 @@ use crate::{
         tagged,
     },
     types::{
-        cluster_version::ClusterVersion,
         id::{Millis, NodeId},
         number::number,
     },
@@ -20,19 +19,10 @@ use crate::{
 
 /// Longest key in bytes: it is kept in memory wherever its line is, and at its home.
 pub const MAX_KEY_BYTES: usize = 1_024;
-/// Longest key of the Redis port, from cluster version 4 on: a packed line has 13 bits for the length.
+/// Longest key of the Redis port: a packed line has 13 bits for the length.
 pub const MAX_LONG_KEY_BYTES: usize = 8_000;
 /// Largest value in bytes that a namespace may allow: an entry of the log holds some of them.
 pub const MAX_VALUE_BYTES: usize = 16 << 20;
-
-/// The longest key that all nodes of a cluster can decode.
-#[must_use]
-pub fn max_key_bytes(version: ClusterVersion) -> usize {
-    match version >= ClusterVersion::V4 {
-        true => MAX_LONG_KEY_BYTES,
-        false => MAX_KEY_BYTES,
-    }
-}
 
 number! {
     /// A namespace of keys, for as long as it exists. Given by the meta shard; never 0, never given
@@ -213,7 +203,7 @@ impl CacheKey {
         Self::within(namespace, name, MAX_KEY_BYTES)
     }
 
-    /// As [`Self::new`], up to [`MAX_LONG_KEY_BYTES`]. Check [`max_key_bytes`] before a client's key leaves the node.
+    /// As [`Self::new`], up to [`MAX_LONG_KEY_BYTES`].
     ///
     /// # Errors
     /// If the name is empty or longer.
@@ -286,30 +276,19 @@ pub enum Kind {
     /// Whatever their writer likes.
     #[default]
     Bytes,
-    /// The fields of a Redis hash. Only a transaction writes one, so none exists before cluster version 3.
+    /// The fields of a Redis hash. Only a transaction writes one.
     Hash,
-    /// Distinct members. This kind and the following exist from cluster version 4 on.
+    /// Distinct members.
     Set,
     /// Distinct members, ordered by their scores.
     SortedSet,
     /// Items in the order that their writers gave them.
     List,
-    /// Entries in the order of their ids, and consumer groups. From cluster version 5 on.
+    /// Entries in the order of their ids, and consumer groups.
     Stream,
 }
 
 impl Kind {
-    /// The oldest cluster version that keeps a collection of this kind in memory.
-    #[must_use]
-    pub const fn min_cluster_version(self) -> ClusterVersion {
-        match self {
-            Self::Bytes | Self::Hash | Self::Set | Self::SortedSet | Self::List => {
-                ClusterVersion::V4
-            }
-            Self::Stream => ClusterVersion::V5,
-        }
-    }
-
     /// The inverse of `kind as u64`, which is part of a value's encoding.
     pub(super) const fn from_number(number: u64) -> Option<Self> {
         Some(match number {

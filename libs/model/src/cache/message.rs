@@ -100,8 +100,7 @@ pub enum LineToAgent {
         /// The version.
         version: Version,
     },
-    /// In place of a grant: the Redis behind the key holds what the cache cannot. To be yielded. Needs cluster
-    /// version 3.
+    /// In place of a grant: the Redis behind the key holds what the cache cannot. To be yielded.
     Refuse {
         /// What it asked for.
         request: RequestNumber,

@@ -86,7 +86,7 @@ pub enum Ttl {
     /// For so long if there was no value, and otherwise as long as before. Only in operations: the owner of the line
     /// makes one of the others of it, so it is never sent or stored.
     IfNew(Millis),
-    /// Until this time of the shard's expiry clock. Only in writes, and from cluster version 3 on: the TTL of a write
+    /// Until this time of the shard's expiry clock. Only in writes: the TTL of a write
     /// that is acknowledged already must not count from its commit.
     Until(ShardTime),
 }

@@ -1,7 +1,7 @@
 //! The parts of a large string that were overwritten since it was last logged whole.
 //!
 //! The string's *base* stays in the log, and its patches are in the replicated state. So a write of a few bytes logs only
-//! those. Patches exist from cluster version 5 on.
+//! those.
 //!
 //! Invariant: patches ascend, are not empty, do not overlap, and end within [`MAX_VALUE_BYTES`].
 

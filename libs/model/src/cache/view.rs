@@ -28,25 +28,21 @@ use self::{
     journal::{Journal, Lineage},
 };
 use super::{
-    collection::{Collection, legacy::MAX_HASH_BYTES},
+    collection::Collection,
     id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
     memory::{Definition, command::MAX_TTL},
     operation::Ttl,
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    types::{
-        cluster_version::ClusterVersion,
-        id::{Millis, ShardTime},
-    },
+    types::id::{Millis, ShardTime},
 };
 
 /// Most bytes of values and edits that one program writes: they go into one log entry.
 pub const MAX_WRITTEN_BYTES: usize = 16 << 20;
 /// Most bytes of collections that one program copies: every replica allocates them in one step.
 pub const MAX_COPIED_BYTES: u64 = 256 << 20;
-/// Longest TTL that a program gives from cluster version 4 on: 10,000 years, because Redis programs write the year 9999
-/// for "never".
+/// Longest TTL that a program gives: 10,000 years, because Redis programs write the year 9999 for "never".
 pub const MAX_LONG_TTL: Millis = Millis(MAX_TTL.0 * 1_000);
 
 /// What a key holds.
@@ -117,15 +113,6 @@ pub enum WriteError {
     /// The key holds another kind of value.
     #[error("the key holds another kind of value: use that kind's commands, or delete it")]
     WrongKind,
-    /// Below cluster version 4, a hash is one small value.
-    #[error("a hash may have {MAX_HASH_BYTES} bytes below cluster version 4: finalize the upgrade")]
-    HashTooLarge,
-    /// Below cluster version 4, there are no other collections.
-    #[error("sets, sorted sets and lists need cluster version 4: finalize the upgrade")]
-    NeedsVersion4,
-    /// Below cluster version 5, there are no streams.
-    #[error("streams need cluster version 5: finalize the upgrade")]
-    NeedsVersion5,
 }
 
 impl From<Undeclared> for WriteError {
@@ -142,7 +129,6 @@ pub struct View {
     max_value_bytes: usize,
     now: ShardTime,
     unix_ms: u64,
-    cluster_version: ClusterVersion,
     /// See [`Self::save_memory`].
     saves_memory: bool,
     /// See [`Self::allow_patches`].
@@ -212,7 +198,7 @@ struct State {
     put_bytes: usize,
     /// Set if it holds a collection, or a string that this view has patched.
     lineage: Option<Lineage>,
-    /// The fields of a hash that is one value, once a program has asked for them.
+    /// The fields of a flat hash, once a program has asked for them.
     decoded: Option<Collection>,
     /// A patched string as one value, once a program has asked for that.
     whole: Option<CacheValue>,
@@ -273,12 +259,6 @@ impl View {
     #[must_use]
     pub const fn unix_ms(&self) -> u64 {
         self.unix_ms
-    }
-
-    /// The version whose formats it writes.
-    #[must_use]
-    pub const fn cluster_version(&self) -> ClusterVersion {
-        self.cluster_version
     }
 
     /// The next random number. Each run with the same seed draws the same ones.
@@ -397,10 +377,6 @@ impl View {
             && keyspace.is_some_and(|it| it.forgotten_deletion() > watched)
     }
 
-    fn is_legacy(&self) -> bool {
-        self.cluster_version < ClusterVersion::V4
-    }
-
     fn slot(&mut self, at: usize) -> Result<&mut Slot, Undeclared> {
         self.slots.get_mut(at).ok_or(Undeclared)
     }
@@ -420,14 +396,9 @@ impl View {
 
     fn expiry(&self, at: usize, ttl: Ttl) -> Result<Option<ShardTime>, WriteError> {
         let found = &self.slots.get(at).ok_or(Undeclared)?.state.found;
-        let max = if self.is_legacy() {
-            MAX_TTL
-        } else {
-            MAX_LONG_TTL
-        };
         let span = match ttl {
-            Ttl::After(span) | Ttl::IfNew(span) if span > max => {
-                return Err(WriteError::TtlTooLong { max });
+            Ttl::After(span) | Ttl::IfNew(span) if span > MAX_LONG_TTL => {
+                return Err(WriteError::TtlTooLong { max: MAX_LONG_TTL });
             }
             Ttl::Unchanged | Ttl::IfNew(_) if found.value.is_some() => return Ok(found.expires),
             Ttl::Unchanged | Ttl::Usual => self.default_ttl,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::{
-    ClusterVersion, LogIndex, Millis, Serial, ShardTime,
+    LogIndex, Millis, Serial, ShardTime,
     body::Body,
     cache::{
         content::{Answers, KeptAnswer, Told},
@@ -443,19 +443,15 @@ fn a_value_that_lapses_is_no_new_change_for_redis() {
 }
 
 #[test]
-fn a_client_certificate_needs_version_3() {
+fn a_definition_is_read_back_with_and_without_a_client_certificate() {
     let world = World::new();
     let mut redis = world.memory.backed().next().unwrap().1.clone();
     redis.identity = Password::new(Text::new("key".to_owned()).unwrap());
-    for (redis, version) in [
-        (redis.without_secrets(), ClusterVersion::V2),
-        (redis, ClusterVersion::V3),
-    ] {
+    for redis in [redis.without_secrets(), redis] {
         let definition = Definition {
             redis: Some(redis),
             ..Definition::default()
         };
-        assert_eq!(definition.min_cluster_version(), version);
         let mut bytes = Vec::new();
         definition.encode_into(&mut bytes);
         assert_eq!(

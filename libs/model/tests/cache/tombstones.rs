@@ -171,7 +171,7 @@ fn the_oldest_deletions_go_early_and_leave_their_version_but_answers_stay() {
     }
 }
 
-/// Nodes of earlier releases forget in this order, so their digests depend on it.
+/// The effect of a stored `Forget` depends on this order.
 #[test]
 fn tombstones_and_answers_that_are_due_together_go_in_the_order_of_their_keys() {
     let (mut shard, keys) = (Shard::new(), keys(MAX_FORGOTTEN + 3, 16));

@@ -8,7 +8,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use lockstep_model::cache::id::MAX_KEY_BYTES;
 use tokio::{
     sync::Semaphore,
     task::spawn_blocking,
@@ -36,7 +35,7 @@ use crate::{
 
 /// Most commands of a pipeline in one batch, so that other connections get their turn.
 const MAX_CALLS: usize = 1_024;
-/// Most keys of a pipeline in one batch, and of a read on this node. Every release takes that many.
+/// Most keys of a pipeline in one batch, and of a read on this node.
 pub(super) const MAX_KEYS: usize = 4_096;
 /// Most scripts of a pipeline in one batch, for the same reason.
 const MAX_SCRIPTS: usize = 64;
@@ -44,7 +43,7 @@ const MAX_SCRIPTS: usize = 64;
 const MAX_BYTES: usize = 1 << 20;
 /// Most bytes of values that a pipeline brings to this node at once. One with more runs in parts.
 const MAX_PART_BYTES: usize = 4 << 20;
-/// How often a leader of release 0.2.0 may ask for keys that a program has not declared. Later ones add them themselves.
+/// How often a run may ask for keys that it has not declared. With `one_shard`, a leader adds them by itself.
 const MAX_DISCOVERIES: usize = 16;
 /// Heavy reads that run at once on a node, each on a thread of its own. More would starve the runtime's workers.
 const MAX_HEAVY_READS: usize = 2;
@@ -382,19 +381,6 @@ async fn back_off(pause: &mut Duration) {
     *pause = (2 * *pause).min(*PAUSES.end());
 }
 
-/// Adds the keys that a leader asks for to sorted `keys`.
-fn declare(keys: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), Failure> {
-    // Below cluster version 4 long keys are not sent, so an older leader keeps asking for them.
-    let is_withheld = |key: &Bytes| key.len() > MAX_KEY_BYTES && keys.binary_search(key).is_ok();
-    if more.iter().any(is_withheld) {
-        return Err(Failure::TooMuch(Error::new(format_args!(
-            "a key may have {MAX_KEY_BYTES} bytes below cluster version 4: finish the upgrade"
-        ))));
-    }
-    keys.extend(more);
-    Ok(())
-}
-
 /// What these keys hold in a database that does not exist.
 pub(super) fn empty_view(keys: &[impl AsRef<[u8]>]) -> View {
     let absent = keys
@@ -462,7 +448,7 @@ pub(super) async fn run(
             }
             Finished::Needs(more) => {
                 discoveries += 1;
-                declare(&mut keys, more)?;
+                keys.extend(more);
             }
         }
     }

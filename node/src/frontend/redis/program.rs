@@ -228,7 +228,7 @@ pub(super) fn find_cursor(cursor: u64) -> Vec<u8> {
 /// How a run ended.
 #[derive(Debug)]
 pub(super) enum Finished {
-    /// One for each step, and the messages that the client's node is to publish.
+    /// One for each step, and the messages that are yet to be published.
     Replies(Vec<u8>, Vec<Message>),
     /// Scripts used these keys without declaring them.
     Needs(Vec<Bytes>),
@@ -237,14 +237,10 @@ pub(super) enum Finished {
 }
 
 impl Finished {
-    /// The tag is at the end, so that replies are not copied.
+    /// The tag is at the end, so that replies are not copied. Messages are left out: the leader sends them.
     fn encode(self) -> Vec<u8> {
         let (mut bytes, tag) = match self {
-            Self::Replies(replies, messages) if messages.is_empty() => (replies, b'='),
-            Self::Replies(mut replies, messages) => {
-                publish::attach(&messages, &mut replies);
-                (replies, b'>')
-            }
+            Self::Replies(replies, _) => (replies, b'='),
             Self::Needs(keys) => {
                 let mut bytes = Vec::new();
                 request::encode(&keys, &mut bytes);
@@ -259,7 +255,6 @@ impl Finished {
     pub(super) fn decode(mut bytes: Vec<u8>) -> Option<Self> {
         match bytes.pop()? {
             b'=' => Some(Self::Replies(bytes, Vec::new())),
-            b'>' => publish::detach(&mut bytes).map(|messages| Self::Replies(bytes, messages)),
             b'?' => request::decode_all(&bytes)?.pop().map(Self::Needs),
             b'!' => Some(Self::TooLarge(Error(String::from_utf8(bytes).ok()?.into()))),
             _ => None,
@@ -349,7 +344,7 @@ impl RedisInterpreter {
         if name == "scan" {
             let cursor = u64::from_be_bytes(first[..].try_into().ok()?);
             if let [after] = rest {
-                self.cursors.save_as(view.namespace(), cursor, after);
+                self.cursors.save(view.namespace(), after);
             }
             let after = self.cursors.find(view.namespace(), cursor)?;
             return Some(Some(after.to_vec()));
@@ -358,11 +353,8 @@ impl RedisInterpreter {
             .broker
             .as_ref()
             .and_then(|it| Publisher::decode(it, rest));
-        let (origin, steps) = (
-            publisher.as_ref().and_then(|it| it.origin),
-            decode(requests)?,
-        );
-        events.client = origin.map_or(0, |it| it.client);
+        let steps = decode(requests)?;
+        events.client = publisher.as_ref().map_or(0, |it| it.origin.client);
         events.is_flush = steps
             .iter()
             .flat_map(Step::calls)
@@ -378,8 +370,6 @@ impl RedisInterpreter {
             thread,
         );
         match &mut finished {
-            // Below cluster version 5, the client's node publishes.
-            Some(Finished::Replies(..)) if origin.is_none() && events.notifier.is_none() => {}
             Some(Finished::Replies(_, messages)) => {
                 publish::hand_over(std::mem::take(messages), publisher.as_ref(), events);
             }

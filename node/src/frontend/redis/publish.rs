@@ -1,7 +1,7 @@
 //! `PUBLISH`, `SPUBLISH` and `PUBSUB`, which also work in transactions and scripts.
 //!
 //! Invariant: a program only collects its messages, so a run that is discarded or repeated publishes nothing. Its leader
-//! sends them after the commit. Without keys, or below cluster version 5, the client's node does.
+//! sends them after the commit. Without keys, the client's node does.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use super::{
     commands::{split, word},
     glob::Glob,
     reply::{Error, Outcome, Reply},
-    request,
     store::Store,
 };
 use crate::service::{
@@ -29,11 +28,6 @@ const MAX_OUTBOX_BYTES: usize = 17 << 20;
 /// What a message costs beside its channel and content.
 const FIXED_BYTES: usize = 128;
 
-/// A node of 0.2.0 could neither run nor deliver it.
-pub(super) const NEEDS_UPGRADE: Error = Error::fixed(
-    "ERR CLUSTER_VERSION_TOO_LOW pub/sub needs cluster version 4: finalize the upgrade",
-);
-
 pub(super) fn check_name(name: &[u8]) -> Result<(), Error> {
     if name.len() > MAX_NAME_BYTES {
         return Err(Error::new(format_args!(
@@ -48,8 +42,7 @@ pub(super) fn check_name(name: &[u8]) -> Result<(), Error> {
 pub(super) struct Publisher {
     pub(super) broker: Arc<Broker>,
     pub(super) scope: Scope,
-    /// None below cluster version 5.
-    pub(super) origin: Option<Origin>,
+    pub(super) origin: Origin,
 }
 
 impl Publisher {
@@ -61,28 +54,28 @@ impl Publisher {
             selected,
             allowed,
         } = self.scope;
-        let mut parts = vec![
+        vec![
             number(selected.0),
             number(allowed.0),
             tenant.encode().to_vec(),
-        ];
-        let origin = self.origin.into_iter();
-        parts.extend(origin.flat_map(|it| [number(it.client), number(it.serial)]));
-        parts
+            number(self.origin.client),
+            number(self.origin.serial),
+        ]
     }
 
     /// The reverse, with the leader's broker.
     pub(super) fn decode(broker: &Arc<Broker>, parts: &[Bytes]) -> Option<Self> {
         let number = |at: usize| Some(u64::from_be_bytes(*parts.get(at)?.first_chunk()?));
-        let tenant = parts.get(2).map(|id| TenantId::decode(id));
-        let origin = number(3).zip(number(4));
         Some(Self {
             scope: Scope {
-                tenant: tenant.unwrap_or(TenantId::SHARED),
+                tenant: TenantId::decode(parts.get(2)?),
                 selected: Databases(number(0)?),
                 allowed: Databases(number(1)?),
             },
-            origin: origin.map(|(client, serial)| Origin { client, serial }),
+            origin: Origin {
+                client: number(3)?,
+                serial: number(4)?,
+            },
             broker: Arc::clone(broker),
         })
     }
@@ -91,7 +84,7 @@ impl Publisher {
     pub(super) async fn publish(&self, messages: Vec<Message>) -> Result<(), Error> {
         let messages = messages.into_iter();
         let messages: Vec<_> = messages
-            .map(|it| it.encode(self.scope, self.origin))
+            .map(|it| it.encode(self.scope, Some(self.origin)))
             .collect();
         let published = self.broker.publish(messages).await;
         published.map_err(|why| Error::new(format_args!("UNKNOWN_OUTCOME {why}")))
@@ -100,7 +93,7 @@ impl Publisher {
 
 /// What a program has published.
 pub(super) struct Outbox {
-    /// None below cluster version 4.
+    /// None if the program has no script and no command that uses channels.
     pub(super) publisher: Option<Publisher>,
     /// None if the database publishes no notifications, or the program only reads on the client's node.
     pub(super) notifier: Option<Notifier>,
@@ -148,7 +141,7 @@ impl Store<'_> {
 
 fn publisher(store: &mut Store<'_>) -> Result<Publisher, Error> {
     let publisher = store.outbox.publisher.clone();
-    publisher.ok_or_else(|| store.abort(NEEDS_UPGRADE))
+    publisher.ok_or_else(|| store.abort(Error::new("this program cannot use channels")))
 }
 
 pub(super) fn publish(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
@@ -164,7 +157,12 @@ fn collect(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
     let Publisher { broker, scope, .. } = publisher(store)?;
     check_name(channel).map_err(|error| store.abort(error))?;
     store.count_message(channel, payload)?;
-    let message = message(kind, channel, payload);
+    let message = Message {
+        topic: Topic::new(kind, channel),
+        // Copied, or it would keep a whole read buffer while it waits for a peer.
+        payload: Bytes::copy_from_slice(payload),
+        is_notification: false,
+    };
     let (subscribers, patterns) = broker.receivers(scope, &message.topic);
     if patterns.steps() > MAX_WORKER_STEPS {
         store.leave_worker()?;
@@ -172,15 +170,6 @@ fn collect(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
     let receivers = subscribers + patterns.matching().map(|(_, count)| count).sum::<u64>();
     store.outbox.messages.push(message);
     Ok(Reply::count(receivers))
-}
-
-/// Copied, or it would keep a whole read buffer while it waits for a peer.
-fn message(kind: Kind, channel: &[u8], payload: &[u8]) -> Message {
-    Message {
-        topic: Topic::new(kind, channel),
-        payload: Bytes::copy_from_slice(payload),
-        is_notification: false,
-    }
 }
 
 pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
@@ -230,40 +219,8 @@ pub(super) fn hand_over(
     for message in messages {
         let encoded = match message.is_notification {
             true => events.notifier.map(|it| it.encode(message)),
-            false => publisher.map(|it| message.encode(it.scope, it.origin)),
+            false => publisher.map(|it| message.encode(it.scope, Some(it.origin))),
         };
         events.messages.extend(encoded);
     }
-}
-
-/// Appends messages to a program's replies: as commands, and then where they begin.
-pub(super) fn attach(messages: &[Message], output: &mut Vec<u8>) {
-    let start = output.len() as u64;
-    for Message { topic, payload, .. } in messages {
-        let name = if topic.kind == Kind::ShardChannel {
-            "spublish"
-        } else {
-            "publish"
-        };
-        request::encode(&[name.as_bytes(), &topic.name, payload], output);
-    }
-    output.extend(start.to_be_bytes());
-}
-
-/// Takes them off again.
-pub(super) fn detach(output: &mut Vec<u8>) -> Option<Vec<Message>> {
-    let (rest, start) = output.split_last_chunk()?;
-    let start = usize::try_from(u64::from_be_bytes(*start)).ok()?;
-    let commands = request::decode_all(rest.get(start..)?)?;
-    output.truncate(start);
-    let messages = commands.iter().map(|command| {
-        let [name, channel, payload] = command.first_chunk()?;
-        let kind = if name == "spublish" {
-            Kind::ShardChannel
-        } else {
-            Kind::Channel
-        };
-        Some(message(kind, channel, payload))
-    });
-    messages.collect()
 }

@@ -14,7 +14,7 @@ use lockstep_model::{
     Millis,
     cache::{
         collection::{Collection, Edit, stream::StreamEdit},
-        id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, MAX_VALUE_BYTES, max_key_bytes},
+        id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, MAX_VALUE_BYTES},
         operation::Ttl,
         view::{Entry, Undeclared, View, WriteError},
     },
@@ -350,11 +350,12 @@ impl<'a> Store<'a> {
     }
 
     fn check_new_key(&mut self, key: &[u8]) -> Result<(), Error> {
-        let max = self.with_view(key, |view| Ok(max_key_bytes(view.cluster_version())))?;
-        if (1..=max).contains(&key.len()) {
+        if is_key(key) {
             return Ok(());
         }
-        Err(self.abort(Error::new(format_args!("a key must have 1 to {max} bytes"))))
+        Err(self.abort(Error::new(format_args!(
+            "a key must have 1 to {MAX_LONG_KEY_BYTES} bytes"
+        ))))
     }
 
     fn read<T: Default>(

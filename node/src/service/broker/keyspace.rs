@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    Answer, ClusterVersion, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Query, Reply, ShardId,
+    Answer, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Query, Reply, ShardId,
     meta::notifications::NotificationChange,
 };
 use lockstep_proto::raft::v2::{self as pb, broker_event::Event};
@@ -98,12 +98,9 @@ impl Broker {
     /// Reads the stored settings once. After all nodes have stopped, no peer's snapshot has them.
     pub(super) async fn load_notifications(&self, router: &Router) {
         let stored = loop {
-            // An older leader could not read the question.
-            if router.directory().version() >= ClusterVersion::V5 {
-                let answer = router.query(ShardId::META, Query::Meta(MetaQuery::Notifications));
-                if let Ok(Answer::Meta(MetaAnswer::Notifications(stored))) = answer.await {
-                    break stored;
-                }
+            let answer = router.query(ShardId::META, Query::Meta(MetaQuery::Notifications));
+            if let Ok(Answer::Meta(MetaAnswer::Notifications(stored))) = answer.await {
+                break stored;
             }
             sleep(LOAD_PAUSE).await;
         };

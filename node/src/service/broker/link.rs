@@ -13,7 +13,7 @@ use lockstep_model::{NodeId, ShardId};
 use lockstep_proto::raft::v2::{SendBrokerEventsRequest, SendBrokerEventsResponse};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{Broker, state::Sent};
 use crate::cluster::router::Router;
@@ -177,15 +177,9 @@ async fn call(
         .get(node, &record.peer_address)
         .map_err(|_| unreachable())?;
     request.to = Some(router.peers().addressee(node, ShardId::META));
-    let (mut client, is_last_hop) = (peer.client(), request.relay_to.is_none());
-    match timeout(CALL_TIMEOUT, client.send_broker_events(request)).await {
-        // Release 0.2.0 has no subscribers.
-        Ok(Err(status)) if status.code() == Code::Unimplemented && is_last_hop => {
-            Ok(SendBrokerEventsResponse::default())
-        }
-        Ok(answer) => Ok(answer?.into_inner()),
-        Err(_) => Err(unreachable()),
-    }
+    let mut client = peer.client();
+    let answer = timeout(CALL_TIMEOUT, client.send_broker_events(request)).await;
+    Ok(answer.map_err(|_| unreachable())??.into_inner())
 }
 
 /// Applies a peer's events, or relays them.

@@ -371,11 +371,8 @@ impl State {
         response: pb::SendBrokerEventsResponse,
         is_quick: bool,
     ) {
-        match response.sender {
-            Some(header) if !self.read_header(header) => return,
-            Some(_) => {}
-            // It runs a release without a broker, and so has nothing to tell.
-            None => self.peer(node).received.has_snapshot = true,
+        if !response.sender.is_some_and(|it| self.read_header(it)) {
+            return;
         }
         let peer = self.peer(node);
         peer.acknowledged = sent.end;

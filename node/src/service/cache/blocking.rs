@@ -9,7 +9,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::BoxStream};
 use lockstep_model::{
-    ClusterVersion, ShardId, cache::id::CacheKey, codec::encode_versioned, meta::NamespaceRecord,
+    ShardId, cache::id::CacheKey, codec::encode_versioned, meta::NamespaceRecord,
 };
 use lockstep_proto::raft::v2::{AwaitCacheKeysRequest as Report, AwaitCacheKeysResponse as Notice};
 use tokio::{sync::mpsc, time::sleep};
@@ -24,7 +24,7 @@ use super::{
     },
     scan,
 };
-use crate::{cluster::router::RouteError, error::fault::Fault, service::context::NodeContext};
+use crate::{error::fault::Fault, service::context::NodeContext};
 
 /// The pause before a stream is opened again, unless a new leader is known sooner.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -42,10 +42,6 @@ pub(super) fn wait(
     wanted: Wanted,
 ) -> Result<Waiter, Fault> {
     let directory = context.directory();
-    let (needed, present) = (wanted.kind.min_cluster_version(), directory.version());
-    if present < needed {
-        return Err(RouteError::VersionTooLow { needed, present }.into());
-    }
     let shard = match first {
         Some(key) => directory.shard_of_cache_key(key, record.definition.one_shard),
         None => directory.shard_of_namespace(record.namespace),
@@ -62,9 +58,6 @@ pub(super) async fn count(
     context: &Arc<NodeContext>,
     record: &NamespaceRecord,
 ) -> Result<u64, Fault> {
-    if context.directory().version() < ClusterVersion::V4 {
-        return Ok(0);
-    }
     let mut waiters = 0;
     for shard in scan::shards(context, record) {
         let no_reports = ReceiverStream::new(mpsc::channel(1).1);
@@ -130,7 +123,6 @@ async fn open(
     let first = Report {
         to: Some(context.peers().addressee(leader, ShardId::META)),
         shard: shard.0,
-        namespace: record.namespace.0,
         record: encode_versioned(record).into(),
         node_id: context.directory().me.0,
         ..Report::default()

@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use lockstep_model::{
-    ClusterVersion, ShardId,
+    ShardId,
     cache::{
         id::{CacheKey, Kind, NamespaceId},
         operation::{CallReply, Operation},
@@ -99,10 +99,6 @@ pub(super) async fn commands(
     names: &[&[u8]],
     code: Bytes,
 ) -> Option<Vec<u8>> {
-    // An older home would decline every one, after a round trip.
-    if context.directory().version() < ClusterVersion::V5 {
-        return None;
-    }
     if remote_home(context, shard).is_none() {
         context.cache.agent.want_lease(shard);
         return serve::commands(&context.cache, (shard, namespace), names, &code, None);
@@ -204,7 +200,7 @@ fn send(
     keys: usize,
 ) -> Option<oneshot::Receiver<ReadAnswer>> {
     let (shard, directory, peers) = (ShardId(read.shard), context.directory(), context.peers());
-    let home = remote_home(context, shard).filter(|_| directory.version() >= ClusterVersion::V4)?;
+    let home = remote_home(context, shard)?;
     context.cache.agent.want_lease(shard);
     let limit = context.router.health.allow(ANSWER_TIMEOUT, ANSWER_ROUNDS);
     context

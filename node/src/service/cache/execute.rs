@@ -6,10 +6,7 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use lockstep_model::{
-    ClusterVersion,
-    cache::{id::BootTime, memory::WritePolicy},
-};
+use lockstep_model::cache::{id::BootTime, memory::WritePolicy};
 use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome};
 
 use super::{
@@ -20,7 +17,6 @@ use super::{
 };
 use crate::{
     auth::{Access, Verb},
-    cluster::router::RouteError,
     error::fault::Fault,
     service::{
         cache::coherence::{agent::CallError, latency::Timer, namespaces::Namespace, now},
@@ -121,30 +117,16 @@ pub async fn execute_one(
 async fn begin_in(
     context: &Arc<NodeContext>,
     namespace: &Namespace,
-    mut operations: Vec<pb::Operation>,
+    operations: Vec<pb::Operation>,
     field: fn(usize) -> String,
     sent: BootTime,
 ) -> Result<Execution, Fault> {
     let record = &namespace.record;
-    for operation in &mut operations {
-        if let Some(pb::operation::Operation::Delete(delete)) = &mut operation.operation
-            && delete.mark_loading
-        {
-            // Ignored as older nodes do: a refusal would fail the other operations of the request.
-            delete.mark_loading = context.directory().version() >= ClusterVersion::V4;
-        }
-    }
     let mut checked = Vec::with_capacity(operations.len());
     for (at, operation) in operations.iter().enumerate() {
         // The field's name costs as much as a hit, so only an error gets it.
         let one = convert::operation("", record, operation);
         checked.push(one.or_else(|_| convert::operation(&field(at), record, operation))?);
-    }
-    if operations.iter().any(needs_version_3) {
-        let (needed, present) = (ClusterVersion::V3, context.directory().version());
-        if present < needed {
-            return Err(RouteError::VersionTooLow { needed, present }.into());
-        }
     }
     let only_reads = checked.iter().all(|(one, _)| one.operation.only_reads());
     let timer = Timer::start(only_reads);
@@ -164,20 +146,4 @@ async fn begin_in(
         },
         timer,
     })
-}
-
-/// True if it has a TTL option that a node of release d300cc9 would ignore.
-fn needs_version_3(operation: &pb::Operation) -> bool {
-    use pb::{lifetime::Lifetime, operation::Operation};
-    let lifetime = match &operation.operation {
-        Some(Operation::Put(put)) => put.lifetime,
-        Some(Operation::Increment(increment)) => increment.lifetime,
-        Some(Operation::Touch(touch)) => touch.lifetime,
-        Some(Operation::Get(_) | Operation::Delete(_)) | None => None,
-    };
-    let lifetime = lifetime.and_then(|lifetime| lifetime.lifetime);
-    matches!(
-        lifetime,
-        Some(Lifetime::TtlIfNewMs(_) | Lifetime::ClearTtl(true))
-    )
 }

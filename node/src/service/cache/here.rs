@@ -10,7 +10,7 @@ use futures::{
     stream::FuturesUnordered,
 };
 use lockstep_model::{
-    ClusterVersion, ShardId,
+    ShardId,
     cache::{
         id::{BootTime, CacheKey},
         operation::{CallReply, Operation},
@@ -269,8 +269,7 @@ fn admit(
     };
     let user = MemoryUser::Namespace(id);
     let tenant = tenant::of_name(namespace.record.name.as_str());
-    // Homes of earlier releases evict only at the namespace's limit, and do not say whom they refuse.
-    let home_admits = || context.directory().version() >= ClusterVersion::V5 && !lease.is_full(id);
+    let home_admits = || !lease.is_full(id);
     let makes_room = || namespace.evicts() && home_admits();
     let is_reported = || context.cache.namespaces.is_reported(namespace);
     if let Some(quota) = memory.quota_of(user, tenant).filter(|it| it.stops(user)) {

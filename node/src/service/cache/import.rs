@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterVersion, Millis,
+    Millis,
     cache::{
         collection::Edit,
         id::{CacheKey, Kind},
@@ -33,18 +33,6 @@ pub(super) async fn import_keys(
     context: &Arc<NodeContext>,
     request: pb::ImportKeysRequest,
 ) -> Result<pb::ImportKeysResponse, Fault> {
-    let has_stream = request
-        .keys
-        .iter()
-        .any(|it| it.kind() == pb::ValueKind::Stream);
-    let needed = match has_stream {
-        true => ClusterVersion::V5,
-        false => ClusterVersion::V4,
-    };
-    let present = context.directory().version();
-    if present < needed {
-        return Err(RouteError::VersionTooLow { needed, present }.into());
-    }
     let count = |it: &pb::ImportedKey| it.elements.len() + it.stream_items.len();
     let elements: usize = request.keys.iter().map(count).sum();
     if !(1..=MAX_KEYS).contains(&request.keys.len()) || elements > MAX_ELEMENTS {

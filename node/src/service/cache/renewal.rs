@@ -23,7 +23,7 @@ use crate::{
         cache::coherence::{
             downlink::agent_of,
             home::{LeaseKind, LeaseRequest, Renewed},
-            lease::NoRoom,
+            lease::{Lease, NoRoom},
         },
         context::NodeContext,
     },
@@ -124,20 +124,15 @@ fn to(context: &NodeContext, node: NodeId) -> pb::RenewCacheLeasesRequest {
 /// Tells all nodes that this node's agent uses nothing any more: it has stopped, and no later home waits for it. Which of
 /// them lead the shards that were just handed over may not be known here yet.
 pub async fn leave(context: &NodeContext) {
-    let used = context.cache.agent.leases().filter(|it| it.is_wanted());
-    // Nodes of release d300cc9 dismiss it from these shards only.
-    let leases = used.map(|lease| pb::CacheLease {
-        shard: lease.shard.0,
-        ..pb::CacheLease::default()
-    });
-    let leases: &Vec<_> = &leases.collect();
+    if !context.cache.agent.leases().any(Lease::is_wanted) {
+        return;
+    }
     let mut others = context.directory().nodes();
-    others.retain(|other| other.node != context.directory().me && !leases.is_empty());
+    others.retain(|other| other.node != context.directory().me);
     let told = others.into_iter().map(|other| async move {
-        let (node, leases) = (other.node, leases.clone());
+        let node = other.node;
         let mut client = context.peers().apart(node, &other.peer_address).ok()?;
         let request = pb::RenewCacheLeasesRequest {
-            leases,
             leaves: true,
             ..to(context, node)
         };
@@ -226,7 +221,7 @@ fn told(renewed: Renewed) -> pb::CacheLeaseAnswer {
     pb::CacheLeaseAnswer {
         term: renewed.term.map_or(0, |term| term.0),
         is_renewed: renewed.is_renewed,
-        expiry_time_ms: renewed.time.map(|time| time.0),
+        expiry_time_ms: renewed.time.0,
         refuses_growth: match renewed.no_room {
             Some(NoRoom::Disk) => "DISK_LOW".to_owned(),
             Some(NoRoom::Memory) => "MEMORY_LOW".to_owned(),
@@ -256,7 +251,7 @@ fn heard(answer: pb::CacheLeaseAnswer) -> Renewed {
     Renewed {
         term: (answer.term != 0).then_some(Term(answer.term)),
         is_renewed: answer.is_renewed,
-        time: answer.expiry_time_ms.map(ShardTime),
+        time: ShardTime(answer.expiry_time_ms),
         no_room: match answer.refuses_growth.as_str() {
             "DISK_LOW" => Some(NoRoom::Disk),
             "MEMORY_LOW" => Some(NoRoom::Memory),

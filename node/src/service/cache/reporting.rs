@@ -61,15 +61,12 @@ where
             continue;
         };
         let (mut waits, mut goes_on) = (false, false);
-        for (at, (lease, (namespace, report))) in asked.into_iter().enumerate() {
-            let credit = answers.get(at).map_or_else(
-                || without_ledger(lease, namespace, report),
-                |answer| Credit {
-                    granted: answer.granted,
-                    free: answer.free,
-                    is_contended: answer.is_contended,
-                },
-            );
+        for ((lease, (namespace, report)), answer) in asked.into_iter().zip(answers) {
+            let credit = Credit {
+                granted: answer.granted,
+                free: answer.free,
+                is_contended: answer.is_contended,
+            };
             waits |= report.needed > 0;
             goes_on |= credit.granted > 0;
             agent.credit(lease, namespace, credit);
@@ -77,16 +74,6 @@ where
         if waits && !goes_on {
             sleep(RETRY).await;
         }
-    }
-}
-
-/// A home of release d300cc9 answers no report. It only says with each lease which namespaces are full.
-fn without_ledger(lease: &Lease, namespace: NamespaceId, report: Report) -> Credit {
-    let is_full = lease.is_full(namespace);
-    Credit {
-        granted: if is_full { 0 } else { report.wanted },
-        free: is_full.then_some(0),
-        is_contended: false,
     }
 }
 

@@ -199,7 +199,7 @@ pub(super) async fn entry(
                 value_bytes: view.value_bytes(),
                 kind: wire_kind(view.kind).into(),
                 length: view.collection.as_ref().map_or(0, |size| size.len),
-                // Older clients know only this sign that the value is left out.
+                // Despite its name, it tells clients of any collection that the value is left out.
                 is_hash: is_collection,
             }));
         }

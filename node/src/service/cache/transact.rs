@@ -11,7 +11,7 @@ use super::{coherence::programs::Language, definitions, program::submit, transac
 use crate::{cluster::router::RouteError, error::fault::Fault, service::context::NodeContext};
 
 /// Most conditions, and most operations, of a request.
-const MAX_STEPS: usize = lockstep_model::cache::memory::transact::MAX_KEYS_V3;
+const MAX_STEPS: usize = lockstep_model::cache::memory::transact::MAX_PLAIN_KEYS;
 
 /// Carries a transaction out.
 ///

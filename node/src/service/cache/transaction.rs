@@ -177,10 +177,7 @@ pub(super) fn refused(error: WriteError) -> Fault {
             Fault::new(Code::InvalidArgument, Reason::ValueTooLarge, words).with("limit", max)
         }
         WriteError::WrongKind => Fault::failed(Reason::WrongType, words),
-        WriteError::NeedsVersion4 | WriteError::NeedsVersion5 => {
-            Fault::failed(Reason::ClusterVersionTooLow, words)
-        }
-        WriteError::TooMuch | WriteError::CopyTooLarge | WriteError::HashTooLarge => {
+        WriteError::TooMuch | WriteError::CopyTooLarge => {
             Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, words)
         }
         WriteError::Undeclared | WriteError::TtlTooLong { .. } => {

@@ -18,7 +18,7 @@ use futures::{
     stream::{BoxStream, FuturesUnordered},
 };
 use lockstep_model::{
-    ClusterVersion, Millis, NodeId, ShardId,
+    Millis, NodeId, ShardId,
     cache::{
         lease::{RENEWAL, Renewal},
         line::HomeClock,
@@ -303,10 +303,6 @@ impl Uplink {
     /// because its renewals may come after its end. The timely ones have their own message, and wait for no late one.
     fn batches(&self, connection: u64, out: &Outbox<LineToHome>, is_due: bool) -> Vec<Batch<'_>> {
         let timing = self.context.cache.agent.timing;
-        let quickest = match self.context.directory().version() >= ClusterVersion::V5 {
-            true => LeaseKind::KeepAlive,
-            false => LeaseKind::Renewal,
-        };
         let (mut batches, mut timely, mut late) = (Vec::new(), Vec::new(), Vec::new());
         for lease in self.leases() {
             let link = lease.read().link.clone();
@@ -317,15 +313,13 @@ impl Uplink {
                 late.push(request);
             } else {
                 // It may begin the lease, so it needs a whole message for its claims.
-                batches.push((quickest, vec![request]));
+                batches.push((LeaseKind::KeepAlive, vec![request]));
             }
         }
         if is_due {
             batches.push((LeaseKind::Renewal, timely));
         }
-        if quickest == LeaseKind::KeepAlive {
-            batches.push((LeaseKind::KeepAlive, late.clone()));
-        }
+        batches.push((LeaseKind::KeepAlive, late.clone()));
         batches.push((LeaseKind::Renewal, late));
         batches.retain(|(_, requests)| !requests.is_empty());
         batches
@@ -351,9 +345,8 @@ impl Uplink {
             if let Some(term) = answer.term {
                 lease.hear(term, answer.no_room, answer.full);
                 lease.hear_of_redis(answer.cut_off);
-                if let Some(time) = answer.time {
-                    lease.hear_time(term, HomeClock { time, heard: now() });
-                }
+                let (time, heard) = (answer.time, now());
+                lease.hear_time(term, HomeClock { time, heard });
             }
             if !answer.is_renewed {
                 continue;

@@ -52,7 +52,7 @@ impl Agents {
         now: BootTime,
         admitted: BTreeSet<AgentId>,
     ) -> Self {
-        // A home of release 0.2.0 may have renewed until its own lease was over.
+        // A deposed home may renew until its leader's lease is over. The voters' reports shorten this, if they come.
         let longest = Millis(timing.agent_lease.0 + timing.leader_lease.0);
         let until = now.plus(Timing::surely(longest));
         Self {

@@ -14,9 +14,8 @@ use crate::{
     },
     types::{
         body::Body,
-        cluster_version::ClusterVersion,
         id::{Millis, ShardTime},
-        properties::{V2, V3, V4, V5, properties},
+        properties::properties,
     },
 };
 
@@ -108,7 +107,7 @@ pub enum CacheCommand {
     },
     /// Several keys change at once. Nothing happens unless all hold what it expects.
     Transact(Transaction),
-    /// The same, with what cluster version 4 adds.
+    /// The same, with collections, stored replies, or more keys.
     Commit(Box<Commit>),
     /// The oldest tombstones without an answer go early, down to [`super::tombstones::MAX_DELETION_BYTES`]. At most
     /// [`MAX_FORGOTTEN`] of them.
@@ -161,23 +160,23 @@ pub enum ValueWrite {
 
 // No write grows: what an owner has taken on is committed, and growth is refused where it is asked for.
 properties!(CacheCommand, {
-    // command                since grows  repeatable waits weight
+    // command                grows  repeatable waits weight
     Set { definition, .. } =>
-        definition.min_cluster_version(), true, true, None, definition.redis.as_ref().map_or(0, Redis::weight);
-    Remove { .. }          => V2,   false, true,      None, 0;
-    Write { key, write }   => write.min_cluster_version(), false, true,      None, key.name().len() + write.weight();
-    Expire { key, .. }     => V2,   false, true,      None, key.name().len();
-    Lapse { key, .. }      => V3,   false, true,      None, key.name().len();
-    Admit { .. }           => V2,   false, true,      None, 0;
-    Dismiss { .. }         => V2,   false, true,      None, 0;
-    Forget                 => V2,   false, true,      None, 0;
-    Load { key, load }     => V2,   true,  true,      None, key.name().len() + load.body.length as usize;
-    Saved { .. }           => V2,   false, true,      None, 0;
-    Release { key, .. }    => V2,   false, true,      None, key.name().len();
-    Transact(transaction)  => V3,   false, false,     None, transaction.weight();
-    Commit(commit)         => commit.min_cluster_version(), false, false,     None, commit.weight();
-    ForgetDeletions        => V5,   false, true,      None, 0;
-    ArchiveAnswers { keys } => V5,  false, true,      None, keys.iter().map(|key| key.name().len() + KEY_BYTES).sum::<usize>();
+        true, true, None, definition.redis.as_ref().map_or(0, Redis::weight);
+    Remove { .. }          => false, true,      None, 0;
+    Write { key, write }   => false, true,      None, key.name().len() + write.weight();
+    Expire { key, .. }     => false, true,      None, key.name().len();
+    Lapse { key, .. }      => false, true,      None, key.name().len();
+    Admit { .. }           => false, true,      None, 0;
+    Dismiss { .. }         => false, true,      None, 0;
+    Forget                 => false, true,      None, 0;
+    Load { key, load }     => true,  true,      None, key.name().len() + load.body.length as usize;
+    Saved { .. }           => false, true,      None, 0;
+    Release { key, .. }    => false, true,      None, key.name().len();
+    Transact(transaction)  => false, false,     None, transaction.weight();
+    Commit(commit)         => false, false,     None, commit.weight();
+    ForgetDeletions        => false, true,      None, 0;
+    ArchiveAnswers { keys } => false, true,      None, keys.iter().map(|key| key.name().len() + KEY_BYTES).sum::<usize>();
 });
 
 impl CacheCommand {
@@ -240,16 +239,6 @@ impl CacheCommand {
 }
 
 impl RowWrite {
-    const fn min_cluster_version(&self) -> ClusterVersion {
-        if self.answers.has_loading() {
-            V4
-        } else if matches!(self.ttl, Ttl::Until(_)) {
-            V3
-        } else {
-            V2
-        }
-    }
-
     fn weight(&self) -> usize {
         /// Bytes of an answer, at most.
         const ANSWER: usize = 64;

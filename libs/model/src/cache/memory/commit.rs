@@ -1,4 +1,4 @@
-//! The transaction of cluster version 4: it may edit collections, and have more and longer keys.
+//! A transaction that may edit collections, store the replies of its programs, and have many keys.
 //!
 //! Invariant: an origin is what a key held before the transaction, whatever the transaction makes of that key.
 
@@ -8,7 +8,7 @@ use super::{
     CacheCommand, CacheRefusal, Memory, Place,
     receipt::{MAX_SLOTS, Receipt, SlotId},
     row::Stored,
-    transact::{MAX_KEYS, MAX_KEYS_V3, Transaction},
+    transact::{MAX_KEYS, MAX_PLAIN_KEYS, Transaction},
 };
 use crate::{
     cache::{
@@ -16,7 +16,7 @@ use crate::{
         id::{Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
-    types::{body::BodySource, cluster_version::ClusterVersion},
+    types::body::BodySource,
 };
 
 /// A collection above this size is not freed while the shard waits.
@@ -57,32 +57,21 @@ pub enum Origin {
     Key(usize),
     /// A copy of that. It shares no memory, since it would not after a restart.
     Copy(usize),
-    /// No collection, but the key's own string, from cluster version 5 on. Each [`Edit::Replace`] overwrites it from the
+    /// No collection, but the key's own string. Each [`Edit::Replace`] overwrites it from the
     /// offset that its rank gives.
     Patch,
 }
 
 impl Commit {
-    /// The command for it: that of cluster version 3 where that suffices.
+    /// The command for it: the shorter [`CacheCommand::Transact`] where that suffices.
     #[must_use]
     pub fn into_command(self) -> CacheCommand {
         let is_plain = self.collections.is_empty() && self.receipts.is_empty();
-        if is_plain && self.transaction.0.len() <= MAX_KEYS_V3 {
+        if is_plain && self.transaction.0.len() <= MAX_PLAIN_KEYS {
             CacheCommand::Transact(self.transaction)
         } else {
             CacheCommand::Commit(Box::new(self))
         }
-    }
-
-    pub(super) const fn min_cluster_version(&self) -> ClusterVersion {
-        let mut rest = self.collections.as_slice();
-        while let [write, later @ ..] = rest {
-            if matches!(write.origin, Origin::Patch) {
-                return ClusterVersion::V5;
-            }
-            rest = later;
-        }
-        ClusterVersion::V4
     }
 
     pub(super) fn weight(&self) -> usize {

@@ -40,7 +40,7 @@ const LONG_NAME: u8 = u8::MAX;
 
 const HAS_VALUE: u8 = 1;
 const HAS_BODY: u8 = 2;
-const IS_LEGACY_HASH: u8 = 4;
+const IS_FLAT_HASH: u8 = 4;
 const EXPIRES: u8 = 8;
 const IS_INLINE: u8 = 16;
 const IS_TOMBSTONE: u8 = 32;
@@ -137,7 +137,7 @@ impl PackedRow {
         let (collection, is_patched) = match row.value {
             Some(Stored::Patched(_, Patches(list))) => (Some(list), true),
             Some(Stored::Collection(collection, _)) => (Some(collection), false),
-            Some(Stored::Bytes(_) | Stored::LegacyHash(_)) | None => (None, false),
+            Some(Stored::Bytes(_) | Stored::FlatHash(_)) | None => (None, false),
         };
         let collection = collection.map(Collection::compact);
         // None if the collection is a tree.
@@ -198,7 +198,7 @@ impl PackedRow {
         });
         let expires = has(EXPIRES).then(|| ShardTime(take_number(&mut rest)));
         let kind = match &self.form {
-            _ if has(IS_LEGACY_HASH) => Kind::Hash,
+            _ if has(IS_FLAT_HASH) => Kind::Hash,
             _ if !is_collection(flags) => Kind::Bytes,
             Form::Plain(bytes) => Collection::packed_kind(bytes),
             Form::Extended(row) => row
@@ -333,7 +333,7 @@ fn put_row(buffer: &mut Vec<u8>, name: &[u8], row: &Row, inline: Option<&[u8]>) 
     let answer = remembered.and_then(|it| Some((it.until, it.packed_answer(row.version)?)));
     let value = match row.value {
         Some(Stored::Bytes(_) | Stored::Patched(..)) => HAS_VALUE | HAS_BODY,
-        Some(Stored::LegacyHash(_)) => HAS_VALUE | HAS_BODY | IS_LEGACY_HASH,
+        Some(Stored::FlatHash(_)) => HAS_VALUE | HAS_BODY | IS_FLAT_HASH,
         Some(Stored::Collection(..)) => HAS_VALUE,
         None => 0,
     };

@@ -36,7 +36,7 @@ pub enum CacheQuery {
         /// The key.
         key: CacheKey,
     },
-    /// One key with its patches, which no other answer has room for. From cluster version 5 on.
+    /// One key with its patches, which no other answer has room for.
     GetPatched {
         /// The key.
         key: CacheKey,
@@ -139,7 +139,7 @@ pub struct KeyView {
     pub body: Option<BodyRef>,
     /// The length of a string whose body lacks its patches: see [`CacheQuery::GetPatched`].
     pub patched_length: Option<u32>,
-    /// The size of its collection. A hash of release 0.2.0 has a body instead.
+    /// The size of its collection. A flat hash has a body instead.
     pub collection: Option<Size>,
     /// The value's kind.
     pub kind: Kind,

@@ -20,7 +20,7 @@ pub struct Redis {
     pub password: Password,
     /// With TLS: who must have signed the server's certificate, as certificates in PEM.
     pub authorities: Text,
-    /// With TLS: a client certificate and its private key, in PEM. Empty: none. Needs cluster version 3.
+    /// With TLS: a client certificate and its private key, in PEM. Empty: none.
     pub identity: Password,
     /// What the names of all keys begin with there.
     pub prefix: Text,
@@ -49,7 +49,7 @@ impl Redis {
         }
     }
 
-    /// Writes an optional one. Without an identity, these are the bytes of cluster version 2.
+    /// Writes an optional one. One with an identity has a tag of its own.
     pub(super) fn encode_optional(redis: Option<&Self>, out: &mut dyn Sink) {
         let Some(Self {
             url,

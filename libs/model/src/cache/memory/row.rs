@@ -47,7 +47,7 @@ pub(super) enum Stored {
     /// The same, with parts that were overwritten since.
     Patched(BodyRef, Patches),
     /// A hash in the log, as one value.
-    LegacyHash(BodyRef),
+    FlatHash(BodyRef),
     /// With the entry that changed it last.
     Collection(Collection, LogIndex),
 }
@@ -55,7 +55,7 @@ pub(super) enum Stored {
 impl Stored {
     pub(super) fn in_log(body: BodyRef, kind: Kind) -> Self {
         match kind == Kind::Hash {
-            true => Self::LegacyHash(body),
+            true => Self::FlatHash(body),
             false => Self::Bytes(body),
         }
     }
@@ -63,7 +63,7 @@ impl Stored {
     /// What it counts towards limits.
     pub(super) fn bytes(&self) -> u64 {
         match self {
-            Self::Bytes(body) | Self::LegacyHash(body) => body.length.into(),
+            Self::Bytes(body) | Self::FlatHash(body) => body.length.into(),
             Self::Patched(body, patches) => patches.length(body.length as usize) as u64,
             Self::Collection(collection, _) => collection.counted_bytes(),
         }
@@ -71,14 +71,14 @@ impl Stored {
 
     pub(super) const fn written_at(&self) -> LogIndex {
         match self {
-            Self::Bytes(body) | Self::Patched(body, _) | Self::LegacyHash(body) => body.index,
+            Self::Bytes(body) | Self::Patched(body, _) | Self::FlatHash(body) => body.index,
             Self::Collection(_, index) => *index,
         }
     }
 
     pub(super) fn into_collection(self) -> Option<Collection> {
         match self {
-            Self::Bytes(_) | Self::Patched(..) | Self::LegacyHash(_) => None,
+            Self::Bytes(_) | Self::Patched(..) | Self::FlatHash(_) => None,
             Self::Collection(collection, _) => Some(collection),
         }
     }
@@ -88,7 +88,7 @@ impl Stored {
         let (body, mut patches) = match self {
             Self::Bytes(body) => (body, Patches::default()),
             Self::Patched(body, patches) => (body, patches),
-            Self::LegacyHash(_) | Self::Collection(..) => return self,
+            Self::FlatHash(_) | Self::Collection(..) => return self,
         };
         for edit in edits.iter() {
             if let Edit::Replace { rank, name } = edit {
@@ -112,7 +112,7 @@ pub(super) struct Remembered {
 impl Row {
     pub(super) const fn body(&self) -> Option<BodyRef> {
         match &self.value {
-            Some(Stored::Bytes(body) | Stored::Patched(body, _) | Stored::LegacyHash(body)) => {
+            Some(Stored::Bytes(body) | Stored::Patched(body, _) | Stored::FlatHash(body)) => {
                 Some(*body)
             }
             Some(Stored::Collection(..)) | None => None,
@@ -127,7 +127,7 @@ impl Row {
             return Indexed::of_tombstone(name, !remembered.answers.is_empty());
         }
         let memory = self.value.as_ref().map_or(0, |value| match value {
-            Stored::Bytes(body) | Stored::Patched(body, _) | Stored::LegacyHash(body) => {
+            Stored::Bytes(body) | Stored::Patched(body, _) | Stored::FlatHash(body) => {
                 footprint::of_bytes(body.length.into())
             }
             Stored::Collection(collection, _) => footprint::of_collection(collection),

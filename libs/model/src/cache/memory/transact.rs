@@ -21,26 +21,16 @@ use crate::{
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields},
     types::{
         body::{Body, BodyRef, BodySource},
-        cluster_version::ClusterVersion,
         id::ShardTime,
     },
 };
 
 /// Most keys of a transaction: bounds the work of one step.
 pub const MAX_KEYS: usize = 262_144;
-/// The same below cluster version 4.
-pub const MAX_KEYS_V3: usize = 4_096;
+/// The same for a [`super::CacheCommand::Transact`], and so for the native API.
+pub const MAX_PLAIN_KEYS: usize = 4_096;
 /// Most bytes of all its keys: they share a log entry with its values.
 pub const MAX_NAME_BYTES: usize = 16 << 20;
-
-/// The most keys of a transaction that all nodes of a cluster can decode.
-#[must_use]
-pub fn max_keys(version: ClusterVersion) -> usize {
-    match version >= ClusterVersion::V4 {
-        true => MAX_KEYS,
-        false => MAX_KEYS_V3,
-    }
-}
 
 /// What a transaction expects of up to [`MAX_KEYS`] keys, and what it makes of them. New values follow in the log
 /// entry, in the order of their keys.
@@ -186,4 +176,4 @@ fields!(KeyWrite {
     expires
 });
 
-fields!(Transaction(steps: count_within("number of keys", 0..=MAX_KEYS_V3)));
+fields!(Transaction(steps: count_within("number of keys", 0..=MAX_PLAIN_KEYS)));

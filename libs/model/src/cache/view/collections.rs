@@ -5,18 +5,15 @@
 use super::{
     Change, MAX_COPIED_BYTES, MAX_WRITTEN_BYTES, Value, View, WriteError, journal::Lineage,
 };
-use crate::{
-    cache::{
-        collection::{Collection, Edit, legacy, stream::StreamEdit},
-        id::Kind,
-        memory::commit::Origin,
-        operation::Ttl,
-    },
-    types::cluster_version::ClusterVersion,
+use crate::cache::{
+    collection::{Collection, Edit, flat_hash, stream::StreamEdit},
+    id::Kind,
+    memory::commit::Origin,
+    operation::Ttl,
 };
 
 impl View {
-    /// A key's collection as it is now; an empty one if the key has no value. A hash that is one value has to be loaded,
+    /// A key's collection as it is now; an empty one if the key has no value. A flat hash has to be loaded,
     /// as for [`Self::get`].
     ///
     /// # Errors
@@ -35,12 +32,6 @@ impl View {
         let at = self.declared(key)?;
         let collection = self.collection_at(at, kind)?;
         if let Some(len) = edit.longest_stored() {
-            if kind == Kind::Stream && self.cluster_version < ClusterVersion::V5 {
-                return Err(WriteError::NeedsVersion5);
-            }
-            if self.is_legacy() && kind != Kind::Hash {
-                return Err(WriteError::NeedsVersion4);
-            }
             self.check_length(len)?;
         }
         let mark = self.journal.len();
@@ -101,7 +92,7 @@ impl View {
             }
             Some(Value::Collection(collection)) => return Ok(collection.clone()),
             Some(Value::Loaded(value)) if !value.as_bytes().is_empty() => {
-                let decode = || legacy::decode(value.as_bytes());
+                let decode = || flat_hash::decode(value.as_bytes());
                 return Ok(state.decoded.get_or_insert_with(decode).clone());
             }
             Some(Value::Loaded(_) | Value::Stored(..) | Value::Patched(..)) => {
@@ -117,7 +108,7 @@ impl View {
         mut collection: Collection,
         edit: Edit<'_>,
     ) -> Result<Option<usize>, WriteError> {
-        let (epoch, is_legacy) = (self.epoch, self.is_legacy());
+        let epoch = self.epoch;
         let expires = self.expiry(at, Ttl::Unchanged)?;
         let known = self.slot(at)?.state.lineage;
         let mut lineage = known.unwrap_or_else(|| self.log_whole(&collection));
@@ -129,7 +120,7 @@ impl View {
         let state = &mut self.slot(at)?.state;
         let count = match &mut state.found.value {
             // No undo needs the slot's own collection, and nothing can fail any more: spare the copy of a path.
-            Some(Value::Collection(own)) if state.epoch == epoch && !is_legacy => {
+            Some(Value::Collection(own)) if state.epoch == epoch => {
                 drop(collection);
                 let count = own.apply(edit);
                 collection = own.clone();
@@ -141,12 +132,6 @@ impl View {
             return Ok(None);
         }
         let stores = edit.longest_stored().is_some();
-        if is_legacy && stores {
-            if legacy::length(&collection) > legacy::MAX_HASH_BYTES {
-                return Err(WriteError::HashTooLarge);
-            }
-            self.check_length(legacy::length(&collection))?;
-        }
         self.cost.written += logged;
         self.cost.stores |= stores;
         self.cost.removes_first |= !self.cost.stores;
@@ -156,8 +141,8 @@ impl View {
         Ok(count)
     }
 
-    /// The lineage of a collection that replicas do not have: a new one, or a hash that is one value. Such a hash stays on
-    /// disk, because its cluster may have no memory for it.
+    /// The lineage of a collection that replicas do not have: a new one, or a flat hash. That stays on disk,
+    /// because its cluster may have no memory for it.
     fn log_whole(&mut self, collection: &Collection) -> Lineage {
         let mut lineage = Lineage::new(Origin::Empty);
         lineage.prefers_value =

@@ -11,7 +11,7 @@ use std::{
 use super::{Found, Undeclared, Value, View};
 use crate::{
     cache::{
-        id::{CacheKey, CacheValue, Kind, Version, max_key_bytes},
+        id::{CacheKey, CacheValue, Kind, Version},
         memory::transact::{MAX_KEYS, MAX_NAME_BYTES},
     },
     types::body::BodyRef,
@@ -125,8 +125,7 @@ impl View {
         {
             return Ok(at);
         }
-        let is_full = self.undeclared.len() > MAX_KEYS || self.undeclared_bytes > MAX_NAME_BYTES;
-        if is_full || name.len() > max_key_bytes(self.cluster_version) {
+        if self.undeclared.len() > MAX_KEYS || self.undeclared_bytes > MAX_NAME_BYTES {
             return Err(Undeclared);
         }
         let key = CacheKey::long(self.namespace, name).map_err(|_| Undeclared)?;

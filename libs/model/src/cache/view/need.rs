@@ -3,7 +3,7 @@
 //! Invariant: a program that takes more memory than it frees never counts as [`Need::Nothing`].
 
 use super::{State, Value, View};
-use crate::cache::{collection::legacy, id::Version, memory::footprint};
+use crate::cache::{collection::flat_hash, id::Version, memory::footprint};
 
 /// How much memory a program's writes need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl View {
             None if found.version == Version::NONE => return 0,
             None => 0,
             Some(Value::Collection(hash)) if self.stays_on_disk(state, hash) => {
-                footprint::of_bytes(legacy::length(hash) as u64)
+                footprint::of_bytes(flat_hash::length(hash) as u64)
             }
             Some(Value::Collection(collection)) => footprint::of_collection(collection),
             Some(Value::Patched(base, patches)) => {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     cache::{
-        collection::{Collection, legacy},
+        collection::{Collection, flat_hash},
         id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
         memory::{
             Definition,
@@ -24,7 +24,6 @@ use crate::{
     },
     types::{
         body::{Body, BodyRef},
-        cluster_version::ClusterVersion,
         id::ShardTime,
     },
 };
@@ -131,7 +130,6 @@ impl View {
             max_value_bytes: definition.max_value_bytes as usize,
             now,
             unix_ms,
-            cluster_version: ClusterVersion::V4,
             saves_memory: false,
             patch_room: 0,
             slots: Vec::with_capacity(count),
@@ -156,16 +154,6 @@ impl View {
         };
         view.extend(keys, base);
         view
-    }
-
-    /// Holds the view to the formats of a version, before any program runs. A collection among its keys proves version 4,
-    /// and a stream version 5, which a new leader's node may not have heard of yet.
-    pub fn set_cluster_version(&mut self, version: ClusterVersion) {
-        let has_proof = self.slots.iter().any(|slot| slot.state.lineage.is_some());
-        self.cluster_version = match has_proof {
-            true => version.max(self.cluster_version),
-            false => version,
-        };
     }
 
     /// Stores new hashes as one value each while they fit into one, so that they take no replica's memory.
@@ -203,10 +191,8 @@ impl View {
                 sequence: 1,
                 ..self.version
             };
-        } else if let Some(Value::Collection(collection)) = &found.value {
+        } else if let Some(Value::Collection(_)) = &found.value {
             lineage = Some(Lineage::new(Origin::Key(at)));
-            let proven = collection.kind().min_cluster_version();
-            self.cluster_version = self.cluster_version.max(proven);
         }
         self.slots.push(Slot {
             key,
@@ -333,9 +319,9 @@ impl View {
 
     /// True if a slot's collection is a hash that is committed as one value.
     pub(super) fn stays_on_disk(&self, state: &State, hash: &Collection) -> bool {
-        let max_bytes = legacy::MAX_HASH_BYTES.min(self.max_value_bytes);
+        let max_bytes = flat_hash::MAX_HASH_BYTES.min(self.max_value_bytes);
         let prefers_value = state.lineage.is_some_and(|it| it.prefers_value);
-        self.is_legacy() || (prefers_value && legacy::length(hash) <= max_bytes)
+        prefers_value && flat_hash::length(hash) <= max_bytes
     }
 
     /// All programs have run.
@@ -352,7 +338,7 @@ impl View {
             if let Some(Value::Collection(hash)) = &state.found.value
                 && self.stays_on_disk(&state, hash)
             {
-                state.found.value = Some(Value::Loaded(legacy::encode(hash)));
+                state.found.value = Some(Value::Loaded(flat_hash::encode(hash)));
             } else if let (Change::Value, Some(lineage)) = (state.change, state.lineage) {
                 finished.collections.push(CollectionWrite {
                     step,

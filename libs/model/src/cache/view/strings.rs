@@ -20,7 +20,7 @@ const MIN_BASE_BYTES: u64 = 4 << 10;
 const REWRITE_RATIO: u64 = 8;
 
 impl View {
-    /// Lets programs add so many bytes of patches, which need cluster version 5. Without room they put whole strings.
+    /// Lets programs add so many bytes of patches. Without room they put whole strings.
     pub const fn allow_patches(&mut self, bytes: u64) {
         self.patch_room = bytes;
     }

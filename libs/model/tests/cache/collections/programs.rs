@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::{
-    ClusterVersion, Machine, Millis,
+    Machine, Millis,
     cache::{
         Memory,
         collection::Edit,
@@ -103,26 +103,18 @@ fn random_programs_leave_in_the_memory_what_their_view_showed() {
 }
 
 #[test]
-fn a_hash_is_one_value_below_version_4_and_until_it_outgrows_that() {
+fn a_hash_that_saves_memory_is_one_value_until_it_outgrows_that() {
     let (mut shard, keys) = (Shard::new(), [key(b"a"), key(b"b")]);
     let put = |view: &mut View, name: &[u8], value: &[u8]| {
         view.edit(b"a", Kind::Hash, Edit::Put { name, value })
     };
     let mut view = shard.view(&keys);
-    view.set_cluster_version(ClusterVersion::V3);
+    view.save_memory();
     assert_eq!(
         [put(&mut view, b"z", b"1"), put(&mut view, b"y", b"")],
         [Ok(1); 2]
     );
-    assert_eq!(
-        put(&mut view, b"x", &[0; 65_530]),
-        Err(WriteError::HashTooLarge)
-    );
-    let refused = view.edit(b"b", Kind::Set, Edit::Add { name: b"x" });
-    assert_eq!(
-        (refused, view.growth()),
-        (Err(WriteError::NeedsVersion4), 12)
-    );
+    assert_eq!(view.growth(), 12);
     let finished = view.finish(|_| 0);
     let pinned = CacheValue::new(b"\0\x01z\0\x011\0\x01y\0\0").unwrap();
     assert_eq!(finished.values, [pinned.clone().with_kind(Kind::Hash)]);

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::{
-    Answer, ClusterVersion, Query,
-    backup::{BackupQuery, Found, Piece},
     cache::{
         collection::{
             Collection, Edit, Edits,
@@ -210,9 +208,7 @@ fn random_edit<'a>(random: &mut Random, of: &Naive, fields: &'a [u8]) -> StreamE
 }
 
 fn view(shard: &Shard) -> View {
-    let mut view = shard.view(&NAMES.map(key));
-    view.set_cluster_version(ClusterVersion::V5);
-    view
+    shard.view(&NAMES.map(key))
 }
 
 fn edit(view: &mut View, edit: StreamEdit<'_>) -> Result<usize, WriteError> {
@@ -318,38 +314,6 @@ fn a_generated_id_is_greater_whatever_the_clock_says() {
     ] {
         assert_eq!(last.generate_next(clock), next);
     }
-}
-
-#[test]
-fn a_stream_needs_version_5_and_proves_it() {
-    let shard = &mut Shard::new();
-    let old_view = |shard: &Shard| {
-        let mut view = shard.view(&NAMES.map(key));
-        view.set_cluster_version(ClusterVersion::V4);
-        view
-    };
-    let has_stream = |shard: &Shard| {
-        let query = Query::Backup(BackupQuery::Streams { after: None });
-        let found = Found::Streams {
-            has_any: true,
-            next: None,
-        };
-        matches!(shard.machine.query(&query), Answer::Backup(answer) if answer.found == found)
-    };
-    for change in [
-        add(1),
-        CREATE_GROUP,
-        StreamEdit::SetCounters(Counters::default()),
-    ] {
-        let refused = edit(&mut old_view(shard), change);
-        assert_eq!(refused, Err(WriteError::NeedsVersion5));
-    }
-    assert!(!has_stream(shard));
-    commit(shard, [add(1)]);
-    assert!(has_stream(shard));
-    assert_eq!(edit(&mut old_view(shard), add(2)), Ok(1));
-    let needed = export(shard).iter().map(Piece::min_cluster_version).max();
-    assert_eq!(needed, Some(ClusterVersion::V5));
 }
 
 #[test]

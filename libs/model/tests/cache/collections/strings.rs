@@ -1,7 +1,7 @@
 //! Writes to parts of a string, against a plain vector: through views, the log and snapshots.
 
 use lockstep_model::{
-    CacheAnswer, CacheQuery, ClusterVersion, Command, Machine,
+    CacheAnswer, CacheQuery, Command, Machine,
     cache::{
         id::{CacheValue, Kind},
         memory::commit::Commit,
@@ -92,7 +92,7 @@ fn patched_strings_read_as_if_they_were_rewritten() {
 }
 
 #[test]
-fn a_small_write_logs_few_bytes_needs_version_5_and_reads_nothing() {
+fn a_small_write_logs_few_bytes_and_reads_nothing() {
     let mut shard = shard_with(&vec![0; 1 << 20]);
     let mut view = view_with_room(&shard, u64::MAX);
     assert_eq!(view.write_range(b"a", 1 << 20, b"tail"), Ok((1 << 20) + 4));
@@ -101,7 +101,6 @@ fn a_small_write_logs_few_bytes_needs_version_5_and_reads_nothing() {
     assert!(finished.values.is_empty());
     (commit.transaction, commit.collections) = (finished.transaction, finished.collections);
     let command = Command::from(commit.into_command());
-    assert_eq!(command.min_cluster_version(), ClusterVersion::V5);
     assert!(shard.apply(command) < 100);
 
     let answer = shard

@@ -42,21 +42,11 @@ impl Default for Cursors {
 impl Cursors {
     pub(in crate::frontend::redis) fn save(&self, namespace: NamespaceId, after: &[u8]) -> u64 {
         let cursor = cursor_of(after);
-        self.save_as(namespace, cursor, after);
-        cursor
-    }
-
-    /// For another node's cursor: those of release 0.2.0 have more bits.
-    pub(in crate::frontend::redis) fn save_as(
-        &self,
-        namespace: NamespaceId,
-        cursor: u64,
-        after: &[u8],
-    ) {
         let weight = after.len() + CURSOR_BYTES;
         self.0
             .lock()
             .insert((namespace, cursor), after.into(), weight);
+        cursor
     }
 
     pub(in crate::frontend::redis) fn find(

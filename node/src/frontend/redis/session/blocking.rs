@@ -104,7 +104,7 @@ impl Session {
 
     /// Takes the command back from its home. True if it is answered, because it has run there.
     pub(in crate::frontend::redis) async fn end_wait(&mut self, blocked: &mut Blocked) -> bool {
-        let Some(waiter) = blocked.waiter.as_ref().filter(|it| it.has_command) else {
+        let Some(waiter) = &blocked.waiter else {
             return false;
         };
         match waiter.leave(CALL_TIMEOUT).await {
@@ -137,8 +137,12 @@ impl Session {
         let database = self.database().await?;
         let code = program::encode(&steps, self.protocol, None);
         let command = (code.into(), blocked.cohort.clone());
-        let earlier = blocked.waiter.take();
-        blocked.waiter = Some(database.wait(&blocked.keys, blocked.kind, command, earlier)?);
+        // It keeps its place.
+        let since = blocked
+            .waiter
+            .take()
+            .map_or_else(Instant::now, |it| it.since);
+        blocked.waiter = Some(database.wait(&blocked.keys, command, since)?);
         Ok(None)
     }
 

@@ -50,7 +50,7 @@ fn flags_of(kind: &[u8]) -> Result<&'static str, Error> {
     }
 }
 
-/// None if the node is down, or runs a release that does not know the call.
+/// None if the node does not answer.
 async fn ask(
     router: &Router,
     node: &NodeRecord,

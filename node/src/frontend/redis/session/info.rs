@@ -194,7 +194,8 @@ impl Session {
             "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
         ))?;
         self.may("config", false)?;
-        let (broker, router) = (self.keyspace_broker()?, self.services.entry.router()?);
+        let context = self.services.entry.context()?;
+        let (broker, router) = (&context.broker, self.services.entry.router()?);
         broker.wait_for_snapshots().await;
         let (scope, present) = (
             self.scope(Verb::Use),

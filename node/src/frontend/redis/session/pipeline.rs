@@ -189,10 +189,10 @@ impl Session {
         }
         let context = self.services.entry.context()?;
         context.broker.wait_for_snapshots().await;
-        let publisher = self.publisher();
+        let publisher = self.publisher(&context.broker);
         match uses_lua {
-            true => Box::pin(self.run_scripts(steps, publisher.as_ref())).await,
-            false => self.run_resolved(steps, publisher.as_ref()).await,
+            true => Box::pin(self.run_scripts(steps, &publisher)).await,
+            false => self.run_resolved(steps, Some(&publisher)).await,
         }
     }
 

@@ -13,7 +13,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use lockstep_model::ClusterVersion;
 
 use super::{Session, tracking};
 use crate::{
@@ -23,7 +22,7 @@ use crate::{
         batch::MAX_WAIT,
         commands::arguments,
         program::Call,
-        publish::{NEEDS_UPGRADE, Publisher, check_name},
+        publish::{Publisher, check_name},
         reply::{self, Error, Protocol, Reply},
         reply_room::UNCHARGED_BYTES,
     },
@@ -134,19 +133,17 @@ impl Session {
         self.subscriptions.right = right;
     }
 
-    /// None below cluster version 4.
-    pub(super) fn publisher(&self) -> Option<Publisher> {
+    /// For the connection's next batch.
+    pub(super) fn publisher(&self, broker: &Arc<Broker>) -> Publisher {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
-        let context = self.services.entry.context().ok()?;
-        let version = context.directory().version();
-        (version >= ClusterVersion::V4).then(|| Publisher {
-            broker: Arc::clone(&context.broker),
+        Publisher {
+            broker: Arc::clone(broker),
             scope: self.scope(Verb::Use),
-            origin: (version >= ClusterVersion::V5).then(|| Origin {
+            origin: Origin {
                 client: self.client.id,
                 serial: SERIAL.fetch_add(1, Relaxed),
-            }),
-        })
+            },
+        }
     }
 
     /// Runs a command that subscribes or unsubscribes. Its confirmations go out once the other nodes know.
@@ -166,13 +163,11 @@ impl Session {
             };
             let end = || self.unsubscribe(command, kind, topics);
             context.broker.in_turn(count, end).await;
-        } else if context.directory().version() < ClusterVersion::V4 {
-            return Err(NEEDS_UPGRADE);
         } else {
             self.may(command, false)?;
             names.iter().try_for_each(|name| check_name(name))?;
             if kind == Kind::Channel && names.iter().any(|name| name == tracking::CHANNEL) {
-                self.accept_redirects()?;
+                self.accept_redirects(&context.broker)?;
             }
             let begin = || self.subscribe(&context.broker, command, topics);
             context.broker.in_turn(names.len(), begin).await?;

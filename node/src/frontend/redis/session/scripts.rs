@@ -9,7 +9,6 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use lockstep_model::ClusterVersion;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::Session;
@@ -81,19 +80,18 @@ impl Session {
     pub(super) async fn run_scripts(
         &mut self,
         steps: &[Step],
-        publisher: Option<&Publisher>,
+        publisher: &Publisher,
     ) -> Result<Vec<u8>, Failure> {
-        // An older leader would run the steps around a script that it lacks. `SCRIPT` has its effect here, and only once.
-        let version = self.services.entry.context()?.directory().version();
-        if version >= ClusterVersion::V5 && !steps.iter().flat_map(Step::calls).any(is_script) {
+        // `SCRIPT` has its effect here, and only once.
+        if !steps.iter().flat_map(Step::calls).any(is_script) {
             let resolved = self.resolve_scripts(steps, Naming::Sha).await?;
-            let ran = self.run_resolved(&resolved, publisher).await;
+            let ran = self.run_resolved(&resolved, Some(publisher)).await;
             if !matches!(&ran, Err(Failure::TooMuch(error)) if *error == NO_SCRIPT) {
                 return ran;
             }
         }
         let resolved = self.resolve_scripts(steps, Naming::Source).await?;
-        self.run_resolved(&resolved, publisher).await
+        self.run_resolved(&resolved, Some(publisher)).await
     }
 
     /// Loads and flushes what the steps say, checks that the caller knows their scripts, and returns them as they are sent.
@@ -109,8 +107,6 @@ impl Session {
         }
         let context = self.services.entry.context()?;
         let broker = &context.broker;
-        // What was loaded through a node of 0.2.0 is only on the leader.
-        let is_mixed = context.directory().version() < ClusterVersion::V4;
         let (mut steps, mut sent) = (steps.to_vec(), HashSet::new());
         for step in &mut steps {
             let is_transaction = matches!(step, Step::Transaction { .. });
@@ -133,7 +129,6 @@ impl Session {
                         match parse_sha(name).and_then(|sha| self.source(broker, sha)) {
                             Some(_) if naming == Naming::Sha => {}
                             Some(source) => *call = eval(may_write, source, rest)?,
-                            None if is_mixed && !is_transaction => sent.clear(),
                             None if is_alone => {
                                 return Err(Failure::Other(self.unknown_script(broker, name)));
                             }

@@ -8,7 +8,6 @@ mod options;
 use std::{collections::BTreeSet, future::pending, sync::Arc};
 
 use bytes::Bytes;
-use lockstep_model::ClusterVersion;
 
 use self::options::{Mode, Options};
 use super::{
@@ -104,17 +103,6 @@ impl Session {
         }
     }
 
-    /// The broker, once all nodes know notifications and tracking.
-    pub(super) fn keyspace_broker(&self) -> Result<Arc<Broker>, Error> {
-        let context = self.services.entry.context()?;
-        if context.directory().version() < ClusterVersion::V5 {
-            return Err(Error::fixed(
-                "ERR CLUSTER_VERSION_TOO_LOW tracking and keyspace notifications need cluster version 5: finalize the upgrade",
-            ));
-        }
-        Ok(Arc::clone(&context.broker))
-    }
-
     fn open_inbox(&mut self, broker: &Arc<Broker>) -> Result<&mut Inbox, Error> {
         if self.tracking.inbox.is_none() {
             let (mailbox, client) = (
@@ -136,10 +124,8 @@ impl Session {
     }
 
     /// The connection subscribes to [`CHANNEL`]. From now on, others may redirect to it.
-    pub(super) fn accept_redirects(&mut self) -> Result<(), Error> {
-        if let Ok(broker) = self.keyspace_broker() {
-            self.open_inbox(&broker)?.is_target = true;
-        }
+    pub(super) fn accept_redirects(&mut self, broker: &Arc<Broker>) -> Result<(), Error> {
+        self.open_inbox(broker)?.is_target = true;
         Ok(())
     }
 
@@ -177,7 +163,7 @@ impl Session {
 
     async fn start_tracking(&mut self, options: Options) -> Result<(), Error> {
         let options = options.after(self.tracking.options.as_deref())?;
-        let broker = self.keyspace_broker()?;
+        let broker = Arc::clone(&self.services.entry.context()?.broker);
         let client = self.open_inbox(&broker)?.client;
         if !broker.start_tracking(client, options.tracker.clone()) {
             return Err(Error::new(format_args!(

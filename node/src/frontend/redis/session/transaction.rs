@@ -5,12 +5,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use lockstep_model::ClusterVersion;
 
 use super::{Deferred, Selected, Session, keyspace::database_number};
 use crate::{
     auth::Charge,
-    cluster::router::RouteError,
     error::fault::Fault,
     frontend::redis::{
         batch::{self, MAX_KEYS},
@@ -227,7 +225,6 @@ impl Session {
                 "EXECABORT Transaction discarded because of previous errors.",
             ));
         };
-        self.check_version(&calls)?;
         let database = self.database_of(&calls, ended.database)?;
         let watched = ended.watched.into_values().collect();
         let is_plain = |call: &Call| on_connection(call).is_none() && !is_flush(call);
@@ -242,20 +239,6 @@ impl Session {
                 calls,
             };
             self.deferred = Some((Deferred::Transaction(queued), charge));
-        }
-        Ok(())
-    }
-
-    /// A leader of release 0.2.0 would refuse the commands that list keys, and apply the rest of their transaction.
-    fn check_version(&self, calls: &[Call]) -> Result<(), Fault> {
-        use SessionCommand::{DbSize, FlushDb, Keys, Scan};
-        let mut actions = calls.iter().map(|call| call.command.action);
-        if actions.any(|it| matches!(it, Action::Session(DbSize | FlushDb | Keys | Scan))) {
-            let context = self.services.entry.context()?;
-            let (needed, present) = (ClusterVersion::V4, context.directory().version());
-            if present < needed {
-                return Err(RouteError::VersionTooLow { needed, present }.into());
-            }
         }
         Ok(())
     }

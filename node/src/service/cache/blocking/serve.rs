@@ -2,7 +2,7 @@
 //!
 //! Invariant: when the stream ends, the home runs no further command for its waiters.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
@@ -27,7 +27,7 @@ use super::{Notice, Notices, Report};
 use crate::service::{
     cache::{
         coherence::{
-            home::{Blocked, BlockedStream, ShardHome, Signal, Wait, WaitStream},
+            home::{Blocked, BlockedStream, ShardHome, Signal},
             namespaces::Namespace,
         },
         program::unblock,
@@ -50,42 +50,39 @@ struct Served {
     home: Arc<ShardHome>,
     node: NodeId,
     namespace: NamespaceId,
-    /// Those without a command.
-    waits: WaitStream,
     blocked: BlockedStream,
 }
 
 /// Serves a node's stream until either side ends it.
 ///
 /// # Errors
-/// If the home is not here.
+/// If the home is not here, or the first message has no namespace.
 pub fn serve(
     context: &Arc<NodeContext>,
     first: &Report,
     reports: impl Stream<Item = Result<Report, Status>> + Send + Unpin + 'static,
 ) -> Result<Notices, Status> {
-    let (shard, namespace) = (ShardId(first.shard), NamespaceId(first.namespace));
+    let record = decode_versioned::<NamespaceRecord>(&first.record);
+    let record = record.map_err(|bad| Status::invalid_argument(bad.to_string()))?;
+    let (shard, namespace) = (ShardId(first.shard), record.namespace);
     let elsewhere = || Status::unavailable("this node does not lead the shard");
     let home = context.cache.homes.get(shard).ok_or_else(elsewhere)?;
-    let (waits, wakeups) = home.open_wait_stream(namespace).ok_or_else(elsewhere)?;
-    let (blocked, signals) = home.open_blocked_stream(namespace);
+    let (blocked, signals) = home.open_blocked_stream(namespace).ok_or_else(elsewhere)?;
     let greeting = Notice {
-        waiters: (home.count_waiters(namespace) + home.count_blocked(namespace)) as u64,
+        waiters: home.count_blocked(namespace) as u64,
         ..Notice::default()
     };
-    let record = decode_versioned::<NamespaceRecord>(&first.record).ok();
     let served = Served {
         context: Arc::clone(context),
         home,
         node: NodeId(first.node_id),
         namespace,
-        waits,
         blocked,
     };
     let (sender, notices) = mpsc::channel(1);
     tokio::spawn(async move {
         tokio::select! {
-            () = served.converse(reports, (wakeups, signals), sender) => {}
+            () = served.converse(reports, signals, sender) => {}
             () = served.unblock_due(record) => {}
         }
     });
@@ -97,16 +94,12 @@ impl Served {
     async fn converse(
         &self,
         mut reports: impl Stream<Item = Result<Report, Status>> + Send + Unpin,
-        (mut wakeups, mut signals): (
-            mpsc::UnboundedReceiver<u64>,
-            mpsc::UnboundedReceiver<Signal>,
-        ),
+        mut signals: mpsc::UnboundedReceiver<Signal>,
         sender: mpsc::Sender<Result<Notice, Status>>,
     ) {
         let (mut checks, mut heard, mut is_confirmed) =
             (interval(CHECK_PERIOD), Instant::now(), false);
         loop {
-            let mut notice = Notice::default();
             tokio::select! {
                 report = reports.next() => {
                     let Some(Ok(report)) = report else { return };
@@ -118,26 +111,21 @@ impl Served {
                     heard = Instant::now();
                     self.update(report, heard);
                 }
-                _ = wakeups.recv_many(&mut notice.woken, MAX_WOKEN) => {}
                 Some(signal) = signals.recv() => {
-                    let Some(gathered) = gather(signal, &mut signals) else { return };
-                    notice = gathered;
+                    let Some(notice) = gather(signal, &mut signals) else { return };
+                    if sender.send_timeout(Ok(notice), CHECK_PERIOD).await.is_err() {
+                        return;
+                    }
                 }
                 _ = checks.tick() => {
-                    if self.waits.is_stale() || self.is_silent(heard) {
+                    if self.blocked.has_moved() || self.is_silent(heard) {
                         return;
                     }
                     // They go on to the namespace that takes its name.
                     if self.home.memory(|memory| memory.is_gone(self.namespace)) == Some(true) {
-                        notice.woken = self.waits.clear();
                         self.blocked.wake_all();
                     }
                 }
-            }
-            if (!notice.woken.is_empty() || !notice.served.is_empty())
-                && sender.send_timeout(Ok(notice), CHECK_PERIOD).await.is_err()
-            {
-                return;
             }
         }
     }
@@ -149,38 +137,14 @@ impl Served {
     }
 
     fn update(&self, report: Report, now: Instant) {
-        let (mut waiting, mut blocked) = (Vec::new(), Vec::new());
-        for waiter in report.waiting {
-            let Some(wait) = decode(self.namespace, &waiter, now) else {
-                continue;
-            };
-            let Some(command) = waiter.command else {
-                waiting.push((waiter.id, wait));
-                continue;
-            };
-            blocked.push(Blocked {
-                id: waiter.id,
-                program: ProgramId {
-                    slot: SlotId(command.slot),
-                    sequence: command.sequence,
-                },
-                keys: wait.keys,
-                // Copies, or one waiter would keep its whole message in memory.
-                code: Bytes::copy_from_slice(&command.code),
-                cohort: Bytes::copy_from_slice(&command.cohort),
-                since: wait.since,
-                is_leaving: waiter.is_leaving,
-            });
-        }
-        self.waits.update(&report.left, waiting);
-        self.blocked.update(&report.left, blocked);
+        let named = report.waiting.into_iter();
+        let named = named.filter_map(|waiter| decode(self.namespace, waiter, now));
+        self.blocked.update(&report.left, named.collect());
     }
 
-    /// Never returns. A node of release 0.3.0 sends no record, and no commands either.
-    async fn unblock_due(&self, record: Option<NamespaceRecord>) {
-        let Some(namespace) = record.map(|it| Arc::new(Namespace::new(it))) else {
-            return pending().await;
-        };
+    /// Never returns.
+    async fn unblock_due(&self, record: NamespaceRecord) {
+        let namespace = Arc::new(Namespace::new(record));
         loop {
             let keys = self.blocked.next_due().await;
             if !unblock(&self.context, (self.home.shard(), &namespace), keys.clone()).await {
@@ -210,12 +174,21 @@ fn gather(first: Signal, signals: &mut mpsc::UnboundedReceiver<Signal>) -> Optio
     Some(notice)
 }
 
-fn decode(namespace: NamespaceId, waiter: &CacheWaiter, now: Instant) -> Option<Wait> {
+fn decode(namespace: NamespaceId, waiter: CacheWaiter, now: Instant) -> Option<Blocked> {
+    let command = waiter.command?;
     let keys = waiter.keys.iter().map(|key| CacheKey::long(namespace, key));
     let since = now.checked_sub(Duration::from_micros(waiter.waited_us));
-    Some(Wait {
+    Some(Blocked {
+        id: waiter.id,
+        program: ProgramId {
+            slot: SlotId(command.slot),
+            sequence: command.sequence,
+        },
         keys: keys.collect::<Result<_, _>>().ok()?,
-        kind: decode_versioned(&waiter.kind).ok()?,
+        // Copies, or one waiter would keep its whole message in memory.
+        code: Bytes::copy_from_slice(&command.code),
+        cohort: Bytes::copy_from_slice(&command.cohort),
         since: since.unwrap_or(now),
+        is_leaving: waiter.is_leaving,
     })
 }

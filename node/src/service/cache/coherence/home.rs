@@ -15,7 +15,6 @@ mod proposals;
 mod reads;
 mod saving;
 mod transactions;
-mod wakeups;
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +29,7 @@ use lockstep_model::{
     cache::{
         content::{Answers, Content},
         home::{Granted, HolderView, Home, HomeEffect, HomeEvent, Proposal},
-        id::{AgentId, CacheKey, CacheValue, LeaseNumber, Term, Version},
+        id::{AgentId, BootTime, CacheKey, CacheValue, LeaseNumber, Term, Version},
         lease::Timing,
         memory::command::RowWrite,
         message::{LineToAgent, LineToHome, ToHome},
@@ -44,20 +43,17 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use self::{
     blocked::BlockedTable,
     departures::Departures,
-    leases::EarlierLeases,
     limits::Limits,
     listeners::DatabaseNames,
     proposals::ProposalTask,
     saving::{Loaded, Savers},
     transactions::Reservations,
-    wakeups::WaitTable,
 };
 pub use self::{
     blocked::{Blocked, BlockedStream, Claim, Signal},
     leases::{LeaseKind, LeaseRequest, Renewed},
     limits::EVICTED_KEYS,
     transactions::Reservation,
-    wakeups::{Wait, WaitStream},
 };
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
@@ -92,7 +88,9 @@ pub struct ShardHome {
     downlinks: Arc<Downlinks>,
     timing: Timing,
     home: LongMutex<Option<Home>>,
-    earlier: Mutex<EarlierLeases>,
+    /// The latest time at which a home on this node may have granted a lease that no voter reports: when the replica opened,
+    /// or its last home was replaced. A restore does that without an election.
+    replaced: Mutex<BootTime>,
     /// Notified when a home begins, or admits an agent.
     changed: Notify,
     /// True while commands to forget are proposed.
@@ -110,9 +108,7 @@ pub struct ShardHome {
     proposals: ProposalTask,
     /// Transactions that wait for their keys.
     reservations: Reservations,
-    /// Clients that wait for elements, and take them by themselves. Locked before the state machine.
-    waits: LongMutex<WaitTable>,
-    /// Those whose commands run here, from cluster version 5 on. Locked before the state machine too.
+    /// Clients that wait for elements. Locked before the state machine.
     blocked: LongMutex<BlockedTable>,
     departures: Arc<Departures>,
 }
@@ -173,7 +169,7 @@ pub async fn run(
         downlinks: Arc::clone(&cache.downlinks),
         timing: homes.timing,
         home: LongMutex::default(),
-        earlier: Mutex::default(),
+        replaced: Mutex::new(now()),
         changed: Notify::new(),
         forgets: AtomicBool::new(false),
         archives: AtomicBool::new(false),
@@ -187,7 +183,6 @@ pub async fn run(
         limits: Limits::default(),
         proposals: ProposalTask::start(),
         reservations: Reservations::default(),
-        waits: LongMutex::default(),
         blocked: LongMutex::default(),
         departures: Arc::clone(&homes.departures),
         replica,
@@ -247,8 +242,6 @@ impl ShardHome {
 
     /// Begins and ends with the lead, and does what is due.
     async fn look(self: &Arc<Self>) {
-        let version = self.directory.version();
-        self.earlier.lock().see_version(version, now());
         let led = self.led_term();
         match (led, self.term()) {
             (Some(led), Some(term)) if led == term => {
@@ -272,7 +265,7 @@ impl ShardHome {
     async fn begin(self: &Arc<Self>) {
         let replaced = self.home.lock().take();
         if replaced.is_some() {
-            self.earlier.lock().replace_home(now());
+            *self.replaced.lock() = now();
         }
         let Some(term) = self.led_term() else { return };
         // All entries of earlier terms are applied when this returns.

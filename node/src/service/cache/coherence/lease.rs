@@ -49,7 +49,7 @@ pub struct Present {
     full: HashSet<NamespaceId>,
     /// Namespaces whose Redis the home cannot use.
     cut_off: Vec<NamespaceId>,
-    /// None before cluster version 3.
+    /// None until the home of this term has told its time.
     clock: Option<HomeClock>,
 }
 

@@ -111,7 +111,7 @@ impl Language {
 /// A program that was checked.
 #[derive(Clone, Debug)]
 pub struct Task {
-    /// None if it only reads, or below cluster version 4.
+    /// None if it only reads, or only serves waiters.
     pub id: Option<ProgramId>,
     /// True if an earlier attempt may have taken effect.
     pub is_repeat: bool,

@@ -125,12 +125,12 @@ struct Left {
 }
 
 impl ReplyBudget {
-    /// For a batch with this credit. Older releases name none.
+    /// For a batch with this credit.
     #[must_use]
-    pub fn new(buffers: &Buffers, credit: Option<usize>) -> Self {
+    pub fn new(buffers: &Buffers, credit: usize) -> Self {
         Self(Mutex::new(Left {
             message: MAX_MESSAGE_BYTES,
-            credit: credit.unwrap_or(usize::MAX),
+            credit,
             charge: Some(buffers.passive_charge()),
         }))
     }
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn a_home_sends_only_what_has_credit_and_charges_it() {
         let buffers = pool();
-        let budget = ReplyBudget::new(&buffers, Some(3 * MIB));
+        let budget = ReplyBudget::new(&buffers, 3 * MIB);
         assert_eq!(budget.take(2 * MIB, 0), Ok(()));
         assert_eq!(budget.take(2 * MIB, MIB), Err(Excess::OverCredit));
         assert_eq!(budget.take(30 * MIB, 30 * MIB), Ok(()));
@@ -178,13 +178,6 @@ mod tests {
         assert_eq!(buffers.used(), COPIES * 33 * MIB);
         drop(budget);
         assert_eq!(buffers.used(), 0);
-    }
-
-    #[test]
-    fn an_older_sender_is_never_asked_for_credit() {
-        let budget = ReplyBudget::new(&pool(), None);
-        assert_eq!(budget.take(32 * MIB, 0), Ok(()));
-        assert_eq!(budget.take(32 * MIB, 0), Err(Excess::OverMessage));
     }
 
     #[test]

@@ -1,9 +1,6 @@
 //! This node's clients that wait for a key to get elements, and what their home has yet to hear of them.
 //!
-//! From cluster version 5 on a waiter has a command, which the home runs for it. Before, it is only woken.
-//!
-//! Invariants: a waiter with a command gets one outcome, and its home then forgets it. One without either waits again or
-//! leaves when it was woken, and its home is told which.
+//! Invariant: the home runs a waiter's command for it. The waiter gets one outcome, and the home then forgets it.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -12,12 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use lockstep_model::{
-    ShardId,
-    cache::id::{Kind, NamespaceId},
-    codec::encode_versioned,
-    meta::NamespaceRecord,
-};
+use lockstep_model::{ShardId, cache::id::NamespaceId, meta::NamespaceRecord};
 use lockstep_proto::raft::v2 as wire;
 use parking_lot::Mutex;
 use tokio::{
@@ -63,10 +55,10 @@ struct State {
 pub struct Wanted {
     /// Of one shard.
     pub keys: Vec<Bytes>,
-    /// Of the collection that it needs.
-    pub kind: Kind,
-    /// The code of its command, and its cohort. None below cluster version 5.
-    pub command: Option<(Bytes, Bytes)>,
+    /// Its command, for the interpreter.
+    pub code: Bytes,
+    /// Waiters with the same one compete for a key.
+    pub cohort: Bytes,
     /// The longest wait is served first.
     pub since: Instant,
 }
@@ -84,9 +76,8 @@ pub enum Ending {
 
 struct Member {
     keys: Vec<Bytes>,
-    kind: Kind,
     since: Instant,
-    command: Option<wire::CacheWaiterCommand>,
+    command: wire::CacheWaiterCommand,
     /// To the present stream.
     is_reported: bool,
     /// To any stream.
@@ -106,8 +97,6 @@ pub struct Waiter {
     wake: Arc<Notify>,
     /// See [`Wanted::since`].
     pub since: Instant,
-    /// True if the home runs its command.
-    pub has_command: bool,
 }
 
 impl Default for Waiters {
@@ -128,9 +117,8 @@ impl Waiters {
         connect: impl FnOnce(Arc<Group>),
     ) -> Option<Waiter> {
         let keys = wanted.keys.iter().map(|key| key.len() + KEY_BYTES);
-        let command = wanted.command.iter();
-        let command = command.map(|(code, cohort)| code.len() + cohort.len() + KEY_BYTES);
-        let bytes = keys.chain(command).sum::<usize>().try_into().ok()?;
+        let command = wanted.code.len() + wanted.cohort.len() + KEY_BYTES;
+        let bytes = (keys.sum::<usize>() + command).try_into().ok()?;
         let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
         let mut groups = self.groups.lock();
         let group = groups.entry((shard, record.namespace)).or_insert_with(|| {
@@ -144,27 +132,23 @@ impl Waiters {
             group
         });
         let mut state = group.state.lock();
-        let command = wanted.command.map(|(code, cohort)| {
-            let free = state.free_slots.pop();
-            let (slot, last) = free.unwrap_or_else(|| (rand::random(), 0));
-            wire::CacheWaiterCommand {
-                code,
-                cohort,
-                slot,
-                sequence: last + 1,
-            }
-        });
+        let free = state.free_slots.pop();
+        let (slot, last) = free.unwrap_or_else(|| (rand::random(), 0));
+        let command = wire::CacheWaiterCommand {
+            code: wanted.code,
+            cohort: wanted.cohort,
+            slot,
+            sequence: last + 1,
+        };
         state.last_id += 1;
         let waiter = Waiter {
             group: Arc::clone(group),
             id: state.last_id,
             wake: Arc::new(Notify::new()),
             since: wanted.since,
-            has_command: command.is_some(),
         };
         let member = Member {
             keys: wanted.keys,
-            kind: wanted.kind,
             since: wanted.since,
             command,
             is_reported: false,
@@ -226,9 +210,8 @@ impl Group {
             report.waiting.push(wire::CacheWaiter {
                 id,
                 keys: member.keys.clone(),
-                kind: encode_versioned(&member.kind).into(),
                 waited_us: waited.try_into().unwrap_or(u64::MAX),
-                command: member.command.clone(),
+                command: Some(member.command.clone()),
                 is_leaving: member.is_leaving,
             });
         }
@@ -258,13 +241,7 @@ impl Group {
 }
 
 impl Waiter {
-    /// Of its keys.
-    #[must_use]
-    pub fn namespace(&self) -> NamespaceId {
-        self.group.record.namespace
-    }
-
-    /// Returns when its command has its outcome, or else when a key probably has an element for it. Cancel safe.
+    /// Returns when its command has its outcome. Cancel safe.
     pub async fn woken(&self) {
         self.wake.notified().await;
     }
@@ -288,8 +265,8 @@ impl Waiter {
         if member.is_woken || !member.was_reported {
             let member = state.members.remove(&self.id)?;
             state.unreported.remove(&self.id);
-            let slot = member.command.map(|it| (it.slot, it.sequence));
-            state.free_slots.extend(slot);
+            let slot = (member.command.slot, member.command.sequence);
+            state.free_slots.push(slot);
             return Some(member.served.unwrap_or(Ending::Woken));
         }
         if !std::mem::replace(&mut member.is_leaving, true) {
@@ -297,16 +274,6 @@ impl Waiter {
             self.group.changed.notify_one();
         }
         None
-    }
-
-    /// It has no command, has found nothing, and keeps its place.
-    pub fn wait_again(&self) {
-        let mut state = self.group.state.lock();
-        if let Some(member) = state.members.get_mut(&self.id) {
-            member.is_woken = false;
-        }
-        state.unreported.insert(self.id);
-        self.group.changed.notify_one();
     }
 }
 

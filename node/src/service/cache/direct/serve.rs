@@ -15,7 +15,7 @@ use lockstep_model::{
     ShardId,
     cache::{
         id::{CacheKey, NamespaceId, Term},
-        memory::{MAX_INLINE_BYTES, transact::MAX_KEYS_V3},
+        memory::{MAX_INLINE_BYTES, transact::MAX_PLAIN_KEYS},
         view::Entry,
     },
     codec::encode_versioned,
@@ -79,7 +79,7 @@ fn answer(cache: &Cache, read: &pb::CacheRead, confirmed: Option<Term>) -> Optio
     let (shard, namespace) = (ShardId(read.shard), NamespaceId(read.namespace_id));
     Some(match read.kind() {
         pb::CacheReadKind::Snapshot => {
-            let names = unpack(&read.keys).filter(|names| names.len() <= MAX_KEYS_V3)?;
+            let names = unpack(&read.keys).filter(|names| names.len() <= MAX_PLAIN_KEYS)?;
             let home = cache.homes.get(shard)?;
             encode_versioned(&home.read_snapshot(namespace, &names, confirmed)?)
         }
@@ -103,7 +103,7 @@ pub(super) fn commands(
     code: &[u8],
     confirmed: Option<Term>,
 ) -> Option<Vec<u8>> {
-    if names.len() > MAX_KEYS_V3 {
+    if names.len() > MAX_PLAIN_KEYS {
         return None;
     }
     let home = cache.homes.get(shard)?;

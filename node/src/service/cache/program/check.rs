@@ -2,21 +2,18 @@
 //!
 //! Invariant: every node of the cluster can decode a transaction that passes them.
 
-use lockstep_model::{
-    ClusterVersion,
-    cache::{
-        id::{CacheKey, NamespaceId, max_key_bytes},
-        memory::{
-            WritePolicy,
-            transact::{MAX_NAME_BYTES, max_keys},
-        },
+use lockstep_model::cache::{
+    id::{CacheKey, MAX_LONG_KEY_BYTES, NamespaceId},
+    memory::{
+        WritePolicy,
+        transact::{MAX_KEYS, MAX_NAME_BYTES, MAX_PLAIN_KEYS},
     },
 };
 use tonic::Code;
 
 use crate::{
     error::{fault::Fault, reason::Reason},
-    service::cache::coherence::namespaces::Namespace,
+    service::cache::coherence::{namespaces::Namespace, programs::Language},
 };
 
 /// Refuses a namespace whose latest values may be elsewhere than in the log.
@@ -35,26 +32,24 @@ pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
 }
 
 /// A key of a program, which may be longer than one of the native API.
-pub(super) fn key(
-    version: ClusterVersion,
-    namespace: NamespaceId,
-    name: &[u8],
-) -> Result<CacheKey, Fault> {
-    let (len, max) = (name.len(), max_key_bytes(version));
-    let key = CacheKey::long(namespace, name).ok().filter(|_| len <= max);
-    key.ok_or_else(|| Fault::invalid("key", format!("must have 1 to {max} bytes, not {len}")))
+pub(super) fn key(namespace: NamespaceId, name: &[u8]) -> Result<CacheKey, Fault> {
+    CacheKey::long(namespace, name).map_err(|_| {
+        let len = name.len();
+        let words = format!("must have 1 to {MAX_LONG_KEY_BYTES} bytes, not {len}");
+        Fault::invalid("key", words)
+    })
 }
 
 /// The keys of a program, ascending and distinct.
 pub(super) fn checked(
-    version: ClusterVersion,
+    language: Language,
     namespace: &Namespace,
     mut keys: Vec<CacheKey>,
 ) -> Result<Vec<CacheKey>, Fault> {
     check_supported(namespace)?;
     keys.sort_unstable();
     keys.dedup();
-    check_size(version, keys.len(), name_bytes(&keys))?;
+    check_size(language, keys.len(), name_bytes(&keys))?;
     if keys.len() > 1 && !namespace.record.definition.one_shard {
         return Err(not_one_shard(namespace));
     }
@@ -66,8 +61,11 @@ pub(super) fn name_bytes(keys: &[CacheKey]) -> usize {
 }
 
 /// Checks the number of a transaction's keys, and their bytes.
-pub(super) fn check_size(version: ClusterVersion, count: usize, bytes: usize) -> Result<(), Fault> {
-    let max = max_keys(version);
+pub(super) fn check_size(language: Language, count: usize, bytes: usize) -> Result<(), Fault> {
+    let max = match language == Language::Transact {
+        true => MAX_PLAIN_KEYS,
+        false => MAX_KEYS,
+    };
     if count > max {
         return Err(too_large(format!(
             "a transaction may have {max} keys, not {count}: split it"

@@ -2,20 +2,17 @@
 //!
 //! Invariants: a read of several keys shows them at one moment; no key is read or written without the caller's right.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lockstep_model::{
-    Answer, CacheAnswer, CacheQuery, ClusterVersion, Query, ShardId,
+    Answer, CacheAnswer, CacheQuery, Query, ShardId,
     cache::{
-        id::{CacheKey, Kind, MAX_KEY_BYTES, max_key_bytes},
+        id::{CacheKey, Kind, MAX_KEY_BYTES},
         memory::MAX_INLINE_BYTES,
         view::{Entry, View},
     },
@@ -134,10 +131,6 @@ impl Database {
         }
     }
 
-    fn version(&self) -> ClusterVersion {
-        self.context.directory().version()
-    }
-
     /// False if it is to be opened again before its next use: it may have changed, or be gone.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
@@ -215,12 +208,12 @@ impl Database {
         keys: &[&[u8]],
         max_bytes: usize,
     ) -> Result<Result<View, TooLarge>, Fault> {
-        let (keys, too_long) = self.readable(keys)?;
+        let keys = self.readable(keys)?;
         let entries = match self.hits(&keys) {
             Some(entries) => Ok(entries),
             None => Box::pin(self.fetch(&keys, max_bytes)).await?,
         };
-        Ok(entries.map(|entries| self.view(keys, entries, &too_long)))
+        Ok(entries.map(|entries| self.view(keys, entries)))
     }
 
     /// As [`Self::read`], for a transaction that is to notice later writes. A key without a value gets a version from its
@@ -230,7 +223,7 @@ impl Database {
     /// # Errors
     /// The same.
     pub async fn watch(&self, keys: &[&[u8]]) -> Result<View, Fault> {
-        let (keys, too_long) = self.readable(keys)?;
+        let keys = self.readable(keys)?;
         let entries = match self.hits(&keys) {
             Some(entries) => Ok(entries),
             None => Box::pin(self.fetch(&keys, MAX_WATCH_BYTES)).await?,
@@ -239,28 +232,18 @@ impl Database {
             Ok(entries) if entries.iter().all(|it| it.value.is_some()) => entries,
             Ok(_) | Err(_) => Box::pin(self.read_by_program(&keys, WITHOUT_VALUES)).await?,
         };
-        Ok(self.view(keys, entries, &too_long))
+        Ok(self.view(keys, entries))
     }
 
-    /// The keys of a read, ascending and distinct, and the names that are too long.
-    fn readable<'a>(&self, keys: &[&'a [u8]]) -> Result<(Vec<CacheKey>, Vec<&'a [u8]>), Fault> {
+    /// The keys of a read, ascending and distinct.
+    fn readable(&self, keys: &[&[u8]]) -> Result<Vec<CacheKey>, Fault> {
         self.require(Verb::Read)?;
-        let version = self.version();
-        // Keys that are too long for the cluster's version cannot exist, and older nodes could not decode them.
-        let (keys, too_long): (Vec<&[u8]>, Vec<&[u8]>) = keys
-            .iter()
-            .partition(|key| key.len() <= max_key_bytes(version));
-        let keys = checked(version, &self.namespace, self.keys(&keys)?)?;
-        Ok((keys, too_long))
+        checked(Language::Read, &self.namespace, self.keys(keys)?)
     }
 
-    fn view(&self, keys: Vec<CacheKey>, entries: Vec<Entry>, too_long: &[&[u8]]) -> View {
+    fn view(&self, keys: Vec<CacheKey>, entries: Vec<Entry>) -> View {
         let namespace = self.namespace.record.namespace;
-        let absent = too_long
-            .iter()
-            .flat_map(|key| CacheKey::long(namespace, key));
-        let absent = absent.map(|key| (key, Entry::default()));
-        let entries = keys.into_iter().zip(entries).chain(absent).collect();
+        let entries = keys.into_iter().zip(entries).collect();
         View::of(namespace, entries, clock::now().0)
     }
 
@@ -339,48 +322,38 @@ impl Database {
     ///
     /// # Errors
     /// `UNKNOWN_OUTCOME` if it may have taken effect. After any other it has not.
-    pub async fn run(&self, mut program: Program) -> Result<Vec<u8>, Fault> {
+    pub async fn run(&self, program: Program) -> Result<Vec<u8>, Fault> {
         let (verb, language) = match program.only_reads {
             true => (Verb::Read, Language::FrontEndRead),
             false => (Verb::Use, Language::FrontEnd),
         };
         self.require(verb)?;
-        let max = max_key_bytes(self.version());
-        program.keys.retain(|key| key.len() <= max);
         let keys = self.keys(&program.keys)?;
         let code = (language, program.code.into(), program.may_block);
         submit(&self.context, &self.namespace, code, keys).await
     }
 
-    /// Queues a client at the keys. From cluster version 5 on, the home runs its `command`, which is its code and its cohort.
-    /// Before, it is woken when a key has elements of this kind. With an `earlier` waiter it keeps its place.
+    /// Queues a client at the keys, whose home runs the `code` of its command. Within a cohort, the longest wait is served
+    /// first.
     ///
     /// # Errors
-    /// If too many wait, or the cluster does not have this kind yet.
+    /// If too many wait.
     pub fn wait(
         &self,
         keys: &[Bytes],
-        kind: Kind,
-        command: (Bytes, Bytes),
-        earlier: Option<Waiter>,
+        (code, cohort): (Bytes, Bytes),
+        since: Instant,
     ) -> Result<Waiter, Fault> {
         self.require(Verb::Read)?;
-        let record = &self.namespace.record;
-        let since = earlier.as_ref().map_or_else(Instant::now, |it| it.since);
-        let stays = |it: &Waiter| !it.has_command && it.namespace() == record.namespace;
-        if let Some(waiter) = earlier.filter(stays) {
-            waiter.wait_again();
-            return Ok(waiter);
-        }
         let keys = self.keys(keys)?;
         let names = keys.iter().map(|key| Bytes::copy_from_slice(key.name()));
         let wanted = Wanted {
             keys: names.collect(),
-            kind,
-            command: (self.version() >= ClusterVersion::V5).then_some(command),
+            code,
+            cohort,
             since,
         };
-        blocking::wait(&self.context, record, keys.first(), wanted)
+        blocking::wait(&self.context, &self.namespace.record, keys.first(), wanted)
     }
 
     /// How many clients of all nodes wait.
@@ -456,7 +429,7 @@ impl Database {
     /// # Errors
     /// If a shard does not answer. Some keys may be deleted then.
     pub(in crate::service::cache) async fn flush(&self) -> Result<(), Fault> {
-        if !self.namespace.record.definition.one_shard || self.version() < ClusterVersion::V4 {
+        if !self.namespace.record.definition.one_shard {
             return self.delete_scanned().await;
         }
         let mut after = Vec::new();
@@ -469,25 +442,16 @@ impl Database {
         }
     }
 
+    /// Without `one_shard`, a transaction has one key.
     async fn delete_scanned(&self) -> Result<(), Fault> {
-        let (directory, record) = (self.context.directory(), &self.namespace.record);
         let mut after = Some(Vec::new());
         while let Some(last) = after {
             let page = self.scan(&[], &last, MAX_PAGE as usize).await?;
             let names: Vec<_> = page.keys.into_iter().map(|(name, _)| name).collect();
-            let mut groups: BTreeMap<(ShardId, usize), Vec<CacheKey>> = BTreeMap::new();
-            for (at, key) in self.keys(&names)?.into_iter().enumerate() {
-                let one_shard = record.definition.one_shard;
-                // Without `one_shard`, a transaction has one key.
-                let group = if one_shard { 0 } else { at };
-                let shard = directory.shard_of_cache_key(&key, one_shard);
-                groups.entry((shard, group)).or_default().push(key);
-            }
-            let mut deletions = Vec::new();
-            for keys in groups.into_values() {
+            let deletions = self.keys(&names)?.into_iter().map(|key| {
                 let code = (Language::Delete, Bytes::new(), false);
-                deletions.push(submit(&self.context, &self.namespace, code, keys));
-            }
+                submit(&self.context, &self.namespace, code, vec![key])
+            });
             try_join_all(deletions).await?;
             after = page.next;
         }
@@ -496,9 +460,9 @@ impl Database {
 
     fn keys(&self, names: &[impl AsRef<[u8]>]) -> Result<Vec<CacheKey>, Fault> {
         let namespace = self.namespace.record.namespace;
-        let (version, names) = (self.version(), names.iter());
         names
-            .map(|name| check::key(version, namespace, name.as_ref()))
+            .iter()
+            .map(|name| check::key(namespace, name.as_ref()))
             .collect()
     }
 }

@@ -149,15 +149,15 @@ impl Execution {
     ) -> Result<bool, Failure> {
         let keys = view.undeclared().iter().filter(|key| !view.contains(key));
         let keys: Vec<CacheKey> = keys.cloned().collect();
-        let (version, count, bytes) = (view.cluster_version(), keys.len(), name_bytes(&keys));
+        let (count, bytes) = (keys.len(), name_bytes(&keys));
         check_size(
-            version,
+            task.language,
             task.keys.len() + count,
             name_bytes(&task.keys) + bytes,
         )?;
         let size = (self.size.0 + count, self.size.1 + bytes);
         // It may fit into another batch.
-        check_size(version, size.0, size.1).map_err(|_| Failure::NotDone)?;
+        check_size(task.language, size.0, size.1).map_err(|_| Failure::NotDone)?;
         let home = &self.source.home;
         let reservation = home.reserve(keys).await;
         let reservation = reservation.filter(|it| it.base.term == self.base.term);

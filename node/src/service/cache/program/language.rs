@@ -26,7 +26,7 @@ const FLUSH_PAGE: usize = 1_024;
 /// A page also ends once its names have so many bytes: they share a log entry.
 const FLUSH_PAGE_BYTES: usize = 1 << 20;
 
-/// The code of a read that needs no values. Earlier releases ignore it, and send them.
+/// The code of a read that needs no values.
 pub(super) const WITHOUT_VALUES: &[u8] = b"versions";
 
 /// None if the program takes too long for the thread.

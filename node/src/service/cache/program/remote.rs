@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use lockstep_model::{
-    ClusterVersion, NodeId, ShardId,
+    NodeId, ShardId,
     cache::memory::receipt::{ProgramId, SlotId},
     codec::{decode_versioned, encode_versioned},
     meta::NamespaceRecord,
@@ -80,7 +80,7 @@ async fn send(
         .programs
         .credit
         .grant(context.broker.buffers());
-    let reply_credit = Some(credit.bytes as u64);
+    let reply_credit = credit.bytes as u64;
     // A program that begins just in time still has to commit.
     let deadline = latest.deadline + forward::GRACE;
     let answer = forward::call(context, home, deadline, |mut client, to| async move {
@@ -150,16 +150,15 @@ fn decode(
             return Err(Fault::invalid("language", "is not known to this node"));
         }
     };
-    // The sender has checked the bounds of the cluster's version, which this node may not know yet.
-    let (version, keys) = (ClusterVersion::V4, program.keys.iter());
-    let keys = keys.map(|key| check::key(version, namespace.record.namespace, key));
+    let keys = program.keys.iter();
+    let keys = keys.map(|key| check::key(namespace.record.namespace, key));
     Ok(Task {
         id: (program.sequence > 0).then_some(ProgramId {
             slot: SlotId(program.slot),
             sequence: program.sequence,
         }),
         is_repeat: program.is_repeat,
-        keys: check::checked(version, namespace, keys.collect::<Result<_, _>>()?)?,
+        keys: check::checked(language, namespace, keys.collect::<Result<_, _>>()?)?,
         namespace: Arc::clone(namespace),
         language,
         code: program.code,
@@ -181,7 +180,7 @@ pub async fn serve(
     let record = decode_versioned::<NamespaceRecord>(&request.namespace);
     let record = record.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
     let namespace = Arc::new(Namespace::new(record));
-    let credit = request.reply_credit.map(size);
+    let credit = size(request.reply_credit);
     let budget = Arc::new(ReplyBudget::new(context.broker.buffers(), credit));
     let tasks = request.programs.into_iter();
     let tasks: Result<Vec<_>, _> = tasks.map(|it| decode(&namespace, &budget, it)).collect();

@@ -12,7 +12,7 @@ use std::{
 };
 
 use lockstep_model::{
-    CacheRefusal, ClusterVersion, Machine, Refusal, Reply,
+    CacheRefusal, Machine, Refusal, Reply,
     cache::{
         id::NamespaceId,
         memory::{commit::Commit, definition::MAX_BYTES, receipt::ProgramStatus},
@@ -130,11 +130,7 @@ impl Runner {
                 return VecDeque::new();
             }
         };
-        // A sender may have heard of version 4 before this node.
-        let ids = jobs.iter().find_map(|job| job.task.id);
-        let version = context.directory().version();
-        view.set_cluster_version(ids.map_or(version, |_| version.max(ClusterVersion::V4)));
-        if version >= ClusterVersion::V5 && batch.may_patch() {
+        if batch.may_patch() {
             view.allow_patches(home.patch_room());
         }
         batch.held.ran.reserve(jobs.len());

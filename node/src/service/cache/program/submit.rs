@@ -6,11 +6,11 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterVersion, ShardId,
+    ShardId,
     cache::{
         id::{CacheKey, NamespaceId},
         lease::Timing,
-        memory::transact::MAX_KEYS_V3,
+        memory::transact::MAX_PLAIN_KEYS,
     },
 };
 use tokio::{
@@ -20,7 +20,6 @@ use tokio::{
 
 use super::{check::checked, remote, runner::Runner, window::Window};
 use crate::{
-    cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
     service::{
         broker::DatabaseId,
@@ -42,7 +41,7 @@ use crate::{
 /// Bytes after which a batch takes no more programs.
 const MAX_BATCH_BYTES: usize = 2 << 20;
 /// Most declared keys of a batch of several programs.
-const MAX_BATCH_KEYS: usize = MAX_KEYS_V3;
+const MAX_BATCH_KEYS: usize = MAX_PLAIN_KEYS;
 /// A queue that has been empty for so long ends.
 const IDLE: Duration = Duration::from_secs(5);
 /// A program stops waiting for room for its reply so long before its deadline, because it still has to run.
@@ -58,26 +57,18 @@ pub(in crate::service::cache) async fn submit(
     (language, code, may_block): (Language, Bytes, bool),
     keys: Vec<CacheKey>,
 ) -> Result<Vec<u8>, Fault> {
-    let (needed, present) = (ClusterVersion::V3, context.directory().version());
-    if present < needed {
-        return Err(RouteError::VersionTooLow { needed, present }.into());
-    }
     let began = Instant::now();
-    let (repeat, slot) = match (language.only_reads(), present >= ClusterVersion::V4) {
-        (true, _) => (Repeat::Harmless, None),
-        (false, true) => (
+    let (repeat, slot) = match language.only_reads() {
+        true => (Repeat::Harmless, None),
+        false => (
             Repeat::Deduplicated,
             Some(context.cache.programs.take_slot()),
         ),
-        (false, false) => (Repeat::Unsafe, None),
     };
-    // The native API has the same bounds at every version.
-    let is_native = language == Language::Transact;
-    let bounds = if is_native { needed } else { present };
     let task = Task {
         id: slot.as_ref().map(|slot| slot.id),
         is_repeat: false,
-        keys: checked(bounds, namespace, keys)?,
+        keys: checked(language, namespace, keys)?,
         namespace: Arc::clone(namespace),
         language,
         code,

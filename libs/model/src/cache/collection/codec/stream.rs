@@ -1,4 +1,4 @@
-//! The encoding of a stream's edits, from cluster version 5 on.
+//! The encoding of a stream's edits.
 //!
 //! Invariant: their tags are among those of the other edits, and keep their meaning for ever.
 

@@ -123,7 +123,7 @@ fn check_round_trip(key: &CacheKey, new: impl Fn() -> Row) {
     assert_eq!(remembered, format!("{:?}", expected.remembered));
     let kind = match &expected.value {
         None | Some(Stored::Bytes(_) | Stored::Patched(..)) => Kind::Bytes,
-        Some(Stored::LegacyHash(_)) => Kind::Hash,
+        Some(Stored::FlatHash(_)) => Kind::Hash,
         Some(Stored::Collection(collection, _)) => collection.kind(),
     };
     assert_eq!(read.kind, kind);
@@ -150,7 +150,7 @@ fn every_kind_of_row_comes_back_as_it_was() {
         None,
         Some(Stored::Patched(BODY, patches)),
         Some(Stored::Bytes(BODY)),
-        Some(Stored::LegacyHash(BODY)),
+        Some(Stored::FlatHash(BODY)),
         stored(hash(4)),
         stored(hash(40)),
         stored(set),

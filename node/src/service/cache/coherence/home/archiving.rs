@@ -8,7 +8,7 @@ use std::{
 };
 
 use lockstep_model::{
-    CacheCommand, ClusterVersion,
+    CacheCommand,
     cache::{
         id::{NamespaceId, Term},
         lru::Pressure,
@@ -24,9 +24,6 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(500);
 impl ShardHome {
     /// Begins to archive answers where memory is tight, unless that is under way.
     pub(super) fn tend_archive(self: &Arc<Self>, term: Term) {
-        if self.directory.version() < ClusterVersion::V5 {
-            return;
-        }
         let worth = self.memory(|memory| memory.worth_archiving().collect::<Vec<_>>());
         let mut namespaces = worth.unwrap_or_default();
         namespaces.retain(|it| self.saves_memory() || self.pressure(*it) != Pressure::None);

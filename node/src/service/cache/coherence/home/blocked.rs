@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::cache::{
-    id::{CacheKey, NamespaceId},
+    id::{CacheKey, NamespaceId, Term},
     memory::receipt::{ProgramId, ProgramStatus, SlotId},
 };
 use tokio::{
@@ -309,24 +309,27 @@ impl Drop for Claim {
 /// The blocked clients that one node has in a namespace, until this is dropped.
 pub struct BlockedStream {
     home: Arc<ShardHome>,
+    term: Term,
     number: u64,
     has_due: Arc<Notify>,
 }
 
 impl ShardHome {
-    /// Also returns what the stream has to tell its node.
+    /// Also returns what the stream has to tell its node. None if the home is not here.
     #[must_use]
     pub fn open_blocked_stream(
         self: &Arc<Self>,
         namespace: NamespaceId,
-    ) -> (BlockedStream, mpsc::UnboundedReceiver<Signal>) {
+    ) -> Option<(BlockedStream, mpsc::UnboundedReceiver<Signal>)> {
+        let term = self.term().filter(|term| self.leads(*term))?;
         let (number, has_due, signals) = self.blocked.lock().open(namespace);
         let stream = BlockedStream {
             home: Arc::clone(self),
+            term,
             number,
             has_due,
         };
-        (stream, signals)
+        Some((stream, signals))
     }
 
     /// How many clients of all nodes have a command waiting in a namespace.
@@ -374,6 +377,12 @@ impl ShardHome {
 }
 
 impl BlockedStream {
+    /// True if the home that it was opened at is not here any more.
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        !self.home.leads(self.term)
+    }
+
     /// Some waiters have gone, and others wait or want to leave. The home must have begun, so that it has all receipts.
     pub fn update(&self, left: &[u64], named: Vec<Blocked>) {
         let mut table = self.home.blocked.lock();

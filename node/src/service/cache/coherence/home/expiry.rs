@@ -8,7 +8,7 @@ use std::{
 };
 
 use lockstep_model::{
-    CacheCommand, ClusterVersion, Millis, Reply,
+    CacheCommand, Millis, Reply,
     cache::{
         Memory,
         home::HomeEvent,
@@ -100,9 +100,7 @@ impl ShardHome {
 
     /// Bytes of the tombstones that are to go early.
     fn excess_deletion_bytes(&self) -> u64 {
-        let bytes = self.memory(Memory::excess_deletion_bytes);
-        let bytes = bytes.filter(|it| *it > 0 && self.directory.version() >= ClusterVersion::V5);
-        bytes.unwrap_or(0)
+        self.memory(Memory::excess_deletion_bytes).unwrap_or(0)
     }
 
     fn is_due_to_forget(&self) -> bool {

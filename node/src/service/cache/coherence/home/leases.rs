@@ -1,13 +1,12 @@
 //! Renews agents' leases, and tells a new home how long those of earlier homes may last.
 //!
 //! Invariants: a lease is renewed only after a majority has confirmed the leader, by messages sent after the request
-//! came. A new home relies on that only from cluster version 4 on, because earlier releases do not keep to it. A
-//! keep-alive needs no majority, because its agent answers nothing by it.
+//! came. A keep-alive needs no majority, because its agent answers nothing by it.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    ClusterVersion, Machine, Millis, ShardId, ShardTime,
+    Machine, Millis, ShardId, ShardTime,
     cache::{
         home::HomeEvent,
         id::{AgentId, BootTime, CacheKey, NamespaceId, Term},
@@ -58,8 +57,8 @@ pub struct Renewed {
     pub term: Option<Term>,
     /// True if the agent has the lease.
     pub is_renewed: bool,
-    /// The expiry clock; none before cluster version 3.
-    pub time: Option<ShardTime>,
+    /// The home's expiry clock.
+    pub time: ShardTime,
     /// Why nothing is to be written that needs more room.
     pub no_room: Option<NoRoom>,
     /// Namespaces that have all the bytes here that they may have. One that evicts is full only while it cannot make room.
@@ -72,39 +71,11 @@ pub struct Renewed {
     pub cut_off: Vec<NamespaceId>,
 }
 
-/// What this node itself knows of earlier homes' leases.
-#[derive(Debug, Default)]
-pub(super) struct EarlierLeases {
-    /// When it first saw cluster version 4. Nodes of earlier releases had stopped by then.
-    raised: Option<BootTime>,
-    /// When it last replaced a home of its own. A restore does that without an election.
-    replaced: BootTime,
-}
-
-impl EarlierLeases {
-    pub(super) fn see_version(&mut self, version: ClusterVersion, now: BootTime) {
-        if version >= ClusterVersion::V4 {
-            self.raised.get_or_insert(now);
-        }
-    }
-
-    pub(super) const fn replace_home(&mut self, now: BootTime) {
-        self.replaced = now;
-    }
-
-    /// When the last of them was asked for, at the latest, if no earlier leader was confirmed after `confirmed`. None
-    /// before cluster version 4.
-    fn asked_by(&self, confirmed: BootTime) -> Option<BootTime> {
-        Some(self.raised?.max(self.replaced).max(confirmed))
-    }
-}
-
 impl ShardHome {
-    /// True if nothing is due before `role` changes: the replica follows, its last home has ended, and
-    /// [`EarlierLeases`] has seen the cluster version that it waits for.
+    /// True if nothing is due before `role` changes: the replica follows, and its last home has ended.
     pub(super) fn is_dormant(&self, role: &RoleWatch) -> bool {
         let leads = role.borrow_watched().state == ServerState::Leader;
-        !leads && self.term().is_none() && self.earlier.lock().raised.is_some()
+        !leads && self.term().is_none()
     }
 
     /// Shortens the wait of a new home. Votes that come after the election may shorten it further.
@@ -112,8 +83,8 @@ impl ShardHome {
         let is_waiting = (self.home.lock().as_ref()).is_some_and(|home| home.is_waiting(now()));
         if is_waiting && let Some(confirmed) = self.replica.predecessors_confirmed() {
             let confirmed = BootTime(confirmed.millis().saturating_add(1));
-            let asked = self.earlier.lock().asked_by(confirmed);
-            if let Some(asked) = asked.filter(|_| self.leads(term)) {
+            let asked = confirmed.max(*self.replaced.lock());
+            if self.leads(term) {
                 self.step(term, HomeEvent::EarlierLeasesAskedBy(asked));
             }
         }
@@ -132,7 +103,7 @@ impl ShardHome {
         let mut renewed = Renewed {
             term,
             is_renewed,
-            time: self.replica.time.replicated(),
+            time: self.replica.time.now(),
             no_room: self.no_room(),
             full: self.full(known),
             cut_off: self.savers.cut_off(known),
@@ -209,24 +180,5 @@ impl ShardHome {
             home.step(now, event)
         };
         self.carry_out(term, effects)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_wait_is_shortened_for_leases_that_an_earlier_release_may_have_given() {
-        let mut earlier = EarlierLeases::default();
-        earlier.see_version(ClusterVersion::V3, BootTime(100));
-        assert_eq!(earlier.asked_by(BootTime(200)), None);
-        for now in [300, 900] {
-            earlier.see_version(ClusterVersion::V4, BootTime(now));
-        }
-        assert_eq!(earlier.asked_by(BootTime(200)), Some(BootTime(300)));
-        assert_eq!(earlier.asked_by(BootTime(400)), Some(BootTime(400)));
-        earlier.replace_home(BootTime(500));
-        assert_eq!(earlier.asked_by(BootTime(400)), Some(BootTime(500)));
     }
 }

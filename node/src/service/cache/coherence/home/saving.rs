@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    CacheCommand, CacheReply, ClusterVersion, Machine, Reply,
+    CacheCommand, CacheReply, Machine, Reply,
     body::Body,
     cache::{
         id::{CacheKey, Change as ChangeNumber, GrantNumber, NamespaceId, Term, Version},
@@ -204,7 +204,7 @@ impl ShardHome {
     /// The command that ends a value whose time is up.
     pub(super) fn expiry(&self, key: CacheKey, version: Version, then: Version) -> CacheCommand {
         let is_backed = self.memory(|memory| memory.is_backed(key.namespace())) == Some(true);
-        match is_backed && self.directory.version() >= ClusterVersion::V3 {
+        match is_backed {
             true => CacheCommand::Lapse { key, version, then },
             false => CacheCommand::Expire { key, version, then },
         }
@@ -300,11 +300,8 @@ impl ShardHome {
         reads.send(Read { name, answer }).await.ok()?;
         let (value, left) = match told.await.ok()? {
             Found::Value(value, left) => (value, left),
-            // Agents of older nodes cannot read a refusal.
-            Found::Foreign if self.directory.version() >= ClusterVersion::V3 => {
-                return Some(Loaded::Foreign);
-            }
-            Found::Foreign | Found::Nothing => return Some(Loaded::Nothing),
+            Found::Foreign => return Some(Loaded::Foreign),
+            Found::Nothing => return Some(Loaded::Nothing),
         };
         let bytes = Bytes::from_owner(value);
         let load = Load {

@@ -184,7 +184,6 @@ impl Reservation {
     fn release(&mut self) {
         let (home, keys) = (&self.home, std::mem::take(&mut self.keys));
         home.reservations.waiting.lock().remove(&self.id);
-        home.wake_waiters(&keys);
         let evicts = |key: &CacheKey| home.memory(|memory| memory.evicts(key.namespace()));
         if keys.first().and_then(evicts) == Some(true) {
             for key in &keys {

@@ -28,25 +28,23 @@ return 1";
 /// Writes all, or nothing if the fence is another's (-1). Keys that hold what the cache cannot are left alone, and
 /// counted. The `SET NX` changes nothing; it has a full Redis refuse the batch before a deletion lets the rest in.
 ///
-/// `KEYS`: the progress, the fences, and the keys. `ARGV`: the fences' owner, their number, the progress (nothing: only
-/// deletions follow), the largest value, and for each key how long it lives in milliseconds (nothing: for ever; `-`: it
-/// is deleted) and its value.
+/// `KEYS`: the progress, the fence, and the keys. `ARGV`: the fence's owner, the progress (nothing: only deletions
+/// follow), the largest value, and for each key how long it lives in milliseconds (nothing: for ever; `-`: it is
+/// deleted) and its value.
 const WRITE: &str = "\
-local fences, foreign = tonumber(ARGV[2]), 0
-for i = 2, fences + 1 do
-  if redis.call('GET', KEYS[i]) ~= ARGV[1] then return -1 end
-end
-if ARGV[3] ~= '' then redis.call('SET', KEYS[2], '', 'NX') end
-for i = fences + 2, #KEYS do
-  local life, value = ARGV[2 * (i - fences) + 1], ARGV[2 * (i - fences) + 2]
+if redis.call('GET', KEYS[2]) ~= ARGV[1] then return -1 end
+if ARGV[2] ~= '' then redis.call('SET', KEYS[2], '', 'NX') end
+local foreign = 0
+for i = 3, #KEYS do
+  local life, value = ARGV[2 * i - 2], ARGV[2 * i - 1]
   local size = redis.pcall('STRLEN', KEYS[i])
   if type(size) == 'table' then size = string.find(size.err, 'WRONGTYPE') and math.huge or 0 end
-  if size > tonumber(ARGV[4]) then foreign = foreign + 1
+  if size > tonumber(ARGV[3]) then foreign = foreign + 1
   elseif life == '-' then redis.call('DEL', KEYS[i])
   elseif life == '' then redis.call('SET', KEYS[i], value)
   else redis.call('SET', KEYS[i], value, 'PX', life) end
 end
-if ARGV[3] ~= '' and #KEYS > fences + 1 then redis.call('SET', KEYS[1], ARGV[3]) end
+if ARGV[2] ~= '' and #KEYS > 2 then redis.call('SET', KEYS[1], ARGV[2]) end
 return foreign";
 
 /// What becomes of a key.
@@ -72,8 +70,6 @@ impl Change {
 pub struct Fence {
     /// The key that says so.
     pub(super) name: String,
-    /// The key by which nodes of d300cc9 go, outside of the namespace's prefix.
-    legacy: Option<String>,
     /// Random, so that two do not meet by chance.
     owner: String,
     /// The key with the number of the last change that was written.
@@ -85,11 +81,10 @@ pub struct Fence {
 impl Fence {
     /// A new one. `history` must differ wherever the same number can mean another change.
     #[must_use]
-    pub fn new(redis: &Redis, shard: u32, history: &str, has_legacy_nodes: bool) -> Self {
+    pub fn new(redis: &Redis, shard: u32, history: &str) -> Self {
         let prefix = redis.prefix.as_str();
         Self {
             name: format!("{prefix}{RESERVED}fence:{shard}"),
-            legacy: has_legacy_nodes.then(|| format!("\0lockstep:{shard}:{prefix}")),
             owner: format!("{:032x}", rand::random::<u128>()),
             progress: format!("{prefix}{RESERVED}progress:{shard}"),
             // A copy of the data at another address may have the number, and lack some of the keys.
@@ -103,23 +98,9 @@ impl Session {
     ///
     /// # Errors
     /// As [`Self::open`], or if Redis takes no writes at all.
-    pub async fn put_up(&mut self, fence: &mut Fence) -> Result<ChangeNumber, RedisError> {
-        let put_up = |name: &str| {
-            let mut commands = Commands::default();
-            commands.add(&["EVAL", PUT_UP, "1", name, &fence.owner].map(str::as_bytes));
-            commands
-        };
-        if let Some(legacy) = &fence.legacy {
-            match self.ask(put_up(legacy)).await {
-                Ok(_) => {}
-                // An old node logs in as the same user, so it cannot write either.
-                Err(RedisError::Refuses { words, .. }) if words.starts_with("NOPERM") => {
-                    fence.legacy = None;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let mut commands = put_up(&fence.name);
+    pub async fn put_up(&mut self, fence: &Fence) -> Result<ChangeNumber, RedisError> {
+        let mut commands = Commands::default();
+        commands.add(&["EVAL", PUT_UP, "1", &fence.name, &fence.owner].map(str::as_bytes));
         commands.add(&[b"GET", fence.progress.as_bytes()]);
         let answers = self.ask(commands).await?;
         let Some(Reply::Value(Some(progress))) = answers.last() else {
@@ -145,16 +126,13 @@ impl Session {
     ) -> Result<u64, RedisError> {
         let names: Vec<_> = changes.iter().map(|it| self.name(&it.name)).collect();
         let arguments: Vec<_> = changes.iter().map(Change::arguments).collect();
-        let fences = 1 + fence.legacy.iter().count();
-        let [keys, fences, largest] =
-            [1 + fences + changes.len(), fences, MAX_VALUE_BYTES].map(|it| it.to_string());
+        let [keys, largest] = [2 + changes.len(), MAX_VALUE_BYTES].map(|it| it.to_string());
         let progress = last.map(|last| format!("{}{}", fence.history, last.0));
         let progress = progress.unwrap_or_default();
         let mut words = Vec::new();
         words.extend(["EVAL", WRITE, &keys, &fence.progress, &fence.name].map(str::as_bytes));
-        words.extend(fence.legacy.iter().map(String::as_bytes));
         words.extend(names.iter().map(Vec::as_slice));
-        words.extend([&fence.owner, &fences, &progress, &largest].map(String::as_bytes));
+        words.extend([&fence.owner, &progress, &largest].map(String::as_bytes));
         for (life, value) in &arguments {
             words.extend([life.as_bytes(), value]);
         }

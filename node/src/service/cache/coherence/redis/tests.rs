@@ -127,7 +127,7 @@ async fn writes_are_confirmed_by_the_same_server_and_all_its_replicas() {
         let redis = server(&format!("+OK\r\n+OK\r\n{}{then}", bulk(&info))).await;
         (
             Session::open(&redis).await.unwrap(),
-            Fence::new(&redis, 1, "", false),
+            Fence::new(&redis, 1, ""),
         )
     };
     assert!(Durability::of(&open("7.0.15", 1, "a", "").await.0).is_none());

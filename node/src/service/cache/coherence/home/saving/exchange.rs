@@ -6,13 +6,10 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use lockstep_model::{
-    ClusterVersion,
-    cache::{
-        flush::Flush,
-        id::Change as ChangeNumber,
-        memory::{Memory, saving::Unsaved},
-    },
+use lockstep_model::cache::{
+    flush::Flush,
+    id::Change as ChangeNumber,
+    memory::{Memory, saving::Unsaved},
 };
 use tokio::{
     sync::mpsc,
@@ -89,8 +86,8 @@ impl Work {
         session: &mut Session,
         demands: &mut Demands,
     ) -> Result<Infallible, RedisError> {
-        let mut fence = self.fence();
-        let written = session.put_up(&mut fence).await?;
+        let fence = self.fence();
+        let written = session.put_up(&fence).await?;
         // Whoever was elected meanwhile puts its fence up after this one.
         let confirmed = self.home.replica.confirm_leadership().await;
         confirmed.map_err(|error| RedisError::Here(error.to_string()))?;
@@ -112,15 +109,12 @@ impl Work {
     }
 
     fn fence(&self) -> Fence {
-        let directory = &self.home.directory;
-        let cluster = u128::from_be_bytes(directory.cluster.0);
+        let cluster = u128::from_be_bytes(self.home.directory.cluster.0);
         // A restore or a recovery goes on from an earlier change, and raises this.
         let first_term = self.home.memory(|memory| memory.term(0));
         let first_term = first_term.unwrap_or_default();
         let history = format!("{cluster:032x} {} {}", self.namespace.0, first_term.0);
-        let has_legacy_nodes = directory.version() < ClusterVersion::V3;
-        let shard = self.home.replica.shard.0;
-        Fence::new(&self.redis, shard, &history, has_legacy_nodes)
+        Fence::new(&self.redis, self.home.replica.shard.0, &history)
     }
 
     /// Reads and writes behind a fence that stands.

@@ -1,5 +1,4 @@
-//! A hash as one value, which stays on disk: fields and values, each after its length as a big-endian `u16`. Below cluster
-//! version 4 it is the only form.
+//! A flat hash: one value, which stays on disk. It has fields and values, each after its length as a big-endian `u16`.
 //!
 //! Invariant: this format is frozen.
 
