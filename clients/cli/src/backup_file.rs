@@ -1,15 +1,16 @@
 //! The format of a backup file.
 //!
-//! Layout, numbers little-endian: [`MAGIC`], which ends with the version; records, each as its
+//! Layout, numbers little-endian: [`MAGIC`] and the format's number; records, each as its
 //! length (u32, never 0), the CRC-32 (IEEE 802.3) of its bytes (u32), and the bytes, compressed by zlib
 //! (RFC 1950): [`PART`] and a part of the backup, or [`CONTENT`] and a piece of what the cluster holds
 //! beside its locks; then 0 (u32), the number of records (u64), and the CRC-32 of everything before (u32).
-//! Version 1 has only parts, and no byte that says so. In version 3 the parts hold the contents too; version 2 is still
-//! written for clusters that cannot send them. Version 4 adds quotas and streams, and is written only for a cluster that has either.
+//! Format 1 has only parts, and no byte that says so. Only format 2 has such pieces: in format 3 the parts hold the
+//! contents. Format 4 adds quotas and streams to those, and is the only one that is written.
 //!
 //! Invariant: the last record is handed out only if the checksum of the whole file matches. A damaged byte
 //! is detected wherever it is.
 
+pub(crate) mod replay;
 pub(crate) mod sealed;
 
 use std::{
@@ -18,16 +19,14 @@ use std::{
 };
 
 use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
-use lockstep_client::{BackupContents, BackupError, BackupOrder, BackupPart, Content};
+use lockstep_client::{BackupContents, BackupError, BackupOrder, BackupPart};
 
-/// How every backup begins. The last byte is the version.
-const MAGIC: [u8; 16] = *b"LOCKSTEP-BACKUP\x03";
-/// How a backup with quotas or streams begins.
-const MAGIC_V4: [u8; 16] = *b"LOCKSTEP-BACKUP\x04";
-/// How a backup of a cluster at version 2 begins.
-const MAGIC_V2: [u8; 16] = *b"LOCKSTEP-BACKUP\x02";
-/// How a backup of release 7544b96 begins.
-const MAGIC_V1: [u8; 16] = *b"LOCKSTEP-BACKUP\x01";
+use self::replay::Content;
+
+/// How every backup begins.
+const MAGIC: [u8; 15] = *b"LOCKSTEP-BACKUP";
+/// The format that is written. All from 1 to this one are read.
+const FORMAT: u8 = 4;
 /// How a record begins.
 const PART: u8 = 0;
 const CONTENT: u8 = 1;
@@ -41,17 +40,6 @@ pub(crate) enum Record {
     Part(BackupPart),
     /// After all parts.
     Content(Content),
-}
-
-/// The oldest format that can hold a backup, so that as many releases as possible read it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum FileFormat {
-    /// The contents follow the parts.
-    V2,
-    /// The parts hold the contents.
-    V3,
-    /// They hold quotas or streams too.
-    V4,
 }
 
 /// Why a file is no backup.
@@ -115,16 +103,13 @@ pub(crate) struct Writer<W> {
 
 impl<W: Write> Writer<W> {
     /// Begins a backup.
-    pub(crate) fn new(out: W, format: FileFormat) -> io::Result<Self> {
+    pub(crate) fn new(out: W) -> io::Result<Self> {
         let mut writer = Self {
             out: Summed::new(out),
             records: 0,
         };
-        writer.put(match format {
-            FileFormat::V2 => &MAGIC_V2,
-            FileFormat::V3 => &MAGIC,
-            FileFormat::V4 => &MAGIC_V4,
-        })?;
+        writer.put(&MAGIC)?;
+        writer.put(&[FORMAT])?;
         Ok(writer)
     }
 
@@ -137,11 +122,6 @@ impl<W: Write> Writer<W> {
     /// Adds a part.
     pub(crate) fn part(&mut self, part: &BackupPart) -> io::Result<()> {
         self.record(PART, &part.encode())
-    }
-
-    /// Adds a piece of what the cluster holds.
-    pub(crate) fn content(&mut self, content: &Content) -> io::Result<()> {
-        self.record(CONTENT, &content.encode())
     }
 
     fn record(&mut self, kind: u8, bytes: &[u8]) -> io::Result<()> {
@@ -200,14 +180,9 @@ impl<R: Read> Reader<R> {
             ahead: None,
         };
         reader.format = match reader.magic()? {
-            MAGIC_V4 => 4,
-            MAGIC => 3,
-            MAGIC_V2 => 2,
-            MAGIC_V1 => 1,
             sealed::MAGIC => return Err(FileError::Encrypted),
-            [name @ .., format] if MAGIC.starts_with(&name) => {
-                return Err(FileError::NewerFormat(format));
-            }
+            [name @ .., format @ 1..=FORMAT] if name == MAGIC => format,
+            [name @ .., format] if name == MAGIC => return Err(FileError::NewerFormat(format)),
             _ => return Err(FileError::NoBackup),
         };
         reader.ahead = reader.record()?;
@@ -217,7 +192,7 @@ impl<R: Read> Reader<R> {
     /// A file that is too short for one is a truncated backup only if it begins like one.
     fn magic(&mut self) -> Result<[u8; 16], FileError> {
         let mut start = Vec::new();
-        let mut input = self.input.inner.by_ref().take(MAGIC.len() as u64);
+        let mut input = self.input.inner.by_ref().take(MAGIC.len() as u64 + 1);
         input.read_to_end(&mut start).map_err(unreadable)?;
         self.input.add(&start);
         start.try_into().map_err(|start: Vec<u8>| {
@@ -363,21 +338,21 @@ mod tests {
     }
 
     /// A queue `a`: its tag, and protobuf.
-    fn content() -> Content {
-        Content::decode(&[1, 0x0a, 1, b'a']).unwrap()
-    }
+    const QUEUE: [u8; 4] = [1, 0x0a, 1, b'a'];
 
     fn records() -> Vec<Record> {
         let parts = parts().into_iter().map(Record::Part);
-        parts.chain([Record::Content(content())]).collect()
+        parts
+            .chain([Record::Content(Content::decode(&QUEUE).unwrap())])
+            .collect()
     }
 
     fn file() -> Vec<u8> {
-        let mut writer = Writer::new(Vec::new(), FileFormat::V2).unwrap();
+        let mut writer = Writer::new(Vec::new()).unwrap();
         for part in parts() {
             writer.part(&part).unwrap();
         }
-        writer.content(&content()).unwrap();
+        writer.record(CONTENT, &QUEUE).unwrap();
         let (bytes, file) = writer.finish().unwrap();
         assert_eq!(bytes, file.len() as u64);
         file

@@ -4,8 +4,10 @@
 //! Invariant: a code means one thing, and `--help` lists it.
 
 use lockstep_client::{
-    AcquireError, CacheError, ConnectError, ContentError, Reason, RequestError, SecurityError,
+    AcquireError, CacheError, ConnectError, Reason, RequestError, SecurityError,
 };
+
+use crate::backup_file::replay::ReplayError;
 
 /// It was done.
 pub(crate) const OK: u8 = 0;
@@ -178,11 +180,11 @@ impl From<CacheError> for Failure {
     }
 }
 
-impl From<ContentError> for Failure {
-    fn from(error: ContentError) -> Self {
+impl From<ReplayError> for Failure {
+    fn from(error: ReplayError) -> Self {
         match error {
-            ContentError::Request(error) => error.into(),
-            ContentError::Cache(error) => error.into(),
+            ReplayError::Request(error) => error.into(),
+            ReplayError::Cache(error) => error.into(),
         }
     }
 }

@@ -66,11 +66,11 @@ pub struct Restored {
 pub struct RestoreProgress {
     /// What it has done.
     pub restored: Restored,
-    /// False if the backup's [`crate::Content`] is still to be restored.
+    /// False for a backup of format 1 or 2, whose contents are still to be replayed.
     pub is_complete: bool,
     /// True if the cluster had this backup already, and nothing has changed.
     pub is_repeated: bool,
-    /// What ended since the backup. None for a backup without contents, and from nodes of release 0.2.0.
+    /// What ended since the backup. None for a backup without contents.
     pub expired: Option<RestoreExpired>,
     pub(crate) backup_id: Option<u64>,
 }
@@ -101,10 +101,8 @@ pub struct BackupContents {
     pub keys: u64,
     /// The number of namespaces whose Redis password or client key is in the backup.
     pub redis_credentials: u64,
-    /// True if they are a consistent cut of all shards, as they are from cluster version 4 on.
+    /// True if they are a consistent cut of all shards. Only a stored backup can say false.
     pub is_consistent: bool,
-    /// True if a key holds a stream.
-    pub has_streams: bool,
 }
 
 impl BackupPart {
@@ -185,7 +183,6 @@ impl BackupOrder {
                     namespaces: contents.namespaces,
                     redis_credentials: contents.redis_credentials,
                     is_consistent: contents.consistent,
-                    has_streams: contents.has_streams,
                     ..BackupContents::default()
                 });
             }

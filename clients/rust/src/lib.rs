@@ -58,7 +58,6 @@ mod channels;
 mod client;
 mod cluster;
 pub mod config;
-mod contents;
 mod error;
 #[cfg(feature = "fake")]
 #[doc(hidden)]
@@ -109,7 +108,6 @@ pub use self::{
     client::usage::{NodeUsage, Usage},
     client::{Client, Release},
     config::ClientConfig,
-    contents::{Content, ContentError, ContentKind, SeenIds},
     error::{
         AcquireError, BackupError, CloseError, ConnectError, DowngradeError, Loss, ProclaimError,
         Reason, ReleaseError, RenewError, RequestError, ServerError, UpgradeError,
@@ -141,6 +139,10 @@ pub use self::{
         NodeStatus, ReplicaStatus, ShardStatus, Transferred, UpgradeStatus,
     },
 };
+
+/// Part of the types that [`Client::unary`] infers.
+#[doc(hidden)]
+pub use self::security::Bearer;
 
 #[cfg(unix)]
 pub use self::queues::shutdown::shutdown_signal;

@@ -219,9 +219,9 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityErr
         })
 }
 
-/// Adds the API version to every call, and the token and the trace context where there are any.
+/// Adds the token and the trace context to every call, where there are any.
 #[derive(Clone)]
-pub(crate) struct Bearer(Option<Arc<Token>>);
+pub struct Bearer(Option<Arc<Token>>);
 
 struct Token {
     file: PathBuf,
@@ -267,10 +267,6 @@ impl Bearer {
 
 impl Interceptor for Bearer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let (key, version) = lockstep_proto::API_VERSION;
-        request
-            .metadata_mut()
-            .insert(key, MetadataValue::from_static(version));
         if let Some(Ok(context)) =
             traceparent(&tracing::Span::current()).map(MetadataValue::try_from)
         {

@@ -13,8 +13,8 @@ use std::{
 };
 
 use lockstep_client::{
-    BackupContents, BackupPart, BackupPartKind, BackupVerifier, Client, Content, ContentKind,
-    Reason, RequestError, RestoreProgress, SeenIds,
+    BackupContents, BackupPart, BackupPartKind, BackupVerifier, Client, Reason, RequestError,
+    RestoreProgress,
 };
 use lockstep_envelope::Keyring;
 use tokio::sync::mpsc;
@@ -22,7 +22,11 @@ use tokio::sync::mpsc;
 pub(crate) use self::verify::verify;
 use crate::{
     args::{BackupAction, Format},
-    backup_file::{FileError, FileFormat, Reader, Record, Writer, sealed::Sealed},
+    backup_file::{
+        FileError, Reader, Record, Writer,
+        replay::{Content, Replay},
+        sealed::Sealed,
+    },
     exit::Failure,
     new_file::NewFile,
     output::Output,
@@ -31,8 +35,6 @@ use crate::{
 
 /// Parts that wait for the connection: a quarter of a megabyte each.
 const PARTS_AHEAD: usize = 4;
-/// What there is to say of a backup that read the live shards.
-const NO_CUT: &str = "this backup is not a consistent cut, so messages that moved between queues meanwhile may be missing: that needs cluster version 4 (`lockstepctl upgrade finalize`)";
 
 /// Does what was asked for.
 pub(crate) async fn act(
@@ -119,24 +121,6 @@ async fn save(
     }
 }
 
-async fn file_format(
-    client: &Client,
-    contents: Option<BackupContents>,
-) -> Result<FileFormat, RequestError> {
-    let Some(contents) = contents else {
-        return Ok(FileFormat::V2);
-    };
-    if contents.has_streams {
-        return Ok(FileFormat::V4);
-    }
-    match client.accounts().quotas().await {
-        Ok(quotas) if !quotas.is_empty() => Ok(FileFormat::V4),
-        // Earlier releases refuse the call.
-        Ok(_) | Err(RequestError::Refused(_)) => Ok(FileFormat::V3),
-        Err(error) => Err(error),
-    }
-}
-
 /// Writes a whole backup; what there is to say of it.
 async fn write<W: Write>(
     client: &Client,
@@ -147,13 +131,8 @@ async fn write<W: Write>(
 ) -> Result<BackupSaved, Failure> {
     let mut backup = client.backup_with_contents(keys.is_some()).await?;
     let mut next = backup.next().await?;
-    let has_contents = backup.contents().is_some();
-    if !has_contents && let (Some(name), None) = (client.requiring_encryption().await?, keys) {
-        return Err(needs_key(&name));
-    }
-    let format = file_format(client, backup.contents()).await?;
     let out = BufWriter::new(Sealed::new(out, keys));
-    let mut writer = Writer::new(out, format).map_err(&failed)?;
+    let mut writer = Writer::new(out).map_err(&failed)?;
     let mut saved = BackupSaved {
         file: String::new(),
         cluster_id: String::new(),
@@ -182,32 +161,10 @@ async fn write<W: Write>(
                 contents.redis_credentials
             ));
         }
-    } else {
-        let left_out = client.read_contents(|content| {
-            if let (Some(name), None) = (content.requiring_encryption(), keys) {
-                return Err(needs_key(name));
-            }
-            count(&mut saved.held, &content);
-            writer.content(&content).map_err(&failed)
-        });
-        for namespace in left_out.await? {
-            output.hint(format_args!(
-                "namespace {namespace} cannot be restored from this backup: one with a Redis needs cluster version 3 (`lockstepctl upgrade finalize`)"
-            ));
-        }
     }
     let (bytes, _) = writer.finish().map_err(&failed)?;
     saved.file_bytes = bytes;
-    if !saved.held.consistent {
-        output.hint(NO_CUT);
-    }
     Ok(saved)
-}
-
-fn needs_key(name: &str) -> Failure {
-    Failure::Usage(format!(
-        "{name} requires encryption: give --encryption-key-file"
-    ))
 }
 
 const fn held(contents: BackupContents) -> Held {
@@ -222,12 +179,12 @@ const fn held(contents: BackupContents) -> Held {
 
 /// Adds a piece to what there is.
 fn count(held: &mut Held, content: &Content) {
-    match content.kind() {
-        ContentKind::Queue => held.queues += 1,
-        ContentKind::Messages(messages) => held.messages += messages,
-        ContentKind::Namespace => held.namespaces += 1,
-        ContentKind::Values(keys) => held.keys += keys,
-        ContentKind::Setting => {}
+    match content {
+        Content::Queue(_) => held.queues += 1,
+        Content::Messages(request) => held.messages += request.messages.len() as u64,
+        Content::Namespace(_) => held.namespaces += 1,
+        Content::Values(request) => held.keys += request.operations.len() as u64,
+        Content::Settings(_) | Content::Accounts(_) => {}
     }
 }
 
@@ -239,10 +196,9 @@ async fn restore(
 ) -> Result<(), Failure> {
     let (name, own_keys) = (file.clone(), keys.cloned());
     let opened = tokio::task::spawn_blocking(move || check(&name, own_keys.as_ref()));
-    let (opened, held, needed) = opened
+    let (opened, held) = opened
         .await
         .map_err(|error| Failure::Other(error.to_string()))??;
-    check_cluster_version(client, needed).await?;
     let reader = Reader::new(Sealed::new(BufReader::new(opened), keys))
         .map_err(|error| no_backup(&file, &error))?;
     let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
@@ -252,10 +208,9 @@ async fn restore(
     output.progress("sending the backup");
     let progress = client.restore_parts(outgoing).await;
     if progress.as_ref().is_ok_and(|it| !it.is_complete) {
-        let mut ids = SeenIds::default();
-        while let Some(mut content) = pieces.recv().await {
-            ids.clear_repeated(&mut content);
-            client.restore_content(content).await?;
+        let mut replay = Replay::default();
+        while let Some(content) = pieces.recv().await {
+            replay.take(client, content).await?;
         }
     }
     drop(pieces);
@@ -328,23 +283,8 @@ fn open(name: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
-/// Refuses a cluster that would take the first pieces of a backup, and then fail at a later one.
-async fn check_cluster_version(client: &Client, needed: u32) -> Result<(), Failure> {
-    /// A cluster below this version refuses all contents at once.
-    const FIRST_WITH_PIECES: u32 = 3;
-    if needed > FIRST_WITH_PIECES
-        && let Some(present) = client.upgrade_status().await?.version
-        && present < needed
-    {
-        return Err(Failure::Other(format!(
-            "the backup needs cluster version {needed}, and this cluster is at {present}: upgrade it, and run `lockstepctl upgrade finalize`. Nothing was changed"
-        )));
-    }
-    Ok(())
-}
-
-/// Decodes all of a backup, to see that it is whole, what it holds, and which cluster version it needs.
-fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held, u32), Failure> {
+/// Decodes all of a backup, to see that it is whole, and what it holds.
+fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held), Failure> {
     let unreadable = |error: io::Error| cannot(name, "be read", &error);
     let mut file = open(name).map_err(unreadable)?;
     let damaged = |error: FileError| no_backup(name, &error);
@@ -358,7 +298,7 @@ fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held, u32), Failu
     }
     let held = reader.contents().map_or(counted, held);
     file.rewind().map_err(unreadable)?;
-    Ok((file, held, verifier.min_cluster_version()))
+    Ok((file, held))
 }
 
 /// Reads all records; the id of the cluster that they are of.

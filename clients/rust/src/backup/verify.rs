@@ -57,7 +57,6 @@ pub struct BackupVerifier {
 #[derive(Debug, Default)]
 struct Found {
     pieces: u64,
-    min_cluster_version: u32,
     queues: u64,
     partitions: HashSet<PartitionId>,
     /// Partitions that have had a page. Even an empty one has one.
@@ -102,12 +101,6 @@ impl BackupVerifier {
         Ok(())
     }
 
-    /// The oldest cluster version that can take the contents so far; 0 before the first of them.
-    #[must_use]
-    pub const fn min_cluster_version(&self) -> u32 {
-        self.found.min_cluster_version
-    }
-
     /// Checks that nothing is missing.
     ///
     /// # Errors
@@ -142,7 +135,6 @@ impl Found {
         let bad = |why: &str| bad(format!("piece {number} of the contents: {why}"));
         let (piece, bodies) =
             Piece::decode_with_bodies(bytes).map_err(|error| bad(&error.to_string()))?;
-        self.min_cluster_version = self.min_cluster_version.max(piece.min_cluster_version().0);
         match piece {
             Piece::Queues(records) => {
                 for record in records {
@@ -216,7 +208,7 @@ impl Found {
     }
 }
 
-/// Only nodes can decode the format of release 0.1a, but its checksum is in the same place.
+/// Only nodes can decode an earlier format, but its checksum is in the same place.
 fn check_state(bytes: &[u8]) -> Result<(), DecodeError> {
     match bytes.split_last_chunk() {
         Some((state @ [version, ..], checksum)) if *version < FORMAT_VERSION => {

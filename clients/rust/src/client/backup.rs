@@ -23,22 +23,11 @@ use crate::{
 const RESTORE_LIMIT: Duration = Duration::from_secs(3_600);
 
 impl Client {
-    /// The state of all data shards, each as of one moment, without the bodies of messages and values. It has the names
-    /// of locks and keys, and Redis credentials. Prefer [`Self::backup_with_contents`].
-    ///
-    /// # Errors
-    /// If no node starts to send it within the request timeout.
-    pub async fn backup(&self) -> Result<Backup, RequestError> {
-        self.request_backup(BackupRequest::default()).await
-    }
-
     /// A copy of the cluster's state: tokens, queues, the cache with its Redis credentials, users and roles. Unless the
     /// caller says that it will be `encrypted`, a cluster with anything that requires encryption refuses, in the place of
     /// the first part.
     ///
-    /// From cluster version 4 on it is a consistent cut; [`Backup::contents`] says so.
-    ///
-    /// Before cluster version 3 it has only the tokens, and [`Backup::contents`] is none: add [`Self::read_contents`].
+    /// It is a consistent cut of all shards.
     ///
     /// # Errors
     /// If no node starts to send it within the request timeout.
@@ -47,10 +36,6 @@ impl Client {
             with_contents: true,
             encrypted,
         };
-        self.request_backup(request).await
-    }
-
-    async fn request_backup(&self, request: BackupRequest) -> Result<Backup, RequestError> {
         let response = self.query(ClusterServiceClient::backup, request).await?;
         Ok(Backup::new(response))
     }
@@ -67,7 +52,8 @@ impl Client {
         Ok(self.restore_parts(parts).await?.restored)
     }
 
-    /// Says that [`Self::restore_content`] has brought back all pieces, so that repeating the restore changes nothing.
+    /// Says that the caller has replayed the contents of a backup of format 1 or 2, so that repeating the restore changes
+    /// nothing.
     ///
     /// # Errors
     /// If the cluster does not answer.
@@ -80,8 +66,8 @@ impl Client {
         finished.await.map(drop)
     }
 
-    /// As [`Self::restore`], and says what is left to do. Unless it is complete, [`Self::restore_content`] follows for
-    /// each piece, and then [`Self::finish_restore`].
+    /// As [`Self::restore`], and says what is left to do. Unless it is complete, the caller replays the contents, and
+    /// then calls [`Self::finish_restore`].
     ///
     /// # Errors
     /// As [`Self::restore`].

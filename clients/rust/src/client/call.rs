@@ -38,8 +38,10 @@ impl Client {
     }
 
     /// Sends a change to any node, and again until one answers. `method` is that of a generated client, such as
-    /// `QueueServiceClient::create_queue`.
-    pub(crate) async fn unary<S: Service, R: Clone, T>(
+    /// `QueueServiceClient::create_queue`. Public only for `lockstepctl`, which replays the requests in a backup.
+    #[doc(hidden)]
+    #[expect(private_bounds, reason = "callers name a method, never the trait")]
+    pub async fn unary<S: Service, R: Clone, T>(
         &self,
         method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
         request: R,

@@ -72,15 +72,6 @@ impl ServerError {
         Self::new(Code::Internal, Reason::Unknown(String::new()), message)
     }
 
-    /// A node of an older release has ignored a setting.
-    pub(crate) fn too_old(message: &str) -> Self {
-        Self::new(
-            Code::FailedPrecondition,
-            Reason::ClusterVersionTooLow,
-            message,
-        )
-    }
-
     /// A field that nodes would ignore, refused as they refuse others.
     pub(crate) fn invalid(field: &str, remedy: &str) -> Self {
         let message = format!("{field}: {remedy}");
@@ -112,7 +103,9 @@ impl ServerError {
         }
     }
 
-    pub(crate) fn from_failure(failure: queue::Failure) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_failure(failure: queue::Failure) -> Self {
         Self::from_operation(OperationError {
             code: failure.code,
             reason: failure.reason,
@@ -163,7 +156,9 @@ impl ServerError {
 
     /// True if the same request may succeed later: the server says so, or it is the nature of the
     /// reason.
-    pub(crate) fn may_pass(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_pass(&self) -> bool {
         self.retry_after.is_some() || self.disposition() == Disposition::Retry
     }
 

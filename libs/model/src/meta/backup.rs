@@ -10,7 +10,7 @@ mod expiry;
 pub use self::{base::Base, expiry::Expired};
 use crate::{
     cache::{
-        id::{CacheKey, MAX_KEY_BYTES, NamespaceId, Term},
+        id::{CacheKey, NamespaceId, Term},
         memory::backup::{SavedPart, SavedValue},
     },
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, fields, tagged},
@@ -23,7 +23,6 @@ use crate::{
     topic::Topic,
     types::{
         body::{Body, BodyRef},
-        cluster_version::ClusterVersion,
         id::{FencingToken, LockName, Millis, ShardTime, Timestamp},
         number::number,
     },
@@ -60,7 +59,7 @@ pub enum Piece {
         /// What they held.
         values: Vec<SavedValue>,
     },
-    /// Collections of the cache, from cluster version 4 on.
+    /// Collections of the cache.
     Collections {
         /// When they were read.
         taken: Moment,
@@ -75,9 +74,9 @@ pub enum Piece {
     Topics(Vec<Topic>),
     /// The progress of jobs, and the sizes of semaphores.
     LockRecords(Vec<(LockName, LockRecord)>),
-    /// Move tasks, after their queues. Only backups from cluster version 4 on have them.
+    /// Move tasks, after their queues.
     MoveTasks(Vec<super::move_tasks::MoveTask>),
-    /// The tenants' quotas, if there are any. From cluster version 5 on.
+    /// The tenants' quotas, if there are any.
     Quotas(Quotas),
 }
 
@@ -119,32 +118,6 @@ impl Piece {
         bodies_of(items, values)
     }
 
-    /// The oldest cluster version into which it can be restored. Move tasks are left out below version 4.
-    #[must_use]
-    pub fn min_cluster_version(&self) -> ClusterVersion {
-        let has_long_key = |value: &SavedValue| value.key.name().len() > MAX_KEY_BYTES;
-        let needs_version_4 = match self {
-            Self::Messages { items, .. } => items.iter().any(Item::needs_version_4),
-            Self::Values { values, .. } => values.iter().any(has_long_key),
-            Self::Collections { parts, .. } => {
-                let each = parts.iter().map(|part| part.kind.min_cluster_version());
-                return each.fold(ClusterVersion::V4, ClusterVersion::max);
-            }
-            Self::LockRecords(_) => true,
-            Self::Quotas(_) => return ClusterVersion::V5,
-            Self::Queues(_)
-            | Self::Namespaces(_)
-            | Self::LastQueue(_)
-            | Self::Accounts(_)
-            | Self::Topics(_)
-            | Self::MoveTasks(_) => false,
-        };
-        match needs_version_4 {
-            true => ClusterVersion::V4,
-            false => ClusterVersion::V3,
-        }
-    }
-
     /// How many messages, or keys with a value, begin in it.
     #[must_use]
     pub fn count(&self) -> u64 {
@@ -182,10 +155,9 @@ impl Found {
         match self {
             Self::Messages { items, .. } => bodies_of(items, &[]),
             Self::Values { values, .. } => bodies_of(&[], values),
-            Self::Summary(_)
-            | Self::Collections { .. }
-            | Self::LockRecords(_)
-            | Self::Streams { .. } => bodies_of(&[], &[]),
+            Self::Summary(_) | Self::Collections { .. } | Self::LockRecords(_) => {
+                bodies_of(&[], &[])
+            }
         }
     }
 }
@@ -296,17 +268,6 @@ impl Progress {
 }
 
 impl RestoreCommand {
-    /// See [`crate::Command::min_cluster_version`].
-    pub(crate) fn min_cluster_version(&self) -> ClusterVersion {
-        match self {
-            Self::Begin(_) | Self::Finish { .. } => ClusterVersion::V3,
-            Self::Import { piece, .. } => piece.min_cluster_version(),
-            Self::Fence { .. } | Self::Unfence | Self::Check | Self::Replace { .. } => {
-                ClusterVersion::V5
-            }
-        }
-    }
-
     /// The bodies that come with it, in order.
     #[must_use]
     pub fn bodies(&self) -> &[Body] {
@@ -331,7 +292,7 @@ impl RestoreCommand {
     }
 }
 
-/// A question of a backup or a restore. Nodes of cluster version 2 cannot read it.
+/// A question of a backup or a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupQuery {
     /// To any shard: its [`ShardSummary`].
@@ -350,22 +311,17 @@ pub enum BackupQuery {
         /// Where the previous page ended.
         after: Option<CacheKey>,
     },
-    /// A page of a namespace's collections, from cluster version 4 on. Only for a frozen shard.
+    /// A page of a namespace's collections. Only for a frozen shard.
     Collections {
         /// The namespace.
         namespace: NamespaceId,
         /// The key and the rank at which it begins.
         from: Option<(CacheKey, usize)>,
     },
-    /// A page of a shard's lock records, from cluster version 4 on.
+    /// A page of a shard's lock records.
     LockRecords {
         /// Where the previous page ended.
         after: Option<LockName>,
-    },
-    /// Whether a page of a shard's keys has a stream, from cluster version 5 on.
-    Streams {
-        /// Where the previous page ended.
-        after: Option<CacheKey>,
     },
 }
 
@@ -408,13 +364,6 @@ pub enum Found {
     },
     /// A page of lock records; empty after the last.
     LockRecords(Vec<(LockName, LockRecord)>),
-    /// See [`BackupQuery::Streams`].
-    Streams {
-        /// True if the page has one.
-        has_any: bool,
-        /// Where the page ends; none if there is no need to go on.
-        next: Option<CacheKey>,
-    },
 }
 
 /// A shard's counters, and whether it can take a backup.
@@ -493,7 +442,6 @@ tagged!(BackupQuery, "backup query", {
     1 => Summary,
     2 => Messages { partition, after },
     3 => Values { namespace, after },
-    19 => Streams { after },
     60 => LockRecords { after },
     90 => Collections { namespace, from },
 });
@@ -502,7 +450,6 @@ tagged!(Found, "answer to a backup query", {
     1 => Summary(summary),
     2 => Messages { items, next },
     3 => Values { values, next },
-    19 => Streams { has_any, next },
     60 => LockRecords(records),
     90 => Collections { parts, next },
 });

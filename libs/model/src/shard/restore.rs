@@ -50,10 +50,6 @@ impl Shard {
                 let found = Found::Collections { parts, next };
                 (self.cache.requires_encryption(*namespace), found)
             }
-            BackupQuery::Streams { after } => {
-                let (has_any, next) = self.cache.find_stream(after.as_ref());
-                (false, Found::Streams { has_any, next })
-            }
             BackupQuery::Values { namespace, after } => {
                 let (values, next) = self.cache.export(*namespace, after.clone());
                 let found = Found::Values { values, next };

@@ -25,13 +25,13 @@ pub struct GetStatusResponse {
     /// How many replicas each shard should have.
     #[prost(uint32, tag = "8")]
     pub replication_factor: u32,
-    /// Which formats the nodes write. 0 if the answering node runs a release from before cluster versions.
+    /// Which formats the nodes write.
     #[prost(uint32, tag = "9")]
     pub cluster_version: u32,
     /// What RaiseClusterVersion would raise it to now; 0 if there is nothing to raise, or a node does not answer.
     #[prost(uint32, tag = "10")]
     pub available_cluster_version: u32,
-    /// Locks and sessions live in data shards 1 to this number. 0, from a release before 0.3.0, means all.
+    /// Locks and sessions live in data shards 1 to this number. 0 means all.
     #[prost(uint32, tag = "11")]
     pub lock_shards: u32,
 }
@@ -135,10 +135,10 @@ pub struct NodeStatus {
     /// Absent if it did not answer.
     #[prost(message, optional, tag = "18")]
     pub cluster_versions: ::core::option::Option<ClusterVersionRange>,
-    /// Absent if it did not answer or runs an earlier release, and in WatchStatus: it changes all the time.
+    /// Absent if it did not answer, and in WatchStatus: it changes all the time.
     #[prost(message, optional, tag = "110")]
     pub resources: ::core::option::Option<NodeResources>,
-    /// Absent if it did not answer or runs an earlier release.
+    /// Absent if it did not answer.
     #[prost(message, optional, tag = "120")]
     pub health: ::core::option::Option<NodeHealth>,
     /// True if its leadership was transferred away by hand: it leads only what no other node can.
@@ -318,7 +318,7 @@ pub struct WatchPlacementResponse {
     /// How keys are mapped to shards; a client that does not know this version lets the nodes route.
     #[prost(uint32, tag = "4")]
     pub ring_version: u32,
-    /// Locks and sessions live in data shards 1 to this number. 0, from a release before 0.3.0, means all.
+    /// Locks and sessions live in data shards 1 to this number. 0 means all.
     #[prost(uint32, tag = "5")]
     pub lock_shards: u32,
 }
@@ -340,7 +340,7 @@ pub struct ShardPlacement {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRequest {
-    /// True: each shard's chunks hold only its last token, and from cluster version 3 on the contents
+    /// True: each shard's chunks hold only its last token, and the contents
     /// follow: queues, the cache, users and roles. That needs the rights to read all queues and namespaces.
     /// False: they hold its whole state without message bodies and values. It has the names of locks and
     /// keys, and Redis credentials.
@@ -374,10 +374,10 @@ pub struct RestoreResponse {
     /// True if it was restored before, and nothing has changed.
     #[prost(bool, tag = "4")]
     pub repeated: bool,
-    /// For FinishRestore. Absent if complete, and before cluster version 3.
+    /// For FinishRestore. Absent if complete.
     #[prost(fixed64, optional, tag = "5")]
     pub backup_id: ::core::option::Option<u64>,
-    /// Absent for a backup without contents, and from nodes of release 0.2.0.
+    /// Absent for a backup without contents.
     #[prost(message, optional, tag = "160")]
     pub expired: ::core::option::Option<RestoreExpired>,
 }
@@ -466,12 +466,9 @@ pub struct BackupContents {
     /// No message is older than this.
     #[prost(uint64, tag = "7")]
     pub history_ms: u64,
-    /// True if the contents are a consistent cut of all shards, as they are from cluster version 4 on.
+    /// True if the contents are a consistent cut of all shards. Only a stored backup can say false.
     #[prost(bool, tag = "160")]
     pub consistent: bool,
-    /// True if a key holds a stream. Only a cluster of version 5 can restore that.
-    #[prost(bool, tag = "23")]
-    pub has_streams: bool,
 }
 /// Some bytes of the contents, which are a sequence of pieces.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -538,7 +535,7 @@ pub enum ReplicaVerdict {
     Diverged = 2,
     /// The states differ, and none has a majority.
     Undecided = 3,
-    /// Its node runs a release without digests.
+    /// No node sends this.
     Unsupported = 4,
 }
 impl ReplicaVerdict {

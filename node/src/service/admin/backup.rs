@@ -11,7 +11,6 @@ mod export;
 pub mod frozen;
 mod import;
 mod replace;
-mod source;
 mod stream;
 
 use std::{pin::Pin, sync::Arc};
@@ -19,8 +18,7 @@ use std::{pin::Pin, sync::Arc};
 use bytes::BytesMut;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use lockstep_model::{
-    Answer, ClusterVersion, Command, DecodeError, FencingToken, LockCommand, LockRefusal, Machine,
-    MetaAnswer, MetaQuery, MetaRefusal, Millis, Query, Refusal, ShardId,
+    FencingToken, Machine, Millis, ShardId,
     backup::{BackupId, Begin, Phase},
     cache::id::Term,
     locks::LAST_START,
@@ -54,11 +52,7 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     process::clock,
     raft::snapshot_content::MAX_SNAPSHOT_BYTES,
-    service::{
-        accounts::following,
-        context::{EntryPoint, NodeContext},
-        queues::propagate::answered,
-    },
+    service::context::{EntryPoint, NodeContext},
     storage::migration,
 };
 
@@ -154,7 +148,7 @@ async fn save_all(
 ) -> Result<(), Status> {
     let directory = router.directory();
     let shards = directory.settings.shards;
-    let planned = match request.with_contents && directory.version() >= ClusterVersion::V3 {
+    let planned = match request.with_contents {
         true => Some(Export::plan(router, request.encrypted).await?),
         false => None,
     };
@@ -169,20 +163,15 @@ async fn save_all(
         contents: export.map(Export::describe),
     };
     put(parts, Part::Head(head)).await?;
-    if let Some((export, source)) = planned {
+    if let Some((export, cut)) = planned {
         for (shard, last) in export.last_tokens() {
             put_last_token(parts, shard, last).await?;
         }
         let (settings, buffers) = (directory.settings, router.memory.buffers());
-        let end = export.send(source, settings, parts, buffers).await?;
+        let end = export.send(cut, settings, parts, buffers).await?;
         return put(parts, Part::End(end)).await;
     }
     for shard in (1..=shards).map(ShardId) {
-        if request.with_contents {
-            let last = read_present(router, shard, migration::last_token).await?;
-            put_last_token(parts, shard, last).await?;
-            continue;
-        }
         let state = shard_state::read(router, shard).await;
         let mut state = state.map_err(Fault::from)?;
         while let Some(message) = state.next().await {
@@ -283,7 +272,7 @@ pub async fn restore(
         import::finish(&router, begin.backup).await?;
         router.broker.invalidate_all().await;
         (response.complete, response.repeated) = (true, claim.was_finished);
-    } else if router.directory().version() >= ClusterVersion::V3 {
+    } else {
         // Such a backup has no id, but no cluster takes two in one millisecond.
         let cluster = u64::from(crc32fast::hash(head.cluster_id.as_bytes()));
         let begin = Begin {
@@ -296,8 +285,6 @@ pub async fn restore(
         let repeated = import::claim(&router, begin, now).await?.was_finished;
         (response.complete, response.repeated) = (repeated, repeated);
         response.backup_id = (!repeated).then_some(begin.backup.0);
-    } else {
-        raise_tokens(&router, above, start).await?;
     }
     tracing::info!(shards, %above, response.repeated, ?response.expired, "restored from a backup");
     Ok(response)
@@ -334,50 +321,6 @@ async fn check_contents(
     Ok(right)
 }
 
-/// A restore before cluster version 3, where only its tokens show that a cluster was restored: they are `above` those of
-/// the backup.
-async fn raise_tokens(
-    router: &Router,
-    above: FencingToken,
-    start: FencingToken,
-) -> Result<(), Status> {
-    let mut to_raise = Vec::new();
-    for shard in (1..=router.directory().settings.shards).map(ShardId) {
-        match read_present(router, shard, Machine::restore).await? {
-            // An earlier attempt has raised it.
-            Machine::Data(present) if present.last_token() >= above => {}
-            Machine::Data(present) if present.may_begin_above(start) => to_raise.push(shard),
-            Machine::Data(_) | Machine::Meta(_) => {
-                return Err(Fault::from(Refusal::Lock(LockRefusal::NotEmpty { shard })).into());
-            }
-        }
-    }
-    // An earlier attempt has created nothing unless it raised them all.
-    if !to_raise.is_empty() && has_definitions(router).await? {
-        return Err(Fault::from(MetaRefusal::NotEmpty).into());
-    }
-    for shard in to_raise {
-        let raise = Command::Lock(LockCommand::RaiseTokens { above: start });
-        answered(router.command(shard, raise).await.map_err(Fault::from)?)?;
-    }
-    Ok(())
-}
-
-/// True if there is a queue, a namespace, a user or a role.
-async fn has_definitions(router: &Router) -> Result<bool, Fault> {
-    let ask = |query| router.query(ShardId::META, Query::Meta(query));
-    let limit = 1;
-    let queues = ask(MetaQuery::Queues { after: None, limit }).await?;
-    let namespaces = ask(MetaQuery::Namespaces { after: None, limit }).await?;
-    let accounts = following::read(router, 0).await?;
-    Ok(
-        matches!(queues, Answer::Meta(MetaAnswer::Queues(page)) if !page.rows.is_empty())
-            || matches!(namespaces, Answer::Meta(MetaAnswer::Namespaces(page)) if !page.rows.is_empty())
-            || !accounts.users.is_empty()
-            || !accounts.roles.is_empty(),
-    )
-}
-
 /// Reads a backup up to its contents, or to its end if it has none. Returns its head, and the token above which the
 /// restored cluster has to start: one number for all shards, so that the number of shards may differ.
 async fn tokens_above(parts: &mut Source) -> Result<(FencingToken, pb::BackupHead), Status> {
@@ -392,8 +335,7 @@ async fn tokens_above(parts: &mut Source) -> Result<(FencingToken, pb::BackupHea
         else {
             return Err(bad(format!("shard {shard} must come next")));
         };
-        // Only this number is read, so that the backup may be of any earlier format.
-        let last = read_shard(parts, &described, migration::last_token).await?;
+        let last = read_last_token(parts, &described).await?;
         let found = Shard::new(ShardId(shard)).successor(last);
         let own = found.tokens_of_successor().ok_or_else(|| {
             bad(format!(
@@ -413,34 +355,12 @@ async fn tokens_above(parts: &mut Source) -> Result<(FencingToken, pb::BackupHea
     Ok((above, head))
 }
 
-/// What `decode` makes of the present state of a shard of this cluster.
-async fn read_present<T: Send + 'static>(
-    router: &Router,
-    shard: ShardId,
-    decode: fn(&[u8]) -> Result<T, DecodeError>,
-) -> Result<T, Status> {
-    let parts = shard_state::read(router, shard).await;
-    let parts = parts.map_err(Fault::from)?;
-    let mut parts: Source =
-        Box::pin(parts.map(move |message| translate(shard.0, message?).map(Some)));
-    let lost = |what: &str| Status::data_loss(format!("shard {shard} was not read: {what}"));
-    let Some(Part::Shard(described)) = next(&mut parts).await? else {
-        return Err(lost("it has no head"));
-    };
-    let read = read_shard(&mut parts, &described, decode).await;
-    let read = read.map_err(|status| lost(status.message()))?;
-    // Its end is when the next may be read.
-    match next(&mut parts).await? {
-        None => Ok(read),
-        Some(_) => Err(lost("it goes on after its end")),
-    }
-}
-
-async fn read_shard<T: Send + 'static>(
+/// Reads the state of a shard, and returns the last token that it gave. Only that is decoded, so that the state may be of
+/// any format.
+async fn read_last_token(
     parts: &mut Source,
     described: &pb::BackupShard,
-    decode: fn(&[u8]) -> Result<T, DecodeError>,
-) -> Result<T, Status> {
+) -> Result<FencingToken, Status> {
     let (shard, total) = (described.shard, described.total_bytes);
     if total > MAX_SNAPSHOT_BYTES {
         return Err(bad(format!(
@@ -463,7 +383,7 @@ async fn read_shard<T: Send + 'static>(
         }
         state.extend_from_slice(&chunk.data);
     }
-    let decoded = spawn_blocking(move || decode(&state)).await;
+    let decoded = spawn_blocking(move || migration::last_token(&state)).await;
     decoded
         .map_err(|_| Status::unavailable("the node is stopping"))?
         .map_err(|error| {

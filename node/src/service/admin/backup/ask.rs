@@ -1,10 +1,10 @@
 //! What backups and restores ask and tell the shards.
 //!
-//! Invariant: nothing here is sent before cluster version 3.
+//! Invariant: a refusal, or an answer of the wrong kind, is an error.
 
 use futures::future::try_join_all;
 use lockstep_model::{
-    Answer, ClusterVersion, Command, Query, Refusal, Reply, ShardId, ShardTime,
+    Answer, Command, Query, Refusal, Reply, ShardId, ShardTime,
     backup::{BackupAnswer, BackupQuery, Found, ShardSummary},
 };
 
@@ -17,23 +17,12 @@ use crate::{
 /// A shard, its summary, and its expiry time.
 pub(super) type Summary = (ShardId, ShardSummary, ShardTime);
 
-pub(super) async fn ask(
-    router: &Router,
-    shard: ShardId,
-    query: BackupQuery,
-) -> Result<BackupAnswer, Fault> {
-    let (needed, present) = (ClusterVersion::V3, router.directory().version());
-    if present < needed {
-        return Err(RouteError::VersionTooLow { needed, present }.into());
-    }
-    let Answer::Backup(answer) = router.query(shard, Query::Backup(query)).await? else {
+pub(super) async fn summary(router: &Router, shard: ShardId) -> Result<Summary, Fault> {
+    let query = Query::Backup(BackupQuery::Summary);
+    let Answer::Backup(answer) = router.query(shard, query).await? else {
         return Err(wrong_answer());
     };
-    Ok(answer)
-}
-
-pub(super) async fn summary(router: &Router, shard: ShardId) -> Result<Summary, Fault> {
-    summary_in(shard, ask(router, shard, BackupQuery::Summary).await?)
+    summary_in(shard, answer)
 }
 
 pub(super) fn summary_in(shard: ShardId, answer: BackupAnswer) -> Result<Summary, Fault> {

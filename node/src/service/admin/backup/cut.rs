@@ -16,7 +16,10 @@ use futures::{
     future::try_join_all,
     stream::{self, BoxStream},
 };
-use lockstep_model::{Answer, NodeId, Query, ShardId};
+use lockstep_model::{
+    Answer, MetaAnswer, MetaQuery, NodeId, Query, ShardId,
+    backup::{BackupAnswer, BackupQuery},
+};
 use lockstep_proto::raft::v2::{self as pb, freeze_shard_request::Step};
 use rand::Rng as _;
 use tokio::{
@@ -124,8 +127,29 @@ impl Cut {
         Ok(Self(links.into_iter().map(|it| (it.shard, it)).collect()))
     }
 
+    /// Asks the meta shard's frozen state.
+    pub(super) async fn meta(&mut self, query: MetaQuery) -> Result<MetaAnswer, Fault> {
+        let (Answer::Meta(answer), _) = self.query(ShardId::META, &Query::Meta(query)).await?
+        else {
+            return Err(wrong_answer());
+        };
+        Ok(answer)
+    }
+
     /// Asks a shard's frozen state. Returns the answer, and the bodies that it refers to.
-    pub(super) async fn query(
+    pub(super) async fn page(
+        &mut self,
+        shard: ShardId,
+        query: &BackupQuery,
+    ) -> Result<(BackupAnswer, Vec<Bytes>), Fault> {
+        let query = Query::Backup(query.clone());
+        let (Answer::Backup(answer), bodies) = self.query(shard, &query).await? else {
+            return Err(wrong_answer());
+        };
+        Ok((answer, bodies))
+    }
+
+    async fn query(
         &mut self,
         shard: ShardId,
         query: &Query,

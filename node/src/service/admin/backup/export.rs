@@ -1,17 +1,12 @@
 //! Reads queues, the cache and accounts for a backup, while the cluster serves.
 //!
-//! Invariants: from cluster version 4 on, all of it is of one [cut](super::cut). Before that, a message that was stored
-//! before the backup began, and is still there when its page is read, is in the backup, even if it is dead-lettered
-//! meanwhile. Whatever forbids the backup at its beginning is found before its first part is sent.
+//! Invariants: all of it is of one [cut](super::cut). Whatever forbids the backup is found before its first part is sent.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use futures::future::try_join_all;
 use lockstep_model::{
-    ClusterVersion, FencingToken, MetaAnswer, MetaQuery, MetaRefusal, ShardId, Timestamp,
+    Answer, FencingToken, MetaAnswer, MetaQuery, MetaRefusal, Query, ShardId, Timestamp,
     backup::{BackupQuery, Found, Moment, Phase, Piece},
     cache::memory::WritePolicy,
     meta::{NamespaceRecord, QueueRecord, Settings},
@@ -29,12 +24,11 @@ use tonic::Status;
 use super::{
     ask::{Summary, summary_in, wrong_answer},
     cut::Cut,
-    source::Shards,
     stream::{PieceWriter, Sender},
 };
 use crate::{
     cluster::wall_time::{Median, WallTime},
-    error::{fault::Fault, reason::Reason},
+    error::fault::Fault,
     process::memory::Buffers,
     service::{cache::scan, context::NodeContext},
 };
@@ -53,49 +47,36 @@ pub(super) struct Export {
     namespaces: Vec<NamespaceRecord>,
     shards: Vec<Summary>,
     is_encrypted: bool,
-    is_consistent: bool,
-    has_streams: bool,
-    /// The cluster's, when the backup began.
-    version: ClusterVersion,
     time: WallTime,
 }
 
 impl Export {
-    /// Freezes the shards if they can, and lists what they have, for a client that encrypts the backup or does not.
+    /// Freezes the shards, and lists what they have, for a client that encrypts the backup or does not.
     pub(super) async fn plan(
         node: &Arc<NodeContext>,
         is_encrypted: bool,
-    ) -> Result<(Self, Shards<'_>), Fault> {
-        let mut source = Shards::Live(node);
-        write_back(node, &namespaces(&mut source).await?).await?;
+    ) -> Result<(Self, Cut), Fault> {
+        write_back(node).await?;
         let time = WallTime::read(node, Median::Later).await?;
-        let version = node.directory().version();
-        let is_consistent = version >= ClusterVersion::V4;
-        if is_consistent {
-            source = Shards::Frozen(Cut::take(node).await?);
-        }
+        let mut cut = Cut::take(node).await?;
         let mut shards = Vec::new();
         for shard in (0..=node.directory().settings.shards).map(ShardId) {
-            shards.push(summary(&mut source, shard).await?);
+            shards.push(summary(&mut cut, shard).await?);
         }
         let restore = shards.first().and_then(|(_, meta, _)| meta.restore);
         if restore.is_some_and(|restore| restore.phase == Phase::Importing) {
             return Err(MetaRefusal::RestoreUnfinished.into());
         }
         let mut export = Self {
-            queues: targets_first(queues(&mut source).await?)?,
-            namespaces: namespaces(&mut source).await?,
+            queues: targets_first(queues(&mut cut).await?)?,
+            namespaces: namespaces(&mut cut).await?,
             shards,
             is_encrypted,
-            is_consistent,
-            has_streams: false,
-            version,
             time,
         };
         if let Some(name) = export.requiring_encryption() {
             export.check_encryption(name)?;
         }
-        export.has_streams = export.find_streams(&mut source).await?;
         // Manifests adopt them again, maybe under other names. A deletion that is under way is called off.
         for record in &mut export.queues {
             record.manager.clear();
@@ -104,20 +85,7 @@ impl Export {
         for record in &mut export.namespaces {
             record.manager.clear();
         }
-        Ok((export, source))
-    }
-
-    /// True if a key holds a stream. A client chooses the format of its file by that, before the first piece.
-    async fn find_streams(&self, source: &mut Shards<'_>) -> Result<bool, Fault> {
-        if self.version < ClusterVersion::V5 {
-            return Ok(false);
-        }
-        for (shard, ..) in self.shards.iter().skip(1) {
-            if has_stream(source, *shard).await? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        Ok((export, cut))
     }
 
     /// The Unix time, by the nodes' clocks together.
@@ -167,15 +135,14 @@ impl Export {
                 .map(|(_, it, _)| it.terms_before.0)
                 .fold(0, u64::max),
             history_ms: shards().map(|(_, _, now)| now.0).fold(0, u64::max),
-            consistent: self.is_consistent,
-            has_streams: self.has_streams,
+            consistent: true,
         }
     }
 
     /// Sends all pieces, and returns the end that follows them.
     pub(super) async fn send(
         &self,
-        mut source: Shards<'_>,
+        mut cut: Cut,
         settings: Settings,
         parts: &Sender,
         buffers: Buffers,
@@ -192,17 +159,13 @@ impl Export {
         for records in self.namespaces.chunks(NAMESPACES_PER_PIECE) {
             out.write(&Piece::Namespaces(records.to_vec()), &[]).await?;
         }
-        self.send_topics(&mut source, &mut out).await?;
-        // Only a cluster that can take a cut has such records, or can be asked for them.
-        if self.is_consistent {
-            Self::send_move_tasks(&mut source, &mut out).await?;
-            for shard in (1..=shards).map(ShardId) {
-                send_lock_records(&mut source, shard, &mut out).await?;
-            }
+        send_topics(&mut cut, &mut out).await?;
+        send_move_tasks(&mut cut, &mut out).await?;
+        for shard in (1..=shards).map(ShardId) {
+            send_lock_records(&mut cut, shard, &mut out).await?;
         }
         let (mut messages, mut keys) = (0, 0);
-        // Sources first: on live shards, a message that is dead-lettered between two readings would else be in neither.
-        for record in self.queues.iter().rev() {
+        for record in &self.queues {
             let queue = record.queue;
             for number in (0..record.definition.partitions).map(PartitionNumber) {
                 let first = BackupQuery::Messages {
@@ -211,18 +174,18 @@ impl Export {
                 };
                 let shard = shard_of_partition(queue, number, settings.queue_shards());
                 messages += self
-                    .pages(&mut source, shard, &record.name, first, &mut out)
+                    .pages(&mut cut, shard, &record.name, first, &mut out)
                     .await?;
             }
         }
         for record in &self.namespaces {
             for shard in (1..=shards).map(ShardId) {
-                keys += self.send_keys(&mut source, shard, record, &mut out).await?;
+                keys += self.send_keys(&mut cut, shard, record, &mut out).await?;
             }
         }
-        let (_, meta, _) = summary(&mut source, ShardId::META).await?;
+        let (_, meta, _) = summary(&mut cut, ShardId::META).await?;
         out.write(&Piece::LastQueue(meta.last_queue), &[]).await?;
-        self.send_accounts(&mut source, &mut out).await?;
+        send_accounts(&mut cut, &mut out).await?;
         Ok(pb::BackupEnd {
             shards,
             piece_bytes: out.offset,
@@ -231,103 +194,25 @@ impl Export {
         })
     }
 
-    /// Sends users, roles and quotas.
-    async fn send_accounts(
-        &self,
-        source: &mut Shards<'_>,
-        out: &mut PieceWriter<'_>,
-    ) -> Result<(), Status> {
-        let MetaAnswer::Accounts(accounts) = source.meta(MetaQuery::Accounts { known: 0 }).await?
-        else {
-            return Err(wrong_answer().into());
-        };
-        let mut accounts = accounts.unwrap_or_default();
-        // A manifest brings its user back, with the credential in its Secret.
-        accounts.users.retain(|_, user| user.manager.is_empty());
-        out.write(&Piece::Accounts(accounts), &[]).await?;
-        if self.version >= ClusterVersion::V5
-            && let MetaAnswer::Quotas(mut quotas) = source.meta(MetaQuery::Quotas).await?
-            && !quotas.0.is_empty()
-        {
-            // A manifest takes them over again.
-            for quota in quotas.0.values_mut() {
-                quota.manager.clear();
-            }
-            out.write(&Piece::Quotas(quotas), &[]).await?;
-        }
-        Ok(())
-    }
-
     /// Sends what a shard has of a namespace; how many keys that is.
     async fn send_keys(
         &self,
-        source: &mut Shards<'_>,
+        cut: &mut Cut,
         shard: ShardId,
         record: &NamespaceRecord,
         out: &mut PieceWriter<'_>,
     ) -> Result<u64, Status> {
         let (namespace, name, after, from) = (record.namespace, &record.name, None, None);
         let first = BackupQuery::Values { namespace, after };
-        let values = self.pages(source, shard, name, first, out).await?;
-        if let Shards::Live(router) = source {
-            // Hashes may have become collections, which only a frozen shard can export.
-            if router.directory().version() >= ClusterVersion::V4 {
-                let words = "the upgrade was finalized during the backup: take it again";
-                return Err(Fault::unavailable(Reason::Overloaded, words).into());
-            }
-            return Ok(values);
-        }
+        let values = self.pages(cut, shard, name, first, out).await?;
         let first = BackupQuery::Collections { namespace, from };
-        Ok(values + self.pages(source, shard, name, first, out).await?)
-    }
-
-    async fn send_move_tasks(
-        source: &mut Shards<'_>,
-        out: &mut PieceWriter<'_>,
-    ) -> Result<(), Status> {
-        let query = MetaQuery::MoveTasks {
-            source: None,
-            active_only: false,
-        };
-        if let MetaAnswer::MoveTasks(tasks) = source.meta(query).await?
-            && !tasks.is_empty()
-        {
-            out.write(&Piece::MoveTasks(tasks), &[]).await?;
-        }
-        Ok(())
-    }
-
-    /// Sends the topics, without subscriptions of queues that are newer than the backup.
-    async fn send_topics(
-        &self,
-        source: &mut Shards<'_>,
-        out: &mut PieceWriter<'_>,
-    ) -> Result<(), Status> {
-        let saved: HashSet<_> = self.queues.iter().map(|record| &record.name).collect();
-        let mut after = None;
-        loop {
-            let limit = TOPICS_PER_PIECE;
-            let MetaAnswer::Topics(mut page) =
-                source.meta(MetaQuery::Topics { after, limit }).await?
-            else {
-                return Err(wrong_answer().into());
-            };
-            let Some(last) = page.rows.last() else {
-                return Ok(());
-            };
-            after = Some(last.name.clone());
-            for topic in &mut page.rows {
-                topic.manager.clear();
-                topic.subscriptions.retain(|queue, _| saved.contains(queue));
-            }
-            out.write(&Piece::Topics(page.rows), &[]).await?;
-        }
+        Ok(values + self.pages(cut, shard, name, first, out).await?)
     }
 
     /// Sends a page and all after it; how many messages or keys they have. Empty ones show progress.
     async fn pages(
         &self,
-        source: &mut Shards<'_>,
+        cut: &mut Cut,
         shard: ShardId,
         name: &Name,
         first: BackupQuery,
@@ -335,7 +220,7 @@ impl Export {
     ) -> Result<u64, Status> {
         let (mut next, mut count) = (Some(first), 0);
         while let Some(query) = next {
-            let (answer, bodies) = source.page(shard, &query).await?;
+            let (answer, bodies) = cut.page(shard, &query).await?;
             let taken = Moment {
                 time: answer.now,
                 wall: self.now(),
@@ -344,10 +229,7 @@ impl Export {
                 self.check_encryption(name)?;
             }
             let (piece, following) = piece_of(&query, answer.found, taken)?;
-            // Older clients can verify a backup without collections.
-            if !matches!(&piece, Piece::Collections { parts, .. } if parts.is_empty()) {
-                out.write(&piece, &bodies).await?;
-            }
+            out.write(&piece, &bodies).await?;
             count += piece.count();
             next = following;
         }
@@ -355,31 +237,67 @@ impl Export {
     }
 }
 
-async fn has_stream(source: &mut Shards<'_>, shard: ShardId) -> Result<bool, Fault> {
+/// Sends users, roles and quotas.
+async fn send_accounts(cut: &mut Cut, out: &mut PieceWriter<'_>) -> Result<(), Status> {
+    let MetaAnswer::Accounts(accounts) = cut.meta(MetaQuery::Accounts { known: 0 }).await? else {
+        return Err(wrong_answer().into());
+    };
+    let mut accounts = accounts.unwrap_or_default();
+    // A manifest brings its user back, with the credential in its Secret.
+    accounts.users.retain(|_, user| user.manager.is_empty());
+    out.write(&Piece::Accounts(accounts), &[]).await?;
+    if let MetaAnswer::Quotas(mut quotas) = cut.meta(MetaQuery::Quotas).await?
+        && !quotas.0.is_empty()
+    {
+        // A manifest takes them over again.
+        for quota in quotas.0.values_mut() {
+            quota.manager.clear();
+        }
+        out.write(&Piece::Quotas(quotas), &[]).await?;
+    }
+    Ok(())
+}
+
+async fn send_move_tasks(cut: &mut Cut, out: &mut PieceWriter<'_>) -> Result<(), Status> {
+    let query = MetaQuery::MoveTasks {
+        source: None,
+        active_only: false,
+    };
+    if let MetaAnswer::MoveTasks(tasks) = cut.meta(query).await?
+        && !tasks.is_empty()
+    {
+        out.write(&Piece::MoveTasks(tasks), &[]).await?;
+    }
+    Ok(())
+}
+
+async fn send_topics(cut: &mut Cut, out: &mut PieceWriter<'_>) -> Result<(), Status> {
     let mut after = None;
     loop {
-        let query = BackupQuery::Streams { after };
-        let (answer, _) = source.page(shard, &query).await?;
-        let Found::Streams { has_any, next } = answer.found else {
-            return Err(wrong_answer());
+        let limit = TOPICS_PER_PIECE;
+        let MetaAnswer::Topics(mut page) = cut.meta(MetaQuery::Topics { after, limit }).await?
+        else {
+            return Err(wrong_answer().into());
         };
-        if next.is_none() {
-            return Ok(has_any);
+        let Some(last) = page.rows.last() else {
+            return Ok(());
+        };
+        after = Some(last.name.clone());
+        for topic in &mut page.rows {
+            topic.manager.clear();
         }
-        after = next;
+        out.write(&Piece::Topics(page.rows), &[]).await?;
     }
 }
 
 async fn send_lock_records(
-    source: &mut Shards<'_>,
+    cut: &mut Cut,
     shard: ShardId,
     out: &mut PieceWriter<'_>,
 ) -> Result<(), Status> {
     let mut after = None;
     loop {
-        let (answer, _) = source
-            .page(shard, &BackupQuery::LockRecords { after })
-            .await?;
+        let (answer, _) = cut.page(shard, &BackupQuery::LockRecords { after }).await?;
         let Found::LockRecords(records) = answer.found else {
             return Err(wrong_answer().into());
         };
@@ -392,9 +310,21 @@ async fn send_lock_records(
 }
 
 /// Has all nodes commit the `back-local` writes that they have acknowledged so far.
-async fn write_back(node: &Arc<NodeContext>, namespaces: &[NamespaceRecord]) -> Result<(), Fault> {
+async fn write_back(node: &Arc<NodeContext>) -> Result<(), Fault> {
+    let mut listed = Vec::new();
+    loop {
+        let query = Query::Meta(next_namespaces(&listed));
+        let Answer::Meta(MetaAnswer::Namespaces(page)) = node.query(ShardId::META, query).await?
+        else {
+            return Err(wrong_answer());
+        };
+        listed.extend(page.rows);
+        if !page.more {
+            break;
+        }
+    }
     let mut all = Vec::new();
-    for record in namespaces {
+    for record in listed {
         if let WritePolicy::BackLocal(delay) = record.definition.write_policy {
             all.push(scan::write_back(node, record.namespace, delay));
         }
@@ -402,8 +332,8 @@ async fn write_back(node: &Arc<NodeContext>, namespaces: &[NamespaceRecord]) -> 
     try_join_all(all).await.map(drop)
 }
 
-async fn summary(source: &mut Shards<'_>, shard: ShardId) -> Result<Summary, Fault> {
-    let (answer, _) = source.page(shard, &BackupQuery::Summary).await?;
+async fn summary(cut: &mut Cut, shard: ShardId) -> Result<Summary, Fault> {
+    let (answer, _) = cut.page(shard, &BackupQuery::Summary).await?;
     summary_in(shard, answer)
 }
 
@@ -441,12 +371,11 @@ fn piece_of(
     }
 }
 
-async fn queues(source: &mut Shards<'_>) -> Result<Vec<QueueRecord>, Fault> {
+async fn queues(cut: &mut Cut) -> Result<Vec<QueueRecord>, Fault> {
     let mut all: Vec<QueueRecord> = Vec::new();
     loop {
         let (after, limit) = (all.last().map(|last| last.name.clone()), MAX_PAGE);
-        let MetaAnswer::Queues(page) = source.meta(MetaQuery::Queues { after, limit }).await?
-        else {
+        let MetaAnswer::Queues(page) = cut.meta(MetaQuery::Queues { after, limit }).await? else {
             return Err(wrong_answer());
         };
         all.extend(page.rows);
@@ -456,13 +385,10 @@ async fn queues(source: &mut Shards<'_>) -> Result<Vec<QueueRecord>, Fault> {
     }
 }
 
-async fn namespaces(source: &mut Shards<'_>) -> Result<Vec<NamespaceRecord>, Fault> {
+async fn namespaces(cut: &mut Cut) -> Result<Vec<NamespaceRecord>, Fault> {
     let mut all: Vec<NamespaceRecord> = Vec::new();
     loop {
-        let (after, limit) = (all.last().map(|last| last.name.clone()), MAX_PAGE);
-        let MetaAnswer::Namespaces(page) =
-            source.meta(MetaQuery::Namespaces { after, limit }).await?
-        else {
+        let MetaAnswer::Namespaces(page) = cut.meta(next_namespaces(&all)).await? else {
             return Err(wrong_answer());
         };
         all.extend(page.rows);
@@ -472,7 +398,14 @@ async fn namespaces(source: &mut Shards<'_>) -> Result<Vec<NamespaceRecord>, Fau
     }
 }
 
-/// Puts each queue after its dead-letter queue. Pages of different moments may lack that one, or show a cycle.
+/// The query for the namespaces that follow these.
+fn next_namespaces(listed: &[NamespaceRecord]) -> MetaQuery {
+    let (after, limit) = (listed.last().map(|last| last.name.clone()), MAX_PAGE);
+    MetaQuery::Namespaces { after, limit }
+}
+
+/// Puts each queue after its dead-letter queue. The meta shard allows no cycle and no missing one, but no queue may be
+/// left out silently.
 fn targets_first(queues: Vec<QueueRecord>) -> Result<Vec<QueueRecord>, Fault> {
     let mut sources: HashMap<_, Vec<QueueRecord>> = HashMap::new();
     for record in queues {
@@ -485,9 +418,8 @@ fn targets_first(queues: Vec<QueueRecord>) -> Result<Vec<QueueRecord>, Fault> {
         ordered.extend(sources.remove(&Some(target)).unwrap_or_default());
         at += 1;
     }
-    if sources.is_empty() {
-        return Ok(ordered);
-    }
-    let words = "dead-letter queues were changed while they were listed: try again";
-    Err(Fault::unavailable(Reason::Overloaded, words))
+    sources
+        .is_empty()
+        .then_some(ordered)
+        .ok_or_else(wrong_answer)
 }

@@ -12,8 +12,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lockstep_model::{
-    CacheCommand, ClusterVersion, Command, LockRefusal, MetaRefusal, Millis, Refusal, ShardId,
-    Timestamp,
+    CacheCommand, Command, LockRefusal, MetaRefusal, Millis, Refusal, ShardId, Timestamp,
     backup::{BackupId, Base, Begin, Expired, Phase, Piece, Progress, RestoreCommand},
     body::Body,
     cache::id::{CacheKey, NamespaceId},
@@ -58,22 +57,20 @@ pub(super) async fn claim(
     begin: Begin,
     now: Timestamp,
 ) -> Result<Claim, Fault> {
-    let can_replace = context.directory().version() >= ClusterVersion::V5;
     let mut shards = summaries(context).await?;
     let phase = progress(&shards, begin.backup).map(|restore| restore.phase);
     match phase {
         None => match claim_unused(context, &shards, begin, now).await {
-            Err(fault) if can_replace && fault.reason == Reason::NotEmpty => {
+            Err(fault) if fault.reason == Reason::NotEmpty => {
                 replace::begin(context, &shards, begin, fault).await?;
             }
             claimed => claimed?,
         },
         // The earlier one may have broken off before it told the data shards.
         Some(Phase::Finished) => finish(context, begin.backup).await?,
-        Some(Phase::Importing | Phase::Replaying { .. }) if can_replace => {
+        Some(Phase::Importing | Phase::Replaying { .. }) => {
             replace::complete(context, begin).await?;
         }
-        Some(Phase::Importing | Phase::Replaying { .. }) => {}
     }
     shards = summaries(context).await?;
     // An import must be able to go on: clients could only take locks meanwhile, and the tokens were raised first.
@@ -243,8 +240,6 @@ impl Claim {
                     import(shard, Piece::LockRecords(records), Vec::new()).await?;
                 }
             }
-            // Older nodes could not read them. Their messages are restored all the same.
-            Piece::MoveTasks(_) if directory.version() < ClusterVersion::V4 => {}
             Piece::MoveTasks(_)
             | Piece::LastQueue(_)
             | Piece::Accounts(_)

@@ -20,8 +20,6 @@ use crate::{
 
 /// Most elements of a page: bounds how long loading it holds the shard.
 const MAX_ELEMENTS: usize = 16_384;
-/// Most keys that one search for streams looks at: bounds how long it holds the shard.
-const MAX_SEARCHED_KEYS: usize = 65_536;
 
 /// Consecutive elements of a collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,19 +90,6 @@ impl Memory {
             rank = 0;
         }
         (parts, None)
-    }
-
-    /// True if a page of all keys has a stream. If not, the last key of the page, unless none follows.
-    pub(crate) fn find_stream(&self, after: Option<&CacheKey>) -> (bool, Option<CacheKey>) {
-        for (seen, (namespace, row)) in self.rows.all_after(after).enumerate() {
-            if row.kind == Kind::Stream && self.namespaces.contains_key(&namespace) {
-                return (true, None);
-            }
-            if seen == MAX_SEARCHED_KEYS {
-                return (false, Some(row.key(namespace)));
-            }
-        }
-        (false, None)
     }
 
     /// As [`Self::can_import`].
