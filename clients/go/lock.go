@@ -95,11 +95,8 @@ func (l *Lock) cancelUpgrade(pending context.Context, givenUp <-chan struct{}, s
 		Name   string `json:"name"`
 	}{l.session.ref, serial, l.name})
 	for times := 1; pending.Err() == nil; times++ {
-		err := l.session.repeat(pending, call{method: lockService + "Cancel", request: request, persists: true})
-		// An older node lacks the call. The upgrade then runs to its end, or until the lock is released anyway.
-		if reasonOf(err) == "NOT_OFFERED" && l.ctx.Err() != nil {
-			l.session.abandon(serial, []string{l.name})
-		}
+		// Only the answer to the upgrade tells whether it has ended.
+		_ = l.session.repeat(pending, call{method: lockService + "Cancel", request: request, persists: true})
 		sleep(pending, backoff(times))
 	}
 }

@@ -11,7 +11,7 @@ from cluster import Cluster, until
 import lockstep
 
 RATE = 10
-# Release 0.2.0 started with these lines.
+# Stored files may have such lines, so they must not stop a node.
 MISLEADING = "orders lock use a, b\nord* lock use a\n"
 
 

@@ -37,9 +37,6 @@ pub const PING_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// After so long without an answer, producers and consumers leave a node that has lost its shards: it may be cut off
 /// from the other nodes, and still answer pings.
 pub(crate) const OVERDUE: Duration = Duration::from_secs(1);
-/// Has no effect: a node now ends a watch by itself when it stops hearing the shard's leader. Kept for programs that
-/// name it.
-pub const QUIET_WATCH_TIMEOUTS: u32 = 3;
 /// Largest answer that is accepted: a page of 1,000 locks with 100 waiters each is about 16 MB.
 pub const MAX_ANSWER_BYTES: usize = 32 * 1024 * 1024;
 /// Most messages queued on one stream: each operation in flight, its cancellation, and the

@@ -132,8 +132,8 @@ pub struct State {
 struct Stream {
     node: u64,
     session: u64,
+    /// An error breaks the gRPC stream, with all its lanes. Dropping it ends only this lane.
     outbound: mpsc::Sender<Result<SessionResponse, Status>>,
-    reader: Option<AbortHandle>,
 }
 
 /// What the nodes share.
@@ -411,13 +411,11 @@ impl State {
     }
 
     fn drop_streams(&mut self, which: impl Fn(&Stream) -> bool) {
-        self.streams.retain(|_, stream| {
-            let doomed = which(stream);
-            if let (true, Some(reader)) = (doomed, &stream.reader) {
-                reader.abort();
-            }
-            !doomed
-        });
+        for stream in self.streams.values().filter(|stream| which(stream)) {
+            let broken = Status::unavailable("the stream broke");
+            let _full_or_gone = stream.outbound.try_send(Err(broken));
+        }
+        self.streams.retain(|_, stream| !which(stream));
     }
 
     fn drop_watches(&mut self, which: impl Fn(u64) -> bool) {

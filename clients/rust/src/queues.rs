@@ -159,8 +159,7 @@ impl Queues {
         self.read(name, true).await
     }
 
-    /// The names of the topics that feed a queue. The right to read the queue is enough. Nodes of release 0.2.0 and
-    /// older name none.
+    /// The names of the topics that feed a queue. The right to read the queue is enough.
     ///
     /// # Errors
     /// If there is no such queue, or the cluster does not answer.
@@ -237,13 +236,8 @@ impl Queues {
             .client
             .query(QueueServiceClient::list_queues, request)
             .await?;
-        // A node of an earlier release ignores the prefix.
-        let queues = listed
-            .queues
-            .into_iter()
-            .filter(|queue| queue.name.starts_with(prefix));
         Ok(Page {
-            items: queues.map(Into::into).collect(),
+            items: listed.queues.into_iter().map(Into::into).collect(),
             next_page_token: Some(listed.next_page_token).filter(|token| !token.is_empty()),
         })
     }

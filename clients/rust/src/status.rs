@@ -42,14 +42,13 @@ pub struct ClusterStatus {
 pub struct UpgradeStatus {
     /// Nodes and shards, from the same answer.
     pub cluster: ClusterStatus,
-    /// The cluster version, which says what formats the nodes write. None if the node that answered runs a release from
-    /// before cluster versions.
+    /// The cluster version, which says what formats the nodes write. Never none.
     pub version: Option<u32>,
     /// What it can be raised to, if every node answers and supports a newer one.
     pub available: Option<u32>,
     /// The cluster versions that each node's release supports; only nodes that answered.
     pub supported: BTreeMap<NodeId, RangeInclusive<u32>>,
-    /// The health of each node that answered, unless its release does not report any.
+    /// The health of each node that answered.
     pub health: BTreeMap<NodeId, NodeHealth>,
     /// The nodes whose leadership was transferred away by hand. They lead only what no other node can.
     pub avoiding_leadership: BTreeSet<NodeId>,
@@ -176,7 +175,7 @@ impl From<wire::GetStatusResponse> for UpgradeStatus {
             },
             health: health.collect(),
             avoiding_leadership: avoiding.map(|node| NodeId(node.node_id)).collect(),
-            version: Some(status.cluster_version).filter(|version| *version > 0),
+            version: Some(status.cluster_version),
             available: Some(status.available_cluster_version).filter(|version| *version > 0),
             supported: supported.collect(),
             cluster: status.into(),

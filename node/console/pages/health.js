@@ -70,7 +70,7 @@ function missing(status, away) {
   };
 }
 
-/** What a node reports to be wrong with it. One that does not answer, or of an earlier release, reports nothing. */
+/** What a node reports to be wrong with it. One that does not answer reports nothing. */
 export const problemsOf = (node) => node.health?.problems ?? [];
 
 /** What a single node says of itself. */
@@ -84,14 +84,8 @@ function ofNode(node) {
   if (node.reachable && !node.ready) {
     found.push({ level: 'warning', words: `${node.name} is not ready: ${node.notReady || 'no reason given'}.` });
   }
-  const problems = problemsOf(node);
-  for (const { message } of problems.filter((problem) => !node.notReady.includes(problem.message))) {
+  for (const { message } of problemsOf(node).filter((problem) => !node.notReady.includes(problem.message))) {
     found.push({ level: 'warning', words: `${node.name} is unhealthy: ${message}.` });
-  }
-  // Earlier releases report shortages only in these fields.
-  for (const [kind, message] of [['DISK_LOW', node.diskLow], ['MEMORY_LOW', node.resources?.memoryLow]]) {
-    const isSaid = problems.some((problem) => problem.kind === `HEALTH_PROBLEM_KIND_${kind}`);
-    if (message && !isSaid) found.push({ level: 'warning', words: `${node.name}: ${message}.` });
   }
   if (node.avoidsLeadership) {
     found.push({

@@ -29,7 +29,7 @@ function stateOf(node) {
 const lag = (status, node) =>
   Math.max(0, ...status.shards.flatMap((shard) => shard.replicas.filter((one) => one.nodeId === node.nodeId).map((one) => Number(one.lag))));
 
-/** Memory and disk, for `Usage`. A node of an earlier release reports no `resources`. */
+/** Memory and disk, for `Usage`. A node that does not answer reports no `resources`. */
 function usage({ resources: of = {}, diskTotalBytes, diskFreeBytes }) {
   const total = Number(diskTotalBytes);
   return {

@@ -85,7 +85,7 @@ function status(changes = {}) {
     settled: true,
     replicationFactor: 3,
     lockShards: 8,
-    clusterVersion: 3,
+    clusterVersion: 6,
     availableClusterVersion: 0,
     ...changes,
   };

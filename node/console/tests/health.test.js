@@ -38,12 +38,6 @@ test('a shard without a leader is named', () => {
   assert.deepEqual(first({ ...healthy, shards }), ['warning', 'Shard meta has no leader.', undefined]);
 });
 
-test('a node that is short of memory is named', () => {
-  const healthy = status('healthy');
-  const nodes = healthy.nodes.map((node) => (node.nodeId === '2' ? { ...node, resources: { memoryLow: 'memory is low' } } : node));
-  assert.deepEqual(first({ ...healthy, nodes }), ['warning', 'node-2: memory is low.', undefined]);
-});
-
 test('the problems of a node are named, each once', () => {
   const healthy = status('healthy');
   const problems = [
@@ -51,7 +45,7 @@ test('the problems of a node are named, each once', () => {
     { kind: 'HEALTH_PROBLEM_KIND_DISK_STALLED', message: 'replace the disk' },
   ];
   const having = (fields) => ({ ...healthy, nodes: healthy.nodes.map((node) => (node.nodeId === '2' ? { ...node, ...fields } : node)) });
-  const stalled = having({ health: { problems }, diskLow: 'nearly full', ready: false, notReady: 'replace the disk' });
+  const stalled = having({ health: { problems }, ready: false, notReady: 'replace the disk' });
   assert.deepEqual(
     health(stalled).map((one) => one.words),
     ['node-2 is not ready: replace the disk.', 'node-2 is unhealthy: enlarge the volume.'],

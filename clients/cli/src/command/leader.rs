@@ -35,7 +35,7 @@ pub(crate) async fn transfer(
                 "node {node} handed over {} of the {led} shards that it led\n",
                 transferred.len()
             );
-            // A node of release 0.2.0 does not.
+            // It does not after the transfer of a single shard.
             let status = client.upgrade_status().await;
             if status.is_ok_and(|status| status.avoiding_leadership.contains(&node)) {
                 text += &format!(

@@ -1,8 +1,7 @@
 //! `status`: nodes and their health, shards, leaders, lag.
 
 use lockstep_client::{
-    Client, ClusterStatus, HealthProblem, HealthProblemKind, Lifecycle, NodeId, NodeStatus,
-    ShardStatus, UpgradeStatus,
+    Client, ClusterStatus, HealthProblem, Lifecycle, NodeId, NodeStatus, ShardStatus, UpgradeStatus,
 };
 
 use crate::{
@@ -113,15 +112,6 @@ fn remarks(status: &UpgradeStatus, node: &NodeStatus) -> Vec<String> {
             problem.kind.name(),
             problem.message
         ));
-    }
-    // Earlier releases report a full disk only here.
-    if let Some(message) = &node.disk_low
-        && node.ready
-        && problems
-            .iter()
-            .all(|problem| problem.kind != HealthProblemKind::DiskLow)
-    {
-        remarks.push(format!("{name}: {message}"));
     }
     if status.avoiding_leadership.contains(&node.id) {
         remarks.push(format!(

@@ -29,7 +29,7 @@ async fn show(client: &Client, output: &Output) -> Result<(), Failure> {
         Format::Json => output.json(&Upgrade::from(&status)),
         Format::Table => {
             let nodes = node_table(&status).render(output.has_colour());
-            output.write(&format!("{nodes}\n{}{}", summary(&status), costs(&status)))
+            output.write(&format!("{nodes}\n{}", summary(&status)))
         }
     }
 }
@@ -41,7 +41,7 @@ async fn finalize(client: &Client, to: Option<u32>, output: &Output) -> Result<(
             "the cluster is at version {cluster_version}, and a cluster version cannot be lowered"
         )));
     }
-    // A node of an older release reports success at the newest version that it knows.
+    // During a roll, a node that is not upgraded yet reports success at the newest version that it knows.
     if to.is_none()
         && let Ok(status) = client.upgrade_status().await
         && newest(&status) > Some(cluster_version)
@@ -79,27 +79,10 @@ fn node_table(status: &UpgradeStatus) -> Table {
     nodes
 }
 
-/// What finalizing needs of the nodes' memory, as a line; empty if it changes nothing about that.
-fn costs(status: &UpgradeStatus) -> &'static str {
-    /// From this cluster version on, hashes may live in memory.
-    const COLLECTIONS: u32 = 4;
-    if status.version < Some(COLLECTIONS) && status.available >= Some(COLLECTIONS) {
-        "finalizing needs no memory: stored hashes stay on disk unless they grow beyond 64 KiB, and new ones take memory \
-         only while a node has used less than half of it\n"
-    } else {
-        ""
-    }
-}
-
 /// The cluster version, and what is to be done about it, as a line.
 pub(crate) fn summary(status: &UpgradeStatus) -> String {
     let name = |id| printable(&name(&status.cluster, id));
-    let Some(version) = status.version else {
-        let node = name(status.cluster.answered_by);
-        return format!(
-            "cluster version unknown: {node}, which answered, runs a release from before cluster versions\n"
-        );
-    };
+    let version = status.version.unwrap_or_default();
     let newest = newest(status).unwrap_or(version).max(version);
     let mut waits = Vec::new();
     for node in &status.cluster.nodes {

@@ -74,8 +74,6 @@ fn labels(doing: &OsStr) -> BTreeMap<String, String> {
     [
         ("client", "lockstepctl".to_owned()),
         ("command", doing.to_string_lossy().into_owned()),
-        // `process` has it too, but scripts written for the first release read this label.
-        ("pid", std::process::id().to_string()),
     ]
     .into_iter()
     .map(|(key, mut value)| {

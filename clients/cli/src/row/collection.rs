@@ -11,7 +11,7 @@ use super::{cache::text, hex_unless_text, millis};
 #[derive(Debug, Serialize)]
 pub(crate) struct Collection {
     kind: &'static str,
-    /// Null for a hash that release 0.2.0 has written.
+    /// Null for a hash that is stored on disk.
     length: Option<u64>,
 }
 

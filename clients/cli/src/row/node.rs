@@ -28,7 +28,7 @@ pub(crate) struct Node {
     /// That its disk is nearly full; absent if it is not.
     #[serde(skip_serializing_if = "Option::is_none")]
     disk_low: Option<String>,
-    /// Empty if it is healthy; absent if it did not answer, or runs a release that does not tell.
+    /// Empty if it is healthy; absent if it did not answer.
     #[serde(skip_serializing_if = "Option::is_none")]
     problems: Option<Vec<Problem>>,
     avoids_leadership: bool,

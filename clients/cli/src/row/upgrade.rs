@@ -6,7 +6,6 @@ use serde::Serialize;
 /// `upgrade status`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Upgrade {
-    /// None if the node that answered is of a release from before cluster versions.
     cluster_version: Option<u32>,
     available_cluster_version: Option<u32>,
     nodes: Vec<NodeRelease>,

@@ -72,7 +72,7 @@ class NodeStatus:
     memory_watermark_bytes: int
     """Above this it refuses writes to the cache."""
     problems: tuple[HealthProblem, ...] = ()
-    """Empty if it is healthy, did not answer, or runs a release that does not tell."""
+    """Empty if it is healthy, or did not answer."""
     avoids_leadership: bool = False
     """True after `transfer_leaders`: it leads only what no other node can."""
 

@@ -23,7 +23,6 @@ from lockstep.caches.namespace import (
     NamespaceOptions,
     RedisSettings,
     apply,
-    confirm,
 )
 from lockstep.caches.near import NearCache, NearCacheStats
 from lockstep.caches.options import condition_of, lifetime_of
@@ -97,7 +96,7 @@ class Cache:
             one_shard=one_shard,
         )
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=apply(wanted, cache.NamespaceSettings()))
-        confirm(wanted, (await self._caller.nodes.call(CACHE.CreateNamespace, request)).namespace)
+        await self._caller.nodes.call(CACHE.CreateNamespace, request)
 
     async def declare(self, **settings: Unpack[NamespaceOptions]) -> NamespaceDefinition:
         """Create the namespace unless it exists, in which case it keeps its settings: for a program's start.
@@ -127,7 +126,8 @@ class Cache:
                 await self._caller.nodes.call(CACHE.UpdateNamespace, cache.UpdateNamespaceRequest(**request))
             ).namespace
 
-        return confirm(changes, await change(read, lambda settings: apply(changes, settings), write, if_revision))
+        changed = await change(read, lambda settings: apply(changes, settings), write, if_revision)
+        return NamespaceDefinition.from_wire(changed)
 
     async def delete_namespace(self, *, force: bool = False) -> None:
         """Delete the namespace with all its keys; with `force`, even if something else manages it."""

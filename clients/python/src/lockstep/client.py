@@ -218,8 +218,7 @@ class Client:
             prefix=prefix, page_size=page_size, page_token=page_token, readable_only=readable_only
         )
         found = await self._nodes.call(QUEUES.ListQueues, request)
-        # An older node ignores the prefix.
-        queues = [QueueDefinition.from_wire(queue) for queue in found.queues if queue.name.startswith(prefix)]
+        queues = [QueueDefinition.from_wire(queue) for queue in found.queues]
         return Page(queues, found.next_page_token)
 
     @paged

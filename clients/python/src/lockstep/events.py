@@ -98,7 +98,7 @@ class KeyWritten:
     kind: Kind = "string"
     """Any other kind is a collection, whose value is empty: see `Cache.elements`."""
     length: int | None = None
-    """How many elements a collection has; None for a hash that release 0.2.0 has written."""
+    """How many elements a collection has; None for a hash that is stored on disk."""
 
 
 @dataclass(frozen=True)

@@ -40,7 +40,7 @@ impl Accounts {
         Ok(quotas.collect())
     }
 
-    /// Gives a tenant a quota of at least 1 MiB, or changes it. Needs cluster version 5.
+    /// Gives a tenant a quota of at least 1 MiB, or changes it.
     ///
     /// # Errors
     /// If the cluster refuses or does not answer.
@@ -56,7 +56,7 @@ impl Accounts {
             .map(drop)
     }
 
-    /// Deletes a tenant's quota, if it has one. Needs cluster version 5.
+    /// Deletes a tenant's quota, if it has one.
     ///
     /// # Errors
     /// If the cluster refuses or does not answer.

@@ -63,7 +63,7 @@ impl CollectionKind {
 pub struct CollectionInfo {
     /// What it is.
     pub kind: CollectionKind,
-    /// How many elements it has; `None` for a hash that release 0.2.0 has written.
+    /// How many elements it has; `None` for a hash that is stored on disk.
     pub length: Option<u64>,
 }
 
@@ -72,7 +72,7 @@ pub struct CollectionInfo {
 pub struct CollectionSummary {
     /// As Redis's `TYPE` names it.
     pub kind: &'static str,
-    /// How many elements or entries it has; `None` for a hash that release 0.2.0 has written.
+    /// How many elements or entries it has; `None` for a hash that is stored on disk.
     pub length: Option<u64>,
     pub(super) info: Option<CollectionInfo>,
 }
@@ -86,10 +86,9 @@ impl CollectionSummary {
                 info: None,
             });
         }
-        // Nodes of release 0.2.0 send no kind.
-        let kind = CollectionKind::from_wire(row.kind()).unwrap_or(CollectionKind::Hash);
+        let kind = CollectionKind::from_wire(row.kind())?;
         let length = (row.length > 0).then_some(row.length);
-        row.is_hash.then_some(Self {
+        Some(Self {
             kind: kind.as_str(),
             length,
             info: Some(CollectionInfo { kind, length }),

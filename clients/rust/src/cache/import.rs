@@ -57,7 +57,7 @@ impl ImportedKey {
         }
     }
 
-    /// Replaces a key with a stream, from cluster version 5 on. Each item counts as an element.
+    /// Replaces a key with a stream. Each item counts as an element.
     #[must_use]
     pub fn stream(key: Bytes, items: Vec<StreamItem>, ttl: Option<Duration>) -> Self {
         Self {

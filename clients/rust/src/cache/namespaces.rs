@@ -205,7 +205,7 @@ impl Client {
 impl Namespaces {
     /// Gives namespaces that are created or changed through the result a client certificate for their [`Redis`]: the
     /// certificate and its private key in PEM, without a passphrase. The cluster never shows them, and keeps them in
-    /// other updates as it keeps the password. Needs cluster version 3.
+    /// other updates as it keeps the password.
     #[must_use]
     pub fn with_redis_certificate(
         mut self,
@@ -218,7 +218,7 @@ impl Namespaces {
     }
 
     /// Namespaces that are created through the result keep all their keys in one shard, so that a
-    /// [transaction](crate::Cache::transaction) may have several. That never changes. Needs cluster version 3.
+    /// [transaction](crate::Cache::transaction) may have several. That never changes.
     #[must_use]
     pub const fn with_one_shard(mut self) -> Self {
         self.one_shard = true;
@@ -283,7 +283,8 @@ impl Namespaces {
             .query(CacheServiceClient::get_namespace, request);
         let found = found.await?;
         let namespace = found.namespace.unwrap_or_default();
-        let (eviction, one_shard) = (Eviction::of(&namespace), has_one_shard(&namespace));
+        let eviction = Eviction::of(&namespace);
+        let one_shard = namespace.settings.as_ref().is_some_and(|it| it.one_shard);
         let info = NamespaceInfo {
             namespace: namespace.into(),
             keys: found.keys,
@@ -321,10 +322,6 @@ impl Namespaces {
             next_page_token: Some(listed.next_page_token).filter(|token| !token.is_empty()),
         })
     }
-}
-
-fn has_one_shard(namespace: &wire::Namespace) -> bool {
-    namespace.settings.as_ref().is_some_and(|it| it.one_shard)
 }
 
 impl From<wire::Namespace> for Namespace {

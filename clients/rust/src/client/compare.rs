@@ -44,7 +44,7 @@ impl Client {
     /// longer than the request timeout.
     ///
     /// # Errors
-    /// If no node answers, or the one that does runs release 0.2.0.
+    /// If no node answers.
     pub async fn compare_replicas(&self) -> Result<Vec<ShardComparison>, RequestError> {
         // Fails within the request timeout if nobody is there.
         self.status().await?;

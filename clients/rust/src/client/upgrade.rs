@@ -5,13 +5,9 @@
 use lockstep_proto::cluster::v1::{
     GetStatusRequest, RaiseClusterVersionRequest, cluster_service_client::ClusterServiceClient,
 };
-use tonic::Code;
 
 use super::Client;
-use crate::{
-    error::{Reason, RequestError},
-    status::UpgradeStatus,
-};
+use crate::{error::RequestError, status::UpgradeStatus};
 
 impl Client {
     /// [`Client::status`], with the cluster version, and each node's health and supported versions.
@@ -37,22 +33,7 @@ impl Client {
         };
         let response = self
             .unary(ClusterServiceClient::raise_cluster_version, request)
-            .await
-            .map_err(explain_old_node)?;
+            .await?;
         Ok(response.version)
     }
-}
-
-/// A node from before cluster versions only says that it does not know the call.
-fn explain_old_node(mut error: RequestError) -> RequestError {
-    if let RequestError::Refused(refusal) = &mut error
-        && refusal.code == Code::Unimplemented
-    {
-        refusal.code = Code::FailedPrecondition;
-        refusal.reason = Reason::NodeTooOld;
-        refusal.message =
-            "a node runs a release from before cluster versions: upgrade every node first"
-                .to_owned();
-    }
-    error
 }

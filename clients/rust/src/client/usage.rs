@@ -15,7 +15,7 @@ use crate::error::RequestError;
 pub struct NodeUsage {
     /// The node's name.
     pub name: String,
-    /// None if it did not answer, or runs an earlier release.
+    /// None if it did not answer.
     pub memory: Option<Usage>,
     /// Of its data volume. None if it did not answer.
     pub disk: Option<Usage>,

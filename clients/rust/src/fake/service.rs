@@ -10,6 +10,7 @@
 
 mod caches;
 mod cluster;
+mod lanes;
 mod queues;
 mod routes;
 mod watch;
@@ -18,19 +19,17 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use lockstep_proto::{
     lock::v1::{
-        self as lock, OperationAbandoned, SessionRequest, SessionResponse, StreamAttached,
-        StreamKeptAlive, operation::Operation as Work, session_request::Request,
-        session_response::Response, wait::Wait,
+        self as lock, OperationAbandoned, SessionResponse, StreamKeptAlive,
+        operation::Operation as Work, session_request::Request, session_response::Response,
+        wait::Wait,
     },
     session::v1 as session,
 };
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::{
-    FakeSession, Fault, STREAM_QUEUE, Seen, Shared, State, Stream,
+    FakeSession, Fault, Seen, Shared, State,
     table::{Push, refusal},
 };
 
@@ -205,57 +204,6 @@ impl Node {
             shared.changed();
         });
     }
-
-    async fn read(self, stream: u64, session: u64, mut inbound: Streaming<SessionRequest>) {
-        while let Ok(Some(message)) = inbound.message().await {
-            let received = message
-                .request
-                .map_or(Err(()), |request| self.receive(stream, session, request));
-            self.shared.changed();
-            if received.is_err() {
-                break;
-            }
-        }
-        self.shared.state.lock().streams.remove(&stream);
-        self.shared.changed();
-    }
-
-    /// Registers a stream, and answers its attach.
-    fn attach(
-        &self,
-        attach: &lock::AttachStream,
-    ) -> Result<(u64, mpsc::Receiver<Result<SessionResponse, Status>>), Status> {
-        let mut state = self.shared.state.lock();
-        state
-            .attaches
-            .push((self.node, attach.session_id, attach.resume));
-        let session = state
-            .sessions
-            .get_mut(&attach.session_id)
-            .filter(|session| session.ended.is_none())
-            .ok_or_else(no_session)?;
-        session.epoch += u64::from(attach.resume);
-        let attached = StreamAttached {
-            ttl_ms: session.ttl_ms,
-            epoch: session.epoch,
-        };
-        let (outbound, outbound_rx) = mpsc::channel(STREAM_QUEUE);
-        let _room = outbound.try_send(Ok(SessionResponse {
-            response: Some(Response::Attached(attached)),
-        }));
-        let id = state.next_stream;
-        state.next_stream += 1;
-        state.streams.insert(
-            id,
-            Stream {
-                node: self.node,
-                session: attach.session_id,
-                outbound,
-                reader: None,
-            },
-        );
-        Ok((id, outbound_rx))
-    }
 }
 
 /// The kind of an operation, its first lock, and how long it may wait.
@@ -316,23 +264,6 @@ impl Node {
             count: deadlocks.len() as u64,
             deadlocks,
         })
-    }
-
-    async fn session(
-        self,
-        mut inbound: Streaming<SessionRequest>,
-    ) -> Answered<ReceiverStream<Result<SessionResponse, Status>>> {
-        let first = inbound.message().await?.and_then(|first| first.request);
-        let Some(Request::Attach(attach)) = first else {
-            return Err(Status::invalid_argument("a stream begins with an attach"));
-        };
-        let (id, outbound) = self.attach(&attach)?;
-        let reader = tokio::spawn(self.clone().read(id, attach.session_id, inbound)).abort_handle();
-        if let Some(stream) = self.shared.state.lock().streams.get_mut(&id) {
-            stream.reader = Some(reader);
-        }
-        self.shared.changed();
-        Ok(ReceiverStream::new(outbound))
     }
 
     fn get_lock(&self, request: lock::GetLockRequest) -> Answered<lock::GetLockResponse> {

@@ -18,7 +18,7 @@ pub struct LockRecord {
     pub size: Option<u32>,
     /// The start of a job's last completed period.
     pub completed: Option<SystemTime>,
-    /// The length of the period that a job began last. None for a semaphore, and from nodes before 0.4.0.
+    /// The length of the period that a job began last. None for a semaphore.
     pub every: Option<Duration>,
     /// The start of the latest period that a job has begun. None like [`Self::every`].
     pub begun: Option<SystemTime>,

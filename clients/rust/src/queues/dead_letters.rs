@@ -55,7 +55,7 @@ impl Queues {
     /// that came from another queue and are not with a consumer.
     ///
     /// # Errors
-    /// As [`Self::peek`], and before cluster version 3.
+    /// As [`Self::peek`].
     pub async fn dead_letters(
         &self,
         name: &str,
@@ -97,7 +97,7 @@ impl Queues {
     ///
     /// # Errors
     /// If there is no such dead letter ([`Reason::DeadLetterNotFound`](crate::Reason::DeadLetterNotFound)), if the queue
-    /// that it came from does not exist, before cluster version 3, or if the cluster does not answer.
+    /// that it came from does not exist, or if the cluster does not answer.
     pub async fn redrive_dead_letter(
         &self,
         name: &str,
@@ -123,8 +123,8 @@ impl Queues {
     /// Drops one of the [dead letters](Self::dead_letters).
     ///
     /// # Errors
-    /// If there is no such dead letter ([`Reason::DeadLetterNotFound`](crate::Reason::DeadLetterNotFound)), before cluster
-    /// version 3, or if the cluster does not answer.
+    /// If there is no such dead letter ([`Reason::DeadLetterNotFound`](crate::Reason::DeadLetterNotFound)), or if the
+    /// cluster does not answer.
     pub async fn delete_dead_letter(
         &self,
         name: &str,
@@ -145,7 +145,7 @@ impl Queues {
     /// Drops all [dead letters](Self::dead_letters), and says how many.
     ///
     /// # Errors
-    /// As [`Self::purge`], and before cluster version 3.
+    /// As [`Self::purge`].
     pub async fn purge_dead_letters(&self, name: &str) -> Result<u64, RequestError> {
         let request = PurgeDeadLettersRequest {
             queue: name.to_owned(),

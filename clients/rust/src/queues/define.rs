@@ -20,8 +20,8 @@ impl Queues {
     /// is no error.
     ///
     /// # Errors
-    /// If a setting is out of bounds, if the queue exists with other settings ([`Reason::QueueExists`]), if a setting
-    /// needs an upgrade to be finalized ([`Reason::ClusterVersionTooLow`]), or if the cluster does not answer.
+    /// If a setting is out of bounds, if the queue exists with other settings ([`Reason::QueueExists`]), or if the
+    /// cluster does not answer.
     pub async fn create_with(
         &self,
         name: &str,
@@ -150,17 +150,15 @@ impl Queues {
         name: &str,
         settings: wire::QueueSettings,
     ) -> Result<Queue, RequestError> {
-        let asked = ExtraSettings::from(&settings);
         let request = CreateQueueRequest {
             name: name.to_owned(),
             settings: Some(settings),
             manager: String::new(),
         };
         let created = self.client.unary(QueueServiceClient::create_queue, request);
-        confirmed(created.await?.queue, &asked)
+        Ok(created.await?.queue.unwrap_or_default().into())
     }
 
-    /// Needs no confirmation: every node that knows this call knows the extra settings.
     async fn send_declare(
         &self,
         name: &str,
@@ -182,7 +180,6 @@ impl Queues {
         expected_revision: u64,
         settings: wire::QueueSettings,
     ) -> Result<Queue, RequestError> {
-        let asked = ExtraSettings::from(&settings);
         let request = UpdateQueueRequest {
             name: name.to_owned(),
             settings: Some(settings),
@@ -190,39 +187,6 @@ impl Queues {
             manager: String::new(),
         };
         let updated = self.client.unary(QueueServiceClient::update_queue, request);
-        confirmed(updated.await?.queue, &asked)
-    }
-}
-
-/// The queue in an answer. A node of an older release ignores the extra settings that were `asked` for.
-fn confirmed(queue: Option<wire::Queue>, asked: &ExtraSettings) -> Result<Queue, RequestError> {
-    let (queue, none) = (queue.unwrap_or_default(), ExtraSettings::default());
-    if *asked != none && ExtraSettings::of(&queue) == none {
-        let message = "the node is too old for retention, labels and count_timeouts, and has applied only the other settings: upgrade the cluster, then change the queue";
-        return Err(ServerError::too_old(message).into());
-    }
-    Ok(queue.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn extra_settings_that_an_old_node_has_ignored_are_an_error() {
-        let answer = || wire::Queue {
-            settings: Some(QueueOptions::new().partitions(1).to_wire()),
-            ..wire::Queue::default()
-        };
-        let reason =
-            |options: QueueOptions| match confirmed(Some(answer()), &(&options.to_wire()).into()) {
-                Err(RequestError::Refused(error)) => Some(error.reason),
-                _ => None,
-            };
-        let options = QueueOptions::new;
-        let too_old = Some(Reason::ClusterVersionTooLow);
-        assert_eq!(reason(options().label("a", "b")), too_old);
-        assert_eq!(reason(options().count_timeouts(true)), too_old);
-        assert_eq!(reason(options().retention(None).remove_label("a")), None);
+        Ok(updated.await?.queue.unwrap_or_default().into())
     }
 }

@@ -1,5 +1,4 @@
-//! The settings that [`QueueSettings`] does not have, and purging messages that are with consumers. Both need
-//! cluster version 3.
+//! The settings that [`QueueSettings`] does not have, and purging messages that are with consumers.
 
 use std::{collections::BTreeMap, time::Duration};
 

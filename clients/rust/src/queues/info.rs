@@ -44,7 +44,7 @@ pub struct QueueDescription {
     pub info: QueueInfo,
     /// Its retention, its labels, and whether it counts timeouts.
     pub extra: ExtraSettings,
-    /// By partition: how many of the ready and delayed messages another queue has given up. 0 before cluster version 4.
+    /// By partition: how many of the ready and delayed messages another queue has given up.
     pub dead_letters_received: BTreeMap<u32, u64>,
     /// How many of its messages wait in its dead-letter queue; none if it has none, or the number is unknown.
     pub in_dead_letter_queue: Option<u64>,

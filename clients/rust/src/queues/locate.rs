@@ -1,6 +1,6 @@
 //! Asks where a new producer or consumer costs least.
 //!
-//! Invariant: without an answer, as from a node of release d300cc9, any node and any id do.
+//! Invariant: without an answer, any node and any id do.
 
 use std::time::Duration;
 

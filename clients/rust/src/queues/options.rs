@@ -131,21 +131,20 @@ impl QueueOptions {
     }
 
     /// Drops a message so long after it came, unless it is with a consumer or dead: 1 s to a year. Default `None`:
-    /// never. Needs cluster version 3.
+    /// never.
     pub fn retention(mut self, retention: impl Into<Option<Duration>>) -> Self {
         self.retention = Some(retention.into());
         self
     }
 
     /// Counts every lease that runs out as a try, and does not deliver its message alone afterwards. Default false.
-    /// Needs cluster version 3.
     pub const fn count_timeouts(mut self, enabled: bool) -> Self {
         self.count_timeouts = Some(enabled);
         self
     }
 
     /// Sets one label; a change keeps the others. A queue has at most 80, with 10 KiB together. Clients of Amazon SQS
-    /// see them as tags, except those that begin with `sqs.`. Needs cluster version 3.
+    /// see them as tags, except those that begin with `sqs.`.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.insert(name.into(), Some(value.into()));
         self

@@ -4,13 +4,8 @@
 
 use std::sync::Arc;
 
-use lockstep_proto::lock::v1::{SessionRequest, lock_service_client::LockServiceClient};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
-
 use super::{links::Opening, shared::Shared};
-use crate::{channels::Way, error::ServerError, trunk::Receive};
+use crate::trunk::Receive;
 
 /// Runs one stream until its end, and tells the core.
 pub(super) async fn run(shared: Arc<Shared>, opening: Opening) {
@@ -27,10 +22,6 @@ pub(super) async fn run(shared: Arc<Shared>, opening: Opening) {
     let open = async {
         match client.trunks().to(&address, client.channels()).await {
             Ok(trunk) => trunk.carry(outbound, receive).await,
-            Err(error) if error.code == Code::Unimplemented => {
-                let ended = alone(client.channels().locks(&address), outbound, receive).await;
-                ended.err().map(|status| ServerError::from_status(&status))
-            }
             Err(error) => Some(error),
         }
     };
@@ -41,20 +32,4 @@ pub(super) async fn run(shared: Arc<Shared>, opening: Opening) {
     };
     tracing::debug!(%address, link = id, error = error.as_ref().map(tracing::field::display), "stream ended");
     shared.with(|core, now| core.link_ended(id, error, now));
-}
-
-/// A gRPC stream of its own, for a node that knows no lanes.
-async fn alone(
-    mut node: LockServiceClient<Way>,
-    outbound: mpsc::Receiver<SessionRequest>,
-    receive: Receive,
-) -> Result<(), Status> {
-    let mut inbound = node
-        .session(ReceiverStream::new(outbound))
-        .await?
-        .into_inner();
-    while let Some(message) = inbound.message().await? {
-        receive(message);
-    }
-    Ok(())
 }

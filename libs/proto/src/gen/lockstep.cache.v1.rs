@@ -32,7 +32,7 @@ pub struct NamespaceSettings {
     #[prost(enumeration = "Eviction", tag = "60")]
     pub eviction: i32,
     /// Keep all keys in one shard, so that a transaction may have several. Fixed at creation: an update keeps it. Not
-    /// with `redis` or WRITE_POLICY_BACK_LOCAL. Needs cluster version 3.
+    /// with `redis` or WRITE_POLICY_BACK_LOCAL.
     #[prost(bool, tag = "90")]
     pub one_shard: bool,
 }
@@ -49,7 +49,7 @@ pub struct Redis {
     #[prost(string, tag = "3")]
     pub authorities: ::prost::alloc::string::String,
     /// With TLS: the certificate that the nodes show to the server, and its chain, in PEM. Never in an answer, and kept
-    /// in an update as the password is. Needs cluster version 3.
+    /// in an update as the password is.
     #[prost(string, tag = "4")]
     pub client_certificate: ::prost::alloc::string::String,
     /// Its private key, in PEM and without a passphrase. Never in an answer.
@@ -223,10 +223,10 @@ pub mod lifetime {
         /// It never expires.
         #[prost(bool, tag = "2")]
         Forever(bool),
-        /// As `ttl_ms` if the key has no value; an existing value keeps its TTL. Not for Touch. Needs cluster version 3.
+        /// As `ttl_ms` if the key has no value; an existing value keeps its TTL. Not for Touch.
         #[prost(uint64, tag = "3")]
         TtlIfNewMs(u64),
-        /// Clears the old TTL: the value gets the namespace's default TTL, or none. Needs cluster version 3.
+        /// Clears the old TTL: the value gets the namespace's default TTL, or none.
         #[prost(bool, tag = "4")]
         ClearTtl(bool),
     }
@@ -581,8 +581,7 @@ pub struct Delete {
     pub condition: ::core::option::Option<Condition>,
     /// For read-through caches: deletes nothing, but marks a key without a value as being loaded, and answers `deleted`
     /// with a new version. For a minute any write changes that version, even a delete: so put the loaded value on the
-    /// condition of it. Begin with the condition `absent`, and renew with `version`. Not in a transaction. Ignored below
-    /// cluster version 4.
+    /// condition of it. Begin with the condition `absent`, and renew with `version`. Not in a transaction.
     #[prost(bool, tag = "2")]
     pub mark_loading: bool,
 }
@@ -655,7 +654,7 @@ pub struct ExecuteResponse {
     /// One for each operation, in order.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<OperationResult>,
-    /// Where the namespace's keys have their homes. Unset from nodes of release d300cc9.
+    /// Where the namespace's keys have their homes.
     #[prost(message, optional, tag = "2")]
     pub routing: ::core::option::Option<KeyRouting>,
 }
@@ -844,10 +843,9 @@ pub struct KeyValue {
     /// The value's size in bytes, also where it is left out.
     #[prost(uint64, tag = "5")]
     pub value_bytes: u64,
-    /// Unspecified from nodes of release 0.2.0, whose only collections are hashes.
     #[prost(enumeration = "ValueKind", tag = "6")]
     pub kind: i32,
-    /// How many elements a collection has, or entries a stream. 0 for a string, and for a hash that release 0.2.0 has written.
+    /// How many elements a collection has, or entries a stream. 0 for a string, and for a hash that is stored on disk.
     #[prost(uint64, tag = "7")]
     pub length: u64,
     /// The key holds a hash or another collection, so `value` is left out: see GetElements.
@@ -1047,7 +1045,6 @@ pub enum ValueKind {
     Set = 3,
     SortedSet = 4,
     List = 5,
-    /// From cluster version 5 on.
     Stream = 21,
 }
 impl ValueKind {
@@ -1572,7 +1569,7 @@ pub mod cache_service_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Checks conditions on several keys, and carries out operations at one moment: all or none. If an operation fails,
-        /// so does the call. After UNKNOWN_OUTCOME, read the keys before you repeat it. Needs cluster version 3.
+        /// so does the call. After UNKNOWN_OUTCOME, read the keys before you repeat it.
         pub async fn transact(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactRequest>,
@@ -1597,7 +1594,7 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Transact"));
             self.inner.unary(req, path, codec).await
         }
-        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4, and 5 for a stream.
+        /// Replaces keys of any kind, all or none. It may be repeated.
         pub async fn import_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportKeysRequest>,
@@ -1870,7 +1867,7 @@ pub mod cache_service_server {
             tonic::Status,
         >;
         /// Checks conditions on several keys, and carries out operations at one moment: all or none. If an operation fails,
-        /// so does the call. After UNKNOWN_OUTCOME, read the keys before you repeat it. Needs cluster version 3.
+        /// so does the call. After UNKNOWN_OUTCOME, read the keys before you repeat it.
         async fn transact(
             &self,
             request: tonic::Request<super::TransactRequest>,
@@ -1878,7 +1875,7 @@ pub mod cache_service_server {
             tonic::Response<super::TransactResponse>,
             tonic::Status,
         >;
-        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4, and 5 for a stream.
+        /// Replaces keys of any kind, all or none. It may be repeated.
         async fn import_keys(
             &self,
             request: tonic::Request<super::ImportKeysRequest>,

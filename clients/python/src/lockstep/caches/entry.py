@@ -66,9 +66,7 @@ def version_of(answer: Any) -> Version:
 
 
 def kind_of(answer: Any) -> Kind:
-    """The kind in an answer. Nodes of release 0.2.0 only mark hashes."""
-    if not answer.kind:
-        return "hash" if answer.is_hash else "string"
+    """The kind in an answer."""
     return _KINDS.get(answer.kind, "unspecified")
 
 
@@ -91,7 +89,7 @@ class Row:
     kind: Kind = "string"
     """Any other kind is a collection, whose value is empty: see `Cache.elements`."""
     length: int | None = None
-    """How many elements a collection has; None for a hash that release 0.2.0 has written."""
+    """How many elements a collection has; None for a hash that is stored on disk."""
 
     @classmethod
     def from_wire(cls, row: Any, *, keys_only: bool) -> Self:

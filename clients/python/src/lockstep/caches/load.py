@@ -193,12 +193,13 @@ class Load:
 
     async def _take_lease(self, lock: Lock) -> Entry | None:
         self._lease = LoadLease(self._caller, self._namespace, self._key, lock)
-        # A value that came and went explains one refusal. Two mean that the cluster has no marks.
+        # A value that came and went explains one refusal. A key that keeps changing is not worth storing.
         for _ in range(2):
             if await self._lease.mark():
-                break
+                return None
             if (entry := await self._get()) is not None:
                 return entry
+        self._release_lease()
         return None
 
     def _release_lease(self) -> None:

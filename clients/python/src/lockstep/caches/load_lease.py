@@ -25,7 +25,7 @@ _RENEWAL = 10.0
 
 
 class LoadLease:
-    """Renews its mark until `store` or `release`. Below cluster version 4 it has only the lock."""
+    """Renews its mark until `store` or `release`."""
 
     def __init__(self, caller: Caller, namespace: str, key: bytes, lock: Lock) -> None:
         """Take over the lock."""

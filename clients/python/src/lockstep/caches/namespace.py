@@ -22,7 +22,6 @@ __all__ = [
     "RedisSettings",
     "RedisStatus",
     "apply",
-    "confirm",
 ]
 
 _POLICIES = {"back": "WRITE_POLICY_BACK", "back-local": "WRITE_POLICY_BACK_LOCAL", "through": "WRITE_POLICY_THROUGH"}
@@ -95,18 +94,6 @@ def apply(changes: Mapping[str, Any], settings: Any) -> Any:
                     f"a namespace has no setting {name!r}: {', '.join(NamespaceSettings.__annotations__)}"
                 )
     return settings
-
-
-def confirm(wanted: Mapping[str, Any], namespace: Any) -> "NamespaceDefinition":
-    """The namespace that a node answered with, unless the node has ignored a setting that it does not know."""
-    definition = NamespaceDefinition.from_wire(namespace)
-    if wanted.get("eviction") == "lru" and definition.settings["eviction"] != "lru":
-        message = "the node is too old to evict: upgrade the cluster, then update the namespace"
-        raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
-    if wanted.get("one_shard") and not definition.settings["one_shard"]:
-        message = "the node is too old for one_shard: delete the namespace, and upgrade the cluster"
-        raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
-    return definition
 
 
 @dataclass(frozen=True)

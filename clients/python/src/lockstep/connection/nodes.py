@@ -224,7 +224,7 @@ class Nodes:
         raise refused
 
     async def advice(self, address: str, method: Method, request: Any) -> Any:
-        """Ask what only saves time; None without an answer. An old or a slow node is not suspected for that."""
+        """Ask what only saves time; None without an answer. A slow node is not suspected for that."""
         channel = self._channels.to(address)
         call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
         try:

@@ -10,7 +10,6 @@ from datetime import timedelta
 from typing import Any, Literal, Self, TypedDict
 
 from lockstep.arguments import WrongTypeError, choice, flag, integer, millis, text
-from lockstep.errors import RefusedError
 from lockstep.locks.view import constant
 from lockstep.queues.dead_letter import Origin
 from lockstep.queues.message import Message
@@ -27,7 +26,6 @@ __all__ = [
     "QueueSettings",
     "Totals",
     "apply",
-    "confirm",
 ]
 
 UNLIMITED = (1 << 32) - 1
@@ -100,16 +98,6 @@ def apply(changes: Mapping[str, Any], settings: Any) -> Any:
         else:
             raise WrongTypeError(f"a queue has no setting {name!r}: {', '.join(QueueSettings.__annotations__)}")
     return settings
-
-
-def confirm(wanted: Mapping[str, Any], queue: Any) -> "QueueDefinition":
-    """The queue that a node answered with, unless the node has ignored a setting that it does not know."""
-    definition = QueueDefinition.from_wire(queue)
-    for name in ("retention", "count_timeouts", "labels"):
-        if wanted.get(name) and not definition.settings.get(name):
-            message = f"the node is too old for {name}: upgrade the cluster, then update the queue"
-            raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
-    return definition
 
 
 @dataclass(frozen=True)

@@ -31,7 +31,6 @@ from lockstep.queues.info import (
     QueueInfo,
     QueueOptions,
     apply,
-    confirm,
 )
 from lockstep.queues.producer import Producer
 from lockstep.revisions import change
@@ -98,7 +97,7 @@ class Queue:
         optional = {"retention": retention, "count_timeouts": count_timeouts, "labels": labels}
         given = {**wanted, **{name: value for name, value in optional.items() if value is not None}}
         request = queue.CreateQueueRequest(name=self.name, settings=apply(given, queue.QueueSettings()))
-        confirm(given, (await self._nodes.call(QUEUES.CreateQueue, request)).queue)
+        await self._nodes.call(QUEUES.CreateQueue, request)
 
     async def declare(self, **settings: Unpack[QueueOptions]) -> QueueDefinition:
         """Create the queue unless it exists, in which case it keeps its settings: for a program's start.
@@ -114,7 +113,7 @@ class Queue:
         return QueueInfo.from_wire(await self._nodes.call(QUEUES.GetQueue, request))
 
     async def topics(self) -> list[str]:
-        """The names of the topics that feed it. Nodes of release 0.2.0 and older name none."""
+        """The names of the topics that feed it."""
         request = queue.GetQueueRequest(name=self.name, with_topics=True)
         return list((await self._nodes.call(QUEUES.GetQueue, request)).topics)
 
@@ -127,7 +126,8 @@ class Queue:
         async def write(**request: Any) -> Any:
             return (await self._nodes.call(QUEUES.UpdateQueue, queue.UpdateQueueRequest(**request))).queue
 
-        return confirm(changes, await change(read, lambda settings: apply(changes, settings), write, if_revision))
+        changed = await change(read, lambda settings: apply(changes, settings), write, if_revision)
+        return QueueDefinition.from_wire(changed)
 
     async def pause(self) -> None:
         """Stop deliveries. Producers can go on, and consumers finish what they have."""

@@ -18,6 +18,8 @@ use crate::{
 
 /// Leaves the other half of the nodes' minute to the put.
 const MARK_LIFE: Duration = Duration::from_secs(30);
+/// A value that came and went explains one refused mark. A key that keeps changing is not worth storing.
+const MARK_TRIES: u32 = 2;
 /// So that one renewal may fail.
 const RENEWAL: Duration = Duration::from_secs(10);
 
@@ -35,8 +37,8 @@ pub(super) struct LoadLease<'a> {
     cache: &'a Cache,
     key: &'a [u8],
     guard: LockGuard,
-    /// The key's version, and when it was asked for. None below cluster version 4.
-    mark: Option<(Version, Instant)>,
+    /// The key's version, and when it was asked for.
+    mark: (Version, Instant),
 }
 
 impl<'a> LoadLease<'a> {
@@ -45,24 +47,21 @@ impl<'a> LoadLease<'a> {
         key: &'a [u8],
         guard: LockGuard,
     ) -> Result<Turn<'a>, CacheError> {
-        let mut mark = None;
-        // A value that came and went explains one refusal. Two mean that the cluster has no marks.
-        for _ in 0..2 {
+        for _ in 0..MARK_TRIES {
             let asked = Instant::now();
             if let Written::Yes(version) = cache.delete(key).mark_loading().await? {
-                mark = Some((version, asked));
-                break;
+                return Ok(Turn::Leased(Box::new(Self {
+                    cache,
+                    key,
+                    guard,
+                    mark: (version, asked),
+                })));
             }
             if let Some(entry) = cache.get(key).await? {
                 return Ok(Turn::Found(entry.value));
             }
         }
-        Ok(Turn::Leased(Box::new(Self {
-            cache,
-            key,
-            guard,
-            mark,
-        })))
+        Ok(Turn::Uncached)
     }
 
     /// Keeps the mark while `load` runs. A renewal is never cut short: its version would be lost.
@@ -75,7 +74,7 @@ impl<'a> LoadLease<'a> {
         };
         let renewing = async {
             while timeout(RENEWAL, done.notified()).await.is_err() && self.is_valid() {
-                let Some((version, _)) = self.mark else { break };
+                let (version, _) = self.mark;
                 let asked = Instant::now();
                 let renewal = self
                     .cache
@@ -83,7 +82,7 @@ impl<'a> LoadLease<'a> {
                     .mark_loading()
                     .if_version(version);
                 if let Ok(Written::Yes(version)) = renewal.await {
-                    self.mark = Some((version, asked));
+                    self.mark = (version, asked);
                 }
             }
         };
@@ -99,11 +98,8 @@ impl<'a> LoadLease<'a> {
         if !self.is_valid() {
             return Ok(None);
         }
-        let put = self.cache.put(self.key, value);
-        let mut put = match self.mark {
-            Some((version, _)) => put.if_version(version),
-            None => put.if_absent(),
-        };
+        let (version, _) = self.mark;
+        let mut put = self.cache.put(self.key, value).if_version(version);
         if let Some(ttl) = ttl {
             put = put.ttl(ttl);
         }
@@ -114,9 +110,7 @@ impl<'a> LoadLease<'a> {
     }
 
     fn is_valid(&self) -> bool {
-        self.guard.is_held()
-            && self
-                .mark
-                .is_none_or(|(_, asked)| asked.elapsed() < MARK_LIFE)
+        let (_, asked) = self.mark;
+        self.guard.is_held() && asked.elapsed() < MARK_LIFE
     }
 }

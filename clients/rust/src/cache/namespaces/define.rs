@@ -7,7 +7,7 @@ use lockstep_proto::cache::v1::{
     cache_service_client::CacheServiceClient,
 };
 
-use super::{Eviction, Namespace, NamespaceOptions, NamespaceSettings, Namespaces, has_one_shard};
+use super::{Eviction, Namespace, NamespaceOptions, NamespaceSettings, Namespaces};
 use crate::error::{Reason, RequestError, ServerError};
 
 /// How often a namespace is looked at anew because somebody else has changed it meanwhile.
@@ -18,8 +18,8 @@ impl Namespaces {
     /// is no error.
     ///
     /// # Errors
-    /// If a setting is out of bounds, if the namespace exists with other settings ([`Reason::NamespaceExists`]), if a
-    /// setting needs an upgrade to be finalized ([`Reason::ClusterVersionTooLow`]), or if the cluster does not answer.
+    /// If a setting is out of bounds, if the namespace exists with other settings ([`Reason::NamespaceExists`]), or if
+    /// the cluster does not answer.
     pub async fn create_with(
         &self,
         name: &str,
@@ -28,7 +28,6 @@ impl Namespaces {
         let mut settings = NamespaceSettings::default();
         options.apply(&mut settings)?;
         let settings = self.to_wire(&settings, options);
-        let one_shard = settings.one_shard;
         let request = CreateNamespaceRequest {
             name: name.to_owned(),
             settings: Some(settings),
@@ -37,12 +36,7 @@ impl Namespaces {
         let created = self
             .client
             .unary(CacheServiceClient::create_namespace, request);
-        let namespace = created.await?.namespace;
-        if one_shard && !namespace.as_ref().is_some_and(has_one_shard) {
-            let message = "the node is too old for one_shard, and has created the namespace without: delete it, and upgrade the cluster";
-            return Err(ServerError::too_old(message).into());
-        }
-        confirmed(namespace, options.eviction)
+        Ok(created.await?.namespace.unwrap_or_default().into())
     }
 
     /// Creates a namespace unless one of this name exists, which keeps its settings: for a program's start. Needs only
@@ -84,8 +78,7 @@ impl Namespaces {
     ///
     /// # Errors
     /// If there is no such namespace, if something else manages it ([`Reason::NamespaceManaged`]), if a setting is out of
-    /// bounds or was fixed at creation ([`Reason::InvalidArgument`]), if it needs an upgrade to be finalized
-    /// ([`Reason::ClusterVersionTooLow`]), or if the cluster does not answer.
+    /// bounds or was fixed at creation ([`Reason::InvalidArgument`]), or if the cluster does not answer.
     pub async fn change_with(
         &self,
         name: &str,
@@ -219,7 +212,7 @@ impl Namespaces {
         let updated = self
             .client
             .unary(CacheServiceClient::update_namespace, request);
-        confirmed(updated.await?.namespace, options.eviction)
+        Ok(updated.await?.namespace.unwrap_or_default().into())
     }
 
     /// Settings for a request. What [`NamespaceSettings`] lacks comes from `options`, or else from this handle.
@@ -243,17 +236,4 @@ impl Namespaces {
         }
         settings
     }
-}
-
-/// The namespace in an answer. A node of an older release ignores the eviction that was `asked` for.
-fn confirmed(
-    namespace: Option<wire::Namespace>,
-    asked: Option<Eviction>,
-) -> Result<Namespace, RequestError> {
-    let namespace = namespace.unwrap_or_default();
-    if asked.is_none_or(|asked| asked == Eviction::of(&namespace)) {
-        return Ok(namespace.into());
-    }
-    let message = "the node is too old to evict, and has applied only the other settings: upgrade the cluster, then update the namespace";
-    Err(ServerError::too_old(message).into())
 }

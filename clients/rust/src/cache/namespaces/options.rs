@@ -90,7 +90,7 @@ impl NamespaceOptions {
         self
     }
 
-    /// What happens at [`Self::max_bytes`]. Default: the write is refused. [`Eviction::Lru`] needs cluster version 3.
+    /// What happens at [`Self::max_bytes`]. Default: the write is refused.
     pub const fn eviction(mut self, eviction: Eviction) -> Self {
         self.eviction = Some(eviction);
         self
@@ -109,7 +109,7 @@ impl NamespaceOptions {
     }
 
     /// Keeps all keys in one shard, so that a [transaction](crate::Cache::transaction) may have several. Default false.
-    /// Fixed at creation: a change is refused. Not with a Redis or [`WritePolicy::BackLocal`]. Needs cluster version 3.
+    /// Fixed at creation: a change is refused. Not with a Redis or [`WritePolicy::BackLocal`].
     pub const fn one_shard(mut self, enabled: bool) -> Self {
         self.one_shard = Some(enabled);
         self
@@ -124,7 +124,7 @@ impl NamespaceOptions {
 
     /// The client certificate that nodes show to the [Redis](Self::redis), and its private key: in PEM, without a
     /// passphrase. The cluster never shows them, and keeps them in other changes as it keeps the
-    /// [password](Redis::password). Needs cluster version 3.
+    /// [password](Redis::password).
     pub fn redis_certificate(
         mut self,
         certificate: impl Into<String>,

@@ -33,7 +33,7 @@ impl Node {
                 problems: problems.get(&node.node_id).cloned().unwrap_or_default(),
             }),
             avoids_leadership: false,
-            cluster_versions: Some(cluster::ClusterVersionRange { min: 2, max: 3 }),
+            cluster_versions: Some(cluster::ClusterVersionRange { min: 6, max: 7 }),
             shards_led: u32::try_from(led(node.node_id)).unwrap_or(u32::MAX),
             shards_held: u32::try_from(placement.shards.len()).unwrap_or(u32::MAX),
             zone: String::new(),
@@ -66,10 +66,10 @@ impl Node {
             obstacles: Vec::new(),
             settled: true,
             replication_factor: 3,
-            // As releases before 0.3.0 answer.
+            // All of them.
             lock_shards: 0,
-            cluster_version: 2,
-            available_cluster_version: 3,
+            cluster_version: 6,
+            available_cluster_version: 7,
         })
     }
 

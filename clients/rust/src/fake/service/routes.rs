@@ -36,7 +36,7 @@ routes! {
     "lock.v1.LockService/GetSession" => unary get_session,
     "lock.v1.LockService/Watch" => server_streaming watch_locks,
     "lock.v1.LockService/ListDeadlocks" => unary list_deadlocks,
-    "lock.v1.LockService/Session" => streaming session,
+    "lock.v1.LockService/Sessions" => streaming sessions,
     "lock.v1.LockService/GetLock" => unary get_lock,
     "lock.v1.LockService/ListLocks" => unary list_locks,
     "lock.v1.LockService/Validate" => unary validate,
