@@ -11,6 +11,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = ROOT / "e2e/testdata/releases"
+# In a release's folder: the cluster versions that its nodes support, one a line.
+CLUSTER_VERSIONS = "cluster-versions.txt"
 _REQUIRES = " requires "
 
 

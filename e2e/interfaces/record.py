@@ -1,10 +1,13 @@
-"""Record the interfaces of a release in e2e/testdata/releases/COMMIT/interfaces. LOCKSTEP_BIN has its programs."""
+"""Record the interfaces of a release in e2e/testdata/releases/COMMIT/interfaces. LOCKSTEP_BIN has its programs.
+
+Of earlier releases only the CRDs are compared from then on, so their other descriptions are deleted.
+"""
 
 import argparse
 from pathlib import Path
 
 import facts
-from describe import KINDS
+from describe import KINDS, commands
 
 
 def main() -> None:
@@ -19,10 +22,15 @@ def main() -> None:
     if folder.exists():
         parser.error(f"{folder} exists, and a release is recorded only once")
     described = {kind: set(describe(arguments.source.resolve())) for kind, describe in KINDS.items()}
+    versions = commands.cluster_versions()
+    for earlier in facts.RELEASES.glob("*/interfaces"):
+        for file in set(earlier.glob("*.txt")) - {earlier / "crds.txt"}:
+            file.unlink()
+        (earlier / "SHA256SUMS").write_text(facts.checksums(earlier))
     folder.mkdir(parents=True)
+    facts.write(folder / facts.CLUSTER_VERSIONS, versions)
     for kind, found in described.items():
-        if found:
-            facts.write(folder / f"{kind}.txt", found)
+        facts.write(folder / f"{kind}.txt", found)
         print(f"{kind}: {len(found)} facts")
     (folder / "SHA256SUMS").write_text(facts.checksums(folder))
 

@@ -1,5 +1,6 @@
 """Commands, options and settings, from what the programs print."""
 
+import json
 import os
 import re
 import subprocess
@@ -28,6 +29,12 @@ def of_operator(_source: Path) -> Iterator[str]:
     yield from _program("kubectl-lockstep")
 
 
+def cluster_versions() -> set[str]:
+    """Return the cluster versions that the node supports."""
+    printed = json.loads(_run("lockstep-node", "version").stdout)
+    return {str(version) for version in range(printed["min_cluster_version"], printed["max_cluster_version"] + 1)}
+
+
 def configuration(source: Path) -> Iterator[str]:
     """Describe the node's keys, which it lists when it refuses an unknown one, and those that are variables too."""
     with tempfile.TemporaryDirectory() as directory:
@@ -39,11 +46,6 @@ def configuration(source: Path) -> Iterator[str]:
     yield from re.findall(r"`(\w+)`", keys.partition(" for key")[0])
     declared = re.findall(r'^    (\w+)\["', (source / "node/src/process/config/raw.rs").read_text(), re.MULTILINE)
     yield from (f"{key} env LOCKSTEP_{key.upper()}" for key in declared)
-
-
-def subcommands(*path: str) -> list[str]:
-    """Return the commands directly below one."""
-    return _subcommands(_help(path))
 
 
 def _run(name: str, *arguments: str) -> subprocess.CompletedProcess[str]:

@@ -17,10 +17,8 @@ _SESSIONS = "lockstep.session.v1.SessionService"
 def provoke(source: Path, endpoint: str) -> None:
     """Let two owners wait for each other until the cluster breaks the cycle. It speaks the checkout's own protos."""
     pool = descriptor_pool.DescriptorPool()
-    files = protos.files(source)
-    for file in files:
+    for file in protos.files(source):
         pool.Add(file)
-    sessions = _SESSIONS if any(file.package == "lockstep.session.v1" for file in files) else _LOCKS
     # The channel closes first, which ends the wait that is left.
     with ThreadPoolExecutor() as threads, grpc.insecure_channel(endpoint, [("grpc.enable_http_proxy", 0)]) as channel:
 
@@ -30,7 +28,7 @@ def provoke(source: Path, endpoint: str) -> None:
             answer = channel.unary_unary(f"/{service}/{name}")(request(**fields).SerializeToString(), timeout=_LIMIT)
             return response.FromString(answer)
 
-        session = call(sessions, "OpenSession", ttl_ms=600_000).session_id
+        session = call(_SESSIONS, "OpenSession", ttl_ms=600_000).session_id
 
         def acquire(owner: str, name: str) -> None:
             operation = {"owner": owner, "locks": [{"name": name, "mode": "LOCK_MODE_EXCLUSIVE"}]}

@@ -7,9 +7,7 @@ from pathlib import Path
 
 def reasons(source: Path) -> Iterator[str]:
     """Describe each reason."""
-    page = source / "docs/reference/errors.md"
-    # The first release has the table in another place.
-    text = (page if page.exists() else source / "ARCHITECTURE.md").read_text()
+    text = (source / "docs/reference/errors.md").read_text()
     for reason, codes in re.findall(r"^\| `([A-Z_]+)` \| ([^|]+) \|", text, re.MULTILINE):
         for code in re.findall(r"[A-Z_]{4,}", codes):
             yield f"{reason}: {code}"

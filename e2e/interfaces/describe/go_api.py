@@ -8,10 +8,8 @@ _PROGRAM = Path(__file__).parent / "go/main.go"
 
 
 def describe(source: Path) -> list[str]:
-    """Describe the package of a checkout; nothing if it has none."""
+    """Describe the package of a checkout."""
     package = source / "clients/go"
-    if not package.exists():
-        return []
     # The standard library is checked from source, which cgo would need a C compiler for.
     environment = os.environ | {"CGO_ENABLED": "0"}
     facts = subprocess.check_output(["go", "run", _PROGRAM], cwd=package, env=environment, text=True, timeout=300)

@@ -10,8 +10,6 @@ def of_node(source: Path, scrape: str) -> Iterator[str]:
     sampled = set(_sampled(scrape))
     yield from sampled
     page = source / "docs/reference/metrics.md"
-    if not page.exists():
-        return
     code = "".join(file.read_text() for file in (source / "node/src").rglob("*.rs"))
     for name, labels in re.findall(r"^\| `(\w+?)(?:_total)?` \|([\w, ]*)\|", page.read_text(), re.MULTILINE):
         # The registry adds the prefix and the unit.

@@ -6,7 +6,7 @@ from typing import Any
 
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorSet
 
-_PEERS = "lockstep.raft.v2"
+_PEERS = "lockstep.raft."
 
 
 def files(source: Path) -> Any:
@@ -16,12 +16,12 @@ def files(source: Path) -> Any:
 
 def public(source: Path) -> Iterator[str]:
     """Describe what clients speak."""
-    return (fact for file in files(source) if file.package != _PEERS for fact in _file(file))
+    return (fact for file in files(source) if not file.package.startswith(_PEERS) for fact in _file(file))
 
 
 def peers(source: Path) -> Iterator[str]:
     """Describe what nodes speak among themselves."""
-    return (fact for file in files(source) if file.package == _PEERS for fact in _file(file))
+    return (fact for file in files(source) if file.package.startswith(_PEERS) for fact in _file(file))
 
 
 def _file(file: Any) -> Iterator[str]:

@@ -19,10 +19,8 @@ _PROTOCOLS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__", "_
 
 
 def describe(source: Path) -> list[str]:
-    """Describe the package of a checkout; nothing if it has none."""
+    """Describe the package of a checkout."""
     package = source / "clients/python/src"
-    if not package.exists():
-        return []
     environment = os.environ | {"PYTHONPATH": str(package)}
     command = [sys.executable, "-B", "-P", __file__]
     return subprocess.check_output(command, env=environment, text=True, timeout=60).splitlines()

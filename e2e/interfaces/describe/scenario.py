@@ -1,7 +1,7 @@
 """Uses lockstepctl on a real cluster, for the fields of its JSON output and for samples of the nodes' metrics.
 
 Invariant: each step leaves the same fields on every run. Steps are only added, because a release's description has
-what the steps of its time printed. Commands that a release lacks are left out.
+what the steps of its time printed.
 """
 
 import functools
@@ -21,7 +21,6 @@ from typing import Any
 
 from cluster import Cluster, program, until
 
-from describe import commands
 from describe.deadlock import provoke
 
 _LIMIT = 30
@@ -46,11 +45,9 @@ def run(source: Path) -> Observed:
     """Run all steps."""
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         clusters = []
-        has_cache = "cache" in commands.subcommands("lockstepctl")
-        imports = has_cache and "import" in commands.subcommands("lockstepctl", "cache")
         for name, nodes in [("used", 3), ("restored", 1)]:
             (Path(directory) / name).mkdir()
-            front_ends = imports and name == "restored"
+            front_ends = name == "restored"
             clusters.append(Cluster(Path(directory) / name, nodes, {"SHARDS": "2"}, front_ends=front_ends))
             stack.callback(clusters[-1].stop)
         used, restored = clusters
@@ -60,14 +57,12 @@ def run(source: Path) -> Observed:
         _locks(shell)
         provoke(source, used.endpoints[0])
         shell.run("deadlocks")
-        for command, steps in [("queue", _queues), ("topic", _topics), ("cache", _cache), ("user", _security)]:
-            if command in commands.subcommands("lockstepctl"):
-                steps(shell)
+        for steps in [_queues, _topics, _cache, _security]:
+            steps(shell)
         scrape = "".join(_scrape(address) for address in used.http_addresses)
         _administration(shell)
         _Shell(restored, facts).run("backup restore", "../used/backup")
-        if imports:
-            _collections(_Shell(restored, facts), restored.redis_addresses[0])
+        _collections(_Shell(restored, facts), restored.redis_addresses[0])
         return Observed(frozenset(facts), scrape)
 
 
@@ -86,10 +81,9 @@ def _locks(shell: "_Shell") -> None:
                 stack.enter_context(shell.start(f"{holder} --ttl 1m -- cat"))
                 held = show(holder.split()[2], waiters)["holders"][0]
         shell.run("lock ls")
-        if "records" in commands.subcommands("lockstepctl", "lock"):
-            shell.cluster.ctl("semaphore", "resize", "pool", "--size", "1")
-            shell.cluster.ctl("job", "run", "daily", "--every", "1d", "--once", "--", "true")
-            shell.run("lock records")
+        shell.cluster.ctl("semaphore", "resize", "pool", "--size", "1")
+        shell.cluster.ctl("job", "run", "daily", "--every", "1d", "--once", "--", "true")
+        shell.run("lock records")
         shell.run("lock validate", f"boss {held['token']}")
         shell.run("lock validate", f"job {held['token'] + 100}", code=1)
         shell.run("lock run", "job --try -- true", code=73)
@@ -98,8 +92,7 @@ def _locks(shell: "_Shell") -> None:
         with shell.follow("elect observe", "boss") as read:
             read()
         shell.run("session ls")
-        if "show" in commands.subcommands("lockstepctl", "session"):
-            shell.run("session show", held["session"])
+        shell.run("session show", held["session"])
         with shell.follow("watch", "pool") as read:
             read("current")
         with shell.follow("watch", "brief") as read:
@@ -122,8 +115,7 @@ def _queues(shell: "_Shell") -> None:
     until("a message is dead", lambda: json.loads(shell.cluster.ctl("queue", "peek", "dead", "-o", "json"))["messages"])
     shell.run("queue peek", "dead")
     shell.run("queue ls")
-    if "consumers" in commands.subcommands("lockstepctl", "queue"):
-        shell.run("queue consumers", "jobs")
+    shell.run("queue consumers", "jobs")
     shell.run("queue redrive", "dead")
     shell.run("queue consume", "jobs --count 2")
     for verb in ["describe", "pause", "resume", "purge"]:
@@ -206,20 +198,15 @@ def _security(shell: "_Shell") -> None:
 def _administration(shell: "_Shell") -> None:
     for command in ["version", "status", "node ls", "shard ls"]:
         shell.run(command)
-    if "usage" in commands.subcommands("lockstepctl", "node"):
-        shell.run("node usage")
-    if "compare" in commands.subcommands("lockstepctl", "shard"):
-        shell.run("shard compare")
-    if "upgrade" in commands.subcommands("lockstepctl"):
-        shell.run("upgrade status")
-        shell.run("upgrade finalize")
-    if "quota" in commands.subcommands("lockstepctl"):
-        shell.run("quota set", "shop --memory 64Mi")
-        until("the quota is measured", lambda: shell.run("quota ls")["quotas"][0]["used_memory_bytes"] is not None)
-        shell.run("quota rm", "shop")
+    shell.run("node usage")
+    shell.run("shard compare")
+    shell.run("upgrade status")
+    shell.run("upgrade finalize")
+    shell.run("quota set", "shop --memory 64Mi")
+    until("the quota is measured", lambda: shell.run("quota ls")["quotas"][0]["used_memory_bytes"] is not None)
+    shell.run("quota rm", "shop")
     shell.run("backup save", "backup")
-    if "verify" in commands.subcommands("lockstepctl", "backup"):
-        shell.run("backup verify", "backup")
+    shell.run("backup verify", "backup")
     shell.run("node activate", "node-1")
     leader = max(shell.run("node ls")["nodes"], key=lambda node: node["shards_led"])
     shell.run("leader transfer", leader["name"])

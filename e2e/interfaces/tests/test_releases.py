@@ -1,25 +1,16 @@
-"""Today's interfaces keep everything that a release has offered."""
+"""Today's interfaces keep what the last release offered, unless the changelog says otherwise."""
 
 import functools
 import shutil
-from pathlib import Path
 
 import pytest
 
+import changelog
 import facts
-from describe import KINDS
+from describe import KINDS, commands
 
-FIRST, SECOND = "7544b96", "d300cc9"
-FOLDERS = sorted(facts.RELEASES.glob("*/interfaces"))
-# Nodes of the first release never serve together with later ones.
-RECORDED = [
-    file
-    for folder in FOLDERS
-    for file in sorted(folder.glob("*.txt"))
-    if (folder.parent.name, file.stem) != (FIRST, "peer-protocol")
-]
-# Where the first two releases contradict each other, the second holds. No other release has exceptions.
-CONTRADICTIONS = facts.read(facts.ROOT / "e2e/interfaces/contradictions.txt")
+RELEASES = (facts.RELEASES / "LIST").read_text().split()
+LAST = facts.RELEASES / RELEASES[-1] / "interfaces"
 
 
 @functools.cache
@@ -27,36 +18,38 @@ def today(kind: str) -> set[str]:
     return set(KINDS[kind](facts.ROOT))
 
 
-def name(file: Path) -> str:
-    return f"{file.stem}-{file.parents[1].name}"
+def fail(what: str, broken: set[str], remedy: str) -> None:
+    lines = "\n".join(f"  {line}" for line in sorted(broken))
+    pytest.fail(f"This breaks {what}:\n{lines}\n{remedy}", pytrace=False)
 
 
-@pytest.mark.parametrize("file", RECORDED, ids=name)
-def test_nothing_that_was_released_breaks(file: Path) -> None:
-    if file.stem == "go" and not shutil.which("go"):
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "crds"])
+def test_the_changelog_announces_every_break_of_the_last_release(kind: str) -> None:
+    if kind == "go" and not shutil.which("go"):
         pytest.skip("there is no Go")
-    release = file.parents[1].name
-    broken = facts.breaks(facts.read(file), today(file.stem))
-    if release == FIRST:
-        broken -= CONTRADICTIONS
+    promised = facts.read(LAST / f"{kind}.txt")
+    if kind == "peer-protocol" and facts.read(LAST / facts.CLUSTER_VERSIONS).isdisjoint(commands.cluster_versions()):
+        # Its nodes never serve together with this build's.
+        promised = set()
+    listed = changelog.names((facts.ROOT / "CHANGELOG.md").read_text())
+    broken = changelog.unannounced(kind, facts.breaks(promised, today(kind)), today(kind), listed)
     if broken:
-        lines = "\n".join(f"  {line}" for line in sorted(broken))
-        remedy = "Keep the old form beside the new one, and make additions optional."
-        pytest.fail(f"This breaks programs written against {release} ({file.stem}):\n{lines}\n{remedy}", pytrace=False)
+        names = ", ".join(sorted({f"`{changelog.name_of(kind, line.partition(': ')[2])}`" for line in broken}))
+        remedy = f'Keep the old form, or list these under "Before you upgrade" in CHANGELOG.md: {names}'
+        fail(f"programs written against {RELEASES[-1]} ({kind})", broken, remedy)
 
 
-def test_each_exception_is_a_contradiction_between_the_first_two_releases() -> None:
-    between = set()
-    for first in (facts.RELEASES / FIRST / "interfaces").glob("*.txt"):
-        second = facts.RELEASES / SECOND / "interfaces" / first.name
-        between |= facts.breaks(facts.read(first), facts.read(second))
-    assert CONTRADICTIONS - between == set()
+@pytest.mark.parametrize("release", RELEASES)
+def test_resources_that_any_release_stored_stay_valid(release: str) -> None:
+    broken = facts.breaks(facts.read(facts.RELEASES / release / "interfaces/crds.txt"), today("crds"))
+    if broken:
+        fail(f"resources of {release}", broken, "Keep the old form beside the new one, and make additions optional.")
 
 
 def test_every_release_is_described_and_no_description_has_changed() -> None:
-    releases = set((facts.RELEASES / "LIST").read_text().split())
-    assert {folder.parent.name for folder in FOLDERS} == releases
-    for folder in FOLDERS:
+    folders = list(facts.RELEASES.glob("*/interfaces"))
+    assert {folder.parent.name for folder in folders} == set(RELEASES)
+    for folder in folders:
         assert facts.checksums(folder) == (folder / "SHA256SUMS").read_text(), f"restore {folder} from git"
 
 
