@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use super::{deadlock::Edge, mode::Mode, reply::Refusal, schedule::Schedule};
 use crate::types::{
     id::{FencingToken, LockName, Millis, Owner, Serial, SessionId, Timestamp, WaitEpoch},
-    properties::{V2, V4, properties},
+    properties::properties,
     request::{RequestId, Wait},
     value::Value,
 };
@@ -198,27 +198,27 @@ pub struct LockSpec {
 }
 
 properties!(LockCommand, {
-    // command                               since grows  repeatable waits weight
+    // command                               grows  repeatable waits weight
     Acquire { request, owner, locks, wait, value } =>
-        V2, true, is_recorded(request), waiter(request, *wait), acquisition_weight(owner, locks, value);
+        true, is_recorded(request), waiter(request, *wait), acquisition_weight(owner, locks, value);
     Proclaim { request, name, value, .. } =>
-        V2, true, is_recorded(request), None, name.as_str().len() + value.as_bytes().len();
-    Release { request, name, .. }         => V2,   false, is_recorded(request), None, name.as_str().len();
+        true, is_recorded(request), None, name.as_str().len() + value.as_bytes().len();
+    Release { request, name, .. }         => false, is_recorded(request), None, name.as_str().len();
     Upgrade { request, name, wait, .. } =>
-        V2, false, is_recorded(request), waiter(request, *wait), name.as_str().len();
-    Downgrade { request, name, .. }       => V2,   false, is_recorded(request), None, name.as_str().len();
-    CancelWait { .. }                     => V2,   false, true,      None, 0;
+        false, is_recorded(request), waiter(request, *wait), name.as_str().len();
+    Downgrade { request, name, .. }       => false, is_recorded(request), None, name.as_str().len();
+    CancelWait { .. }                     => false, true,      None, 0;
     AbortWait { cycle, .. } =>
-        V2, false, true, None, cycle.iter().map(|edge| edge.wait.name.as_str().len() + 64).sum();
+        false, true, None, cycle.iter().map(|edge| edge.wait.name.as_str().len() + 64).sum();
     UndoAcquire { grants, .. } =>
-        V2, false, true, None, grants.iter().map(|grant| grant.name.as_str().len() + 8).sum();
-    RaiseTokens { .. }                    => V2,   false, true,      None, 0;
-    LimitHold { hold, .. }                => V4,   false, true,      None, hold.name.as_str().len();
-    ExpireHold { .. }                     => V4,   false, true,      None, 0;
-    BeginRun { hold, .. }                 => V4,   true,  true,      None, hold.name.as_str().len();
-    CompleteRun { hold, .. }              => V4,   false, true,      None, hold.name.as_str().len();
-    Resize { name, .. }                   => V4,   true,  true,      None, name.as_str().len();
-    DeleteRecord { name }                 => V4,   false, true,      None, name.as_str().len();
+        false, true, None, grants.iter().map(|grant| grant.name.as_str().len() + 8).sum();
+    RaiseTokens { .. }                    => false, true,      None, 0;
+    LimitHold { hold, .. }                => false, true,      None, hold.name.as_str().len();
+    ExpireHold { .. }                     => false, true,      None, 0;
+    BeginRun { hold, .. }                 => true,  true,      None, hold.name.as_str().len();
+    CompleteRun { hold, .. }              => false, true,      None, hold.name.as_str().len();
+    Resize { name, .. }                   => true,  true,      None, name.as_str().len();
+    DeleteRecord { name }                 => false, true,      None, name.as_str().len();
 });
 
 /// True if the shard keeps the request's answer for a repetition.

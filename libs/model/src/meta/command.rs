@@ -22,7 +22,7 @@ use crate::{
     types::{
         cluster_version::ClusterVersion,
         id::{ClusterId, NodeId, ShardId},
-        properties::{V2, V3, V4, V5, properties},
+        properties::properties,
     },
 };
 
@@ -187,29 +187,28 @@ pub enum MetaCommand {
 }
 
 properties!(MetaCommand, {
-    // command                            since grows  repeatable waits weight
-    Found { version, .. }              => *version, false, true,      None, WEIGHT;
-    // Only sent once every node has shown that it reads the new version.
-    RaiseVersion { .. }                => V2,   false, true,      None, WEIGHT;
-    DescribeNode { .. }                => V2,   false, true,      None, WEIGHT;
-    JoinNode { .. }                    => V2,   false, true,      None, WEIGHT;
-    SetLifecycle { .. }                => V2,   false, true,      None, WEIGHT;
-    RemoveNode { .. }                  => V2,   false, true,      None, WEIGHT;
-    SetReplicas { .. }                 => V2,   false, true,      None, WEIGHT;
-    SetLayout(_)                       => V4,   false, true,      None, WEIGHT;
-    SetMachine { .. }                  => V5,   false, true,      None, WEIGHT;
-    Accounts(_)                        => V2,   false, true,      None, WEIGHT;
-    Topics(change)                     => V3,   change.grows(), true,      None, WEIGHT;
-    MoveTasks(_)                       => V4,   false, true,      None, WEIGHT;
-    SetQuota(_)                        => V5,   false, true,      None, DEFINITION_WEIGHT;
-    SetNotifications(_)                => V5,   false, true,      None, DEFINITION_WEIGHT;
-    DefineQueue { definition, .. }     => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
-    DeleteQueue { .. }                 => V2,   false, true,      None, DEFINITION_WEIGHT;
-    CloseQueue { .. }                  => V2,   false, true,      None, DEFINITION_WEIGHT;
-    ConcludeQueue { .. }               => V2,   false, true,      None, DEFINITION_WEIGHT;
-    QueueTold { .. }                   => V2,   false, true,      None, DEFINITION_WEIGHT;
-    DefineNamespace { definition, .. } => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
-    Declare(_)                         => V5,   true,  true,      None, DEFINITION_WEIGHT;
-    DeleteNamespace { .. }             => V2,   false, true,      None, DEFINITION_WEIGHT;
-    NamespaceTold { .. }               => V2,   false, true,      None, DEFINITION_WEIGHT;
+    // command                            grows  repeatable waits weight
+    Found { version, .. }              => false, true,      None, WEIGHT;
+    RaiseVersion { .. }                => false, true,      None, WEIGHT;
+    DescribeNode { .. }                => false, true,      None, WEIGHT;
+    JoinNode { .. }                    => false, true,      None, WEIGHT;
+    SetLifecycle { .. }                => false, true,      None, WEIGHT;
+    RemoveNode { .. }                  => false, true,      None, WEIGHT;
+    SetReplicas { .. }                 => false, true,      None, WEIGHT;
+    SetLayout(_)                       => false, true,      None, WEIGHT;
+    SetMachine { .. }                  => false, true,      None, WEIGHT;
+    Accounts(_)                        => false, true,      None, WEIGHT;
+    Topics(change)                     => change.grows(), true,      None, WEIGHT;
+    MoveTasks(_)                       => false, true,      None, WEIGHT;
+    SetQuota(_)                        => false, true,      None, DEFINITION_WEIGHT;
+    SetNotifications(_)                => false, true,      None, DEFINITION_WEIGHT;
+    DefineQueue { definition, .. }     => true,  true,      None, DEFINITION_WEIGHT;
+    DeleteQueue { .. }                 => false, true,      None, DEFINITION_WEIGHT;
+    CloseQueue { .. }                  => false, true,      None, DEFINITION_WEIGHT;
+    ConcludeQueue { .. }               => false, true,      None, DEFINITION_WEIGHT;
+    QueueTold { .. }                   => false, true,      None, DEFINITION_WEIGHT;
+    DefineNamespace { definition, .. } => true,  true,      None, DEFINITION_WEIGHT;
+    Declare(_)                         => true,  true,      None, DEFINITION_WEIGHT;
+    DeleteNamespace { .. }             => false, true,      None, DEFINITION_WEIGHT;
+    NamespaceTold { .. }               => false, true,      None, DEFINITION_WEIGHT;
 });

@@ -7,7 +7,7 @@ mod codec;
 use super::{EndReason, Labels, Touch};
 use crate::types::{
     id::{Millis, Priority, SessionId, ShardId, Timestamp},
-    properties::{V2, properties},
+    properties::properties,
 };
 
 /// Shortest session TTL: with a shorter one, a single lost packet could end a session.
@@ -100,16 +100,16 @@ pub enum SessionCommand {
 }
 
 properties!(SessionCommand, {
-    // command                  since grows  repeatable waits weight
+    // command                  grows  repeatable waits weight
     Open { labels, .. } =>
-        V2, true, true, None, labels.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
-    Resume { .. }            => V2,   false, true,      None, 0;
-    TouchShard { .. }        => V2,   true,  true,      None, 0;
-    Checkpoint { remaining } => V2,   false, true,      None, remaining.len() * 16;
-    Revive { .. }            => V2,   false, true,      None, 0;
-    Revoke { .. }            => V2,   false, true,      None, 0;
-    End { .. }               => V2,   false, true,      None, 0;
-    ShardReleased { .. }     => V2,   false, true,      None, 0;
-    Attach { .. }            => V2,   true,  true,      None, 0;
-    Detach { .. }            => V2,   false, true,      None, 0;
+        true, true, None, labels.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
+    Resume { .. }            => false, true,      None, 0;
+    TouchShard { .. }        => true,  true,      None, 0;
+    Checkpoint { remaining } => false, true,      None, remaining.len() * 16;
+    Revive { .. }            => false, true,      None, 0;
+    Revoke { .. }            => false, true,      None, 0;
+    End { .. }               => false, true,      None, 0;
+    ShardReleased { .. }     => false, true,      None, 0;
+    Attach { .. }            => true,  true,      None, 0;
+    Detach { .. }            => false, true,      None, 0;
 });

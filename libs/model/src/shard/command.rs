@@ -16,7 +16,6 @@ use crate::{
     types::{
         body::Body,
         clock::ClockCommand,
-        cluster_version::ClusterVersion,
         id::{Serial, SessionId, ShardTime, Timestamp},
     },
 };
@@ -75,21 +74,6 @@ impl Command {
             Self::Cache(command) => command.grows(),
             Self::Restore(command) => matches!(command, RestoreCommand::Import { .. }),
             Self::Expire | Self::Clock(_) => false,
-        }
-    }
-
-    /// The cluster version from which every node can read it. No node sends it to a cluster of an older one.
-    #[must_use]
-    pub fn min_cluster_version(&self) -> ClusterVersion {
-        match self {
-            Self::Meta(command) => command.min_cluster_version(),
-            Self::Restore(command) => command.min_cluster_version(),
-            Self::Clock(_) => ClusterVersion::V3,
-            Self::Queue(command) => command.min_cluster_version(),
-            Self::Cache(command) => command.min_cluster_version(),
-            Self::Session(command) => command.min_cluster_version(),
-            Self::Lock(command) => command.min_cluster_version(),
-            Self::Expire => ClusterVersion::V2,
         }
     }
 

@@ -1,8 +1,8 @@
 //! The cluster version: which formats the nodes of a cluster may write.
 //!
-//! Invariant: it only grows, and only when every node supports the new version. Until then nodes of a newer release
-//! write, send and apply exactly what the older one does, so both serve together and a rollback works. The design
-//! follows etcd's cluster version and CockroachDB's finalization.
+//! Invariant: it only grows. A build serves in at most two versions: until the newer one is on, it writes, sends and
+//! applies exactly what the release before does, so both serve together and a rollback works. The design follows etcd's
+//! cluster version and CockroachDB's finalization. Data of a version below [`VersionRange::SUPPORTED`] is only read.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds};
 pub struct ClusterVersion(pub u32);
 
 impl ClusterVersion {
-    /// Release 7544b96. Its data is migrated after a full stop; it never serves together with another release.
+    /// Release 7544b96, whose data has to be converted.
     pub const V1: Self = Self(1);
     /// Release d300cc9, and every cluster whose meta shard records no version.
     pub const V2: Self = Self(2);
@@ -48,11 +48,6 @@ impl VersionRange {
         min: ClusterVersion::V6,
         max: ClusterVersion::V6,
     };
-    /// Those of a node that reports none.
-    pub const UNREPORTED: Self = Self {
-        min: ClusterVersion::V2,
-        max: ClusterVersion::V2,
-    };
 
     /// True if the release can serve in a cluster of this version.
     #[must_use]
@@ -70,6 +65,11 @@ impl VersionRange {
         (shared.min <= shared.max).then_some(shared.max)
     }
 }
+
+const _: () = assert!(
+    VersionRange::SUPPORTED.max.0 < VersionRange::SUPPORTED.min.0 + 2,
+    "a build serves in at most two cluster versions"
+);
 
 impl fmt::Display for VersionRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,34 +2,15 @@
 //!
 //! Invariant: every command has a row with every property, or the service does not compile.
 
-use super::cluster_version::ClusterVersion;
-
-/// Short for a table's first column.
-pub(crate) const V2: ClusterVersion = ClusterVersion::V2;
-/// Short for a table's first column.
-pub(crate) const V3: ClusterVersion = ClusterVersion::V3;
-/// Short for a table's first column.
-pub(crate) const V4: ClusterVersion = ClusterVersion::V4;
-/// Short for a table's first column.
-pub(crate) const V5: ClusterVersion = ClusterVersion::V5;
-
 /// Makes a method of each column, so that asking for one property computes no other. A row is a variant's pattern, and
-/// then what `min_cluster_version`, `grows`, `repeatable`, `waits` and `weight` return for it.
+/// then what `grows`, `repeatable`, `waits` and `weight` return for it.
 macro_rules! properties {
     ($name:ident, {
         $($variant:ident $({ $($fields:tt)* })? $(($($inner:tt)*))?
-            => $since:expr, $grows:expr, $repeatable:expr, $waits:expr, $weight:expr;)*
+            => $grows:expr, $repeatable:expr, $waits:expr, $weight:expr;)*
     }) => {
         #[allow(unused_variables, reason = "a row binds the fields that any of its columns needs")]
         impl $name {
-            /// See [`crate::Command::min_cluster_version`].
-            #[must_use]
-            pub const fn min_cluster_version(&self) -> $crate::ClusterVersion {
-                match self {
-                    $(Self::$variant $({ $($fields)* })? $(($($inner)*))? => $since,)*
-                }
-            }
-
             /// True if the state may need more room afterwards: see [`crate::Command::grows`].
             #[must_use]
             pub const fn grows(&self) -> bool {

@@ -1,13 +1,10 @@
-//! Nothing is sent to a cluster that its oldest node cannot read.
+//! The commands of each cluster version stay readable, and a released version gets no more.
 
 use std::ops::RangeInclusive;
 
 use lockstep_model::{
     ClusterVersion, Command, DecodeError, MetaCommand, VersionRange, codec::FORMAT_VERSION,
 };
-use proptest::prelude::*;
-
-use crate::{arbitrary, seed};
 
 const META: u8 = 3;
 
@@ -62,7 +59,7 @@ fn every_command_belongs_to_a_cluster_version() {
     assert!(
         wrong.is_empty(),
         "(service, tag) {wrong:?}: a command keeps its tag for ever, and a new one needs a cluster version that no \
-         release has had, both here and in `min_cluster_version`"
+         release has had. If this build serves in an older one too, see `needed_by` in the node"
     );
 }
 
@@ -72,6 +69,7 @@ fn a_released_cluster_version_gets_no_new_command() {
         (ClusterVersion::V2, 59),
         (ClusterVersion::V3, 19),
         (ClusterVersion::V4, 12),
+        (ClusterVersion::V5, 12),
     ] {
         let rows = TAGS.iter().filter(|(of, ..)| *of == version);
         let commands: usize = rows.map(|(.., tags)| tags.len()).sum();
@@ -80,22 +78,6 @@ fn a_released_cluster_version_gets_no_new_command() {
             "nodes of a release cannot read a command that is added to version {version}: add a cluster version"
         );
     }
-}
-
-#[test]
-fn a_command_says_which_cluster_version_it_needs() {
-    seed::check(2_000, &arbitrary::command(), |command| {
-        // The raise is what makes the new version hold, so it is guarded by asking every node.
-        if let [_, service, tag, ..] = command.encode()[..]
-            && !matches!(command, Command::Meta(MetaCommand::RaiseVersion { .. }))
-        {
-            prop_assert_eq!(
-                Some(command.min_cluster_version()),
-                version_of(service, tag)
-            );
-        }
-        Ok(())
-    });
 }
 
 #[test]
@@ -108,14 +90,14 @@ fn releases_serve_together_in_the_newest_version_that_they_share() {
         VersionRange::newest_shared(ranges.iter().copied()).map(|version| version.0)
     };
     assert_eq!(shared(&[range(2, 3), range(2, 3)]), Some(3));
-    assert_eq!(shared(&[range(2, 3), VersionRange::UNREPORTED]), Some(2));
+    assert_eq!(shared(&[range(2, 3), range(2, 2)]), Some(2));
     assert_eq!(shared(&[range(3, 5), range(2, 4)]), Some(4));
     assert_eq!(shared(&[range(3, 4), range(2, 2)]), None);
     assert_eq!(shared(&[]), None);
 }
 
 #[test]
-fn a_namespace_that_evicts_needs_version_3() {
+fn a_namespace_that_evicts_survives_its_encoding() {
     use lockstep_model::{
         CacheCommand,
         cache::{
@@ -140,13 +122,12 @@ fn a_namespace_that_evicts_needs_version_3() {
         definition,
     };
     for command in [Command::from(define), set.into()] {
-        assert_eq!(command.min_cluster_version(), ClusterVersion::V3);
         assert_eq!(Command::decode(&command.encode()), Ok(command));
     }
 }
 
 #[test]
-fn a_namespace_in_one_shard_needs_version_3() {
+fn a_namespace_in_one_shard_survives_its_encoding() {
     use lockstep_model::{
         CacheCommand,
         cache::{id::NamespaceId, memory::Definition},
@@ -160,12 +141,11 @@ fn a_namespace_in_one_shard_needs_version_3() {
             ..Definition::default()
         },
     });
-    assert_eq!(set.min_cluster_version(), ClusterVersion::V3);
     assert_eq!(Command::decode(&set.encode()), Ok(set));
 }
 
 #[test]
-fn a_ttl_with_a_fixed_end_needs_version_3() {
+fn a_ttl_with_a_fixed_end_survives_its_encoding() {
     use lockstep_model::{
         CacheCommand, ShardTime,
         cache::{
@@ -186,6 +166,5 @@ fn a_ttl_with_a_fixed_end_needs_version_3() {
             answers: Answers::default(),
         },
     });
-    assert_eq!(write.min_cluster_version(), ClusterVersion::V3);
     assert_eq!(Command::decode(&write.encode()), Ok(write));
 }

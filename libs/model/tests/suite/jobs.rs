@@ -1,8 +1,8 @@
 //! Periodic jobs, and the records that they share with resized semaphores.
 
 use lockstep_model::{
-    ClockCommand, ClusterVersion, Command, FencingToken, LockCommand, LockRefusal, LockReply,
-    Machine, Millis, Refusal, Reply, SessionId, ShardTime, Timestamp,
+    ClockCommand, Command, FencingToken, LockCommand, LockRefusal, LockReply, Machine, Millis,
+    Refusal, Reply, SessionId, ShardTime, Timestamp,
     locks::{
         command::{HoldRef, LimitId},
         schedule::Schedule,
@@ -36,7 +36,6 @@ fn take(world: &mut World, session: SessionId) -> HoldRef {
 /// Applies a command by way of its encoding, and replaces the shard by its snapshot.
 fn apply(world: &mut World, command: LockCommand) -> Reply {
     let command = Command::decode(&Command::Lock(command).encode()).unwrap();
-    assert_eq!(command.min_cluster_version(), ClusterVersion::V4);
     let reply = world.reply(command);
     let snapshot = Machine::Data(world.shard.clone()).snapshot();
     let Ok(Machine::Data(restored)) = Machine::restore(&snapshot) else {

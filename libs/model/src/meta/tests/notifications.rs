@@ -13,7 +13,6 @@ fn set(databases: u64, classes: u32) -> MetaCommand {
 #[test]
 fn a_setting_needs_version_5_changes_once_and_survives_a_snapshot() {
     let command = set(0b101, 9);
-    assert_eq!(command.min_cluster_version(), ClusterVersion::V5);
     let decoded = decode_versioned(&encode_versioned(&command));
     assert_eq!(decoded, Ok(command.clone()));
     refuses_as_malformed(&mut founded(), command.clone());

@@ -46,7 +46,6 @@ fn refused(refusal: QuotaRefusal) -> Reply {
 #[test]
 fn a_quota_needs_version_5_and_survives_a_snapshot_and_a_recovery() {
     let command = set("shop", Some(7), "");
-    assert_eq!(command.min_cluster_version(), ClusterVersion::V5);
     let decoded = decode_versioned(&encode_versioned(&command));
     assert_eq!(decoded, Ok(command.clone()));
     refuses_as_malformed(&mut founded(), command.clone());
@@ -109,7 +108,6 @@ fn a_restore_adds_its_quotas_to_those_of_the_new_cluster() {
         history: Millis(0),
     };
     let piece = Piece::Quotas(table(&[("bank", 5, ""), ("shop", 9, "")]));
-    assert_eq!(piece.min_cluster_version(), ClusterVersion::V5);
     let import = RestoreCommand::Import {
         step: 1,
         piece,

@@ -1,7 +1,7 @@
 //! What queues can do for clients of Amazon SQS. Every step goes through a snapshot.
 
 use lockstep_model::{
-    ClusterVersion, Timestamp,
+    Timestamp,
     queue::{
         Labels,
         command::{MAX_EXPIRED, MessageVerdict, SqsConsumers, SqsMode},
@@ -194,13 +194,12 @@ fn a_duplicate_names_the_first_message_of_its_id() {
 }
 
 #[test]
-fn each_new_setting_needs_version_3_and_survives_its_encoding() {
+fn each_extended_setting_survives_its_encoding() {
     let pair = |key: usize, bytes: usize| (key.to_string(), "x".repeat(bytes));
     assert!(Labels::new((0..=MAX_LABELS).map(|key| pair(key, 1))).is_err());
     assert!(Labels::new([pair(0, MAX_LABEL_BYTES)]).is_err());
     let labels = Labels::new((0..MAX_LABELS).map(|key| pair(key, 1))).unwrap();
     let (retention, max_deliveries) = (Some(Millis(1_000)), UNLIMITED_DELIVERIES);
-    assert_eq!(definition().min_cluster_version(), ClusterVersion::V2);
     for definition in [
         counting(1),
         Definition {
@@ -221,7 +220,6 @@ fn each_new_setting_needs_version_3_and_survives_its_encoding() {
             revision: 1,
             definition,
         };
-        assert_eq!(set.min_cluster_version(), ClusterVersion::V3);
         let mut bytes = Vec::new();
         set.encode_into(&mut bytes);
         assert_eq!(QueueCommand::decode_from(&mut Reader::new(&bytes)), Ok(set));
