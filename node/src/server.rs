@@ -60,10 +60,13 @@ mod describe;
 mod opening;
 pub mod replica_host;
 mod security;
+mod upgrade;
 
 use component::{component, listener, what_ended};
 use describe::describe_self;
+use opening::Opening;
 use security::Security;
+use upgrade::probe::ProbeService;
 
 /// How long an orderly stop may take before what is left is dropped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
@@ -90,7 +93,13 @@ async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Resu
         return Ok(());
     };
     traces::start(config.otlp_endpoint.as_deref(), &config.name)?;
-    let Some(storage) = opening::open(&config, shares.http, &security.tls, &stop).await? else {
+    let opening = Opening {
+        config: &config,
+        shares,
+        tls: &security.tls,
+        stop: &stop,
+    };
+    let Some(storage) = opening.run().await? else {
         return Ok(());
     };
     let storage = Arc::new(storage);
@@ -114,11 +123,8 @@ async fn serve(
     let lobby = Lobby::open(config.clone(), dialer.clone(), Arc::clone(&storage))?;
     let lobby = Arc::new(lobby.recovered_from(mark.map(|mark| mark.old)));
     let entry = EntryPoint::new(Arc::clone(&lobby), Arc::new(Memory::new(config.memory)));
-    let peer_server = PeerServer::new(
-        Arc::clone(&lobby),
-        entry.clone(),
-        security.authorizer.clone(),
-    );
+    let (peer_entry, authorizer) = (entry.for_peers(), &security.authorizer);
+    let peer_server = PeerServer::new(Arc::clone(&lobby), peer_entry.clone(), authorizer.clone());
     let listening = CancellationToken::new();
     let mut tasks = open_listeners(
         config,
@@ -142,19 +148,18 @@ async fn serve(
         return Ok(());
     }
     let tending = CancellationToken::new();
-    let (node, mut components) = start(config, &identity, &storage, dialer, &entry, &tending).await;
-    let router = &node.router;
-    let describing = describe_self(config.clone(), identity, Arc::clone(router));
-    let describing = Box::pin(tending.clone().run_until_cancelled_owned(describing));
-    let describing = async move { describing.await.unwrap_or_default() };
-    components.spawn(component("the description of this node", describing));
-    let authorizer = &security.authorizer;
-    let moving = runner::run(Arc::clone(router), authorizer.clone(), tending.clone());
-    components.spawn(component("the runner of move tasks", moving));
-    let following = following::follow(Arc::clone(router), authorizer.clone(), tending.clone());
-    components.spawn(component("the follower of users and roles", following));
-    let closing = disconnect_removed(Arc::clone(router), security.tls.clone(), tending.clone());
-    components.spawn(component("the watch over removed nodes", closing));
+    let node = assemble(config, &identity, &storage, dialer, &entry, &tending);
+    // Replicas that are open serve while others are being opened.
+    peer_entry.open(Arc::clone(&node));
+    let admitting = stop.run_until_cancelled(async {
+        upgrade::raise_version(&node, &lobby, &identity).await;
+        entry.open(Arc::clone(&node));
+    });
+    let starting = start(config, &identity, &node, &tending);
+    let (admitted, mut components) = tokio::join!(biased; admitting, starting);
+    if admitted.is_some() {
+        start_upgraded(&mut components, config, identity, security, &node, &tending);
+    }
     let failure = tokio::select! {
         () = stop.cancelled() => None,
         ended = tasks.join_next() => ended,
@@ -169,6 +174,28 @@ async fn serve(
         Some(ended) => Err(what_ended(ended)),
         None => Ok(()),
     }
+}
+
+/// Starts the components that only a cluster of a supported version can have.
+fn start_upgraded(
+    components: &mut JoinSet<anyhow::Result<()>>,
+    config: &Config,
+    identity: Identity,
+    security: &Security,
+    node: &NodeContext,
+    stop: &CancellationToken,
+) {
+    let (router, authorizer) = (&node.router, &security.authorizer);
+    let describing = describe_self(config.clone(), identity, Arc::clone(router));
+    let describing = Box::pin(stop.clone().run_until_cancelled_owned(describing));
+    let describing = async move { describing.await.unwrap_or_default() };
+    components.spawn(component("the description of this node", describing));
+    let moving = runner::run(Arc::clone(router), authorizer.clone(), stop.clone());
+    components.spawn(component("the runner of move tasks", moving));
+    let following = following::follow(Arc::clone(router), authorizer.clone(), stop.clone());
+    components.spawn(component("the follower of users and roles", following));
+    let closing = disconnect_removed(Arc::clone(router), security.tls.clone(), stop.clone());
+    components.spawn(component("the watch over removed nodes", closing));
 }
 
 /// Waits until the sessions of a cluster that this one was recovered from are over.
@@ -284,7 +311,8 @@ async fn serve_peers(
         .max_decoding_message_size(transport::MAX_PEER_MESSAGE_BYTES)
         .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
     let serving = transport::server()
-        .add_service(MembersOnly::new(service, server))
+        .add_service(MembersOnly::new(service, server.clone()))
+        .add_service(ProbeService::new(move |request| server.describe(request)))
         .serve_with_incoming(transport::incoming(listener));
     // Peers' streams never end by themselves, so they are cut.
     tokio::select! {
@@ -310,16 +338,15 @@ async fn outlast(storage: Arc<Storage>, stop: CancellationToken) {
     let _ = stop.run_until_cancelled(lasts).await;
 }
 
-/// Opens the replicas that the placement gives to this node, and starts what looks after them, the
-/// tables and the placement.
-async fn start(
+/// Makes the parts of a node, which has no replicas yet.
+fn assemble(
     config: &Config,
     identity: &Identity,
     storage: &Arc<Storage>,
     dialer: Dialer,
     entry: &EntryPoint,
     stop: &CancellationToken,
-) -> (Arc<NodeContext>, JoinSet<anyhow::Result<()>>) {
+) -> Arc<NodeContext> {
     let directory = Arc::new(Directory::new(identity.node, identity.plan.clone()));
     let pace = Pace::new(config.snapshot_bytes_per_second);
     let peers = Peers::new(Arc::clone(&directory), dialer, pace, stop.clone());
@@ -335,22 +362,30 @@ async fn start(
     // Also without `redis_listen`: this node may lead a shard that clients of others write to.
     let interpreter = RedisInterpreter::new(Arc::clone(&broker));
     cache.programs.register(Arc::new(interpreter));
-    let router = Arc::new(Router::new(directory, Arc::new(peers)));
-    let node = Arc::new(NodeContext {
-        router: Arc::clone(&router),
+    Arc::new(NodeContext {
+        router: Arc::new(Router::new(directory, Arc::new(peers))),
         cache,
-        broker: Arc::clone(&broker),
+        broker,
         storage: Arc::clone(storage),
         memory,
-    });
-    let host = ReplicaHost::new(config.clone(), identity.clone(), &node, stop.clone());
-    // Those that are open serve while others are being opened.
-    entry.open(Arc::clone(&node));
+    })
+}
+
+/// Opens the replicas that the placement gives to this node, and starts what looks after them, the
+/// tables and the placement.
+async fn start(
+    config: &Config,
+    identity: &Identity,
+    node: &Arc<NodeContext>,
+    stop: &CancellationToken,
+) -> JoinSet<anyhow::Result<()>> {
+    let (router, storage) = (Arc::clone(&node.router), &node.storage);
+    let host = ReplicaHost::new(config.clone(), identity.clone(), node, stop.clone());
     let mut components = JoinSet::new();
-    let sending = broker::link::run(broker, Arc::clone(&router), stop.clone());
+    let sending = broker::link::run(Arc::clone(&node.broker), Arc::clone(&router), stop.clone());
     components.spawn(component("the broker", sending));
     // Before the replicas are opened: replaying their logs takes memory, and those that are open serve.
-    let watching = share_memory(Arc::clone(&node), stop.clone());
+    let watching = share_memory(Arc::clone(node), stop.clone());
     components.spawn(component("the watch over memory", watching));
     host.open_all().await;
     components.spawn(component("the replica host", host.run()));
@@ -374,11 +409,11 @@ async fn start(
     components.spawn(component("the spreading of queues' definitions", telling));
     let telling = keep_telling::<UntoldNamespace>(Arc::clone(&router), stop.clone());
     components.spawn(component("the spreading of namespaces", telling));
-    let linking = uplink::keep(Arc::clone(&node), stop.clone());
+    let linking = uplink::keep(Arc::clone(node), stop.clone());
     components.spawn(component("the cache's agent", linking));
     let driving = placement::drive(router, config.replace_lost_after, stop.clone());
     components.spawn(component("the driver of the placement", driving));
-    (node, components)
+    components
 }
 
 /// Starts the components that look after the disk.

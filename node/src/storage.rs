@@ -30,6 +30,7 @@ mod log;
 mod machine;
 pub mod migration;
 mod open;
+pub mod outdated;
 pub mod recover;
 mod repair;
 mod scrub;
@@ -42,11 +43,7 @@ mod volume;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    io,
-    path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{io, path::PathBuf, sync::Arc};
 
 use lockstep_envelope::{KeyId, Keyring};
 use lockstep_model::ShardId;
@@ -229,19 +226,6 @@ impl Storage {
     /// If they lack the present key, or the disk fails.
     pub fn rotate_key(&self, keys: &Keyring) -> io::Result<()> {
         self.shared.records.cipher.rotate(keys)
-    }
-
-    /// Lets the storage trim log entries that are mostly dead. They are sent to other nodes, so call this only at cluster
-    /// version 3 or later.
-    pub fn allow_trimming(&self) {
-        self.shared.shards.may_trim.store(true, Ordering::Relaxed);
-    }
-
-    /// Lets the storage keep all large log entries so that one body can be read alone: in the journal, and sealed in
-    /// pages. Release 0.2.0 cannot follow that, so call this only at cluster version 4 or later.
-    pub fn allow_paging(&self) {
-        self.shared.shards.may_move.store(true, Ordering::Relaxed);
-        self.shared.records.cipher.allow_pages();
     }
 
     /// The writer's counters.

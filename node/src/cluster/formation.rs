@@ -22,10 +22,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterId, ClusterVersion, NodeId, ShardId, VersionRange,
+    ClusterId, NodeId, ShardId, VersionRange,
     meta::{ClusterView, NodeRecord, Settings},
     placement,
-    ring::{RING_VERSION, ROUND_ROBIN_RING_VERSION},
+    ring::ROUND_ROBIN_RING_VERSION,
 };
 use lockstep_proto::{cluster::v1::NodeSecurity, raft::v2 as pb};
 use parking_lot::Mutex;
@@ -222,7 +222,7 @@ impl Lobby {
             shards: self.config.shards,
             replication_factor: self.config.replication_factor,
             lock_shards: LockShardChoice::of(&self.config).preferred(),
-            cluster_versions: Some(version::SUPPORTED),
+            cluster_versions: Some(version::to_wire(version::supported())),
             cluster_version: 0,
         }
     }
@@ -262,9 +262,6 @@ impl Lobby {
                 )))
             };
         }
-        LockShardChoice::of(&self.config)
-            .check_plan(identity.plan.settings.lock_shards)
-            .map_err(Status::failed_precondition)?;
         identity
             .save(&self.storage)
             .await
@@ -459,12 +456,11 @@ impl Lobby {
     }
 
     fn plan(&self, nodes: Vec<pb::ProbeResponse>) -> Result<Identity, FormationError> {
-        let reported = nodes.iter().map(|node| node.lock_shards);
-        let mut settings = Settings {
+        let settings = Settings {
             shards: self.config.shards,
-            lock_shards: LockShardChoice::of(&self.config).planned(reported),
+            lock_shards: LockShardChoice::of(&self.config).preferred(),
             replication_factor: self.config.replication_factor,
-            ring_version: RING_VERSION,
+            ring_version: ROUND_ROBIN_RING_VERSION,
         };
         let ranges = nodes
             .iter()
@@ -474,10 +470,6 @@ impl Lobby {
                 "the initial nodes' releases share no cluster version: run one release on all";
             FormationError::Placement(words.to_owned())
         })?;
-        // Older releases would look for queues in the wrong shards, and cannot join a cluster of this version.
-        if version >= ClusterVersion::V4 {
-            settings.ring_version = ROUND_ROBIN_RING_VERSION;
-        }
         let nodes: Vec<_> = (1..)
             .zip(nodes)
             .map(|(id, node)| NodeRecord {

@@ -18,7 +18,7 @@ use std::{
 use bytes::Bytes;
 use lockstep_model::{
     ClusterVersion, Command, Millis, NodeId, Query, Refusal, Reply, SessionCommand, SessionId,
-    SessionRefusal, SessionReply, ShardId, VersionRange, body::BodyRef, name::Name,
+    SessionRefusal, SessionReply, ShardId, body::BodyRef, name::Name,
 };
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng as _, seq::IndexedRandom as _};
@@ -35,7 +35,7 @@ use crate::{
         peer::Peers,
         request::{Request, RequestError, Response},
     },
-    process::ticks::Ticks,
+    process::{ticks::Ticks, version},
     replica::{Replica, Replicas, closed::Closed, copy_check::CopyCheck, state_turns::Turns},
 };
 use tries::{Next, Tries};
@@ -448,11 +448,10 @@ fn check_version(
     let (Request::Command(command) | Request::Store { command, .. }) = request else {
         return Ok(());
     };
-    let needed = command.min_cluster_version();
     // Nearly every request: it need not take the directory's lock.
-    if needed <= VersionRange::SUPPORTED.min {
+    let Some(needed) = version::needed_by(command) else {
         return Ok(());
-    }
+    };
     match present() {
         present if present < needed => Err(RouteError::VersionTooLow { needed, present }),
         _ => Ok(()),
@@ -482,38 +481,5 @@ fn mismatch(response: &Response) -> RouteError {
 pub fn unexpected(reply: &Reply) -> RouteError {
     RouteError::Incompatible {
         what: format!("it replied {reply:?}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use lockstep_model::{
-        ClusterId, MetaCommand,
-        meta::{Placement, Settings},
-    };
-
-    use super::*;
-    use crate::error::fault::Fault;
-
-    #[test]
-    fn a_command_of_a_newer_format_waits_for_the_cluster_version() {
-        let request = Request::Command(Command::Meta(MetaCommand::Found {
-            cluster: ClusterId([1; 16]),
-            settings: Settings {
-                shards: 1,
-                lock_shards: 1,
-                replication_factor: 1,
-                ring_version: 1,
-            },
-            nodes: Vec::new(),
-            placement: Placement::default(),
-            version: ClusterVersion::V3,
-        }));
-        let refused = Fault::from(check_version(&request, || ClusterVersion::V2).unwrap_err());
-        assert_eq!(refused.reason.as_str(), "CLUSTER_VERSION_TOO_LOW");
-        assert!(refused.message.contains("upgrade finalize"), "{refused:?}");
-        assert_eq!(check_version(&request, || ClusterVersion::V3), Ok(()));
-        let old = Request::Command(Command::Expire);
-        assert_eq!(check_version(&old, || ClusterVersion::V2), Ok(()));
     }
 }

@@ -320,7 +320,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             ready: own.ready.clone(),
             resources: own.resources.clone(),
             security: Some(own.security.clone()),
-            supported: Some(VersionRange::SUPPORTED),
+            supported: Some(version::supported()),
             disk_free_bytes: own.space.free(),
             disk_total_bytes: own.space.total(),
             disk_low: own.space.problem().unwrap_or_default(),

@@ -53,6 +53,14 @@ pub enum Point {
     LeadTransferred,
     /// What a shard's leader reports is in the tables.
     MembersRecorded,
+    /// All members run this release, and the directory is unchanged.
+    UpgradeAgreed,
+    /// The storage is open, and the directory not marked yet.
+    UpgradeOpened,
+    /// The directory is marked, and no replica has started.
+    UpgradeMarked,
+    /// The meta shard has raised the cluster version, and this node has not stored that.
+    UpgradeRaised,
     /// A migration has read the old data from its working copy.
     MigrationRead,
     /// The new storage is complete beside the old one.
@@ -63,6 +71,8 @@ pub enum Point {
     MigrationMoving,
     /// All is in place; the migration's folder is still there.
     MigrationMoved,
+    /// A follower is about to take a piece of its leader's migrated state, and not the last.
+    MigrationPiece,
 }
 
 impl Point {
@@ -86,11 +96,16 @@ impl Point {
             Self::ReplicaRemoved => "replica-removed",
             Self::LeadTransferred => "lead-transferred",
             Self::MembersRecorded => "members-recorded",
+            Self::UpgradeAgreed => "upgrade-agreed",
+            Self::UpgradeOpened => "upgrade-opened",
+            Self::UpgradeMarked => "upgrade-marked",
+            Self::UpgradeRaised => "upgrade-raised",
             Self::MigrationRead => "migration-read",
             Self::MigrationStaged => "migration-staged",
             Self::MigrationCommitted => "migration-committed",
             Self::MigrationMoving => "migration-moving",
             Self::MigrationMoved => "migration-moved",
+            Self::MigrationPiece => "migration-piece",
         }
     }
 }

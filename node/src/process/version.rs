@@ -1,15 +1,38 @@
-//! What this build is, and which cluster versions it and its peers support.
+//! What this build is, which cluster versions it supports, and which commands need the newer of them.
 //!
-//! Invariant: a peer that reports no range is of the release from before cluster versions.
+//! Invariant: a command that a node of the release before cannot read has its version in [`needed_by`].
 
-use std::{io::Write as _, path::PathBuf};
+use std::{io::Write as _, path::PathBuf, sync::LazyLock};
 
 use anyhow::Context as _;
-use lockstep_model::{ClusterVersion, VersionRange};
+use lockstep_model::{ClusterVersion, Command, LockCommand, VersionRange};
 use lockstep_proto::cluster::v1 as pb;
 
-/// This build's range, for peers and clients.
-pub const SUPPORTED: pb::ClusterVersionRange = to_wire(VersionRange::SUPPORTED);
+/// The version after the newest, if a test of rolling upgrades has set `LOCKSTEP_NEXT_VERSION`. Never without debug
+/// assertions. It has no format of its own.
+static NEXT_FOR_TESTS: LazyLock<Option<ClusterVersion>> = LazyLock::new(|| {
+    let is_asked = std::env::var_os("LOCKSTEP_NEXT_VERSION").is_some_and(|value| value == "1");
+    (cfg!(debug_assertions) && is_asked)
+        .then_some(ClusterVersion(VersionRange::SUPPORTED.max.0 + 1))
+});
+
+/// The cluster versions in which this node can serve.
+#[must_use]
+pub fn supported() -> VersionRange {
+    VersionRange {
+        max: NEXT_FOR_TESTS.unwrap_or(VersionRange::SUPPORTED.max),
+        ..VersionRange::SUPPORTED
+    }
+}
+
+/// The cluster version that a command has to wait for; none if it can be sent in every supported one.
+#[must_use]
+pub fn needed_by(command: &Command) -> Option<ClusterVersion> {
+    match matches!(command, Command::Lock(LockCommand::Resize { .. })) {
+        true => *NEXT_FOR_TESTS,
+        false => None,
+    }
+}
 
 /// A range, for peers and clients.
 #[must_use]
@@ -20,13 +43,14 @@ pub const fn to_wire(range: VersionRange) -> pb::ClusterVersionRange {
     }
 }
 
-/// What a peer supports, by its report.
+/// What a peer supports, by its report. Without one, it is no version that exists.
 #[must_use]
 pub fn reported(range: Option<pb::ClusterVersionRange>) -> VersionRange {
-    range.map_or(VersionRange::UNREPORTED, |range| VersionRange {
+    let range = range.unwrap_or_default();
+    VersionRange {
         min: ClusterVersion(range.min),
         max: ClusterVersion(range.max),
-    })
+    }
 }
 
 /// A release cannot serve in a cluster.
@@ -65,11 +89,7 @@ pub fn check(
 /// # Errors
 /// If it cannot.
 pub fn check_own(cluster: ClusterVersion) -> Result<(), Unsupported> {
-    check(
-        crate::build_info::version(),
-        VersionRange::SUPPORTED,
-        cluster,
-    )
+    check(crate::build_info::version(), supported(), cluster)
 }
 
 /// The arguments of `lockstep-node version`.
@@ -89,9 +109,10 @@ impl Describe {
         let description = serde_json::json!({
             "version": env!("CARGO_PKG_VERSION"),
             "commit": crate::build_info::commit(),
-            "min_cluster_version": SUPPORTED.min,
-            "max_cluster_version": SUPPORTED.max,
-            "migrates_from_cluster_version": ClusterVersion::V1.0,
+            "min_cluster_version": supported().min.0,
+            "max_cluster_version": supported().max.0,
+            // And from every later one below the minimum, by a full stop.
+            "migrates_from_cluster_version": 1,
         });
         let line = format!("{description}\n");
         match &self.out {

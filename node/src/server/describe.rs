@@ -6,7 +6,7 @@
 use std::{future::pending, io, path::Path, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    ClusterVersion, Command, MetaCommand, ShardId,
+    Command, MetaCommand, ShardId,
     meta::{MAX_MACHINE_BYTES, MAX_ZONE_BYTES, NodeRecord},
 };
 use tokio::time::sleep;
@@ -52,7 +52,7 @@ pub(super) async fn describe_self(config: Config, identity: Identity, router: Ar
         let machine = setting("machine", &config.machine, file, MAX_MACHINE_BYTES).await;
         // A new pod's file is empty at first. The last machine counts until then, so that a restart moves no replica.
         let is_new = !machine.is_empty() && machine != told_machine;
-        if is_new && router.directory().version() >= ClusterVersion::V5 {
+        if is_new {
             told_machine.clone_from(&machine);
             let node = identity.node;
             tell(

@@ -81,6 +81,15 @@ impl EntryPoint {
         }
     }
 
+    /// A second way into the same node, which opens separately: peers have to get in before clients.
+    #[must_use]
+    pub fn for_peers(&self) -> Self {
+        Self {
+            context: Arc::default(),
+            ..self.clone()
+        }
+    }
+
     /// There is a cluster now.
     pub fn open(&self, context: Arc<NodeContext>) {
         // A second call would be a mistake in start-up; the first wins.

@@ -1,8 +1,7 @@
 //! Migrates the data of release 7544b96 (layout 2, model format 1); see `docs/internals/migration.md`.
 //!
 //! Each node converts its own directory: `old_storage` opens it, `replay` applies each replica's log, `first_entries`
-//! turns the result into the start of a new log, and `staging` switches over. `old_peers` keeps running nodes of that
-//! release out.
+//! turns the result into the start of a new log, and `staging` switches over.
 //!
 //! Invariant: the old data is not changed until the new data is complete and durable.
 
@@ -12,7 +11,6 @@ pub mod first_entries;
 mod format1;
 pub mod legacy_marks;
 mod meta;
-pub mod old_peers;
 mod old_storage;
 mod replay;
 mod staging;
@@ -25,10 +23,11 @@ use lockstep_envelope::Keyring;
 use lockstep_model::{DecodeError, FencingToken};
 use tokio::task::spawn_blocking;
 
+pub(super) use self::staging::is_marked as is_committed;
 pub use self::staging::{Staged, finish};
 use crate::{
     process::config::Config,
-    storage::{EngineError, OpenError},
+    storage::{EngineError, OpenError, identity::Identity},
 };
 
 /// The greatest token in the snapshot of a data shard, whichever release has written it: all that a restore needs.
@@ -37,6 +36,11 @@ use crate::{
 /// If the snapshot is damaged, or of a later release.
 pub fn last_token(snapshot: &[u8]) -> Result<FencingToken, DecodeError> {
     state::last_token(snapshot)
+}
+
+/// The identity in a record of that release; none if it is malformed.
+pub(super) fn identity(record: &[u8]) -> Option<Identity> {
+    Identity::decode(&meta::identity(record)?).ok()
 }
 
 /// True if the storage has refused a directory because it is of 7544b96.

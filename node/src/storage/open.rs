@@ -199,7 +199,7 @@ impl Storage {
         if let Some(cause) = records.engine.unchecked() {
             records.damage.report_table(&cause);
         }
-        let of_layout = version_of_layout(&records, &path)?.unwrap_or(ClusterVersion::V2);
+        let of_layout = version_of_layout(&records, &path)?;
         let marked = Marked::open(dir, in_file, of_layout).map_err(refused(dir))?;
         journal.set_segment_bytes(segment);
         let stats = Arc::new(StorageStats::default());

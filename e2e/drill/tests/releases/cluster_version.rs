@@ -1,19 +1,25 @@
-//! The cluster version on real nodes. `make drill NAME=upgrade` does the same with the last release's programs.
+//! Rolling upgrades and the cluster version, on real nodes. `make drill NAME=upgrade` rolls under load.
 
 use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
 use lockstep_model::VersionRange;
-use lockstep_proto::raft::v2::{JoinRequest, peer_service_client::PeerServiceClient};
+use lockstep_proto::{
+    cluster::v1::ClusterVersionRange,
+    raft::v2::{JoinRequest, peer_service_client::PeerServiceClient},
+};
 use serde_json::json;
 
-use crate::stored::{Recorded, ask};
+use crate::stored::ask;
 
 /// For a scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
 /// The newest cluster version of this build.
 const NEWEST: u32 = VersionRange::SUPPORTED.max.0;
+/// The version that only tests have, and what makes a node support it.
+const NEXT: u32 = NEWEST + 1;
+const WITH_NEXT: (&str, &str) = ("LOCKSTEP_NEXT_VERSION", "1");
 
 /// The first line of each node's file `VERSION`.
 fn marks(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
@@ -38,54 +44,77 @@ async fn refusal(cluster: &Cluster, asked: &str) -> anyhow::Result<String> {
     Ok(refused.context("it was not refused")?.to_string())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow::Result<()> {
-    let recorded = Recorded::new("d300cc9", "encrypted");
-    let mut cluster = recorded.open().await?;
-    assert_eq!(versions(&cluster).await?, json!([2, NEWEST]));
-    let status = cluster.lockstepctl(&["status"]).await?;
-    assert!(status.contains("upgrade finalize"), "{status}");
+async fn restart_with_next(cluster: &mut Cluster, at: usize) -> anyhow::Result<()> {
+    cluster.terminate(at).await?;
+    cluster.spawn_with(at, &[WITH_NEXT])?;
+    cluster.wait_ready(at).await
+}
 
-    for asked in ["topic create events", "topic ls"] {
-        let refused = refusal(&cluster, asked).await?;
-        assert!(refused.contains("CLUSTER_VERSION_TOO_LOW"), "{refused}");
+async fn roll_and_finalize(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let resize = "semaphore resize pool --size 3";
+    ask(cluster, resize).await?;
+    // There and back.
+    restart_with_next(cluster, 0).await?;
+    let refused = refusal(cluster, &format!("upgrade finalize --to {NEXT}")).await?;
+    ensure!(refused.contains("NODE_TOO_OLD"), "{refused}");
+    cluster.terminate(0).await?;
+    cluster.restart(0).await?;
+
+    for at in 0..cluster.size() {
+        restart_with_next(cluster, at).await?;
     }
+    ensure!(versions(cluster).await? == json!([NEWEST, NEXT]));
+    let status = cluster.lockstepctl(&["status"]).await?;
+    ensure!(status.contains("upgrade finalize"), "{status}");
+    let refused = refusal(cluster, resize).await?;
+    ensure!(refused.contains("CLUSTER_VERSION_TOO_LOW"), "{refused}");
+    let refused = refusal(cluster, "upgrade finalize --to 99").await?;
+    let range = format!("supports cluster version {NEWEST} to {NEXT}");
+    ensure!(refused.contains(&range), "{refused}");
 
-    let refused = refusal(&cluster, "upgrade finalize --to 99").await?;
-    assert!(
-        refused.contains(&format!("supports cluster version 2 to {NEWEST}")),
-        "{refused}"
-    );
     cluster.terminate(2).await?;
-    assert_eq!(versions(&cluster).await?, json!([2, null]));
-    let refused = refusal(&cluster, "upgrade finalize").await?;
-    assert!(
+    ensure!(versions(cluster).await? == json!([NEWEST, null]));
+    let refused = refusal(cluster, "upgrade finalize").await?;
+    ensure!(
         refused.contains(r#"node-3\") does not answer"#),
         "{refused}"
     );
-    // Every node can still be rolled back.
-    assert_eq!(marks(&cluster)?, ["cluster_version = 2"; 3]);
-
     // A lost node could come back with the old release.
     cluster.replace(2).await?;
-    let refused = refusal(&cluster, "upgrade finalize").await?;
-    assert!(refused.contains("does not answer"), "{refused}");
+    let refused = refusal(cluster, "upgrade finalize").await?;
+    ensure!(refused.contains("does not answer"), "{refused}");
+    // Every node can still be rolled back.
+    ensure!(marks(cluster)? == vec![format!("cluster_version = {NEWEST}"); 3]);
 
-    recorded.start_all(&mut cluster).await?;
+    cluster.spawn_with(2, &[WITH_NEXT])?;
+    cluster.wait_ready(2).await?;
     for _ in 0..2 {
-        let raised = ask(&cluster, "upgrade finalize").await?;
-        assert_eq!(raised, json!({ "cluster_version": NEWEST }));
+        let raised = ask(cluster, "upgrade finalize").await?;
+        ensure!(raised == json!({ "cluster_version": NEXT }), "{raised}");
     }
-    assert_eq!(
-        marks(&cluster)?,
-        vec![format!("cluster_version = {NEWEST}"); 3]
-    );
+    ensure!(marks(cluster)? == vec![format!("cluster_version = {NEXT}"); 3]);
 
     cluster.kill_all().await?;
-    recorded.start_all(&mut cluster).await?;
-    let refused = refusal(&cluster, "upgrade finalize --to 2").await?;
-    assert!(refused.contains("cannot be lowered"), "{refused}");
-    recorded.check_answers(&cluster).await
+    cluster.spawn(0)?;
+    ensure!(!cluster.wait_exit(0, LIMIT).await?.success());
+    ensure!(cluster.said(0, "A cluster version cannot be lowered")? == 1);
+    for at in 0..cluster.size() {
+        cluster.spawn_with(at, &[WITH_NEXT])?;
+    }
+    cluster.wait_all_ready().await?;
+    ask(cluster, resize).await?;
+    let refused = refusal(cluster, &format!("upgrade finalize --to {NEWEST}")).await?;
+    ensure!(refused.contains("cannot be lowered"), "{refused}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_roll_can_be_undone_until_it_is_finalized() -> anyhow::Result<()> {
+    if !cfg!(debug_assertions) {
+        println!("skipped: only a node with debug assertions has a next version");
+        return Ok(());
+    }
+    with_cluster(ClusterOptions::new("roll"), LIMIT, roll_and_finalize).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,13 +123,15 @@ async fn a_new_cluster_is_at_the_newest_version_and_admits_no_older_node() -> an
         ensure!(versions(cluster).await? == json!([NEWEST, null]));
         ensure!(marks(cluster)? == vec![format!("cluster_version = {NEWEST}"); 3]);
 
-        // As release d300cc9 asks.
         let request = JoinRequest {
             nonce: 7,
             name: "node-4".to_owned(),
             client_address: "node-4.invalid:7400".to_owned(),
             peer_address: "node-4.invalid:7401".to_owned(),
-            version: "0.1.0".to_owned(),
+            cluster_versions: Some(ClusterVersionRange {
+                min: NEWEST - 2,
+                max: NEWEST - 1,
+            }),
             ..JoinRequest::default()
         };
         let address = format!("http://{}", cluster.peer_endpoint(0)?);

@@ -71,13 +71,13 @@ const NODE: Crate = Crate {
         &["raft"],
         // The disk.
         &[
-            "storage/migration/first_entries + storage/migration/old_peers",
+            "storage/migration/first_entries",
             "storage/migration/legacy_marks",
         ],
         &["storage"],
         &["storage/identity"],
         &["storage/migration"],
-        &["storage/recover"],
+        &["storage/outdated", "storage/recover"],
         // Connections.
         &["net", "net/transport"],
         &["net/framing", "net/peer"],
@@ -160,7 +160,6 @@ const CLIENT: Crate = Crate {
         &["locks"],
         // The cache loads under a lock.
         &["cache"],
-        &["contents"],
         // For tests; uses nothing of the client.
         &["fake"],
     ],
@@ -169,15 +168,8 @@ const CLIENT: Crate = Crate {
 const CLI: Crate = Crate {
     src: "clients/cli/src/",
     layers: &[
-        &[
-            "backup_file",
-            "boot_time",
-            "exit",
-            "new_file",
-            "progress",
-            "row",
-            "span",
-        ],
+        &["backup_file"],
+        &["boot_time", "exit", "new_file", "progress", "row", "span"],
         &["environment", "text_file"],
         &["args"],
         &["output"],

@@ -42,7 +42,7 @@ impl Lobby {
             peer_address: self.config.peer_advertise.clone(),
             zone: self.config.zone.clone(),
             version: crate::build_info::version().to_owned(),
-            cluster_versions: Some(version::SUPPORTED),
+            cluster_versions: Some(version::to_wire(version::supported())),
         };
         // Longer than the member looks for the meta shard's leader.
         let patience = ANSWER * 10;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use lockstep_model::ClusterVersion;
+use lockstep_model::{ClusterVersion, VersionRange};
 use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tonic::Code;
@@ -13,10 +13,7 @@ use super::{FormationError, Lobby, answer_limit};
 use crate::{
     net::peer,
     process::version,
-    storage::{
-        identity::{Identity, IdentityError},
-        migration::old_peers,
-    },
+    storage::identity::{Identity, IdentityError},
     telemetry::throttle::Throttle,
 };
 
@@ -43,7 +40,7 @@ impl Lobby {
         let answer = timeout(answer_limit(round), client.clone().probe(question))
             .await
             .ok()?;
-        match old_peers::unless_old(answer, |words| self.holds_back(words))? {
+        match answer {
             Ok(answer) => Some(answer.into_inner()),
             Err(status) => {
                 if status.code() == Code::PermissionDenied && REFUSED.happened().is_some() {
@@ -117,8 +114,8 @@ impl Lobby {
                 return Ok(false);
             }
             // The node may have been stopped before it heard of the raise, or started on an earlier copy.
-            if answer.cluster_version > identity.plan.version.0 {
-                let raised = ClusterVersion(answer.cluster_version);
+            let raised = ClusterVersion(answer.cluster_version);
+            if raised > identity.plan.version.max(VersionRange::SUPPORTED.min) {
                 version::check_own(raised)?;
                 let marked = self.storage.require_cluster_version(raised).await;
                 marked.map_err(IdentityError::from)?;

@@ -25,6 +25,7 @@ const OTHERS: &[&str] = &[
     "NOTICE_CUTS_AFTER_MS",
     "CONFIG",
     "CRASH_AT",
+    "NEXT_VERSION",
     "DIVERGE",
     "ENDPOINTS",
     "KEY",

@@ -13,8 +13,8 @@ use std::{
 };
 
 use lockstep_model::{
-    Answer, ClusterVersion, Command, Machine, MetaAnswer, MetaQuery, Query, SessionCommand,
-    SessionId, ShardId, ShardTime, session::EndReason,
+    Answer, Command, Machine, MetaAnswer, MetaQuery, Query, SessionCommand, SessionId, ShardId,
+    ShardTime, session::EndReason,
 };
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
@@ -107,12 +107,6 @@ pub async fn tend(
 
 /// Has the log snapshotted and purged, as far as that is due.
 fn keep_log(replica: &Replica, router: &Router, storage: &Storage) {
-    if router.directory().version() >= ClusterVersion::V3 {
-        storage.allow_trimming();
-    }
-    if router.directory().version() >= ClusterVersion::V4 {
-        storage.allow_paging();
-    }
     let replicas = router.replica_count();
     replica
         .keeper

@@ -39,7 +39,7 @@ pub async fn raise(
     router: &NodeContext,
     wanted: Option<ClusterVersion>,
 ) -> Result<ClusterVersion, Fault> {
-    let version = wanted.unwrap_or(VersionRange::SUPPORTED.max);
+    let version = wanted.unwrap_or(version::supported().max);
     let view = tables(router).await?;
     if version <= view.version {
         return Ok(view.version);
@@ -73,12 +73,12 @@ pub async fn raise(
 /// # Errors
 /// If this release does not support the version, or the disk fails.
 pub async fn prepare_here(router: &NodeContext, version: ClusterVersion) -> Result<(), Fault> {
-    if version > VersionRange::SUPPORTED.max {
+    if version > version::supported().max {
         let node = router.directory().me;
         return Err(too_old(
             node,
             crate::build_info::version(),
-            VersionRange::SUPPORTED,
+            version::supported(),
             version,
         ));
     }
@@ -99,7 +99,7 @@ async fn check_support(
     let (release, supported) = if node == router.directory().me {
         (
             crate::build_info::version().to_owned(),
-            VersionRange::SUPPORTED,
+            version::supported(),
         )
     } else {
         let answer = neighbours::ask(router, record).await;

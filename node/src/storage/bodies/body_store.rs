@@ -5,7 +5,7 @@
 
 use std::{
     fs, io,
-    sync::{Arc, OnceLock, Weak, atomic::Ordering},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use bytes::Bytes;
@@ -266,13 +266,13 @@ impl BodyStore {
         (!is_replaced).then(|| bytes.into())
     }
 
-    /// For an entry that came with a snapshot, or that release 0.2.0 has put into a table or sealed whole.
+    /// For an entry that came with a snapshot, or is stored in a table or sealed whole.
     fn move_to_journal(&self, entry: &Entry) -> io::Result<()> {
         let Some(shared) = self.shared.upgrade() else {
             return Ok(());
         };
         let has_room = shared.space.free() > shared.space.total() / MOVE_FREE_SHARE;
-        if !has_room || !shared.shards.may_move.load(Ordering::Relaxed) {
+        if !has_room {
             return Ok(());
         }
         let (shard, index) = (self.log.shard, entry.log_id.index);

@@ -11,10 +11,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -81,12 +78,8 @@ const HURRY_TIME: Duration = Duration::from_secs(10);
 pub(crate) struct Shards {
     /// Of each shard that was opened here.
     pub(crate) kept: Mutex<BTreeMap<ShardId, Arc<KeptEntries>>>,
-    /// True from cluster version 4 on, when a large entry may be moved to where its bodies can be read alone.
-    pub(crate) may_move: AtomicBool,
     /// The shards whose damaged replicas were deleted, and have not been opened since.
     pub(crate) emptied: Mutex<BTreeSet<ShardId>>,
-    /// True once every node of the cluster can read trimmed entries.
-    pub(crate) may_trim: AtomicBool,
     /// When a replica last asked for room.
     hurried: Mutex<Option<Instant>>,
 }
@@ -276,9 +269,6 @@ impl Collecting {
 
     /// Trims for about so long. The shards take turns, because their entries share segments. True if time ran out.
     fn trim(&mut self, time: Duration) -> io::Result<bool> {
-        if !self.shards.may_trim.load(Ordering::Relaxed) {
-            return Ok(false);
-        }
         let end = Instant::now() + time;
         let reserve = TRIM_RESERVE_SEGMENTS * self.space.budget().segment;
         let mut busy = self.shards.kept.lock().clone();

@@ -28,8 +28,9 @@ use std::{
 
 use self::segment::Segment;
 pub(crate) use self::{
+    replay::read_changes,
     scrub::evict,
-    segment::Generation,
+    segment::{Generation, Names},
     segments::{Pinned, Place, Segments},
 };
 use super::high_water::Group;

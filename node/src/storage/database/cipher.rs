@@ -9,7 +9,6 @@ use std::{
     io::{self, Write as _},
     num::NonZeroU32,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering},
 };
 
 use lockstep_envelope::{KeyId, Keyring, PAGES_HEAD_BYTES, Pages, SealError};
@@ -22,7 +21,7 @@ const KEYS_FILE: &str = "keys";
 const KEYS_CONTEXT: &[u8] = b"data keys";
 /// Where other records have their version and kind, so that none is taken for a place in the journal.
 const MARK: [u8; 2] = [0xe1, 0];
-/// The mark of a log entry that is sealed in pages, from cluster version 4 on.
+/// The mark of a log entry that is sealed in pages.
 const PAGED_MARK: [u8; 2] = [0xe2, 0];
 /// Where the pages of such an entry are counted from, and what has to be read to open any.
 pub(in crate::storage) const PAGED_MARK_BYTES: usize = PAGED_MARK.len();
@@ -57,7 +56,6 @@ pub(crate) enum Cipher {
     On {
         dir: PathBuf,
         keys: Box<RwLock<Keys>>,
-        may_page: AtomicBool,
     },
 }
 
@@ -67,6 +65,28 @@ pub(crate) struct Keys {
     sealed_by: KeyId,
 }
 
+impl Keys {
+    /// None if the directory has none.
+    fn read(dir: &Path, outer: Option<&Keyring>) -> Result<Option<Self>, OpenError> {
+        let sealed = match fs::read(dir.join(KEYS_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(refused(dir))?,
+        };
+        let outer = outer.ok_or_else(|| mismatch(dir, KeyMismatch::NoKey))?;
+        let (text, sealed_by) = outer
+            .open(KEYS_CONTEXT, &sealed)
+            .map_err(|error| mismatch(dir, error.into()))?;
+        let data = String::from_utf8_lossy(&text).parse::<Keyring>();
+        let data = data.map_err(io::Error::other).map_err(refused(dir))?;
+        Ok(Some(Self { data, sealed_by }))
+    }
+}
+
+fn mismatch(dir: &Path, why: KeyMismatch) -> OpenError {
+    let path = dir.to_owned();
+    OpenError::Key { path, why }
+}
+
 impl Cipher {
     /// Of a directory that is locked.
     pub(in crate::storage) fn open(
@@ -74,39 +94,25 @@ impl Cipher {
         has_data: bool,
         outer: Option<&Keyring>,
     ) -> Result<Self, OpenError> {
-        let mismatch = |why| OpenError::Key {
-            path: dir.to_owned(),
-            why,
+        let keys = match (Keys::read(dir, outer)?, outer) {
+            (_, None) => None,
+            (None, Some(_)) if has_data => return Err(mismatch(dir, KeyMismatch::NotEncrypted)),
+            (None, Some(outer)) => Some(save(dir, Keyring::generate(), outer)),
+            (Some(keys), Some(outer)) if keys.sealed_by == outer.id() => Some(Ok(keys)),
+            (Some(keys), Some(outer)) => Some(save(dir, keys.data.rotated(), outer)),
         };
-        let sealed = match fs::read(dir.join(KEYS_FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            read => Some(read.map_err(refused(dir))?),
-        };
-        let keys = match (sealed, outer) {
-            (None, None) => return Ok(Self::Off),
-            (Some(_), None) => return Err(mismatch(KeyMismatch::NoKey)),
-            (None, Some(_)) if has_data => return Err(mismatch(KeyMismatch::NotEncrypted)),
-            (None, Some(outer)) => save(dir, Keyring::generate(), outer),
-            (Some(sealed), Some(outer)) => {
-                let (text, sealed_by) = outer
-                    .open(KEYS_CONTEXT, &sealed)
-                    .map_err(|error| mismatch(error.into()))?;
-                let data = String::from_utf8_lossy(&text)
-                    .parse::<Keyring>()
-                    .map_err(io::Error::other);
-                data.and_then(|data| {
-                    if sealed_by == outer.id() {
-                        Ok(Keys { data, sealed_by })
-                    } else {
-                        save(dir, data.rotated(), outer)
-                    }
-                })
-            }
-        };
-        Ok(Self::On {
+        Ok(Self::with(dir, keys.transpose().map_err(refused(dir))?))
+    }
+
+    /// Of a directory that must not change: it makes no data key, and rotates none.
+    pub(in crate::storage) fn read(dir: &Path, outer: Option<&Keyring>) -> Result<Self, OpenError> {
+        Ok(Self::with(dir, Keys::read(dir, outer)?))
+    }
+
+    fn with(dir: &Path, keys: Option<Keys>) -> Self {
+        keys.map_or(Self::Off, |keys| Self::On {
             dir: dir.to_owned(),
-            keys: Box::new(RwLock::new(keys.map_err(refused(dir))?)),
-            may_page: AtomicBool::new(false),
+            keys: Box::new(RwLock::new(keys)),
         })
     }
 
@@ -134,13 +140,6 @@ impl Cipher {
         Ok(())
     }
 
-    /// From now on large log entries are sealed in pages, which releases before cluster version 4 cannot open.
-    pub(in crate::storage) fn allow_pages(&self) {
-        if let Self::On { may_page, .. } = self {
-            may_page.store(true, Ordering::Relaxed);
-        }
-    }
-
     /// What opens parts of a record, from its first [`PAGED_HEAD_BYTES`]; none unless it is sealed in pages.
     pub(in crate::storage) fn pages(&self, key: &[u8], head: &[u8]) -> Option<Pages> {
         let Self::On { keys, .. } = self else {
@@ -155,10 +154,10 @@ impl Cipher {
         key: &[u8],
         value: Vec<u8>,
     ) -> Result<Vec<u8>, SealError> {
-        let Self::On { keys, may_page, .. } = self else {
+        let Self::On { keys, .. } = self else {
             return Ok(value);
         };
-        if let Some(page) = page_size(&value).filter(|_| may_page.load(Ordering::Relaxed)) {
+        if let Some(page) = page_size(&value) {
             let mut sealed = PAGED_MARK.to_vec();
             let keys = keys.read();
             keys.data.seal_pages(key, &value, page, &mut sealed)?;

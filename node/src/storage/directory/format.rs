@@ -41,12 +41,13 @@ pub(in crate::storage) struct Marked {
 }
 
 impl Marked {
-    /// Of an open directory; writes the file where it is missing. `of_layout` is what the layout implies.
+    /// Of an open directory; writes the file where it is missing. `of_layout` is what the layout implies, if it has one.
     pub(in crate::storage) fn open(
         dir: &Path,
         in_file: Option<ClusterVersion>,
-        of_layout: ClusterVersion,
+        of_layout: Option<ClusterVersion>,
     ) -> io::Result<Self> {
+        let of_layout = of_layout.unwrap_or(ClusterVersion::V2);
         let version = in_file.map_or(of_layout, |in_file| in_file.max(of_layout));
         if in_file != Some(version) {
             match version_file::write(dir, version) {
@@ -59,11 +60,6 @@ impl Marked {
             dir: dir.to_owned(),
             version: Mutex::new(version),
         })
-    }
-
-    /// No release that lacks this version opens the directory again.
-    pub(in crate::storage) async fn version(&self) -> ClusterVersion {
-        *self.version.lock().await
     }
 }
 

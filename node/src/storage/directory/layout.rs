@@ -65,7 +65,7 @@ fn make_with<T>(
         }
         Ok(()) | Err(_) => {}
     }
-    let [database, journal] = [DATABASE_DIR, JOURNAL_DIR].map(|name| dir.join(name));
+    let (database, journal) = database_and_journal(dir);
     for inner in [&scratch, &database, &journal] {
         make_one(inner)?;
     }
@@ -79,6 +79,19 @@ fn make_with<T>(
         scratch,
     };
     Ok((layout, accepted))
+}
+
+/// Where a data directory has them.
+pub(in crate::storage) fn database_and_journal(dir: &Path) -> (PathBuf, PathBuf) {
+    (dir.join(DATABASE_DIR), dir.join(JOURNAL_DIR))
+}
+
+/// Checks that no process has a directory open, without creating anything in it.
+pub(in crate::storage) fn check_unused(dir: &Path) -> Result<(), OpenError> {
+    match dir.join(LOCK_FILE).exists() {
+        true => lock(dir).map(drop),
+        false => Ok(()),
+    }
 }
 
 /// Makes a directory with all levels above it, each durable before the next.

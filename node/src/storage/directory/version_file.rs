@@ -11,7 +11,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lockstep_model::{ClusterVersion, VersionRange};
+use lockstep_model::ClusterVersion;
+
+use crate::process::version::supported;
 
 const FILE: &str = "VERSION";
 const VERSION_KEY: &str = "cluster_version";
@@ -26,7 +28,7 @@ pub enum VersionFileError {
          {}: start the node with a release that supports version {found}. A cluster version cannot be lowered. \
          Nothing was changed",
         crate::build_info::version(),
-        VersionRange::SUPPORTED
+        supported()
     )]
     TooNew {
         /// The directory.
@@ -72,7 +74,7 @@ pub(in crate::storage) fn read(dir: &Path) -> Result<Option<ClusterVersion>, Ver
     };
     let found = value(VERSION_KEY).and_then(|number| number.parse().ok());
     let found = ClusterVersion(found.ok_or(VersionFileError::Malformed { path })?);
-    if found > VersionRange::SUPPORTED.max {
+    if found > supported().max {
         return Err(VersionFileError::TooNew {
             dir: dir.to_owned(),
             found,

@@ -9,13 +9,12 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use lockstep_model::{ClusterVersion, live_bodies::LiveBodies};
+use lockstep_model::live_bodies::LiveBodies;
 use tokio::time::{Instant, sleep};
 
-use super::{Core, MachineHandle};
+use super::MachineHandle;
 use crate::{
     process::blocking::spawn_blocking,
-    raft::types::LogId,
     storage::{
         bodies::{body_store::last_received, collector::TRIM_RESERVE_SEGMENTS},
         commit::writer::Durability,
@@ -31,16 +30,6 @@ const ROOM_STALL: Duration = Duration::from_secs(2);
 /// The longest wait for space: less than a leader waits for its follower.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(20);
 
-impl Core {
-    /// The last entry of the log that stays when a snapshot is installed. None while release 0.2.0 may still open the
-    /// directory: it would claim to have these entries, and then delete them with its log.
-    pub(super) async fn reusable_log(&self) -> Option<LogId> {
-        let version = self.shared.marked.version().await;
-        let applied = self.applied.lock().last;
-        applied.filter(|_| version >= ClusterVersion::V4)
-    }
-}
-
 impl MachineHandle {
     /// The index up to which a leader need not send the entries that its snapshot refers to.
     ///
@@ -49,7 +38,7 @@ impl MachineHandle {
     pub async fn held(&self) -> io::Result<u64> {
         let core = &self.0;
         let (records, shard) = (core.shared.records.clone(), core.shard);
-        let applied = core.reusable_log().await;
+        let applied = core.applied.lock().last;
         if let Some(applied) = &applied {
             // Or a restart would apply less, and take the rest for entries that may never have been committed.
             let key = LogMark::Committed.key(shard);

@@ -34,7 +34,7 @@ impl MachineStore {
     ) -> io::Result<()> {
         let core = &self.core;
         let mut incoming = core.on_disk(meta, content).await?;
-        let kept = core.reusable_log().await.map(|last| last.index);
+        let kept = core.applied.lock().last.map(|last| last.index);
         // The meta shard is small, and its tables are read at any time.
         if core.shard != ShardId::META {
             let old = core.replace(empty(core.shard), Applied::default());

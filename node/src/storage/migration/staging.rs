@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use lockstep_envelope::Keyring;
-use lockstep_model::ShardId;
+use lockstep_model::{ShardId, VersionRange};
 use tokio::task::spawn_blocking;
 
 use super::{convert::Converted, old_storage};
@@ -63,6 +63,8 @@ impl Staged {
             anyhow::Ok((converted, Storage::open_with(&new, None, keys.as_ref())?))
         });
         let (converted, storage) = read.await??;
+        let version = VersionRange::SUPPORTED.min;
+        storage.require_cluster_version(version).await?;
         converted.write(&storage).await?;
         storage.shutdown().await?;
         let new = staged.path();
@@ -153,7 +155,8 @@ fn staged_in(dir: &Path) -> PathBuf {
     dir.join(WORK).join("new")
 }
 
-fn is_marked(dir: &Path) -> bool {
+/// True from the commit until [`finish`] has moved the new storage into place.
+pub(in crate::storage) fn is_marked(dir: &Path) -> bool {
     fs::read(dir.join(HIGH_WATER)).is_ok_and(|bytes| bytes == MARKER)
 }
 

@@ -10,7 +10,8 @@ use std::{
 use anyhow::Context as _;
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterVersion, Machine, Millis, NodeId, ShardId, live_bodies::LiveBodies, meta::ClusterView,
+    ClusterVersion, Machine, Millis, NodeId, ShardId, VersionRange, live_bodies::LiveBodies,
+    meta::ClusterView,
 };
 
 use super::{
@@ -133,7 +134,7 @@ fn make(
             };
             let index = replayed.last.index.saturating_add(1);
             let known = directories.iter().map(|one| one.identity.plan.version);
-            let version = known.fold(ClusterVersion::V2, Ord::max);
+            let version = known.fold(VersionRange::SUPPORTED.min, Ord::max);
             let machine = succeed(replayed.machine, plan, nodes, version)?;
             (machine, LogId { leader_id, index }, ttl)
         }

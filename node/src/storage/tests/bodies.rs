@@ -61,7 +61,6 @@ async fn a_pin_keeps_what_later_snapshots_drop_until_it_is_released() {
 
     // No further snapshot comes.
     drop(pin);
-    storage.allow_trimming();
     let freed = async {
         while !present().await.is_empty() {
             sleep(Duration::from_millis(20)).await;

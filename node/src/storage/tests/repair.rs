@@ -261,20 +261,18 @@ async fn a_body_costs_about_its_size_also_encrypted_and_after_it_came_with_a_sna
     storage.keep_entries(SHARD, vec![entry(1)]).await.unwrap();
     log.purge(id(1, 1)).await.unwrap();
     append(&mut log, vec![entry(2)]).await;
-    storage.allow_paging();
-    append(&mut log, vec![entry(3)]).await;
     storage.settle().await.unwrap();
     drop(log);
 
     let bodies = storage.log_store(SHARD).await.unwrap().bodies();
     let space = storage.space();
-    // The first two are moved when they are first read, if there is room.
+    // The first one is moved when it is first read, if there is room.
     let first = if space.free() > space.total() / 3 {
         1
     } else {
-        3
+        2
     };
-    for (index, ordinal) in (first..=3).flat_map(|index| [0, 250, 499].map(|it| (index, it))) {
+    for (index, ordinal) in (first..=2).flat_map(|index| [0, 250, 499].map(|it| (index, it))) {
         let place = BodyRef {
             index: LogIndex(index),
             ordinal,
@@ -286,7 +284,7 @@ async fn a_body_costs_about_its_size_also_encrypted_and_after_it_came_with_a_sna
         let cost = bytes_read() - before;
         assert!(found == body(index, ordinal));
         assert!(
-            cost < 2_000 || (ordinal == 0 && index < 3),
+            cost < 2_000 || (ordinal == 0 && index == 1),
             "{place:?} cost {cost} bytes"
         );
         if ordinal == 499 {

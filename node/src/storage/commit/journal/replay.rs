@@ -10,7 +10,7 @@
 //! and later syncs of the file report nothing (Rebello et al., "Can Applications Recover from fsync
 //! Failures?", USENIX ATC 2020). So whoever replays the journal has everything written again.
 //!
-//! Invariant: files are only read, except that a segment which was never started is removed.
+//! Invariant: files are only read, except that [`replay`] removes a segment which was never started.
 
 use std::{
     fs::{self, File},
@@ -21,7 +21,7 @@ use std::{
 use super::{
     JournalError, Place,
     frame::{self, Frame},
-    segment::{self, Generation},
+    segment::{Generation, Names},
 };
 use crate::storage::{commit::high_water::Group, database::op::Op};
 
@@ -33,6 +33,8 @@ pub(super) struct Found {
     pub(super) newest: Generation,
     /// The last group; the default if there are no segments.
     pub(super) last: Group,
+    /// The last file, if it was never started.
+    unstarted: Option<PathBuf>,
 }
 
 /// A segment's file, read.
@@ -43,8 +45,7 @@ struct Content {
 }
 
 impl Content {
-    fn open(dir: &Path, generation: Generation) -> Result<Self, JournalError> {
-        let path = segment::path(dir, generation);
+    fn open(path: PathBuf, generation: Generation) -> Result<Self, JournalError> {
         let bytes = fs::read(&path).map_err(failed(&path))?;
         Ok(Self {
             generation,
@@ -86,8 +87,7 @@ const fn damaged(path: PathBuf, at: usize, Group(group): Group) -> JournalError 
 }
 
 /// The group after which a segment starts; `None` if it was never started.
-fn begins(dir: &Path, generation: Generation) -> Result<Option<Group>, JournalError> {
-    let path = segment::path(dir, generation);
+fn begins(path: PathBuf, generation: Generation) -> Result<Option<Group>, JournalError> {
     let mut first = Vec::with_capacity(frame::HEAD_BYTES);
     let head = File::open(&path)
         .and_then(|file| file.take(frame::HEAD_BYTES as u64).read_to_end(&mut first));
@@ -95,7 +95,7 @@ fn begins(dir: &Path, generation: Generation) -> Result<Option<Group>, JournalEr
     if let Some(first) = frame::read(&first, generation) {
         return Ok(Some(first.head.group));
     }
-    let all = Content::open(dir, generation)?;
+    let all = Content::open(path, generation)?;
     match all.later(0).next() {
         None => Ok(None),
         Some(_) => Err(all.damaged(0, Group(0))),
@@ -114,17 +114,48 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> JournalError {
 pub(super) fn replay<E: From<JournalError>>(
     dir: &Path,
     flushed: Group,
+    apply: impl FnMut(Group, &[Op], &[Place]) -> Result<(), E>,
+) -> Result<Found, E> {
+    let found = read_segments(dir, Names::Salted, flushed, apply)?;
+    if let Some(path) = &found.unstarted {
+        fs::remove_file(path).map_err(failed(path))?;
+    }
+    Ok(found)
+}
+
+/// Shows each change after the group `flushed` to `visit`, in a journal that is not open. No file changes.
+///
+/// # Errors
+/// If it cannot be read.
+pub(crate) fn read_changes(
+    dir: &Path,
+    names: Names,
+    flushed: Group,
+    mut visit: impl FnMut(&Op),
+) -> Result<(), JournalError> {
+    let found = read_segments(dir, names, flushed, |_, ops, _| {
+        ops.iter().for_each(&mut visit);
+        Ok(())
+    });
+    found.map(drop)
+}
+
+fn read_segments<E: From<JournalError>>(
+    dir: &Path,
+    names: Names,
+    flushed: Group,
     mut apply: impl FnMut(Group, &[Op], &[Place]) -> Result<(), E>,
 ) -> Result<Found, E> {
-    let files = segment::list(dir).map_err(failed(dir))?;
+    let files = names.list(dir).map_err(failed(dir))?;
     let mut found = Found {
         segments: Vec::new(),
         newest: files.last().copied().unwrap_or_default(),
         last: Group::default(),
+        unstarted: None,
     };
     let mut begun = Vec::with_capacity(files.len());
     for file in &files {
-        begun.push((*file, begins(dir, *file)?));
+        begun.push((*file, begins(names.path(dir, *file), *file)?));
     }
     let has_all = |(_, begins): &(_, Option<Group>)| begins.is_some_and(|begins| begins <= flushed);
     let first = begun.iter().rposition(has_all).unwrap_or_default();
@@ -134,15 +165,15 @@ pub(super) fn replay<E: From<JournalError>>(
     // One is read at a time, because they are large.
     while let Some((file, begins)) = coming.next() {
         let next = coming.peek().map(|(_, next)| *next);
+        let path = names.path(dir, *file);
         let Some(begins) = *begins else {
-            let path = segment::path(dir, *file);
             if next.is_some() {
                 return Err(damaged(path, 0, found.last).into());
             }
-            fs::remove_file(&path).map_err(failed(&path))?;
+            found.unstarted = Some(path);
             break;
         };
-        let this = Content::open(dir, *file)?;
+        let this = Content::open(path, *file)?;
         if begins > flushed {
             if found.segments.is_empty() {
                 return Err(JournalError::Missing {

@@ -49,6 +49,29 @@ impl Generation {
     }
 }
 
+/// How the files of segments are named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Names {
+    /// By number and salt.
+    Salted,
+    /// By the number alone, which is also the salt: layout 2, which is only read.
+    Numbered,
+}
+
+impl Names {
+    pub(super) fn path(self, dir: &Path, generation: Generation) -> PathBuf {
+        match self {
+            Self::Salted => path(dir, generation),
+            Self::Numbered => dir.join(format!("{:016x}.{EXTENSION}", generation.number)),
+        }
+    }
+
+    /// The segments that replay may need, ascending.
+    pub(super) fn list(self, dir: &Path) -> io::Result<Vec<Generation>> {
+        list_by(dir, self, EXTENSION)
+    }
+}
+
 /// The file that is written to.
 #[derive(Debug)]
 pub(super) struct Segment {
@@ -149,20 +172,23 @@ pub(super) fn kept_path(dir: &Path, generation: Generation) -> PathBuf {
 
 /// The segments that replay may need, ascending.
 pub(super) fn list(dir: &Path) -> io::Result<Vec<Generation>> {
-    list_by(dir, EXTENSION)
+    Names::Salted.list(dir)
 }
 
 /// The kept ones, ascending.
 pub(super) fn list_kept(dir: &Path) -> io::Result<Vec<Generation>> {
-    list_by(dir, KEPT)
+    list_by(dir, Names::Salted, KEPT)
 }
 
-fn list_by(dir: &Path, extension: &str) -> io::Result<Vec<Generation>> {
+fn list_by(dir: &Path, names: Names, extension: &str) -> io::Result<Vec<Generation>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = PathBuf::from(entry?.file_name());
         let stem = name.file_stem().and_then(|stem| stem.to_str());
-        let parts = stem.and_then(|stem| stem.split_once('-'));
+        let parts = stem.and_then(|stem| match names {
+            Names::Salted => stem.split_once('-'),
+            Names::Numbered => Some((stem, stem)),
+        });
         let number = |digits| u64::from_str_radix(digits, 16).ok();
         if let Some((first, second)) = parts
             && let (Some(number), Some(salt)) = (number(first), number(second))
