@@ -281,3 +281,24 @@ def test_threads_share_an_error_by_default(
         client.cache(name).create()
         calls = [pool.submit(client.cache(name).get_or_load, "key", fail_once, **options) for _ in range(4)]
         assert sum(isinstance(call.exception(60), ConnectionError) for call in calls) == failures
+
+
+async def test_a_key_that_keeps_changing_is_loaded_but_not_stored(
+    client: aio.Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cache = client.cache(name)
+    await cache.create()
+    mark = load_lease.LoadLease.mark
+
+    async def mark_while_it_has_a_value(lease: load_lease.LoadLease) -> bool:
+        await cache.put("key", "passing")
+        is_marked = await mark(lease)
+        await cache.delete("key")
+        return is_marked
+
+    async def load() -> str:
+        return "blue"
+
+    monkeypatch.setattr(load_lease.LoadLease, "mark", mark_while_it_has_a_value)
+    assert await cache.get_or_load("key", load) == b"blue"
+    assert await cache.get("key") is None
