@@ -29,5 +29,5 @@ pub mod telemetry;
 pub mod token;
 pub mod transfer;
 
-/// This build's version and commit, such as `0.3.0+1a2b3c4`.
+/// This build's version and commit, such as `1.2.0+1a2b3c4`.
 pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("LOCKSTEP_COMMIT"));

@@ -19,7 +19,6 @@ use crate::{
 pub(crate) type Quantities = BTreeMap<String, Quantity>;
 
 const CONTAINER: &[&str] = &["Container"];
-const POD: &[&str] = &["Pod"];
 /// The only container of a pod has to keep the pod's bounds too.
 const ONLY_CONTAINER: &[&str] = &["Container", "Pod"];
 
@@ -119,7 +118,7 @@ impl Bounds {
 pub struct LimitRanges(Vec<LimitRangeItem>);
 
 impl LimitRanges {
-    /// Empty without the right to list them, which a Role written for an earlier release lacks.
+    /// Empty without the right to list them, which a hand-written Role may lack.
     pub(crate) async fn read(client: &Client, namespace: &str) -> kube::Result<Self> {
         let ranges: Api<LimitRange> = Api::namespaced(client.clone(), namespace);
         match ranges.list(&ListParams::default()).await {
@@ -182,20 +181,6 @@ impl LimitRanges {
     pub(crate) fn limit_memory(&self) -> bool {
         let bounds = self.bounds(Resource::Memory, CONTAINER);
         bounds.default_limit.is_some()
-    }
-
-    /// Whether a pod may have so many containers with exactly these amounts.
-    pub(crate) fn admit(&self, containers: u64, amounts: &[DefaultAmount]) -> bool {
-        amounts.iter().all(|amount| {
-            [(CONTAINER, 1), (POD, containers)]
-                .into_iter()
-                .all(|(types, count)| {
-                    let bounds = self.bounds(amount.resource, types);
-                    let (request, limit) = (amount.request * count, amount.limit * count);
-                    bounds.limit(limit, None) == limit
-                        && bounds.request(request, Some(limit)) == request
-                })
-        })
     }
 
     /// Fits a node's default requests to its limits and the ranges. The API server writes these defaults into the spec, so

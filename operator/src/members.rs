@@ -23,6 +23,7 @@ use tonic::transport::Channel;
 
 pub use self::address::{Address, Credentials};
 use crate::controllers::cluster::{
+    early_releases,
     identity::{self, ClusterId, Electorate, Identity, Stranger},
     observed::{
         CAUGHT_UP_LAG, ClusterVersion, Lifecycle, Member, Members, Ordinal, Replica, Shard,
@@ -224,25 +225,14 @@ fn members_of(answers: &[Answer], cluster: &str) -> Option<Members> {
     ))
 }
 
-/// The highest version that anybody reports, because a follower may not have applied the last raise. But one node of the
-/// first release proves that the cluster was not migrated.
+/// The highest version that anybody reports, because a follower may not have applied the last raise.
 fn agreed_version(answers: &[&GetStatusResponse]) -> Option<ClusterVersion> {
-    let versions = answers.iter().filter_map(|answer| version(answer));
-    let first = versions.clone().find(|one| *one == ClusterVersion::FIRST);
-    first.or_else(|| versions.max())
-}
-
-/// The first two releases report no version, but only the second says how the nodes that it reaches are protected. A node
-/// that was removed may reach none.
-fn version(answer: &GetStatusResponse) -> Option<ClusterVersion> {
-    if answer.cluster_version != 0 {
-        return Some(ClusterVersion(answer.cluster_version));
-    }
-    let reached = answer.nodes.iter().filter(|node| node.reachable);
-    let versions = reached.map(|node| match node.security {
-        Some(_) => ClusterVersion::SECOND,
-        None => ClusterVersion::FIRST,
-    });
+    let versions = answers
+        .iter()
+        .filter_map(|answer| match answer.cluster_version {
+            0 => early_releases::of_answer(answer),
+            version => Some(ClusterVersion(version)),
+        });
     versions.max()
 }
 
@@ -406,7 +396,6 @@ fn member(node: &NodeStatus, answers: &[&GetStatusResponse], cluster: &str) -> M
     let lifecycle = match node.lifecycle() {
         NodeLifecycle::Draining => Lifecycle::Draining,
         NodeLifecycle::Lost => Lifecycle::Lost,
-        // Nodes of a version before lifecycles have only active ones.
         NodeLifecycle::Active | NodeLifecycle::Unspecified => Lifecycle::Active,
     };
     Member {
@@ -488,7 +477,7 @@ mod tests {
         let (first, second) = (answer(0, true, false), answer(0, true, true));
         let (raised, alone) = (answer(3, true, true), answer(0, false, false));
         for (answers, expected) in [
-            ([&first, &second], Some(1)),
+            ([&first, &alone], Some(1)),
             ([&second, &alone], Some(2)),
             ([&second, &raised], Some(3)),
             ([&alone, &alone], None),

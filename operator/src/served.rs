@@ -24,7 +24,7 @@ pub struct Served {
     pub evicts_unhealthy_pods: bool,
     /// Whether `PodMonitor` of the Prometheus operator is.
     pub pod_monitor: bool,
-    /// Whether `SyncQueue` is: an older chart of the definitions lacks it.
+    /// Whether `SyncQueue` is. A definition that is missing stops only its own controller.
     pub queues: bool,
     /// Whether `SyncTopic` is.
     pub topics: bool,

@@ -1557,8 +1557,7 @@ spec:
               lockShards:
                 description: |-
                   How many of the data shards keep locks and sessions. Default 1, which is fastest until locks keep one node
-                  busy. A cluster that is created with an image before 0.3.0 keeps them in all shards. Cannot be set, changed or
-                  removed later.
+                  busy. Cannot be set, changed or removed later.
                 format: uint32
                 maximum: 1024.0
                 minimum: 1.0
@@ -1947,7 +1946,7 @@ spec:
               quotas:
                 description: |-
                   Memory quotas of tenants: at most 1,024, each tenant once. Beyond its quota, a tenant's new messages and keys are
-                  refused. A change restarts no node. Needs cluster version 5. Default none.
+                  refused. A change restarts no node. Default none.
                 items:
                   description: How much memory a tenant may take.
                   properties:
@@ -2211,9 +2210,7 @@ spec:
                     nullable: true
                     type: string
                   clientPorts:
-                    description: >-
-                      Spares clients the cluster's CA on the gRPC, HTTP, SQS and Redis ports. Needs
-                      cluster version 4.
+                    description: Spares clients the cluster's CA on the gRPC, HTTP, SQS and Redis ports.
                     nullable: true
                     properties:
                       encryptedByMesh:

@@ -12,6 +12,7 @@ mod caution;
 pub mod certificates;
 mod decide;
 pub mod dereference;
+pub(crate) mod early_releases;
 mod exposure;
 pub mod identity;
 pub(crate) mod keeper;
@@ -229,7 +230,7 @@ async fn follow(
     };
     write_status(cluster, context, &outcome).await?;
     report::count_majorities(context, &this, &seen.observed);
-    exposure::warn(context, cluster, &valid, &plan).await;
+    exposure::warn(context, cluster, &valid).await;
     let has_tenants = !is_paused && Box::pin(tenants::evict(&context.client, &valid, &seen)).await;
     context.sentinel.watch(
         this.clone(),

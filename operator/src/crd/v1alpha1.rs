@@ -170,8 +170,7 @@ pub struct SyncClusterSpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message("shards are fixed when the cluster is created"))]
     pub shards: u32,
     /// How many of the data shards keep locks and sessions. Default 1, which is fastest until locks keep one node
-    /// busy. A cluster that is created with an image before 0.3.0 keeps them in all shards. Cannot be set, changed or
-    /// removed later.
+    /// busy. Cannot be set, changed or removed later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("lockShards is fixed when the cluster is created"))]
@@ -273,7 +272,7 @@ pub struct SyncClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allowed_namespaces: Option<LabelSelector>,
     /// Memory quotas of tenants: at most 1,024, each tenant once. Beyond its quota, a tenant's new messages and keys are
-    /// refused. A change restarts no node. Needs cluster version 5. Default none.
+    /// refused. A change restarts no node. Default none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1024))]
     pub quotas: Vec<TenantQuota>,

@@ -24,11 +24,11 @@ use crate::{
 const HOST: &str = "locks.example.com";
 
 /// A cluster with the user `web`.
-async fn running(last: u8, image: &str) -> (Shared, Client, Nodes) {
+async fn running(last: u8) -> (Shared, Client, Nodes) {
     let (world, client, nodes) = secured(last).await;
     world
         .lock()
-        .patch_spec(&json!({"image": image, "protocols": {"sqs": true, "redis": true}}));
+        .patch_spec(&json!({"protocols": {"sqs": true, "redis": true}}));
     let user = json!({
         "metadata": {"name": "web", "namespace": "default", "uid": "web"},
         "spec": {"clusterRef": {"name": "demo"}, "permissions": [{"service": "lock", "verbs": ["use"]}]},
@@ -90,7 +90,7 @@ fn meshed_pods(world: &Shared) -> usize {
 
 #[tokio::test]
 async fn a_certificate_comes_is_renewed_and_goes_without_a_roll_or_a_new_token() {
-    let (world, client, nodes) = running(141, "fourth").await;
+    let (world, client, nodes) = running(141).await;
     let (user, pods) = (data(&world, "web"), template(&world));
     let (token, own_ca) = (
         entry(&world, "web", "token"),
@@ -144,7 +144,7 @@ async fn a_certificate_comes_is_renewed_and_goes_without_a_roll_or_a_new_token()
 
 #[tokio::test]
 async fn users_get_plain_text_only_while_every_node_accepts_it() {
-    let (world, client, nodes) = running(142, "fourth").await;
+    let (world, client, nodes) = running(142).await;
     for (is_on, scheme, pods) in [(true, "http", 3), (false, "https", 0)] {
         world
             .lock()
@@ -169,26 +169,5 @@ async fn users_get_plain_text_only_while_every_node_accepts_it() {
         assert_eq!(meshed_pods(&world), pods);
         assert!(template(&world).to_string().contains("LOCKSTEP_AUTH_DIR"));
     }
-    nodes.stop().await;
-}
-
-#[tokio::test]
-async fn an_older_release_is_refused_by_name_until_it_is_upgraded() {
-    let (world, client, nodes) = running(143, "third").await;
-    let before = (data(&world, "web"), template(&world));
-    issue(&world);
-    let ports = json!({"secretName": "mine", "host": HOST, "encryptedByMesh": true});
-    set(&world, &client, ports.clone()).await;
-    assert_eq!(degraded(&world.lock().cluster()), Some("IncompatibleImage"));
-    assert_eq!((data(&world, "web"), template(&world)), before);
-
-    world.lock().patch_spec(&json!({"image": "fourth"}));
-    set(&world, &client, ports).await;
-    assert_eq!(degraded(&world.lock().cluster()), None);
-    assert_eq!(meshed_pods(&world), 3);
-    assert_eq!(
-        entry(&world, "web", "AWS_ENDPOINT_URL_SQS"),
-        "http://demo.default.svc:9324"
-    );
     nodes.stop().await;
 }

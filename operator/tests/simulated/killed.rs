@@ -42,8 +42,6 @@ impl Cause {
         match self {
             Self::ScaleDown | Self::ScaleDownTakenBack => json!({"nodes": 4}),
             Self::Start => json!({"state": "Stopped"}),
-            Self::Upgrade => json!({"image": "second"}),
-            Self::FullStop => json!({"image": "first"}),
             Self::Create
             | Self::ScaleUp
             | Self::Roll
@@ -51,7 +49,9 @@ impl Cause {
             | Self::GrowVolumes
             | Self::MachineLost
             | Self::VolumeLost
-            | Self::Stop => json!({}),
+            | Self::Stop
+            | Self::Upgrade
+            | Self::FullStop => json!({}),
         }
     }
 
@@ -67,10 +67,10 @@ impl Cause {
             Self::VolumeLost => world.lose_volume(2),
             Self::Stop => world.patch_spec(&json!({"state": "Stopped"})),
             Self::Start => world.patch_spec(&json!({"state": "Running"})),
-            Self::Upgrade => world.patch_spec(&json!({"image": null})),
+            Self::Upgrade => world.patch_spec(&json!({"image": "next"})),
             Self::FullStop => {
-                world.unmark();
-                world.patch_spec(&json!({"image": null, "upgrade": {"allowFullStop": true}}));
+                world.backdate("old");
+                world.patch_spec(&json!({"upgrade": {"allowFullStop": true}}));
             }
         }
     }

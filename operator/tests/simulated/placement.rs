@@ -22,9 +22,9 @@ use crate::{
 };
 
 /// Three nodes on two machines: the second has pods 1 and 2.
-async fn crowded(last: u8, image: &str) -> (Shared, Client, tokio::task::JoinHandle<()>) {
+async fn crowded(last: u8) -> (Shared, Client, tokio::task::JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 164, last, 0);
-    let mut world = World::new(network, json!({"image": image}));
+    let mut world = World::new(network, json!({}));
     world.scheduled = [(2, 1)].into();
     world.machines = 2;
     let world: Shared = Arc::new(Mutex::new(world));
@@ -70,7 +70,7 @@ fn told(world: &Shared) -> Vec<Value> {
 
 #[tokio::test]
 async fn a_crowded_machine_is_named_and_one_node_moves_when_there_is_room() {
-    let (world, client, members) = crowded(1, "fifth").await;
+    let (world, client, members) = crowded(1).await;
     let named = ["MachineHoldsMajority", "machine machine-1 or zone zone-1"];
     assert_condition(&world, "FaultTolerant", "False", &named);
     assert_condition(&world, "Ready", "True", &["machine-1"]);
@@ -101,7 +101,7 @@ async fn a_crowded_machine_is_named_and_one_node_moves_when_there_is_room() {
 async fn a_move_that_gains_nothing_is_not_repeated() {
     // Where the extra pod lands, and whether a volume is replaced.
     for (last, extra, is_replaced) in [(2, 1, false), (3, 2, true)] {
-        let (world, client, members) = crowded(last, "fifth").await;
+        let (world, client, members) = crowded(last).await;
         let before = volumes(&world);
         make_room(&world, 1, extra);
         settle(&world, &client, "an attempt").await;
@@ -117,10 +117,13 @@ async fn a_move_that_gains_nothing_is_not_repeated() {
 
 #[tokio::test]
 async fn what_was_crowded_before_the_upgrade_moves_only_on_request() {
-    let (world, client, members) = crowded(4, "fourth").await;
+    let (world, client, members) = crowded(4).await;
     let before = volumes(&world);
     make_room(&world, 1, 2);
-    world.lock().patch_spec(&json!({"image": "fifth"}));
+    world.lock().backdate("old");
+    world.lock().annotate(PLACEMENT_ANNOTATION, &Value::Null);
+    let allowed = json!({"upgrade": {"allowFullStop": true}});
+    world.lock().patch_spec(&allowed);
     settle(&world, &client, "the upgrade").await;
     assert_eq!(volumes(&world), before);
     assert_eq!(told(&world), vec![Value::Null; 3]);
@@ -137,7 +140,7 @@ async fn what_was_crowded_before_the_upgrade_moves_only_on_request() {
 
 #[tokio::test]
 async fn a_node_moves_to_the_machine_that_a_scale_down_has_emptied() {
-    let (world, client, members) = crowded(5, "fifth").await;
+    let (world, client, members) = crowded(5).await;
     let before = volumes(&world);
     make_room(&world, 2, 2);
     world.lock().patch_spec(&json!({"nodes": 4}));
@@ -157,7 +160,7 @@ async fn a_node_moves_to_the_machine_that_a_scale_down_has_emptied() {
 
 #[tokio::test]
 async fn a_change_of_zones_is_noticed_while_the_pods_run() {
-    let (world, client, members) = crowded(6, "fifth").await;
+    let (world, client, members) = crowded(6).await;
     make_room(&world, 2, 2);
     settle(&world, &client, "the move").await;
     let pods = of_each(&world, "pods", "/metadata/uid");

@@ -87,12 +87,12 @@ fn amounts(pod: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn defaults_yield_to_limits_and_limit_ranges() {
-    let small = vec!["100m 100m 64Mi 64Mi"; 3];
+    let small = "100m 100m 64Mi 64Mi";
     let cases = [
         (
             json!({"resources": {"limits": {"memory": "400Mi", "cpu": "0.2"}}}),
             json!([]),
-            small.clone(),
+            small,
             "200m 0.2 400Mi 400Mi",
             "100m 500m 128Mi 512Mi",
         ),
@@ -102,7 +102,7 @@ async fn defaults_yield_to_limits_and_limit_ranges() {
                 {"type": "Container", "min": {"cpu": "600m", "memory": "200Mi"}, "default": {"cpu": "1", "memory": "256Mi"}},
                 {"type": "Pod", "max": {"cpu": "1", "memory": "300Mi"}},
             ]),
-            vec!["600m 600m 200Mi 200Mi"],
+            "600m 600m 200Mi 200Mi",
             "600m - 256Mi -",
             "600m 600m 200Mi 300Mi",
         ),
@@ -120,7 +120,7 @@ async fn defaults_yield_to_limits_and_limit_ranges() {
             .lock()
             .plant("limitranges/range", json!({"spec": {"limits": limits}}));
         reconcile(&world, &client).await;
-        assert_eq!(amounts(&world.lock().list("pods")[0]), check);
+        assert_eq!(amounts(&world.lock().list("pods")[0]), [check]);
         settle(&world, &client, "creation").await;
         assert_eq!(amounts(&world.lock().list("pods")[0]), [node]);
         back_up(&world, &client).await;
@@ -151,9 +151,9 @@ async fn a_chosen_request_above_its_limit_is_invalid() {
 #[tokio::test]
 async fn rewritten_images_hold_up_no_roll() {
     for (at, kind) in [(6, "statefulsets"), (7, "pods")] {
-        let (world, client, members) = world(at, json!({"image": "third"})).await;
+        let (world, client, members) = world(at, json!({"image": "current"})).await;
         world.lock().mirrored = Some(kind);
-        for (image, filter) in [("third", "info"), ("third", "warn"), ("fourth", "error")] {
+        for (image, filter) in [("current", "info"), ("current", "warn"), ("next", "error")] {
             world
                 .lock()
                 .patch_spec(&json!({"image": image, "log": {"filter": filter}}));
@@ -172,12 +172,6 @@ async fn rewritten_images_hold_up_no_roll() {
                         .unwrap()
                         .contains(&json!({"name": "LOCKSTEP_LOG", "value": filter}))
                 );
-                // Pods of an earlier release keep the template that its operator wrote.
-                let additions = [
-                    &node["terminationMessagePolicy"],
-                    &pod["metadata"]["annotations"]["lockstep.dev/image"],
-                ];
-                assert_eq!(additions.map(Value::is_string), [image == "fourth"; 2]);
             }
         }
         members.abort();
@@ -266,8 +260,8 @@ async fn a_crash_loop_is_named_in_each_of_its_states() {
 }
 
 #[tokio::test]
-async fn the_charts_pull_secrets_roll_no_old_node_and_displace_none() {
-    let (world, client, members) = world(11, json!({"image": "third"})).await;
+async fn the_charts_pull_secrets_displace_none() {
+    let (world, client, members) = world(11, json!({})).await;
     settle(&world, &client, "creation").await;
     let own = json!({"imagePullSecrets": [{"name": "account"}]});
     for name in ["demo", "default"] {
@@ -294,13 +288,10 @@ async fn the_charts_pull_secrets_roll_no_old_node_and_displace_none() {
         .await
         .unwrap();
     assert_eq!(secrets("jobs"), both);
-    for (image, expected) in [("third", Value::Null), ("fourth", both)] {
-        world.lock().patch_spec(&json!({"image": image}));
-        let found = serde_json::from_value(world.lock().cluster()).unwrap();
-        Box::pin(cluster::reconcile(Arc::new(found), Arc::clone(&context)))
-            .await
-            .unwrap();
-        assert_eq!(secrets("statefulsets"), expected);
-    }
+    let found = serde_json::from_value(world.lock().cluster()).unwrap();
+    Box::pin(cluster::reconcile(Arc::new(found), Arc::clone(&context)))
+        .await
+        .unwrap();
+    assert_eq!(secrets("statefulsets"), both);
     members.abort();
 }

@@ -16,16 +16,13 @@ fn table(rows: &[(&str, u64, &str)]) -> Quotas {
 }
 
 #[tokio::test]
-async fn quotas_follow_the_spec_from_cluster_version_5_on() {
-    let spec = json!({"quotas": [{"tenant": "shop", "memory": "256Mi"}]});
-    let (world, client, members) = running(50, spec).await;
-    assert_eq!(degraded(&world.lock().cluster()), Some("QuotaRefused"));
-    assert!(world.lock().quotas.is_empty());
-
+async fn quotas_follow_the_spec() {
+    let (world, client, members) = running(50, json!({})).await;
     // An administrator's quota stays, unless the spec names its tenant.
     world.lock().quotas = table(&[("bank", 1, ""), ("shop", 256, "")]);
-    world.lock().patch_spec(&json!({"image": "fifth"}));
-    settle(&world, &client, "an upgrade").await;
+    let spec = json!({"quotas": [{"tenant": "shop", "memory": "256Mi"}]});
+    world.lock().patch_spec(&spec);
+    settle(&world, &client, "a quota").await;
     assert_eq!(degraded(&world.lock().cluster()), None);
     let expected = table(&[("bank", 1, ""), ("shop", 256, "SyncCluster")]);
     assert_eq!(world.lock().quotas, expected);

@@ -1,4 +1,4 @@
-//! Images of five releases: what their nodes report, what a check of them finds, and how clusters move between them.
+//! Images of several releases: what their nodes report, what a check of them finds, and how clusters move between them.
 
 use std::{net::Ipv4Addr, sync::Arc};
 
@@ -11,17 +11,17 @@ use crate::{
     member::serve,
     objects::degraded,
     settle,
+    tls::secured,
     world::{Shared, World},
 };
 
-/// The cluster versions that an image supports. Those with other names hold the third release.
+/// The cluster versions that an image supports. Those with other names hold this release.
 pub(crate) fn versions(image: &str) -> (u32, u32) {
     match image.trim_start_matches(crate::policies::MIRROR) {
         "first" => (1, 1),
-        "second" => (2, 2),
-        "fourth" => (3, 4),
-        "fifth" => (3, 5),
-        _ => (2, 3),
+        "old" => (2, 5),
+        "next" => (6, 7),
+        _ => (6, 6),
     }
 }
 
@@ -30,18 +30,12 @@ pub(crate) fn checked(pod: &Value) -> Value {
     let containers = pod["spec"]["containers"].as_array().unwrap().iter();
     let statuses = containers.map(|container| {
         let image = container["image"].as_str().unwrap();
-        let state = match (image, container["args"][0].as_str().unwrap()) {
-            ("absent", _) => json!({"waiting": {"reason": "ImagePullBackOff"}}),
-            ("first", "version" | "keygen") | ("second", "version") => {
-                json!({"terminated": {"exitCode": 2}})
-            }
-            ("fourth", "version") => json!({"terminated": {"exitCode": 0, "message":
-                r#"{"min_cluster_version":3,"max_cluster_version":4}"#}}),
-            ("fifth", "version") => json!({"terminated": {"exitCode": 0, "message":
-                r#"{"min_cluster_version":3,"max_cluster_version":5}"#}}),
-            (_, "version") => json!({"terminated": {"exitCode": 0, "message":
-                r#"{"min_cluster_version":2,"max_cluster_version":3,"migrates_from_cluster_version":1}"#}}),
-            _ => json!({"terminated": {"exitCode": 0}}),
+        let (min, max) = versions(image);
+        let said = json!({"min_cluster_version": min, "max_cluster_version": max, "migrates_from_cluster_version": 1});
+        let state = match image {
+            "absent" => json!({"waiting": {"reason": "ImagePullBackOff"}}),
+            "first" => json!({"terminated": {"exitCode": 2}}),
+            _ => json!({"terminated": {"exitCode": 0, "message": said.to_string()}}),
         };
         json!({"name": container["name"], "state": state})
     });
@@ -77,24 +71,24 @@ fn template(world: &Shared) -> Value {
 
 #[tokio::test]
 async fn the_status_follows_an_upgrade_and_a_refusal_outlasts_the_synccluster() {
-    let spec = json!({"image": "second", "storage": {"reclaimPolicy": "Retain"}});
+    let spec = json!({"image": "current", "storage": {"reclaimPolicy": "Retain"}});
     let (world, client, members) = running(1, spec).await;
     let held = json!({"image": "next", "upgrade": {"holdClusterVersion": true}});
-    let overlay = json!({"spec": {"containers": [{"name": "lockstep", "image": "second"}]}});
-    let refused = json!(["IncompatibleImage", "next", [3, null]]);
+    let overlay = json!({"spec": {"containers": [{"name": "lockstep", "image": "current"}]}});
+    let refused = json!(["IncompatibleImage", "next", [7, null]]);
     for (patch, expected) in [
-        (held, json!([null, "next", [2, 3]])),
-        (json!({"upgrade": null}), json!([null, "next", [3, null]])),
+        (held, json!([null, "next", [6, 7]])),
+        (json!({"upgrade": null}), json!([null, "next", [7, null]])),
         (
             json!({"image": "absent"}),
-            json!(["ImageCheckFailed", "next", [3, null]]),
+            json!(["ImageCheckFailed", "next", [7, null]]),
         ),
         (
             json!({"image": "next", "podTemplate": overlay}),
             refused.clone(),
         ),
         (
-            json!({"image": "second", "podTemplate": null}),
+            json!({"image": "current", "podTemplate": null}),
             refused.clone(),
         ),
     ] {
@@ -110,7 +104,7 @@ async fn the_status_follows_an_upgrade_and_a_refusal_outlasts_the_synccluster() 
 
 #[tokio::test]
 async fn an_invalid_spec_can_hold_the_version() {
-    let (world, client, members) = running(2, json!({"image": "second"})).await;
+    let (world, client, members) = running(2, json!({"image": "current"})).await;
     world.lock().deny_evictions();
     world.lock().patch_spec(&json!({"image": "next"}));
     settle(&world, &client, "a roll that waits").await;
@@ -118,83 +112,106 @@ async fn an_invalid_spec_can_hold_the_version() {
     world.lock().patch_spec(&spoilt);
     world.lock().allow();
     settle(&world, &client, "the roll").await;
-    assert_eq!(told(&world), json!(["InvalidSpec", "next", [2, 3]]));
+    assert_eq!(told(&world), json!(["InvalidSpec", "next", [6, 7]]));
     members.abort();
+}
+
+/// What an upgrade of the operator must not change: the set's spec, and which pods there are.
+fn workload(world: &Shared) -> Value {
+    let mut pods = world.lock().list("pods");
+    pods.retain(|pod| pod["metadata"]["name"] != "demo-image-check");
+    let pods: Vec<&Value> = pods.iter().map(|pod| &pod["metadata"]["uid"]).collect();
+    json!([
+        world.lock().get("statefulsets", "demo").unwrap()["spec"],
+        pods
+    ])
+}
+
+fn allow_full_stop(world: &Shared) {
+    let allowed = json!({"image": null, "upgrade": {"allowFullStop": true}});
+    world.lock().patch_spec(&allowed);
+}
+
+#[tokio::test]
+async fn an_outdated_cluster_keeps_its_pods_and_gets_certificates_until_its_full_stop() {
+    let (world, client, nodes) = secured(190).await;
+    settle(&world, &client, "creation").await;
+    world.lock().backdate("old");
+    let before = workload(&world);
+    for patch in [
+        json!({}),
+        json!({"log": {"filter": "debug"}, "tls": {"mode": "Disabled"}}),
+        json!({"image": "old", "upgrade": {"allowFullStop": true}}),
+    ] {
+        world.lock().patch_spec(&patch);
+        world.lock().uproot("secrets/demo-client-tls");
+        settle(&world, &client, "a new operator").await;
+        assert_eq!(
+            told(&world),
+            json!(["FullStopRequired", "old", [5, null]]),
+            "{patch}"
+        );
+        assert_eq!(workload(&world), before, "{patch}");
+        assert!(world.lock().get("secrets", "demo-client-tls").is_ok());
+    }
+    world.lock().patch_spec(&json!({"tls": null}));
+    allow_full_stop(&world);
+    settle(&world, &client, "the full stop").await;
+    assert_eq!(told(&world), json!([null, "lockstep-node:1", [6, null]]));
+    assert!(!template(&world).to_string().contains("written-by"));
+    nodes.stop().await;
 }
 
 #[tokio::test]
 async fn a_cluster_of_the_first_operator_is_kept_as_it_is_until_its_full_stop() {
-    let (world, client, members) = running(3, json!({"image": "first", "tls": null})).await;
-    let before = template(&world);
-    let node = &before["spec"]["containers"][0];
-    assert_eq!(node["env"][1]["name"], "LOCKSTEP_ZONE");
-    let later = [
-        &before["spec"]["initContainers"],
-        &before["spec"]["volumes"],
-    ];
-    assert_eq!(later, [&Value::Null; 2]);
+    let (world, client, members) = running(3, json!({})).await;
+    world.lock().backdate("first");
     world.lock().unmark();
-    let cache = json!({"capacity": "64Mi"});
-    world
-        .lock()
-        .patch_spec(&json!({"image": null, "cache": cache}));
-    settle(&world, &client, "a new operator").await;
-    assert_eq!(
-        told(&world),
-        json!(["FullStopRequired", "first", [1, null]])
-    );
-    assert_eq!(template(&world), before);
-    let allowed = json!({"upgrade": {"allowFullStop": true}});
-    world.lock().patch_spec(&allowed);
+    let before = workload(&world);
+    for image in [json!("first"), Value::Null] {
+        world
+            .lock()
+            .patch_spec(&json!({"image": image, "tls": null}));
+        settle(&world, &client, "a new operator").await;
+        assert_eq!(
+            told(&world),
+            json!(["FullStopRequired", "first", [1, null]])
+        );
+        assert_eq!(workload(&world), before);
+    }
+    allow_full_stop(&world);
     settle(&world, &client, "the full stop").await;
-    assert_eq!(told(&world), json!([null, "lockstep-node:1", [3, null]]));
+    assert_eq!(told(&world), json!([null, "lockstep-node:1", [6, null]]));
     // Its clients still speak plain text, also to a SyncCluster that is created over these volumes.
     world.lock().delete_cluster(false, &json!({}));
     settle(&world, &client, "another SyncCluster").await;
-    assert_eq!(told(&world), json!([null, "lockstep-node:1", [3, null]]));
+    assert_eq!(told(&world), json!([null, "lockstep-node:1", [6, null]]));
     assert_eq!(template(&world)["spec"]["initContainers"], Value::Null);
     members.abort();
 }
 
 #[tokio::test]
 async fn volumes_of_the_first_operator_are_known_without_any_pod() {
-    let (world, client, members) = running(4, json!({"image": "first", "tls": null})).await;
+    let (world, client, members) = running(4, json!({})).await;
+    world.lock().backdate("first");
     world.lock().unmark();
-    world.lock().delete_cluster(false, &json!({"image": null}));
+    world.lock().delete_cluster(false, &json!({"tls": null}));
     settle(&world, &client, "a SyncCluster over old volumes").await;
     assert_eq!(told(&world), json!(["FullStopRequired", null, [1, null]]));
-    let allowed = json!({"upgrade": {"allowFullStop": true}});
-    world.lock().patch_spec(&allowed);
+    allow_full_stop(&world);
     settle(&world, &client, "the migration").await;
-    assert_eq!(told(&world), json!([null, "lockstep-node:1", [3, null]]));
+    assert_eq!(told(&world), json!([null, "lockstep-node:1", [6, null]]));
     assert_eq!(template(&world)["spec"]["initContainers"], Value::Null);
     members.abort();
 }
 
 #[tokio::test]
-async fn allowed_hosts_come_and_go_with_the_image_that_reads_them() {
-    let spec = json!({
-        "image": "third", "upgrade": {"holdClusterVersion": true},
-        "tls": {"mode": "Disabled", "hosts": ["queue.corp.internal"]},
-    });
-    let (world, client, members) = running(9, spec).await;
-    let after = async |patch: Value| {
-        world.lock().patch_spec(&patch);
-        settle(&world, &client, "a change").await;
-        template(&world)
-    };
-    let old = template(&world);
-    assert!(!old.to_string().contains("ALLOWED_HOSTS"));
-
-    let new = after(json!({"image": "fourth"})).await;
-    let namespace = world.lock().cluster()["metadata"]["namespace"].take();
-    let hosts = format!("demo.{},queue.corp.internal", namespace.as_str().unwrap());
-    let variables = new["spec"]["containers"][0]["env"].as_array().unwrap();
-    assert!(variables.contains(&json!({"name": "LOCKSTEP_ALLOWED_HOSTS", "value": hosts})));
-
-    assert_eq!(after(json!({"image": "third"})).await, old);
-    let finalized = after(json!({"image": "fourth", "upgrade": null})).await;
-    assert_eq!(told(&world), json!([null, "fourth", [4, null]]));
-    assert_eq!(finalized, new, "finalizing restarts nobody");
+async fn nodes_without_authentication_are_told_their_hosts() {
+    let spec = json!({"tls": {"mode": "Disabled", "hosts": ["queue.corp.internal"]}});
+    let (world, _, members) = running(9, spec).await;
+    let variables = template(&world)["spec"]["containers"][0]["env"].take();
+    let hosts =
+        json!({"name": "LOCKSTEP_ALLOWED_HOSTS", "value": "demo.default,queue.corp.internal"});
+    assert!(variables.as_array().unwrap().contains(&hosts));
     members.abort();
 }

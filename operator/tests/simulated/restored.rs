@@ -170,7 +170,7 @@ async fn a_cluster_without_its_data_runs_its_bootstrap() {
         assert_open(&world, true);
         assert_eq!(
             world.lock().cluster()["metadata"]["annotations"],
-            json!({ID: "d".repeat(32)})
+            json!({ID: "d".repeat(32), "lockstep.dev/placement": "{}"})
         );
         members.abort();
     }
@@ -198,7 +198,7 @@ async fn a_cluster_waits_for_claims_that_are_restored_after_it() {
     assert_open(&world, true);
     assert_eq!(
         world.lock().cluster()["metadata"]["annotations"],
-        json!({ID: "c".repeat(32)})
+        json!({ID: "c".repeat(32), "lockstep.dev/placement": "{}"})
     );
     members.abort();
 }

@@ -99,15 +99,12 @@ async fn a_given_token_is_followed_and_a_bad_one_replaces_nothing() {
     settle(&world, &client, "creation").await;
     let follow = |grace_period: &str| apply_token(&world, &client, from_vault(grace_period));
     assert_eq!(follow("1h").await, "NoSecret");
-    save(&world, SYMBOLS);
-    assert_eq!(follow("1h").await, "NoSecret", "at cluster version 3");
     assert!(world.lock().get("secrets", "web").is_err());
     save(&world, format!("{NAMED}\n"));
     assert_eq!(follow("1h").await, "AsWanted");
     assert_valid(&world, &[NAMED]);
 
     let mut cluster = world.lock().cluster();
-    cluster["status"]["clusterVersion"] = json!(4);
     cluster["spec"]["protocols"] = json!({"redis": true});
     world.lock().plant("syncclusters/demo", cluster);
     save(&world, format!("\u{feff}{SYMBOLS} \r\n"));

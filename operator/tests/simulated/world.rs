@@ -340,6 +340,27 @@ impl World {
         self.put(&path, claim);
     }
 
+    /// The cluster becomes one that the operator of this image's release has left, with a template of its own.
+    pub(crate) fn backdate(&mut self, image: &str) {
+        self.version = releases::versions(image).1;
+        let notes = json!({"metadata": {"annotations": {
+            "lockstep.dev/cluster-version": self.version.to_string(), "lockstep.dev/image": image,
+        }}});
+        self.objects.retain(|path, _| !path.starts_with("pods/"));
+        for (path, object) in &mut self.objects {
+            if path.starts_with("statefulsets/") {
+                let template = &mut object["spec"]["template"];
+                template["spec"]["containers"][0]["image"] = json!(image);
+                template["metadata"]["annotations"] = json!({"written-by": image});
+            }
+            if path.starts_with("statefulsets/") || path.starts_with("persistentvolumeclaims/") {
+                merge(object, &notes);
+            }
+        }
+        self.tick();
+        self.tick();
+    }
+
     /// The StatefulSet and the claims lose their annotations, as the operator of the first release left them.
     pub(crate) fn unmark(&mut self) {
         let kinds = ["statefulsets/", "persistentvolumeclaims/"];
@@ -707,7 +728,7 @@ impl World {
         let (least, most) = releases::versions(image(pod));
         if self.members.is_empty() {
             self.version = most;
-        } else if self.version == 1 && most > 2 && self.nodes().is_empty() {
+        } else if self.version < least && self.nodes().is_empty() {
             self.version = least;
         } else if !(least..=most).contains(&self.version) {
             self.harm

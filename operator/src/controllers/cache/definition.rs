@@ -116,7 +116,7 @@ fn limits(cache: &SyncCache) -> (u64, Option<u64>) {
     (value, room)
 }
 
-/// A Redis database that exists stays as it was `found`, whether the port or an earlier operator created it.
+/// A Redis database that exists stays as it was `found`, whether the port or a manifest created it.
 fn has_one_shard(
     cache: &SyncCache,
     policy: Option<WritePolicy>,

@@ -157,7 +157,7 @@ fn unanimous(observed: &Observed) -> Option<&ClusterId> {
     (agreeing.count() == observed.set.as_ref()?.replicas as usize).then_some(id)
 }
 
-/// Where the volumes have served, if not here. Earlier releases did not note it, so their StatefulSet has to tell.
+/// Where the volumes have served, if not here. If they do not note it, their StatefulSet has to tell.
 fn other_origin(cluster: &SyncCluster, seen: &Dereferenced) -> Option<String> {
     let name = cluster.name_any();
     let here = format!("{}/{name}", cluster.namespace()?);

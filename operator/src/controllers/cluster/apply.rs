@@ -80,9 +80,7 @@ pub enum ApplyError {
 const fn consequence(error: &CertificateError) -> &'static str {
     if matches!(
         error,
-        CertificateError::CaEnds { .. }
-            | CertificateError::ClientPorts { .. }
-            | CertificateError::ClientPortsUnsupported(_)
+        CertificateError::CaEnds { .. } | CertificateError::ClientPorts { .. }
     ) {
         return "";
     }
@@ -116,7 +114,6 @@ impl ApplyError {
             Self::Foreign { .. } => "ForeignObject",
             Self::Uncertified(CertificateError::CaEnds { .. }) => "CaExpiring",
             Self::Uncertified(CertificateError::ClientPorts { .. }) => "ClientPortsCertificate",
-            Self::Uncertified(CertificateError::ClientPortsUnsupported(_)) => "IncompatibleImage",
             Self::Uncertified(_) => "NoCertificates",
             Self::Tokenless(_) => "NoSecret",
             Self::Quotas(_) => "QuotaRefused",

@@ -10,7 +10,6 @@ mod budget;
 mod cert_manager;
 mod defaults;
 mod encryption;
-mod first_release;
 pub(crate) mod image_check;
 mod keygen;
 mod network;
@@ -42,7 +41,6 @@ pub(crate) use encryption::encrypts;
 pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
 pub(super) use pod::has_second_seed;
-pub(crate) use pod::{is_for_fifth, is_for_fourth};
 pub(crate) use tls::{AUTHORITIES, ISSUERS, SEAL, TOKEN, requires_tls, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
@@ -182,7 +180,7 @@ pub fn build(
     keeper: &str,
     certificates: Option<&Renewed>,
 ) -> Result<Objects, BuildError> {
-    let template = pod::template(valid, &plan.release, served)?;
+    let template = pod::template(valid, plan.release.image.as_ref(), served)?;
     Ok(Objects {
         image_check: Box::new(image_check::pod(valid, &template)),
         secrets: certificates.map_or_else(Vec::new, |made| tls::secrets(valid, made)),

@@ -21,7 +21,7 @@ use lockstep_model::subject::{Realm, Role, Subject, SubjectError};
 
 pub use self::held::{Held, Key, NodeCertificate};
 use self::{given::Given, round::Round};
-use super::{build::TOKEN, observed::ClusterVersion, validate::Valid};
+use super::{build::TOKEN, validate::Valid};
 use crate::{
     crd::v1alpha1::Tls,
     secret::{Files, pair},
@@ -139,11 +139,6 @@ pub enum CertificateError {
         /// What is wrong with that.
         defect: client_ports::Defect,
     },
-    /// The nodes may be of a release without these settings.
-    #[error(
-        "spec.tls.clientPorts needs cluster version 4, and this cluster is at version {0}: set spec.image to a newer release and turn off spec.upgrade.holdClusterVersion, or remove the field"
-    )]
-    ClientPortsUnsupported(ClusterVersion),
     /// What the authority's key signs is not what its certificate vouches for: nobody would believe it.
     #[error(
         "the CA's tls.crt does not verify the certificate of {0} that its tls.key has signed: the two must belong together, and the CA must be allowed to name the nodes' hosts"

@@ -54,10 +54,9 @@ pub(super) fn decide(
     valid.has_second_seed = plan::needs_second_seed(&valid.desired, &seen.observed);
     valid.needs_unready_pods = seen.observed.needs_unready_pods();
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
-    if plan.release.is_first() {
-        valid.confine_to_first_release();
+    if plan.release.is_outdated() {
+        valid.keep_template(seen.template.clone());
     }
-    let too_old = valid.confine_client_ports(plan.release.version);
     // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
     let last = seen.last_spec.as_ref();
     let is_new = valid.is_changing_stage || last.is_some_and(|last| *last != valid.spec);
@@ -70,15 +69,9 @@ pub(super) fn decide(
     let members = seen.observed.members.as_ref();
     let evictable = members.map_or(1, Members::evictable);
     let pods = plan.replicas.max(valid.desired.nodes);
-    let certificates = valid.tls.as_ref().map(|tls| {
-        let now = SystemTime::now();
-        certificates::renew(&valid, tls, pods, &seen.certificates, now).map(|mut made| {
-            made.client_ports_error = made
-                .client_ports_error
-                .or(too_old.map(CertificateError::ClientPortsUnsupported));
-            made
-        })
-    });
+    let (tls, now) = (valid.tls.as_ref(), SystemTime::now());
+    let certificates =
+        tls.map(|tls| certificates::renew(&valid, tls, pods, &seen.certificates, now));
     let made = certificates.as_ref().and_then(|made| made.as_ref().ok());
     // No pod that serves in plain text is given up for one that could not start.
     let can_start =

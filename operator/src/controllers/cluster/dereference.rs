@@ -18,7 +18,9 @@ use std::collections::BTreeMap;
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
-        core::v1::{PersistentVolumeClaim, Pod as KubePod, Service, ServiceAccount},
+        core::v1::{
+            PersistentVolumeClaim, Pod as KubePod, PodTemplateSpec, Service, ServiceAccount,
+        },
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -61,6 +63,8 @@ pub struct Dereferenced {
     pub account_name: String,
     /// The StatefulSet's unique id, if there is one.
     pub set_uid: Option<String>,
+    /// Its pods' template.
+    pub template: Option<PodTemplateSpec>,
     /// The unique id of the pod that checks an image, if there is one.
     pub check_uid: Option<String>,
     /// The version of the SyncCluster whose annotations were read.
@@ -157,20 +161,21 @@ pub async fn dereference(
     let by_ordinal = by_ordinal(&pods, &name);
     let this = ObjectRef::from_obj(cluster);
     let sight = Sight::new(client, &this, memory);
-    let mut observed_pods = sight.pods(set, &by_ordinal, &volumes).await;
+    let mut observed_pods = sight.pods(&by_ordinal, &volumes).await;
     let uncreated = sight.uncreated(set, &mut observed_pods).await;
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
     let claims = observe_claims(&volumes, set, &by_ordinal);
     let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
     let (placement, unzoned) = placement::read(client, &live, cluster, set, &by_ordinal).await;
     Ok(Dereferenced {
-        pod_defaults: PodDefaults::read(context, cluster, set, &account_name).await?,
+        pod_defaults: PodDefaults::read(context, cluster, &account_name).await?,
         account_name,
         adoption,
         check_uid,
         certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers, &pods).await?,
         founded,
         set_uid: set.and_then(|set| set.metadata.uid.clone()),
+        template: set.and_then(|set| Some(set.spec.as_ref()?.template.clone())),
         owned_claims: owned.map(|(ordinal, _)| *ordinal).collect(),
         restore: restore.map_err(unreadable("the state of the restore"))?,
         unzoned,
@@ -257,7 +262,7 @@ fn electorate(cluster: &SyncCluster, set: Option<&StatefulSet>) -> Electorate {
     }
 }
 
-fn is_labelled(object: &impl kube::ResourceExt, cluster: &str) -> bool {
+pub(super) fn is_labelled(object: &impl kube::ResourceExt, cluster: &str) -> bool {
     let labels = object.labels();
     let mut wanted = selector(cluster).into_iter();
     wanted.all(|(key, value)| labels.get(&key) == Some(&value))
@@ -343,7 +348,10 @@ fn is_owned(object: &impl kube::ResourceExt, uid: &str) -> bool {
         .any(|owner| owner.uid == uid)
 }
 
-fn annotated<T: std::str::FromStr>(object: &impl kube::ResourceExt, key: &str) -> Option<T> {
+pub(super) fn annotated<T: std::str::FromStr>(
+    object: &impl kube::ResourceExt,
+    key: &str,
+) -> Option<T> {
     object.annotations().get(key)?.parse().ok()
 }
 
@@ -365,7 +373,7 @@ fn storage_class(claim: &PersistentVolumeClaim) -> Option<String> {
     claim.spec.as_ref()?.storage_class_name.clone()
 }
 
-/// Earlier releases did not note it, so their template has to tell.
+/// Where it is not noted, the template has to tell.
 fn requested_class(set: &StatefulSet) -> Option<String> {
     let noted = set.annotations().get(STORAGE_CLASS_ANNOTATION);
     noted
@@ -395,8 +403,6 @@ fn observe_set(set: &StatefulSet) -> Set {
             .and_then(|status| status.update_revision.clone())
             .unwrap_or_default(),
         image: releases::noted_image(set).unwrap_or_else(|| releases::node_image(pod)),
-        is_for_fourth: spec.is_some_and(|spec| super::build::is_for_fourth(&spec.template)),
-        is_for_fifth: spec.is_some_and(|spec| super::build::is_for_fifth(&spec.template)),
         is_current: status.is_some_and(|status| {
             status.observed_generation == set.metadata.generation
                 && status.update_revision.is_some()

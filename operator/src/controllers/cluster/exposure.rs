@@ -4,16 +4,13 @@
 
 use kube::runtime::events::EventType;
 
-use super::{certificates::Held, plan::Plan, publish, stage::Stage, validate::Valid};
+use super::{certificates::Held, publish, stage::Stage, validate::Valid};
 use crate::{context::Context, crd::v1alpha1::SyncCluster};
 
-pub(super) async fn warn(context: &Context, cluster: &SyncCluster, valid: &Valid, plan: &Plan) {
+pub(super) async fn warn(context: &Context, cluster: &SyncCluster, valid: &Valid) {
     let status = cluster.status.as_ref();
     let observed = status.and_then(|status| status.observed_generation);
-    // That an image has no TLS is known only after its check.
-    let is_revealed =
-        plan.release.is_first() && status.is_none_or(|status| status.cluster_version.is_none());
-    if valid.authenticates() || (observed == cluster.metadata.generation && !is_revealed) {
+    if valid.authenticates() || observed == cluster.metadata.generation {
         return;
     }
     let remedy = match valid.stage {

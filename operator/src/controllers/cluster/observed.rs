@@ -65,10 +65,6 @@ pub struct Set {
     pub revision: String,
     /// The image in its template, before any webhook.
     pub image: String,
-    /// Its template was made for an image that supports cluster version 4.
-    pub is_for_fourth: bool,
-    /// The same for cluster version 5.
-    pub is_for_fifth: bool,
     /// False while its controller has not seen its latest template: then `revision` is an old one.
     pub is_current: bool,
     /// The size of the volumes that it makes, in bytes.
@@ -272,7 +268,7 @@ pub struct Replica {
 
 impl Observed {
     /// True if evicting all unready pods would take a majority that a shard has now. A pod is unready although its node
-    /// votes if a sidecar fails, or while a node of release 0.3.0 receives a replica.
+    /// votes if a sidecar fails.
     #[must_use]
     pub fn needs_unready_pods(&self) -> bool {
         let Some(members) = &self.members else {

@@ -64,8 +64,6 @@ pub struct Desired {
     pub holds_version: bool,
     /// All pods may stop at once for an upgrade that needs it.
     pub allows_full_stop: bool,
-    /// A field of the spec that the first release would ignore, to its owner's harm.
-    pub beyond_first_release: Option<&'static str>,
     /// What is to be done to move a node to another machine.
     pub moving: Option<Move>,
 }
@@ -130,10 +128,9 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
     if let Some(plan) = number_of_pods(desired, observed, set) {
         return plan;
     }
+    let hold = admission.hold(observed);
     // Serves nobody: it may go at any time, and has to, or a bad template could never be taken back.
-    if let Some(action) =
-        roll::release_outdated(set, observed, admission).filter(|_| admission.may_release(observed))
-    {
+    if let Some(action) = roll::release_outdated(set, observed).filter(|_| hold.is_none()) {
         return keep(Step::Act(action));
     }
     if let Some(action) = repair::release_without_volume(observed) {
@@ -143,7 +140,6 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
     if let Some(action) = expand::enlarge(desired, observed) {
         return keep(Step::Act(action));
     }
-    let hold = admission.hold(observed);
     let correction = expand::take_back(desired, observed, set)
         .or_else(|| storage_class::correct(desired, observed, set));
     if let Some(action) = correction.filter(|_| hold.is_none()) {

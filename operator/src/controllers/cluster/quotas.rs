@@ -11,15 +11,12 @@ use tonic::{Code, Status};
 use super::{
     apply::ApplyError,
     dereference::Dereferenced,
-    observed::ClusterVersion,
     validate::{Valid, bytes},
 };
 use crate::{crd::v1alpha1::TenantQuota, members};
 
 /// The manager of these quotas. A cluster has one `SyncCluster`, whose name may change with its volumes.
 const MANAGER: &str = "SyncCluster";
-/// The first that has quotas.
-const NEEDED_VERSION: ClusterVersion = ClusterVersion(5);
 
 /// Applies the quotas, and adds a refusal to `missing`. True if the nodes did not answer, and must be asked again.
 pub(super) async fn apply(
@@ -36,15 +33,6 @@ pub(super) async fn apply(
         return false;
     }
     let wanted = &valid.spec.quotas;
-    if members.version < NEEDED_VERSION {
-        if !wanted.is_empty() {
-            missing.push(ApplyError::Quotas(format!(
-                "it needs cluster version {NEEDED_VERSION}, and the cluster is at {}: finish the upgrade",
-                members.version
-            )));
-        }
-        return false;
-    }
     let Err(status) = send(wanted, seen).await else {
         return false;
     };

@@ -59,7 +59,7 @@ pub(super) fn notes(valid: &Valid, observed: &Observed, plan: &Plan) -> Option<N
     if valid.desired.state != RunState::Running {
         return noted;
     }
-    let mut notes = noted.or_else(|| first_notes(observed, plan))?;
+    let mut notes = noted.unwrap_or_else(|| first_notes(observed));
     forget_cured(&mut notes, valid, observed);
     if let Some(attempt) = &mut notes.attempt {
         attempt.progress = advance(valid, observed, attempt);
@@ -93,14 +93,14 @@ pub(super) fn recheck(valid: &Valid, observed: &Observed) -> Duration {
 }
 
 /// A cluster that has served before counts as crowded in every way, until [`forget_cured`] has seen that it is not.
-fn first_notes(observed: &Observed, plan: &Plan) -> Option<Notes> {
+fn first_notes(observed: &Observed) -> Notes {
     let has_served = matches!(observed.identity, Identity::Pinned(_))
         || observed.claims.values().any(|it| it.cluster.is_some());
-    plan.release.supports_fifth.then(|| Notes {
+    Notes {
         crowded_before: Level::ALL.into_iter().filter(|_| has_served).collect(),
         keeps_replicas: has_served,
         attempt: None,
-    })
+    }
 }
 
 fn forget_cured(notes: &mut Notes, valid: &Valid, observed: &Observed) {
@@ -172,8 +172,7 @@ fn begin(valid: &Valid, observed: &Observed, notes: &Notes, sites: &[&Site]) -> 
     let is_possible = is_allowed(valid)
         && is_healthy(observed)
         && observed.foreign_claims.is_empty()
-        && observed.claims.values().all(|claim| !claim.is_terminating)
-        && observed.set.as_ref().is_some_and(|set| set.is_for_fifth);
+        && observed.claims.values().all(|claim| !claim.is_terminating);
     let room = &observed.placement.room;
     let mut all: Vec<&Site> = sites.to_vec();
     all.extend(room);

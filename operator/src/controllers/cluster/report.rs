@@ -60,27 +60,19 @@ async fn put_status(
     context: &Context,
     outcome: &Outcome<'_>,
 ) -> Result<(), ReconcileError> {
-    let mut status = status::status(cluster, outcome, Timestamp::now());
+    let status = status::status(cluster, outcome, Timestamp::now());
     let before = cluster.status.clone().unwrap_or_default();
     if status == before {
         return Ok(());
     }
     let status_written = json!(status);
-    let mut written = Box::pin(send(cluster, context, &status)).await;
-    // A definition before 0.4.0 refuses the whole status for a condition that it does not know.
-    let is_refused = matches!(&written, Err(kube::Error::Api(answer)) if answer.code == 422);
-    if is_refused {
-        let conditions = &mut status.conditions;
-        conditions.retain(|condition| condition.kind != ConditionKind::FaultTolerant);
-        written = Box::pin(send(cluster, context, &status)).await;
-    }
-    match written {
+    match Box::pin(send(cluster, context, &status)).await {
         Ok(written) => {
             let is_kept = written
                 .data
                 .get("status")
                 .is_some_and(|found| has_all(&status_written, found));
-            if (is_refused || !is_kept) && context.definition_is_stale() {
+            if !is_kept && context.definition_is_stale() {
                 const WHY: &str = "the definition of SyncCluster in this API server lacks fields that this operator writes: upgrade the chart lockstep-crds";
                 tracing::warn!(WHY);
                 publish(context, cluster, EventType::Warning, "StaleDefinition", WHY).await;

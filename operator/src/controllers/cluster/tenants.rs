@@ -13,7 +13,6 @@ use kube::{
 use lockstep_proto::auth::v1::{
     DeleteUserRequest, ListUsersRequest, User, auth_service_client::AuthServiceClient,
 };
-use tonic::Code;
 
 use super::{dereference::Dereferenced, validate::Valid};
 use crate::{members, secret::is_name};
@@ -75,8 +74,6 @@ pub(super) async fn evict(client: &Client, valid: &Valid, seen: &Dereferenced) -
     }
     match delete_barred(client, valid, seen).await {
         Ok(()) => valid.spec.allowed_namespaces.is_some(),
-        // Nodes of an older version have no users.
-        Err(EvictError::Cluster(status)) if status.code() == Code::Unimplemented => false,
         Err(error) => {
             tracing::warn!(%error, "the users of tenants were not checked");
             true

@@ -10,14 +10,16 @@ pub(crate) mod services;
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::PodTemplateSpec;
+
 use super::{
-    build::CONTAINER,
+    build::{CONTAINER, stage_of},
     plan::{Desired, RunState},
     stage::{Progress, Stage},
 };
 use crate::crd::v1alpha1::{
     ClientService, DesiredState, MAX_HOSTS, MAX_NODES, MAX_SHARDS, ServiceKind, SyncCluster,
-    SyncClusterSpec, Tls, TlsMode,
+    SyncClusterSpec, Tls,
 };
 use crate::limit_range::LimitRanges;
 
@@ -67,16 +69,20 @@ pub struct Valid {
     pub limit_ranges: LimitRanges,
     /// The operator's pull secrets, for pods that name none.
     pub default_pull_secrets: Vec<String>,
+    /// The pods' template, if it stays as it is; see [`super::plan::Release::is_outdated`].
+    pub kept_template: Option<PodTemplateSpec>,
     /// The rest.
     pub spec: SyncClusterSpec,
 }
 
 impl Valid {
-    /// Leaves out what the first release does not know, whatever the spec says or defaults to.
-    pub fn confine_to_first_release(&mut self) {
-        self.tls = None;
-        self.stage = Stage::Plain;
-        self.is_changing_stage = false;
+    /// Leaves the pods' template as it was `found`, whatever the spec says. Their TLS stays at its stage too.
+    pub fn keep_template(&mut self, found: Option<PodTemplateSpec>) {
+        if let Some(pod) = found.as_ref().and_then(|template| template.spec.as_ref()) {
+            self.stage = stage_of(pod);
+            self.tls.take_if(|_| self.stage == Stage::Plain);
+        }
+        self.kept_template = found;
     }
 
     /// Whether new pods have certificates.
@@ -143,7 +149,7 @@ pub struct FoundedStorage {
     pub size: String,
     /// The least that the spec may ask for: the size, or what the largest volume has if none has reached it.
     pub least_bytes: u64,
-    /// Whether it has annotations. The first release's operator wrote none, and they cannot be added in place.
+    /// Whether it has annotations. They cannot be added in place.
     pub is_annotated: bool,
 }
 
@@ -202,7 +208,6 @@ pub fn validate(
             image,
             holds_version: upgrade.hold_cluster_version,
             allows_full_stop: upgrade.allow_full_stop,
-            beyond_first_release: beyond_first_release(spec),
             nodes: spec.nodes,
             replication_factor: spec.replication_factor,
             storage_bytes,
@@ -223,6 +228,7 @@ pub fn validate(
         has_second_seed: false,
         needs_unready_pods: false,
         placement: None,
+        kept_template: None,
         tls: tls(spec, founded),
         stage,
         is_changing_stage: progress.is_some_and(|progress| progress.current != goal),
@@ -236,29 +242,6 @@ const fn run_state(state: DesiredState) -> RunState {
         DesiredState::Paused => RunState::Paused,
         DesiredState::Stopped => RunState::Stopped,
     }
-}
-
-/// A field that asks for protection, data or a protocol which the first release cannot give.
-fn beyond_first_release(spec: &SyncClusterSpec) -> Option<&'static str> {
-    let (tls, auth) = (spec.tls.as_ref(), spec.auth.as_ref());
-    let fields = [
-        (
-            "spec.tls",
-            tls.is_some_and(|tls| tls.mode != TlsMode::Disabled),
-        ),
-        (
-            "spec.auth",
-            auth.is_some_and(|auth| auth.enabled != Some(false)),
-        ),
-        ("spec.encryption", spec.encryption.is_some()),
-        ("spec.bootstrap", spec.bootstrap.is_some()),
-        (
-            "spec.protocols",
-            super::ports::of_protocols(spec).next().is_some(),
-        ),
-    ];
-    let mut fields = fields.into_iter();
-    fields.find_map(|(field, is_set)| is_set.then_some(field))
 }
 
 /// Collects problems.

@@ -165,7 +165,7 @@ fn amounts(queue: &SyncQueue, defaults: &QueueService, found: Option<&Definition
 /// Fills a spec in from its cluster's defaults, and checks it.
 ///
 /// A queue that was `found` keeps its partitions, whatever the default has become. It also keeps its retention, labels
-/// and counting of timeouts unless the spec has them: manifests of older releases could not, and adopted such queues.
+/// and counting of timeouts unless the spec has them: a manifest that adopts a queue need not repeat them.
 ///
 /// # Errors
 /// With everything that is wrong.

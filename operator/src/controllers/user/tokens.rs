@@ -26,8 +26,6 @@ pub(super) const HISTORY_ANNOTATION: &str = "lockstep.dev/token-history";
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 /// Leaves room for the current token and the next.
 const MAX_REPLACED: usize = lockstep_model::accounts::MAX_TOKENS - 2;
-/// From this cluster version on, every node finds the user of a token that does not name it.
-const UNNAMED_TOKENS_VERSION: u32 = 4;
 
 /// Where the current token came from, and which came before it.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +36,7 @@ pub(super) struct History {
     /// Ids, and the Unix time in seconds when each was replaced; newest first.
     replaced: Vec<(String, i64)>,
     /// The SHA-256 hashes of those in hexadecimal, because a restored cluster has no tokens. Each begins with its id.
-    /// Earlier operators noted none.
+    /// A stored history may lack them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     hashes: BTreeSet<String>,
 }
@@ -106,20 +104,7 @@ pub(super) async fn given(
     let text = files
         .get(key)
         .ok_or_else(|| unusable("is missing, or not UTF-8: save it, or name another key"))?;
-    let (token, owner) = (Token::given(text).map_err(unusable)?, name(user));
-    let is_named = token
-        .reveal()
-        .rsplit_once('.')
-        .is_some_and(|(named, _)| named == owner);
-    let version = scene
-        .cluster
-        .and_then(|cluster| cluster.status.as_ref()?.cluster_version);
-    if !is_named && version < Some(UNNAMED_TOKENS_VERSION) {
-        return Err(unusable(&format!(
-            "needs cluster version {UNNAMED_TOKENS_VERSION}: upgrade the cluster, or begin the token with `{owner}.` and use no further dot"
-        )));
-    }
-    Ok(Some(token))
+    Token::given(text).map(Some).map_err(unusable)
 }
 
 impl Tokens {

@@ -37,7 +37,7 @@ pub struct Tls {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub hosts: Vec<String>,
-    /// Spares clients the cluster's CA on the gRPC, HTTP, SQS and Redis ports. Needs cluster version 4.
+    /// Spares clients the cluster's CA on the gRPC, HTTP, SQS and Redis ports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ports: Option<ClientPorts>,
 }

@@ -68,7 +68,7 @@ fn notes(
             value.or_else(|| found?.annotations().get(key).cloned()),
         )
     };
-    // A claim gets these from its template, unless the first release's operator made that.
+    // A claim gets these from its template, unless that has no annotations.
     let founding = |number: u32| {
         cluster
             .as_ref()

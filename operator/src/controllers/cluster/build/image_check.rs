@@ -14,9 +14,9 @@ use super::{
     CLUSTER_LABEL, CONTAINER, GENERATION_ANNOTATION, IMAGE_ANNOTATION, INSTANCE_LABEL,
     MANAGED_BY_LABEL, MANAGER, Valid, metadata,
 };
-use crate::limit_range::{DefaultAmount, LimitRanges, Resource};
+use crate::limit_range::{DefaultAmount, Resource};
 
-/// Of each container: small, so that the pod fits beside the nodes.
+/// Small, so that the pod fits beside the nodes.
 const RESOURCES: [DefaultAmount; 2] = [
     DefaultAmount {
         resource: Resource::Cpu,
@@ -30,12 +30,8 @@ const RESOURCES: [DefaultAmount; 2] = [
     },
 ];
 
-/// The container that prints what the image supports. The first two releases lack that subcommand.
+/// The container that prints what the image supports.
 pub(crate) const VERSION: &str = "version";
-/// The container that succeeds in the second release, and not in the first.
-pub(crate) const KEYGEN: &str = "keygen";
-/// The container that succeeds in every release, and not in another program.
-pub(crate) const SERVE: &str = "serve";
 
 /// The pod's name.
 pub(crate) fn name(cluster: &str) -> String {
@@ -65,7 +61,7 @@ pub(super) fn pod(valid: &Valid, template: &PodTemplateSpec) -> Pod {
         (IMAGE_ANNOTATION, valid.desired.image.clone()),
     ];
     let nodes = template.spec.clone().unwrap_or_default();
-    let containers = containers(valid, &nodes);
+    let containers = vec![container(valid, &nodes)];
     // A required anti-affinity would keep it off every machine that has a node.
     let affinity = nodes.affinity.map(|affinity| Affinity {
         node_affinity: affinity.node_affinity,
@@ -97,30 +93,18 @@ pub(super) fn pod(valid: &Valid, template: &PodTemplateSpec) -> Pod {
     }
 }
 
-fn containers(valid: &Valid, nodes: &PodSpec) -> Vec<Container> {
+fn container(valid: &Valid, nodes: &PodSpec) -> Container {
     let node = nodes.containers.iter().find(|one| one.name == CONTAINER);
-    // Three enlarged containers may exceed a pod's maximum or the quota, and two of them only tell old releases apart.
-    let has_room = valid.limit_ranges.admit(3, &RESOURCES);
-    let unbounded = LimitRanges::default();
-    let ranges = if has_room {
-        &unbounded
-    } else {
-        &valid.limit_ranges
-    };
-    let resources = ranges.complete(ResourceRequirements::default(), &RESOURCES);
-    let container = |name: &str, option: &str| Container {
-        name: name.to_owned(),
+    let ranges = &valid.limit_ranges;
+    let args = [VERSION, "--out=/dev/termination-log"];
+    Container {
+        name: VERSION.to_owned(),
         image: Some(valid.desired.image.clone()),
         image_pull_policy: node.and_then(|node| node.image_pull_policy.clone()),
-        args: Some(vec![name.to_owned(), option.to_owned()]),
-        resources: Some(resources.clone()),
+        args: Some(args.map(str::to_owned).into()),
+        resources: Some(ranges.complete(ResourceRequirements::default(), &RESOURCES)),
         security_context: node.and_then(|node| node.security_context.clone()),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         ..Container::default()
-    };
-    let mut containers = vec![container(VERSION, "--out=/dev/termination-log")];
-    if has_room {
-        containers.extend([container(KEYGEN, "--help"), container(SERVE, "--help")]);
     }
-    containers
 }

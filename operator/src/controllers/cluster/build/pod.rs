@@ -15,14 +15,11 @@ use k8s_openapi::{
 
 use super::{
     BuildError, CONTAINER, IMAGE_ANNOTATION, MACHINE_ANNOTATION, VOLUME, Valid, ZONE_ANNOTATION,
-    allowed_hosts, defaults, encryption, external_host, first_release, keygen, labels, non_empty,
-    oidc, overlay, pod_host, separation, tls,
+    allowed_hosts, defaults, encryption, external_host, keygen, labels, non_empty, oidc, overlay,
+    pod_host, separation, tls,
 };
 use crate::{
-    controllers::cluster::{
-        plan::Release,
-        ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
-    },
+    controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
     limit_range::quantities,
     served::Served,
 };
@@ -42,8 +39,6 @@ const ZONE_MOUNT: &str = "/etc/lockstep-zone";
 const ZONE_FILE: &str = "zone";
 /// The same with the machine's name.
 const MACHINE_FILE: &str = "machine";
-/// The setting that names that file.
-const MACHINE_VARIABLE: &str = "LOCKSTEP_MACHINE_FILE";
 /// How long a node may take to hand its leads over and stop, in seconds.
 const GRACE_SECONDS: i64 = 60;
 /// How long a node may take to open its data, in probes of 2 s: ten minutes, after which it hangs.
@@ -51,13 +46,10 @@ const STARTUP_PROBES: i32 = 300;
 
 pub(super) fn template(
     valid: &Valid,
-    release: &Release,
+    image: Option<&String>,
     served: Served,
 ) -> Result<PodTemplateSpec, BuildError> {
-    let mut template = preset(valid, release, served);
-    if let Some(pod) = template.spec.as_mut().filter(|_| release.is_first()) {
-        first_release::confine(pod);
-    }
+    let mut template = preset(valid, served);
     if let Some(patch) = &valid.spec.pod_template {
         template = overlay::lay(template, patch, &valid.name)?;
     }
@@ -74,17 +66,17 @@ pub(super) fn template(
             .iter_mut()
             .filter(|one| one.name == CONTAINER)
         {
-            node.image.clone_from(&release.image);
+            node.image = image.cloned();
             if let Some(resources) = &mut node.resources {
                 valid.limit_ranges.fit_node(resources, has_sidecars);
             }
         }
-        separation::enforce(pod, valid, release);
+        separation::enforce(pod, valid);
         if valid.has_tls() {
             keygen::add(pod);
         }
     }
-    if let Some(image) = release.image.as_ref().filter(|_| release.supports_fourth) {
+    if let Some(image) = image {
         let metadata = template.metadata.get_or_insert_default();
         let annotations = metadata.annotations.get_or_insert_default();
         annotations.insert(IMAGE_ANNOTATION.to_owned(), image.clone());
@@ -92,26 +84,7 @@ pub(super) fn template(
     Ok(template)
 }
 
-/// Whether a template was made with [`Release::supports_fourth`].
-pub(crate) fn is_for_fourth(template: &PodTemplateSpec) -> bool {
-    let mut annotations = template
-        .metadata
-        .iter()
-        .flat_map(|metadata| &metadata.annotations);
-    annotations.any(|annotations| annotations.contains_key(IMAGE_ANNOTATION))
-}
-
-/// Whether a template was made with [`Release::supports_fifth`].
-pub(crate) fn is_for_fifth(template: &PodTemplateSpec) -> bool {
-    let volumes = template.spec.iter().flat_map(|pod| &pod.volumes).flatten();
-    volumes
-        .filter(|volume| volume.name == ZONE_VOLUME)
-        .filter_map(|volume| volume.downward_api.as_ref()?.items.as_ref())
-        .flatten()
-        .any(|file| file.path == MACHINE_FILE)
-}
-
-fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
+fn preset(valid: &Valid, served: Served) -> PodTemplateSpec {
     let user = (!served.assigns_users).then_some(USER);
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -126,9 +99,9 @@ fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
             ..ObjectMeta::default()
         }),
         spec: Some(PodSpec {
-            affinity: separation::affinity(valid, release),
+            affinity: valid.spec.affinity.clone(),
             automount_service_account_token: Some(defaults::audience(valid).is_some()),
-            containers: vec![container(valid, release, served)],
+            containers: vec![container(valid, served)],
             enable_service_links: Some(false),
             image_pull_secrets: non_empty(&valid.spec.image_pull_secrets),
             priority_class_name: valid.spec.priority_class_name.clone(),
@@ -147,9 +120,9 @@ fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
             service_account_name: Some(valid.account_name.clone()),
             termination_grace_period_seconds: Some(GRACE_SECONDS),
             tolerations: non_empty(&valid.spec.tolerations),
-            topology_spread_constraints: Some(separation::constraints(valid, release)),
+            topology_spread_constraints: Some(separation::constraints(valid)),
             volumes: Some(
-                [zone_volume(release)]
+                [zone_volume()]
                     .into_iter()
                     .chain(tls::volume(valid))
                     .chain(oidc::volume(valid))
@@ -161,7 +134,7 @@ fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
     }
 }
 
-fn container(valid: &Valid, release: &Release, served: Served) -> Container {
+fn container(valid: &Valid, served: Served) -> Container {
     let ports = [
         ("client", CLIENT_PORT),
         ("peer", PEER_PORT),
@@ -178,7 +151,7 @@ fn container(valid: &Valid, release: &Release, served: Served) -> Container {
         name: CONTAINER.to_owned(),
         image_pull_policy: Some(valid.spec.image_pull_policy.name().to_owned()),
         args: Some(vec!["serve".to_owned()]),
-        env: Some(environment(valid, release, served)),
+        env: Some(environment(valid, served)),
         ports: Some(ports.map(port).collect()),
         startup_probe: Some(probe(valid, "/healthz", 2, STARTUP_PROBES)),
         liveness_probe: Some(probe(valid, "/healthz", 10, 3)),
@@ -193,9 +166,7 @@ fn container(valid: &Valid, release: &Release, served: Served) -> Container {
             read_only_root_filesystem: Some(true),
             ..SecurityContext::default()
         }),
-        termination_message_policy: release
-            .supports_fourth
-            .then(|| "FallbackToLogsOnError".to_owned()),
+        termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(mounts(valid)),
         ..Container::default()
     }
@@ -221,7 +192,7 @@ fn mounts(valid: &Valid) -> Vec<VolumeMount> {
         .collect()
 }
 
-fn zone_volume(release: &Release) -> Volume {
+fn zone_volume() -> Volume {
     let file = |path: &str, annotation: &str| DownwardAPIVolumeFile {
         path: path.to_owned(),
         field_ref: Some(ObjectFieldSelector {
@@ -230,10 +201,10 @@ fn zone_volume(release: &Release) -> Volume {
         }),
         ..DownwardAPIVolumeFile::default()
     };
-    let mut items = vec![file(ZONE_FILE, ZONE_ANNOTATION)];
-    if release.supports_fifth {
-        items.push(file(MACHINE_FILE, MACHINE_ANNOTATION));
-    }
+    let items = vec![
+        file(ZONE_FILE, ZONE_ANNOTATION),
+        file(MACHINE_FILE, MACHINE_ANNOTATION),
+    ];
     Volume {
         name: ZONE_VOLUME.to_owned(),
         downward_api: Some(DownwardAPIVolumeSource {
@@ -242,15 +213,6 @@ fn zone_volume(release: &Release) -> Volume {
         }),
         ..Volume::default()
     }
-}
-
-/// Where the node finds the name of its machine, if its image knows that setting.
-fn machine_file(release: &Release) -> Option<EnvVar> {
-    release.supports_fifth.then(|| EnvVar {
-        name: MACHINE_VARIABLE.to_owned(),
-        value: Some(format!("{ZONE_MOUNT}/{MACHINE_FILE}")),
-        value_from: None,
-    })
 }
 
 fn probe(valid: &Valid, path: &str, period: i32, failures: i32) -> Probe {
@@ -303,7 +265,7 @@ pub(crate) fn has_second_seed(pod: &PodSpec) -> bool {
         })
 }
 
-fn environment(valid: &Valid, release: &Release, served: Served) -> Vec<EnvVar> {
+fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
     let field = |name: &str, path: &str| EnvVar {
         name: name.to_owned(),
         value_from: Some(EnvVarSource {
@@ -365,7 +327,8 @@ fn environment(valid: &Valid, release: &Release, served: Served) -> Vec<EnvVar> 
     environment.extend(encryption::environment(valid));
     environment.extend(oidc::environment(valid));
     environment.extend(defaults::environment(valid));
-    environment.extend(allowed_hosts::environment(valid, release));
-    environment.extend(machine_file(release));
+    environment.extend(allowed_hosts::environment(valid));
+    let machine_file = format!("{ZONE_MOUNT}/{MACHINE_FILE}");
+    environment.push(value("LOCKSTEP_MACHINE_FILE", machine_file));
     environment
 }

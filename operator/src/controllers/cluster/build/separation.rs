@@ -1,18 +1,17 @@
 //! The scheduling rules that keep a cluster's pods apart.
 //!
-//! Invariant: they are added to a user's rules, after the overlay, so no other setting removes them. With an image before
-//! 0.4.0 the preferences stay as they were, because a new operator must restart no pod.
+//! Invariant: they are added to a user's rules, after the overlay, so no other setting removes them.
 
 use k8s_openapi::{
     api::core::v1::{
-        Affinity, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, PodAntiAffinity,
-        PodSpec, PreferredSchedulingTerm, TopologySpreadConstraint, WeightedPodAffinityTerm,
+        NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, PodAntiAffinity, PodSpec,
+        PreferredSchedulingTerm, TopologySpreadConstraint, WeightedPodAffinityTerm,
     },
     apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement},
 };
 
 use super::{EXTRA_LABEL, Valid, label_selector};
-use crate::{controllers::cluster::plan::Release, crd::v1alpha1::Separation};
+use crate::crd::v1alpha1::Separation;
 
 const MACHINE: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -25,38 +24,21 @@ const MAX_WEIGHT: i32 = 100;
 /// scheduler's range, and a machine without a pod beats a preferred one with a pod even while a third machine has two.
 const BASELINE: i32 = 3;
 
-/// The affinity before the overlay.
-pub(super) fn affinity(valid: &Valid, release: &Release) -> Option<Affinity> {
-    let earlier = (!release.supports_fifth).then(|| Affinity {
-        pod_anti_affinity: Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![preference(
-                MACHINE, valid, release,
-            )]),
-            required_during_scheduling_ignored_during_execution: None,
-        }),
-        ..Affinity::default()
-    });
-    valid.spec.affinity.clone().or(earlier)
-}
-
 /// The spread constraints before the overlay.
-pub(super) fn constraints(valid: &Valid, release: &Release) -> Vec<TopologySpreadConstraint> {
+pub(super) fn constraints(valid: &Valid) -> Vec<TopologySpreadConstraint> {
     let given = valid.spec.topology_spread_constraints.clone();
-    given.unwrap_or_else(|| vec![over_zones("ScheduleAnyway", valid, release)])
+    given.unwrap_or_else(|| vec![over_zones("ScheduleAnyway", valid)])
 }
 
 /// Adds the rules that no setting may remove.
-pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, release: &Release) {
+pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid) {
     // Zones are preferred by anti-affinity too. Added to a user's constraints, ours would make the scheduler ignore them
     // on machines without a zone.
-    if release.supports_fifth {
-        let preferred =
-            &mut anti_affinity(pod).preferred_during_scheduling_ignored_during_execution;
-        let terms = [MACHINE, ZONE].map(|key| preference(key, valid, release));
-        preferred.get_or_insert_default().extend(terms);
-        if valid.spec.separation != Separation::Zones {
-            weaken_node_preferences(pod);
-        }
+    let preferred = &mut anti_affinity(pod).preferred_during_scheduling_ignored_during_execution;
+    let terms = [MACHINE, ZONE].map(|key| preference(key, valid));
+    preferred.get_or_insert_default().extend(terms);
+    if valid.spec.separation != Separation::Zones {
+        weaken_node_preferences(pod);
     }
     if valid.spec.separation != Separation::Preferred {
         let required = &mut anti_affinity(pod).required_during_scheduling_ignored_during_execution;
@@ -70,7 +52,7 @@ pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, release: &Release) {
         constraints.retain(|it| it.topology_key != ZONE || it.when_unsatisfiable != MANDATORY);
         constraints.push(TopologySpreadConstraint {
             min_domains: Some(MIN_ZONES),
-            ..over_zones(MANDATORY, valid, release)
+            ..over_zones(MANDATORY, valid)
         });
     }
 }
@@ -122,36 +104,32 @@ fn term(key: &str, pods: LabelSelector) -> PodAffinityTerm {
     }
 }
 
-fn preference(key: &str, valid: &Valid, release: &Release) -> WeightedPodAffinityTerm {
+fn preference(key: &str, valid: &Valid) -> WeightedPodAffinityTerm {
     WeightedPodAffinityTerm {
         weight: MAX_WEIGHT,
-        pod_affinity_term: term(key, staying(valid, release)),
+        pod_affinity_term: term(key, staying(valid)),
     }
 }
 
-fn over_zones(
-    when_unsatisfiable: &str,
-    valid: &Valid,
-    release: &Release,
-) -> TopologySpreadConstraint {
+fn over_zones(when_unsatisfiable: &str, valid: &Valid) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,
         topology_key: ZONE.to_owned(),
         when_unsatisfiable: when_unsatisfiable.to_owned(),
-        label_selector: Some(staying(valid, release)),
+        label_selector: Some(staying(valid)),
         ..TopologySpreadConstraint::default()
     }
 }
 
 /// The cluster's pods without the extra one. If that counted, all machines would tie for a pod that gets a new volume.
-fn staying(valid: &Valid, release: &Release) -> LabelSelector {
+fn staying(valid: &Valid) -> LabelSelector {
     let not_extra = LabelSelectorRequirement {
         key: EXTRA_LABEL.to_owned(),
         operator: "DoesNotExist".to_owned(),
         values: None,
     };
     LabelSelector {
-        match_expressions: release.supports_fifth.then(|| vec![not_extra]),
+        match_expressions: Some(vec![not_extra]),
         ..label_selector(&valid.name)
     }
 }

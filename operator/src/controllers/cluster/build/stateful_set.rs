@@ -47,7 +47,7 @@ pub(super) fn stateful_set(
                 rolling_update: None,
             }),
             selector: label_selector(&valid.name),
-            template,
+            template: valid.kept_template.clone().unwrap_or(template),
             volume_claim_templates: Some(vec![claim(valid, plan)]),
             ..StatefulSetSpec::default()
         }),

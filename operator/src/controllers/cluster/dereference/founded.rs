@@ -12,15 +12,15 @@ use k8s_openapi::{
 use kube::ResourceExt as _;
 
 use super::{
-    annotated, capacity, releases, requested, requested_class, size, storage_class,
-    storage_template, tls,
+    annotated, capacity, requested, requested_class, size, storage_class, storage_template, tls,
 };
 use crate::controllers::cluster::{
     build::{
         ENCRYPTED_ANNOTATION, LOCK_SHARDS_ANNOTATION, REPLICATION_FACTOR_ANNOTATION,
         SHARDS_ANNOTATION, TLS_ANNOTATION, encrypts,
     },
-    observed::{ClusterVersion, Ordinal},
+    early_releases::is_unprotected,
+    observed::Ordinal,
     stage::{Progress, Stage},
     validate::{Founded, FoundedStorage},
 };
@@ -39,13 +39,13 @@ pub(super) fn founded(
         let mut kept = volumes
             .values()
             .filter(|claim| running.is_some() || stays(&claim.metadata));
-        // The first release noted nothing, and its clients do not expect TLS.
-        let is_first = |claim| releases::presumed(claim, cluster) == Some(ClusterVersion::FIRST);
         let noted = kept
             .clone()
             .map(founded_on)
             .find(|founded| founded.shards.is_some());
-        noted.or_else(|| kept.find(|claim| is_first(claim)).map(founded_on))
+        // Its clients do not expect TLS.
+        let plain = kept.find(|claim| is_unprotected(claim, cluster));
+        noted.or_else(|| plain.map(founded_on))
     })?;
     Some(Founded {
         tls: tls::progress(set, pods).or(founded.tls),

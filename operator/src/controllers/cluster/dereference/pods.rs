@@ -74,7 +74,6 @@ impl<'a> Sight<'a> {
     /// What the pods do, and for how long their machines have been away.
     pub(super) async fn pods(
         &self,
-        set: Option<&StatefulSet>,
         pods: &BTreeMap<Ordinal, &KubePod>,
         volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
     ) -> BTreeMap<Ordinal, Pod> {
@@ -90,7 +89,7 @@ impl<'a> Sight<'a> {
         let counts: Vec<_> = restarted.map(|pod| (pod.uid(), restarts(pod))).collect();
         let since_restart = self.memory.count_settled(self.cluster, "restarts", &counts);
         let observed = pods.iter().map(|(ordinal, pod)| {
-            let (image, away) = (pod_image(pod, set), away.get(ordinal).copied());
+            let (image, away) = (pod_image(pod), away.get(ordinal).copied());
             (*ordinal, observe_pod(pod, image, away, since_restart))
         });
         observed.collect()

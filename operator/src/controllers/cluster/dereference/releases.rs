@@ -11,20 +11,19 @@ use k8s_openapi::api::{
 use kube::{Api, ResourceExt, api::ListParams};
 
 use super::{
-    DereferenceError, annotated, is_labelled, is_owned, observe_set,
+    DereferenceError, annotated, is_owned,
     pods::{Sight, phase},
     unreadable,
 };
 use crate::{
     controllers::cluster::{
         build::{
-            CLUSTER_VERSION_ANNOTATION, CONTAINER, ENCRYPTED_ANNOTATION, GENERATION_ANNOTATION,
-            IMAGE_ANNOTATION, MIGRATING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION,
-            image_check::{self, KEYGEN, SERVE, VERSION},
+            CLUSTER_VERSION_ANNOTATION, CONTAINER, GENERATION_ANNOTATION, IMAGE_ANNOTATION,
+            MIGRATING_ANNOTATION,
+            image_check::{self, VERSION},
         },
-        observed::{
-            CheckResult, ClusterVersion, ImageCheck, Ordinal, PodPhase, Record, Releases, Support,
-        },
+        early_releases,
+        observed::{CheckResult, ClusterVersion, ImageCheck, Ordinal, PodPhase, Record, Releases},
         plan::STUCK_AFTER,
     },
     crd::v1alpha1::SyncCluster,
@@ -32,8 +31,6 @@ use crate::{
 
 /// After so long without a result another pod tries: this one may have been evicted, or lost its machine.
 const CHECK_AGAIN: Duration = Duration::from_secs(300);
-/// The exit code of `lockstep-node` for a subcommand that it does not have.
-const USAGE: i32 = 2;
 /// Most characters of a container's last words that go into a condition.
 const MAX_QUOTED: usize = 200;
 
@@ -66,7 +63,9 @@ pub(super) async fn read(
     };
     let releases = Releases {
         record: set.and_then(record).or_else(on_claims),
-        presumed: claims.filter_map(|one| presumed(one, &name)).min(),
+        presumed: claims
+            .filter_map(|one| early_releases::of_claim(one, &name))
+            .min(),
         check: pod.map(|pod| observe_check(pod, cluster, age)),
     };
     Ok((releases, uid))
@@ -80,21 +79,6 @@ fn record(object: &impl ResourceExt) -> Option<Record> {
     })
 }
 
-/// The first release's operator labelled its claims, and noted nothing on them. A claim without labels comes from a
-/// snapshot or from a person, and may hold anything.
-pub(super) fn presumed(claim: &PersistentVolumeClaim, cluster: &str) -> Option<ClusterVersion> {
-    let marks = [SHARDS_ANNOTATION, TLS_ANNOTATION, ENCRYPTED_ANNOTATION];
-    if marks
-        .iter()
-        .any(|mark| claim.annotations().contains_key(*mark))
-    {
-        return Some(ClusterVersion::SECOND);
-    }
-    let is_first = is_labelled(claim, cluster)
-        && record(claim).is_none_or(|record| record.version == ClusterVersion::FIRST);
-    is_first.then_some(ClusterVersion::FIRST)
-}
-
 /// The image of the node in such a pod.
 pub(super) fn node_image(pod: Option<&PodSpec>) -> String {
     let mut containers = pod.iter().flat_map(|pod| &pod.containers);
@@ -103,21 +87,13 @@ pub(super) fn node_image(pod: Option<&PodSpec>) -> String {
 }
 
 /// The image that the operator wrote into the template, which a webhook may since have pointed at a mirror or a digest.
-/// Not for the first release: any other image damages its volumes, so there only the actual one counts.
 pub(super) fn noted_image(set: &StatefulSet) -> Option<String> {
-    let record = record(set).filter(|record| record.version != ClusterVersion::FIRST)?;
-    Some(record.image)
+    Some(record(set)?.image)
 }
 
-/// The image that a pod was made with, before any webhook. Pods of earlier releases have no note of their own.
-pub(super) fn pod_image(pod: &Pod, set: Option<&StatefulSet>) -> String {
-    let source = set.filter(|set| {
-        let set = observe_set(set);
-        set.is_current && pod.labels().get("controller-revision-hash") == Some(&set.revision)
-    });
-    annotated(pod, IMAGE_ANNOTATION)
-        .or_else(|| source.and_then(noted_image))
-        .unwrap_or_else(|| node_image(pod.spec.as_ref()))
+/// The image that a pod was made with, before any webhook.
+pub(super) fn pod_image(pod: &Pod) -> String {
+    annotated(pod, IMAGE_ANNOTATION).unwrap_or_else(|| node_image(pod.spec.as_ref()))
 }
 
 fn observe_check(pod: &Pod, cluster: &SyncCluster, age: Duration) -> ImageCheck {
@@ -135,20 +111,13 @@ fn observe_check(pod: &Pod, cluster: &SyncCluster, age: Duration) -> ImageCheck 
 
 fn result(pod: &Pod, age: Duration) -> CheckResult {
     let status = pod.status.as_ref();
-    let ended = |name: &str| {
-        let mut containers = status?.container_statuses.iter().flatten();
-        let container = containers.find(|container| container.name == name)?;
+    let ended = status.and_then(|status| {
+        let mut containers = status.container_statuses.iter().flatten();
+        let container = containers.find(|container| container.name == VERSION)?;
         container.state.as_ref()?.terminated.as_ref()
-    };
-    // Under a LimitRange the pod may have the first container alone.
-    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let is_alone = !containers.any(|container| container.name == KEYGEN);
-    let others = ended(KEYGEN).zip(ended(SERVE));
-    if let Some(version) = ended(VERSION).filter(|_| is_alone || others.is_some()) {
-        return conclude(
-            version,
-            others.map(|(keygen, serve)| (keygen.exit_code, serve.exit_code)),
-        );
+    });
+    if let Some(version) = ended {
+        return conclude(version);
     }
     if let Some(status) = status.filter(|status| status.phase.as_deref() == Some("Failed")) {
         let why = status.message.clone();
@@ -167,20 +136,15 @@ fn result(pod: &Pod, age: Duration) -> CheckResult {
     }
 }
 
-/// `others` are the exit codes of `keygen` and `serve`.
-fn conclude(version: &ContainerStateTerminated, others: Option<(i32, i32)>) -> CheckResult {
+fn conclude(version: &ContainerStateTerminated) -> CheckResult {
     let said = version.message.as_deref().unwrap_or_default();
-    let support = match (version.exit_code, others) {
-        (0, _) => serde_json::from_str(said).ok(),
-        (USAGE, Some((0, 0))) => Some(Support::only(ClusterVersion::SECOND)),
-        (USAGE, Some((USAGE, 0))) => Some(Support::only(ClusterVersion::FIRST)),
-        _ => None,
-    };
+    let support = serde_json::from_str(said).ok();
+    let support = support.filter(|_| version.exit_code == 0);
     support.map_or_else(
         || {
             let said: String = said.trim().chars().take(MAX_QUOTED).collect();
             CheckResult::Failed(format!(
-                "its entry point does not behave like lockstep-node (`version` ended with code {} and said {said:?})",
+                "its entry point does not behave like a supported lockstep-node (`version` ended with code {} and said {said:?})",
                 version.exit_code
             ))
         },
@@ -191,35 +155,33 @@ fn conclude(version: &ContainerStateTerminated, others: Option<(i32, i32)>) -> C
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controllers::cluster::observed::Support;
 
     #[test]
-    fn releases_are_told_apart_by_what_they_do() {
-        let printed = r#"{"version":"0.2.0","commit":"1a2b3c4","min_cluster_version":2,"max_cluster_version":3,"migrates_from_cluster_version":1}"#;
-        let current = Support {
-            min: ClusterVersion(2),
-            max: ClusterVersion(3),
-            migrates_from: Some(ClusterVersion::FIRST),
+    fn only_what_a_successful_check_prints_is_believed() {
+        let printed = r#"{"version":"1.2.0","commit":"1a2b3c4","min_cluster_version":6,"max_cluster_version":7,"migrates_from_cluster_version":1}"#;
+        let support = Support {
+            min: ClusterVersion(6),
+            max: ClusterVersion(7),
+            migrates_from: Some(ClusterVersion(1)),
         };
-        for (codes, said, expected) in [
-            ((0, 0, 0), printed, Some(current)),
-            ((2, 0, 0), "", Some(Support::only(ClusterVersion::SECOND))),
-            ((2, 2, 0), "", Some(Support::only(ClusterVersion::FIRST))),
+        for (exit_code, said, expected) in [
+            (0, printed, Some(support)),
             // Other programs, and containers that ran out of memory.
-            ((2, 2, 2), "", None),
-            ((0, 0, 0), "", None),
-            ((137, 0, 0), "", None),
-            ((2, 137, 0), "", None),
+            (2, "", None),
+            (0, "", None),
+            (137, printed, None),
         ] {
             let version = ContainerStateTerminated {
-                exit_code: codes.0,
+                exit_code,
                 message: Some(said.to_owned()),
                 ..ContainerStateTerminated::default()
             };
-            let found = match conclude(&version, Some((codes.1, codes.2))) {
+            let found = match conclude(&version) {
                 CheckResult::Found(support) => Some(support),
                 CheckResult::Failed(_) | CheckResult::Pending => None,
             };
-            assert_eq!(found, expected, "{codes:?} {said}");
+            assert_eq!(found, expected, "{exit_code} {said}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What nodes report about their own health.
 //!
-//! Invariant: a node that reports nothing, such as one of an earlier release, counts as healthy.
+//! Invariant: a node that reports nothing counts as healthy.
 
 use super::{Member, Members, Shard};
 

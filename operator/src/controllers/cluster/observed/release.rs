@@ -1,7 +1,6 @@
 //! Which release an image holds, and which one wrote the volumes.
 //!
-//! Invariant: none of this comes from a tag, or from a program's version string. The first two releases both call
-//! themselves 0.1.0.
+//! Invariant: none of this comes from a tag, or from a program's version string.
 
 use std::fmt;
 
@@ -10,14 +9,14 @@ use std::fmt;
 pub struct ClusterVersion(pub u32);
 
 impl ClusterVersion {
-    /// Release 7544b96. It has no TLS, and never serves together with a later release.
-    pub const FIRST: Self = Self(1);
-    /// Release d300cc9, the last one that does not report its cluster version.
-    pub const SECOND: Self = Self(2);
-    /// Release 0.3.0, the first one with the setting `allowed_hosts`.
-    pub const FOURTH: Self = Self(4);
-    /// Release 0.4.0, the first one that spreads replicas over machines.
-    pub const FIFTH: Self = Self(5);
+    /// The oldest one whose nodes understand the pods' template that this operator writes.
+    const OLDEST_MANAGED: Self = Self(6);
+
+    /// Whether the operator has no pods' template for nodes of this version.
+    #[must_use]
+    pub fn is_outdated(self) -> bool {
+        self < Self::OLDEST_MANAGED
+    }
 }
 
 impl fmt::Display for ClusterVersion {
@@ -35,26 +34,23 @@ pub struct Support {
     /// The newest one. A cluster that it founds starts there.
     #[serde(rename = "max_cluster_version")]
     pub max: ClusterVersion,
-    /// An older one whose volumes it migrates to `min`, if all nodes were stopped first.
+    /// It migrates volumes of this version, and of later ones below `min`, to `min`, if all nodes were stopped first.
     #[serde(rename = "migrates_from_cluster_version")]
     pub migrates_from: Option<ClusterVersion>,
 }
 
 impl Support {
-    /// A release that knows a single version.
-    #[must_use]
-    pub const fn only(version: ClusterVersion) -> Self {
-        Self {
-            min: version,
-            max: version,
-            migrates_from: None,
-        }
-    }
-
     /// Whether it can serve in a cluster of this version.
     #[must_use]
     pub fn serves(&self, version: ClusterVersion) -> bool {
         (self.min..=self.max).contains(&version)
+    }
+
+    /// Whether it migrates volumes of this version after a full stop.
+    #[must_use]
+    pub fn migrates(&self, version: ClusterVersion) -> bool {
+        self.migrates_from
+            .is_some_and(|from| (from..self.min).contains(&version))
     }
 }
 
@@ -94,7 +90,7 @@ pub enum CheckResult {
 /// What is known about releases without asking the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Releases {
-    /// None if only older operators have managed the cluster.
+    /// None if nothing is noted.
     pub record: Option<Record>,
     /// The version that the claims suggest, by the marks of the operator that made them.
     pub presumed: Option<ClusterVersion>,

@@ -13,9 +13,7 @@
 
 use std::cmp::Reverse;
 
-use super::{
-    Action, Admission, Refusal, STUCK_AFTER, Situation, Step, Waiting, expand, impaired, volumes,
-};
+use super::{Action, Refusal, STUCK_AFTER, Situation, Step, Waiting, expand, impaired, volumes};
 use crate::controllers::cluster::observed::{
     Member, Observed, Ordinal, Pod, PodPhase, ProblemKind, Set, Shard,
 };
@@ -46,15 +44,9 @@ fn idle<'a>(set: &'a Set, observed: &'a Observed) -> impl Iterator<Item = (Ordin
 }
 
 /// An outdated pod whose node does not serve: another template may be what it lacks.
-pub(super) fn release_outdated(
-    set: &Set,
-    observed: &Observed,
-    admission: &Admission,
-) -> Option<Action> {
-    let mut free = idle(set, observed).filter(|(ordinal, pod)| {
-        !admission.is_stranded(pod)
-            && !is_needed(set, observed, *ordinal)
-            && volumes::lost_with(observed, *ordinal).is_none()
+pub(super) fn release_outdated(set: &Set, observed: &Observed) -> Option<Action> {
+    let mut free = idle(set, observed).filter(|(ordinal, _)| {
+        !is_needed(set, observed, *ordinal) && volumes::lost_with(observed, *ordinal).is_none()
     });
     let (ordinal, pod) = free.next()?;
     Some(Action::ReleasePod {

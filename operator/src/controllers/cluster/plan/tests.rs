@@ -11,7 +11,7 @@ mod world;
 
 use proptest::{prelude::*, test_runner::Config};
 
-use world::{ABSENT, CURRENT, Event, FIRST, SECOND, Template, World};
+use world::{ABSENT, CURRENT, Event, NEXT, OLD, Template, World};
 
 /// What users and machines do, in any order.
 fn event() -> impl Strategy<Value = Event> {
@@ -46,7 +46,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::Run),
         1 => (0_u32..7).prop_map(Event::DrainByHand),
         1 => Just(Event::ActivateAll),
-        2 => proptest::sample::select(&[FIRST, SECOND, CURRENT, ABSENT]).prop_map(Event::SetImage),
+        2 => proptest::sample::select(&[OLD, CURRENT, NEXT, ABSENT]).prop_map(Event::SetImage),
         1 => any::<bool>().prop_map(Event::HoldVersion),
         1 => any::<bool>().prop_map(Event::AllowFullStop),
         1 => (0_u32..7).prop_map(Event::DeletePod),
@@ -77,9 +77,9 @@ proptest! {
     fn every_history_keeps_the_invariants_and_ends_as_wanted(
         events in proptest::collection::vec(event(), 0..40),
         is_host_lost in any::<bool>(),
-        image in proptest::sample::select(&[FIRST, SECOND, CURRENT]),
+        image in proptest::sample::select(&[OLD, CURRENT, NEXT]),
     ) {
-        let mut world = World::new(3);
+        let mut world = if image == OLD { World::outdated() } else { World::new(3) };
         world.happen(Event::SetImage(image));
         for event in events {
             world.happen(event);

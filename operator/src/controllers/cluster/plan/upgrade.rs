@@ -3,7 +3,7 @@
 //! Invariant: an image enters the template only after a check has shown that it serves in the cluster's version, or
 //! that it migrates from that version and no pod is left. Every pod is made from the template, so this one rule covers
 //! rolls, new nodes, repairs, and the pods that Kubernetes recreates by itself. Until then the cluster keeps its image,
-//! and is repaired and scaled with it, but not rolled.
+//! and is repaired and scaled with it, but not rolled. A cluster of an outdated version keeps its whole template.
 
 mod full_stop;
 mod obstacle;
@@ -18,7 +18,7 @@ use verdict::{Verdict, verdict};
 
 use super::{Action, Desired, Plan, Refusal, RunState, Situation, Step, Waiting};
 use crate::controllers::cluster::observed::{
-    CheckResult, ClusterVersion, Observed, Ordinal, Pod, ProblemKind, Record, Set,
+    ClusterVersion, Observed, Ordinal, Pod, ProblemKind, Record,
 };
 
 /// What the plan says about images and versions.
@@ -32,11 +32,6 @@ pub struct Release {
     pub migrating_from: Option<ClusterVersion>,
     /// The image is known to serve in that version.
     pub is_proven: bool,
-    /// The image is known to support cluster version 4. What that release adds to the template comes and goes with such an
-    /// image, so that neither a new operator nor an old one rolls pods for it.
-    pub supports_fourth: bool,
-    /// The same for cluster version 5.
-    pub supports_fifth: bool,
     /// What becomes of the pod that checks the wanted image.
     pub check: CheckOrder,
 }
@@ -64,10 +59,10 @@ impl Release {
         })
     }
 
-    /// Whether the nodes are of the first release, which knows few of today's settings.
+    /// Whether the cluster is too old for the template that this operator writes, and so keeps the one that it has.
     #[must_use]
-    pub fn is_first(&self) -> bool {
-        self.version == Some(ClusterVersion::FIRST)
+    pub fn is_outdated(&self) -> bool {
+        self.version.is_some_and(ClusterVersion::is_outdated)
     }
 }
 
@@ -80,13 +75,11 @@ pub(super) struct Admission {
     may_start: bool,
     /// All pods have to go.
     is_stopping: bool,
-    /// All pods are to go, once the cluster is repaired.
-    is_stop_postponed: bool,
 }
 
 /// Decides which image the template has.
 pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
-    let version = version::current(desired, observed);
+    let version = version::current(observed);
     let (verdict, check) = verdict(desired, observed, version);
     let is_unfit = verdict.is_unfit();
     let kept = Release {
@@ -99,38 +92,31 @@ pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
             version: Some(version),
             migrating_from,
             is_proven: true,
-            supports_fourth: false,
-            supports_fifth: false,
             check,
         },
         hold: None,
         may_start: true,
         is_stopping: false,
-        is_stop_postponed: false,
     };
-    // The tag of the kept image may have been moved to a release that would migrate one volume on its own.
-    let is_suspect = kept.image.as_ref() == Some(&desired.image) && (is_unfit || kept.is_first());
+    // The tag of the kept image has been moved to a release that cannot serve in this cluster.
+    let is_suspect = is_unfit && kept.image.as_ref() == Some(&desired.image);
     let held = |hold, may_start: bool| Admission {
         release: kept.clone(),
         hold: Some(hold),
         may_start: may_start && kept.is_proven && !is_suspect,
         is_stopping: false,
-        is_stop_postponed: false,
     };
     match verdict {
         Verdict::Admitted(version) => admitted(version, kept.migrating_from),
         // A full stop that is under way does not start the old nodes again because the spec was edited.
         Verdict::Pending => held(
             Step::Wait(Waiting::CheckingImage(desired.image.clone())),
-            !(desired.allows_full_stop && kept.is_first()),
+            !(desired.allows_full_stop && kept.is_outdated()),
         ),
         Verdict::Refused(obstacle) => held(Step::Refuse(Refusal::Image(obstacle)), true),
         Verdict::AfterFullStop(next) => match full_stop(desired, observed) {
-            FullStop::Complete => admitted(next, version),
-            FullStop::Postponed(step) => Admission {
-                is_stop_postponed: true,
-                ..held(step, true)
-            },
+            FullStop::Complete => admitted(next, kept.migrating_from.or(version)),
+            FullStop::Postponed(step) => held(step, true),
             FullStop::UnderWay(step) => Admission {
                 is_stopping: true,
                 ..held(step, false)
@@ -154,38 +140,15 @@ fn kept(observed: &Observed, version: Option<ClusterVersion>, unfit: Option<&Str
         .or_else(|| commonest(serving.map(|(_, pod)| pod)))
         .or(recorded)
         .filter(|_| version.is_some());
-    // An older operator may have put an image into the template that damages volumes of the first release.
-    let of_pods = commonest(observed.pods.values());
-    let of_pods = of_pods.filter(|_| version == Some(ClusterVersion::FIRST));
     let of_set = observed.set.as_ref().map(|set| set.image.clone());
     Release {
         is_proven: proven.is_some(),
-        supports_fourth: false,
-        supports_fifth: false,
-        image: proven.or(of_pods).or(of_set),
+        image: proven
+            .or(of_set)
+            .or_else(|| commonest(observed.pods.values())),
         version,
         migrating_from: version::migrating_from(observed),
         check: CheckOrder::Leave,
-    }
-}
-
-/// The image's check is discarded before the cluster version is raised. In between, the template has the answer.
-fn supports(
-    release: &Release,
-    observed: &Observed,
-    version: ClusterVersion,
-    is_in_template: fn(&Set) -> bool,
-) -> bool {
-    if release.version >= Some(version) {
-        return true;
-    }
-    let image = release.image.as_ref();
-    match (&observed.set, &observed.releases.check) {
-        (Some(set), _) if Some(&set.image) == image => is_in_template(set),
-        (_, Some(check)) if Some(&check.image) == image => {
-            matches!(check.result, CheckResult::Found(support) if support.max >= version)
-        }
-        _ => false,
     }
 }
 
@@ -201,27 +164,10 @@ fn commonest<'a>(pods: impl Iterator<Item = &'a Pod>) -> Option<String> {
 impl Admission {
     /// Why no pod may be rolled now.
     pub(super) fn hold(&self, observed: &Observed) -> Option<Step> {
-        let unseen = Step::Wait(Waiting::TemplateUnseen);
-        let unseen = self.is_behind(observed).then_some(unseen);
-        self.hold.clone().or(unseen)
-    }
-
-    /// Whether pods that serve nobody may be recreated. A postponed full stop waits for a repair, which may need them.
-    pub(super) fn may_release(&self, observed: &Observed) -> bool {
-        let is_needed = self.is_stop_postponed && self.may_start;
-        (self.hold.is_none() || is_needed) && !self.is_behind(observed)
-    }
-
-    fn is_behind(&self, observed: &Observed) -> bool {
         let set = observed.set.as_ref();
-        set.is_some_and(|set| Some(&set.image) != self.release.image.as_ref())
-    }
-
-    /// Whether a later release has run on a volume of the first one in this pod. The kept image cannot open that volume
-    /// any more, so the pod is left as it is.
-    pub(super) fn is_stranded(&self, pod: &Pod) -> bool {
-        let is_other = Some(&pod.spec_image) != self.release.image.as_ref();
-        self.release.is_first() && is_other && pod.has_crashed && !pod.phase.serves()
+        let is_behind = set.is_some_and(|set| Some(&set.image) != self.release.image.as_ref());
+        let unseen = is_behind.then_some(Step::Wait(Waiting::TemplateUnseen));
+        self.hold.clone().or(unseen)
     }
 
     /// The plan, without the pods that may not run.
@@ -230,6 +176,8 @@ impl Admission {
         let most = set.map_or(0, |set| set.replicas.max(set.recorded.unwrap_or(0)));
         let mut release = self.release.clone();
         let is_blocked = matches!(plan.step, Step::Refuse(Refusal::ForeignVolume { .. }));
+        // An outdated cluster without a set has no template for more pods.
+        let may_start = self.may_start && (set.is_some() || !release.is_outdated());
         match self.hold.clone() {
             // No image would help, so none is checked.
             Some(_) if is_blocked && set.is_none() && plan.replicas == 0 => {
@@ -237,39 +185,28 @@ impl Admission {
             }
             Some(_) if desired.state == RunState::Paused => {}
             Some(step) if self.is_stopping => (plan.replicas, plan.step) = (0, step),
-            Some(step) if !self.may_start && (plan.replicas > most || set.is_none()) => {
+            Some(step) if !may_start && (plan.replicas > most || set.is_none()) => {
                 (plan.replicas, plan.step) = (most, step);
                 release.image = release.image.filter(|_| set.is_some());
             }
-            Some(_) | None => plan.step = self.explain(plan.step, observed),
+            // A pod that starts, or is away, must not hide that the cluster needs its owner.
+            Some(step @ Step::Refuse(_)) if release.is_outdated() && awaits_pods(&plan.step) => {
+                plan.step = step;
+            }
+            Some(_) | None => {}
         }
         if let Step::Act(Action::RaiseVersion { to, .. }) = plan.step {
             release.version = Some(to);
         }
-        release.supports_fourth = supports(&release, observed, ClusterVersion::FOURTH, |set| {
-            set.is_for_fourth
-        });
-        release.supports_fifth = supports(&release, observed, ClusterVersion::FIFTH, |set| {
-            set.is_for_fifth
-        });
         Plan { release, ..plan }
     }
+}
 
-    /// Says why a stranded pod does not start: no change of the spec would cure it.
-    fn explain(&self, step: Step, observed: &Observed) -> Step {
-        let is_about_pods = matches!(
-            step,
-            Step::Wait(Waiting::PodsStarting(_)) | Step::Refuse(Refusal::PodStuck { .. })
-        );
-        let mut pods = observed.pods.iter();
-        match pods.find(|(_, pod)| is_about_pods && self.is_stranded(pod)) {
-            Some((ordinal, pod)) => Step::Refuse(Refusal::Image(Obstacle::Stranded {
-                ordinal: *ordinal,
-                image: pod.spec_image.clone(),
-            })),
-            None => step,
-        }
-    }
+const fn awaits_pods(step: &Step) -> bool {
+    matches!(
+        step,
+        Step::Wait(Waiting::PodsStarting(_) | Waiting::Joining(_))
+    )
 }
 
 impl Situation<'_> {

@@ -9,7 +9,7 @@ use super::{Truth, Verdict};
 use crate::{
     controllers::cluster::{
         build::PLACEMENT_ANNOTATION,
-        observed::{ClusterVersion, Level, Observed},
+        observed::{Level, Observed},
         relocation,
         tolerance::{Majorities, majorities, shortfall, sites},
         validate::Valid,
@@ -94,7 +94,7 @@ fn remedy(valid: &Valid, observed: &Observed, level: Level) -> String {
         return "With spec.replicationFactor 1, a shard has no other replica".to_owned();
     }
     let Some(notes) = &valid.placement else {
-        return "With an image of 0.4.0 or later, the operator can spread them".to_owned();
+        return "The operator moves no node unless spec.state is Running".to_owned();
     };
     let reset = format!(
         "run `kubectl annotate --namespace {} synccluster {} --overwrite {PLACEMENT_ANNOTATION}={{}}`",
@@ -102,8 +102,6 @@ fn remedy(valid: &Valid, observed: &Observed, level: Level) -> String {
     );
     let is_crowded = sites(observed, desired.nodes)
         .is_some_and(|sites| shortfall(&sites, level, desired.replication_factor) > 0);
-    let members = observed.members.as_ref();
-    let is_held = members.is_some_and(|members| members.version < ClusterVersion::FIFTH);
     let domains = level.name();
     if notes.is_moving() {
         "The operator is moving a node".to_owned()
@@ -113,8 +111,6 @@ fn remedy(valid: &Valid, observed: &Observed, level: Level) -> String {
         format!(
             "It was so before the upgrade, so nothing is moved. To let the operator spread them over three {domains}s, {reset}"
         )
-    } else if !is_crowded && level == Level::Machine && is_held {
-        "The nodes spread them once the cluster version is 5".to_owned()
     } else if !is_crowded {
         "The pods allow a better spread, and the nodes move replicas to reach it".to_owned()
     } else if !relocation::is_allowed(valid) {

@@ -1,12 +1,10 @@
 //! Checks `spec.tls.clientPorts`.
-//!
-//! Invariant: nodes that do not know these settings never get them, and the owner is told.
 
 use std::net::IpAddr;
 
 use super::{Checker, Valid};
 use crate::{
-    controllers::cluster::{certificates::internal_host, observed::ClusterVersion},
+    controllers::cluster::certificates::internal_host,
     crd::v1alpha1::{ClientPorts, SyncCluster, TlsMode},
 };
 
@@ -18,16 +16,6 @@ impl Valid {
             .as_ref()
             .and_then(|tls| tls.client_ports.clone())
             .unwrap_or_default()
-    }
-
-    /// Leaves the settings out while an older node may run. Returns the version if that drops any.
-    pub fn confine_client_ports(
-        &mut self,
-        version: Option<ClusterVersion>,
-    ) -> Option<ClusterVersion> {
-        let ports = &mut self.tls.as_mut()?.client_ports;
-        let dropped = ports.take_if(|_| version < Some(ClusterVersion::FOURTH))?;
-        version.filter(|_| dropped != ClientPorts::default())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{objects, plan, pod, valid};
+use super::{objects, pod, valid};
 use crate::controllers::cluster::build::{self, Served};
 
 #[test]
@@ -32,12 +32,8 @@ fn unready_pods_are_protected_while_a_majority_depends_on_them() {
     assert_eq!(budget.data["spec"], expected);
 }
 
-/// The pod of an image that supports cluster version 5.
-fn fifth_pod(spec: Value) -> Value {
-    let mut plan = plan(3);
-    plan.release.supports_fifth = true;
-    let built = build::build(&valid(spec), &plan, Served::default(), 1, "keeper", None);
-    pod(&built.unwrap())["spec"].take()
+fn pod_spec(spec: Value) -> Value {
+    pod(&objects(spec).unwrap())["spec"].take()
 }
 
 const PREFERRED: &str = "/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution";
@@ -45,7 +41,7 @@ const REQUIRED: &str = "/affinity/podAntiAffinity/requiredDuringSchedulingIgnore
 
 #[test]
 fn no_other_setting_lets_pods_crowd() {
-    let default = fifth_pod(json!({}));
+    let default = pod_spec(json!({}));
     let terms = default.pointer(PREFERRED).unwrap();
     let keys = [0, 1].map(|at: usize| terms[at]["podAffinityTerm"]["topologyKey"].clone());
     assert_eq!(
@@ -59,7 +55,7 @@ fn no_other_setting_lets_pods_crowd() {
         json!({"podTemplate": {"spec": {"affinity": null}}}),
     ] {
         assert_eq!(
-            fifth_pod(spec.clone()).pointer(PREFERRED),
+            pod_spec(spec.clone()).pointer(PREFERRED),
             Some(terms),
             "{spec}"
         );
@@ -70,7 +66,7 @@ fn no_other_setting_lets_pods_crowd() {
 fn one_field_makes_separation_mandatory() {
     let overlay = json!({"spec": {"affinity": null}});
     let [machines, zones] = ["Machines", "Zones"]
-        .map(|separation| fifth_pod(json!({"separation": separation, "podTemplate": overlay})));
+        .map(|separation| pod_spec(json!({"separation": separation, "podTemplate": overlay})));
     for pod in [&machines, &zones] {
         let required = pod.pointer(REQUIRED).unwrap();
         assert_eq!(required[0]["topologyKey"], "kubernetes.io/hostname");
@@ -79,19 +75,6 @@ fn one_field_makes_separation_mandatory() {
     let spread = &zones["topologySpreadConstraints"][1];
     assert_eq!(spread["whenUnsatisfiable"], "DoNotSchedule");
     assert_eq!(spread["minDomains"], 3);
-}
-
-/// Otherwise an upgrade of the operator would roll every cluster.
-#[test]
-fn an_earlier_image_keeps_its_scheduling_rules() {
-    let default = pod(&objects(json!({})).unwrap());
-    assert_eq!(default["spec"].pointer(PREFERRED).unwrap()[1], Value::Null);
-    for word in ["lockstep.dev/extra", "lockstep.dev/machine", "MACHINE_FILE"] {
-        assert!(!default.to_string().contains(word), "{word}");
-        assert!(fifth_pod(json!({})).to_string().contains(word), "{word}");
-    }
-    let own = pod(&objects(json!({"affinity": {"nodeAffinity": {}}})).unwrap());
-    assert_eq!(own["spec"]["affinity"], json!({"nodeAffinity": {}}));
 }
 
 #[test]
@@ -108,13 +91,8 @@ fn a_preference_for_machines_counts_for_a_quarter() {
                 .map(|it| term("kubernetes.io/hostname", it)),
         );
         for spec in [affinity.clone(), json!({"podTemplate": {"spec": affinity}})] {
-            assert_eq!(
-                fifth_pod(spec.clone()).pointer(TERMS),
-                Some(&json!(expected))
-            );
-            let earlier = pod(&objects(spec).unwrap());
-            assert_eq!(earlier["spec"].pointer(TERMS), Some(&given));
+            assert_eq!(pod_spec(spec).pointer(TERMS), Some(&json!(expected)));
         }
     }
-    assert_eq!(fifth_pod(json!({})).pointer("/affinity/nodeAffinity"), None);
+    assert_eq!(pod_spec(json!({})).pointer("/affinity/nodeAffinity"), None);
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 pub(super) use kubernetes::{Host, Template};
-pub(super) use releases::{ABSENT, CURRENT, FIRST, SECOND};
+pub(super) use releases::{ABSENT, CURRENT, NEXT, OLD};
 
 use crate::controllers::cluster::{
     identity::{ClusterId, Identity, Stranger},
@@ -113,8 +113,6 @@ struct WorldClaim {
     is_terminating: bool,
     /// A node of another cluster is on it.
     is_foreign: bool,
-    /// The second release has run on data of the first, which neither can open now.
-    is_damaged: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -186,7 +184,6 @@ impl World {
                 image: CURRENT.to_owned(),
                 holds_version: false,
                 allows_full_stop: false,
-                beyond_first_release: None,
                 moving: None,
             },
             set: None,
@@ -404,7 +401,7 @@ impl World {
         self.hosts = [Host::Up; HOSTS];
         self.desired.state = RunState::Running;
         self.templates.remove(&self.template);
-        CURRENT.clone_into(&mut self.desired.image);
+        NEXT.clone_into(&mut self.desired.image);
         (self.desired.holds_version, self.desired.allows_full_stop) = (false, true);
         self.denied = None;
         self.can_grow = true;

@@ -2,9 +2,10 @@
 //!
 //! Invariant: its progress is read from the set and the pods alone, so another operator can finish it.
 
+use super::Obstacle;
 use crate::controllers::cluster::{
-    observed::Observed,
-    plan::{Action, Desired, RunState, Step, Waiting, volumes},
+    observed::{Observed, Pod, PodPhase},
+    plan::{Action, Desired, Refusal, RunState, Step, Waiting, volumes},
 };
 
 pub(super) enum FullStop {
@@ -12,7 +13,7 @@ pub(super) enum FullStop {
     Postponed(Step),
     /// The set is to have no replicas.
     UnderWay(Step),
-    /// No old pod is left, and none can come.
+    /// No old node serves, and no old pod can come.
     Complete,
 }
 
@@ -25,7 +26,7 @@ pub(super) fn full_stop(desired: &Desired, observed: &Observed) -> FullStop {
         return FullStop::Postponed(waiting);
     }
     // Until its controller has seen that it has no replicas, a set may still make an old pod.
-    if observed.pods.is_empty() && set.is_none_or(|set| set.replicas == 0 && set.is_current) {
+    if have_stopped(observed) && set.is_none_or(|set| set.replicas == 0 && set.is_current) {
         return FullStop::Complete;
     }
     if set.is_some_and(|set| set.replicas == 0) {
@@ -34,11 +35,18 @@ pub(super) fn full_stop(desired: &Desired, observed: &Observed) -> FullStop {
     if let Some(refusal) = volumes::lost_by_stopping(observed) {
         return FullStop::Postponed(Step::Refuse(refusal));
     }
-    // A pod whose machine is away never confirms that it has stopped, and the cluster would stay down.
+    // A pod whose machine is away would not start, and the others would wait for it.
     match observed.pods.iter().find(|(_, pod)| pod.away.is_some()) {
-        Some((ordinal, _)) => {
-            FullStop::Postponed(Step::Wait(Waiting::PodsStarting(vec![*ordinal])))
-        }
+        Some((ordinal, _)) => FullStop::Postponed(Step::Refuse(Refusal::Image(
+            Obstacle::MachineAway(*ordinal),
+        ))),
         None => FullStop::UnderWay(Step::Act(Action::StopAll(desired.image.clone()))),
     }
+}
+
+/// A pod that loses its machine during the stop never confirms it, and must not keep the cluster down. Should its node
+/// still run, the new nodes wait for it, or shut it out.
+fn have_stopped(observed: &Observed) -> bool {
+    let is_lost = |pod: &Pod| pod.phase == PodPhase::Terminating && pod.away.is_some();
+    observed.members.is_none() && observed.pods.values().all(is_lost)
 }

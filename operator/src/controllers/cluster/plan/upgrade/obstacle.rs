@@ -25,12 +25,17 @@ pub enum Obstacle {
         /// The cluster's version.
         version: ClusterVersion,
     },
-    /// It holds the first release, which would ignore a field that matters.
-    Lacks {
+    /// It is too old for this operator, and no cluster runs it yet.
+    Unsupported {
         /// The wanted image.
         image: String,
-        /// The path of the field.
-        field: &'static str,
+    },
+    /// It and the cluster are too old for this operator.
+    Outdated {
+        /// The wanted image.
+        image: String,
+        /// The cluster's version.
+        version: ClusterVersion,
     },
     /// It would migrate the volumes, but the owner has not allowed a full stop.
     NeedsFullStop {
@@ -39,13 +44,8 @@ pub enum Obstacle {
         /// The cluster's version.
         version: ClusterVersion,
     },
-    /// An older operator rolled a pod of the first release into a later one.
-    Stranded {
-        /// Which pod.
-        ordinal: Ordinal,
-        /// The image that it was rolled into.
-        image: String,
-    },
+    /// The full stop is allowed, but this pod's machine is away.
+    MachineAway(Ordinal),
 }
 
 impl Obstacle {
@@ -54,8 +54,9 @@ impl Obstacle {
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::Unchecked { .. } => "ImageCheckFailed",
-            Self::Incompatible { .. } | Self::Lacks { .. } => "IncompatibleImage",
-            Self::NeedsFullStop { .. } | Self::Stranded { .. } => "FullStopRequired",
+            Self::Incompatible { .. } | Self::Unsupported { .. } => "IncompatibleImage",
+            Self::NeedsFullStop { .. } | Self::Outdated { .. } => "FullStopRequired",
+            Self::MachineAway(_) => "FullStopPostponed",
         }
     }
 }
@@ -85,17 +86,21 @@ impl fmt::Display for Obstacle {
                 "the image {image} is not used: it needs cluster version {} or later, and cannot migrate this cluster's volumes from version {version}. Set spec.image to the release that the cluster runs, or to one that upgrades from it (docs/operate/upgrades.md)",
                 support.min
             ),
-            Self::Lacks { image, field } => write!(
+            Self::Unsupported { image } => write!(
                 out,
-                "the image {image} holds release 7544b96, which does not support {field}. Remove that field, or upgrade first (docs/operate/upgrades.md)"
+                "the image {image} is not used: its release is too old for this operator. Set spec.image to a newer release, or remove the field"
+            ),
+            Self::Outdated { image, version } => write!(
+                out,
+                "the image {image} and cluster version {version} are too old for this operator, so the pods stay as they are, whatever the spec says. To upgrade, take a backup, remove spec.image or set it to a newer release, and set spec.upgrade.allowFullStop to true"
             ),
             Self::NeedsFullStop { image, version } => write!(
                 out,
-                "the image {image} is not used yet: it cannot serve together with nodes of cluster version {version}, so all pods have to stop before it migrates their volumes. Take a backup, then set spec.upgrade.allowFullStop to true; or set spec.image to the old image to stay on it"
+                "the image {image} is not used yet: it cannot serve together with nodes of cluster version {version}, so all pods have to stop before it migrates their volumes. Until then the pods stay as they are, whatever the spec says. Take a backup, then set spec.upgrade.allowFullStop to true"
             ),
-            Self::Stranded { ordinal, image } => write!(
+            Self::MachineAway(ordinal) => write!(
                 out,
-                "pod {ordinal} was rolled into {image}, which cannot join nodes of release 7544b96, and that release can no longer open its volume. Upgrade with spec.upgrade.allowFullStop and a current image, which recovers the volume; or delete the pod's claim and the pod, and the other nodes rebuild it"
+                "the full stop has not begun, because the machine of pod {ordinal} is away. Bring it back, or let the operator replace its node after spec.replaceLostNodesAfter"
             ),
         }
     }

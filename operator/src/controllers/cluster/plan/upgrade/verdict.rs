@@ -35,11 +35,11 @@ pub(super) fn verdict(
     version: Option<ClusterVersion>,
 ) -> (Verdict, CheckOrder) {
     let record = observed.releases.record.as_ref();
-    // During a roll somebody may still raise the version by hand. And the first release is checked for every new spec,
-    // because a pod that is rolled into a moved tag could not go back.
+    // During a roll somebody may still raise the version by hand. And an outdated cluster is checked for every new spec,
+    // because its tag may have moved to a release that upgrades it.
     let settled = version.filter(|version| {
         record.is_some_and(|record| record.image == desired.image)
-            && *version != ClusterVersion::FIRST
+            && !version.is_outdated()
             && observed
                 .pods
                 .values()
@@ -54,15 +54,19 @@ pub(super) fn verdict(
     if check.is_stale || check.image != desired.image {
         return (Verdict::Pending, CheckOrder::Discard);
     }
-    let verdict = match &check.result {
-        CheckResult::Pending => Verdict::Pending,
-        CheckResult::Failed(why) => Verdict::Refused(Obstacle::Unchecked {
-            image: desired.image.clone(),
+    let image = desired.image.clone();
+    let is_running = observed.set.as_ref().is_some_and(|set| set.image == image);
+    let outdated = version.filter(|version| version.is_outdated());
+    let verdict = match (&check.result, outdated) {
+        (CheckResult::Pending, _) => Verdict::Pending,
+        (CheckResult::Failed(_), Some(version)) if is_running => {
+            Verdict::Refused(Obstacle::Outdated { image, version })
+        }
+        (CheckResult::Failed(why), _) => Verdict::Refused(Obstacle::Unchecked {
+            image,
             why: why.clone(),
         }),
-        CheckResult::Found(support) => {
-            judge(desired, observed, *support, version.unwrap_or(support.max))
-        }
+        (CheckResult::Found(support), _) => judge(desired, observed, *support, version),
     };
     (verdict, CheckOrder::Leave)
 }
@@ -71,42 +75,37 @@ fn judge(
     desired: &Desired,
     observed: &Observed,
     support: Support,
-    version: ClusterVersion,
+    version: Option<ClusterVersion>,
 ) -> Verdict {
     let image = desired.image.clone();
-    let incompatible = |image, version| {
-        Verdict::Refused(Obstacle::Incompatible {
+    let Some(version) = version else {
+        return if support.max.is_outdated() {
+            Verdict::Refused(Obstacle::Unsupported { image })
+        } else {
+            Verdict::Admitted(support.max)
+        };
+    };
+    if version.is_outdated() && support.min.is_outdated() {
+        return Verdict::Refused(Obstacle::Outdated { image, version });
+    }
+    let mut on_volumes = [version]
+        .into_iter()
+        .chain(version::migrating_from(observed));
+    if let Some(version) = on_volumes.find(|one| !support.serves(*one) && !support.migrates(*one)) {
+        return Verdict::Refused(Obstacle::Incompatible {
             image,
             support,
             version,
-        })
-    };
-    let start = |least| {
-        if version::is_unfounded(observed) {
-            support.max
-        } else {
-            least
-        }
-    };
-    if !support.serves(version) {
-        return match (
-            support.migrates_from == Some(version),
-            desired.allows_full_stop,
-        ) {
-            (false, _) => incompatible(image, version),
-            (true, false) => Verdict::Refused(Obstacle::NeedsFullStop { image, version }),
-            (true, true) => Verdict::AfterFullStop(start(support.min)),
-        };
+        });
     }
-    if let Some(from) =
-        version::migrating_from(observed).filter(|from| support.migrates_from != Some(*from))
-    {
-        return incompatible(image, from);
-    }
-    match desired.beyond_first_release {
-        Some(field) if support.max == ClusterVersion::FIRST => {
-            Verdict::Refused(Obstacle::Lacks { image, field })
-        }
-        Some(_) | None => Verdict::Admitted(start(version)),
+    let start = if version::is_unfounded(observed) {
+        support.max
+    } else {
+        version.max(support.min)
+    };
+    match (support.serves(version), desired.allows_full_stop) {
+        (true, _) => Verdict::Admitted(start),
+        (false, true) => Verdict::AfterFullStop(start),
+        (false, false) => Verdict::Refused(Obstacle::NeedsFullStop { image, version }),
     }
 }

@@ -3,22 +3,18 @@
 //! Invariant: in doubt it is the higher one, because refusing a rollback costs less than a pod that cannot read its
 //! volume.
 
-use super::Desired;
-use crate::controllers::cluster::observed::{
-    CheckResult, ClusterVersion, Observed, PodPhase, Support,
-};
+use crate::controllers::cluster::observed::{ClusterVersion, Observed, PodPhase};
 
 /// None if there is no data, or nothing tells what wrote it.
-pub(super) fn current(desired: &Desired, observed: &Observed) -> Option<ClusterVersion> {
+pub(super) fn current(observed: &Observed) -> Option<ClusterVersion> {
     let record = observed.releases.record.as_ref();
     let recorded = record.map(|record| record.version);
     let Some(members) = &observed.members else {
-        let known = recorded.or_else(|| presumed(desired, observed));
+        let known = recorded.or(observed.releases.presumed);
         return known.filter(|_| may_have_data(observed));
     };
     // The record is ahead if raising the version failed, and the nodes are behind while some of them catch up.
-    let is_certain = members.version == ClusterVersion::FIRST
-        || members.shards.iter().all(|shard| members.is_whole(shard));
+    let is_certain = members.shards.iter().all(|shard| members.is_whole(shard));
     Some(members.version).max(recorded.filter(|_| !is_certain))
 }
 
@@ -27,16 +23,6 @@ fn may_have_data(observed: &Observed) -> bool {
     claims.any(|claim| !claim.is_terminating)
         || pods.any(|pod| pod.phase != PodPhase::Terminating)
         || observed.set.as_ref().is_some_and(|set| set.replicas > 0)
-}
-
-/// The claims only tell which operator made them, and a later operator may have run the first release.
-fn presumed(desired: &Desired, observed: &Observed) -> Option<ClusterVersion> {
-    let first = CheckResult::Found(Support::only(ClusterVersion::FIRST));
-    let (set, check) = (observed.set.as_ref(), observed.releases.check.as_ref());
-    let ran_first = set.is_some_and(|set| set.image == desired.image)
-        && check.is_some_and(|check| check.image == desired.image && check.result == first);
-    let by_image = ran_first.then_some(ClusterVersion::FIRST);
-    by_image.or(observed.releases.presumed)
 }
 
 /// The version that some volume may still have after a full stop.

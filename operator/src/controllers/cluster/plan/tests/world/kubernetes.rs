@@ -84,7 +84,6 @@ impl World {
                 is_full: false,
                 is_terminating: false,
                 is_foreign: false,
-                is_damaged: false,
             });
             if self.denied.is_some() {
                 continue;
@@ -115,10 +114,7 @@ impl World {
                 None | Some(Template::Good | Template::Sidecar) => true,
                 Some(Template::Bad | Template::Hangs) => false,
             };
-            let runs = pod.host.is_some_and(|host| hosts[host].is_up())
-                && starts
-                && !claim.is_full
-                && !claim.is_damaged;
+            let runs = pod.host.is_some_and(|host| hosts[host].is_up()) && starts && !claim.is_full;
             if !runs {
                 pod.is_serving = false;
                 pod.away += TICK;
@@ -160,7 +156,6 @@ impl World {
             pod.host.is_some_and(|host| self.hosts[host].is_up())
                 && starts(pod)
                 && !self.claims[&ordinal].is_full
-                && self.can_open(ordinal)
         })
     }
 

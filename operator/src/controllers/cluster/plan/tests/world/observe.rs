@@ -41,7 +41,7 @@ impl World {
                     image: None,
                     spec_image: pod.image.clone(),
                     has_second_seed: true,
-                    has_crashed: !self.can_open(*ordinal),
+                    has_crashed: false,
                     is_restarting: false,
                 },
             )
@@ -72,8 +72,6 @@ impl World {
                 recorded: Some(set.recorded),
                 revision: format!("{} {}", set.revision, set.image),
                 image: set.image.clone(),
-                is_for_fourth: false,
-                is_for_fifth: false,
                 is_current: true,
                 storage_bytes: set.storage,
                 storage_class: set.class.clone(),

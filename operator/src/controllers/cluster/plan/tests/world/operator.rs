@@ -3,13 +3,17 @@
 use super::{Action, Event, Lifecycle, Plan, RefusedGrowth, RunState, World, WorldClaim, WorldSet};
 
 impl World {
-    pub(super) fn apply(&mut self, decided: &Plan) {
+    pub(in super::super) fn apply(&mut self, decided: &Plan) {
         self.apply_release(&decided.release);
         let Some(image) = decided.release.image.clone() else {
             return;
         };
+        assert!(
+            self.set.is_some() || !decided.release.is_outdated() || decided.replicas == 0,
+            "old nodes get this operator's template"
+        );
         let is_full_stop =
-            decided.replicas == 0 && self.desired.allows_full_stop && decided.release.is_first();
+            decided.replicas == 0 && self.desired.allows_full_stop && decided.release.is_outdated();
         if let Some(set) = &self.set
             && !is_full_stop
             && decided.replicas < set.replicas
@@ -45,8 +49,9 @@ impl World {
         );
         set.replicas = decided.replicas;
         set.recorded = decided.replicas;
-        set.revision = self.template;
-        set.image = image;
+        if !decided.release.is_outdated() {
+            (set.revision, set.image) = (self.template, image);
+        }
         set.leaving = decided.leaving;
         self.kubernetes();
     }
@@ -209,6 +214,7 @@ impl World {
                 ordinal, uid, node, ..
             } => {
                 assert_eq!(self.pods[ordinal].uid.to_string(), *uid);
+                assert_ne!(self.pods[ordinal].image, super::OLD, "an old node restarts");
                 self.assert_nothing_else_is_away(*ordinal, "a restart");
                 let is_one_stopping = self.pods.values().any(|pod| pod.is_deleted);
                 assert!(!is_one_stopping, "a restart while another pod stops");

@@ -6,26 +6,27 @@ use crate::controllers::cluster::{
     plan::{CheckOrder, Release},
 };
 
-/// Release 7544b96.
-pub(in super::super) const FIRST: &str = "first";
-/// Release d300cc9.
-pub(in super::super) const SECOND: &str = "second";
+/// A release that is too old for the operator.
+pub(in super::super) const OLD: &str = "old";
 /// This release.
 pub(in super::super) const CURRENT: &str = "current";
+/// A release that a cluster of this one rolls to.
+pub(in super::super) const NEXT: &str = "next";
 /// An image that cannot be pulled.
 pub(in super::super) const ABSENT: &str = "absent";
 
 fn support(image: &str) -> Option<Support> {
-    match image {
-        FIRST => Some(Support::only(ClusterVersion::FIRST)),
-        SECOND => Some(Support::only(ClusterVersion::SECOND)),
-        CURRENT => Some(Support {
-            min: ClusterVersion(2),
-            max: ClusterVersion(3),
-            migrates_from: Some(ClusterVersion::FIRST),
-        }),
-        _ => None,
-    }
+    let (min, max) = match image {
+        OLD => (2, 5),
+        CURRENT => (6, 6),
+        NEXT => (6, 7),
+        _ => return None,
+    };
+    Some(Support {
+        min: ClusterVersion(min),
+        max: ClusterVersion(max),
+        migrates_from: Some(ClusterVersion(1)),
+    })
 }
 
 impl World {
@@ -38,12 +39,28 @@ impl World {
         world
     }
 
+    /// A cluster of three nodes as the operator of [`OLD`] has left it.
+    pub(in super::super) fn outdated() -> Self {
+        let mut world = Self::running_image(CURRENT);
+        let version = support(OLD).unwrap().max;
+        world.version = Some(version);
+        for record in [&mut world.record, &mut world.claims_record] {
+            let record = record.as_mut().unwrap();
+            (record.version, record.image) = (version, OLD.to_owned());
+        }
+        let pods = world.pods.values_mut().map(|pod| &mut pod.image);
+        for image in pods.chain([&mut world.set.as_mut().unwrap().image]) {
+            OLD.clone_into(image);
+        }
+        world
+    }
+
     /// The images of the pods.
     pub(in super::super) fn images(&self) -> Vec<&str> {
         self.pods.values().map(|pod| pod.image.as_str()).collect()
     }
 
-    /// As if only older operators had managed the cluster.
+    /// As if no operator had noted the version.
     pub(in super::super) fn forget_records(&mut self) {
         (self.record, self.claims_record, self.check) = (None, None, None);
         self.presumed = self.version;
@@ -56,18 +73,9 @@ impl World {
         self.is_pinned = false;
     }
 
-    /// The operator of the second release rolls a pod of the first into its own image, where it crashes.
-    pub(in super::super) fn strand(&mut self, ordinal: u32) {
-        self.forget_records();
-        SECOND.clone_into(&mut self.set.as_mut().unwrap().image);
-        let pod = self.pods.get_mut(&ordinal).unwrap();
-        SECOND.clone_into(&mut pod.image);
-        pod.is_serving = false;
-        self.claims.get_mut(&ordinal).unwrap().is_damaged = true;
-    }
-
-    pub(super) fn can_open(&self, ordinal: u32) -> bool {
-        !self.claims[&ordinal].is_damaged
+    /// Somebody deletes the `StatefulSet` without its pods.
+    pub(in super::super) fn orphan_pods(&mut self) {
+        (self.set, self.record) = (None, None);
     }
 
     /// Whoever makes a pod, its image must read the volumes.
@@ -75,24 +83,19 @@ impl World {
         let support = support(image).expect("a pod gets an image that cannot be pulled");
         let version = *self.version.get_or_insert(support.max);
         if support.serves(version) {
-            let is_damaged = self.claims[&ordinal].is_damaged;
-            assert!(!is_damaged, "pod {ordinal} restarts on a damaged volume");
             return;
         }
-        assert_eq!(
-            support.migrates_from,
-            Some(version),
-            "pod {ordinal}: {image}"
+        assert!(support.migrates(version), "pod {ordinal}: {image}");
+        let mut pods = self.pods.values();
+        assert!(
+            pods.all(|pod| pod.is_deleted && !pod.is_serving),
+            "a migration beside old pods"
         );
-        assert!(self.pods.is_empty(), "a migration beside old pods");
         assert!(
             self.was_full_stop_allowed,
             "nobody has allowed this migration"
         );
         self.version = Some(support.min);
-        for claim in self.claims.values_mut() {
-            claim.is_damaged = false;
-        }
     }
 
     /// What all members support beyond the cluster's version, if all of them answer.
