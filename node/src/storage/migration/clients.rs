@@ -1,74 +1,50 @@
-//! Makes a state look as if its clients had come through today's support for clients of 7544b96.
+//! Turns the campaigns and the empty owner of 7544b96 into what means the same today.
 //!
 //! Invariant: no hold and no wait is added, removed or reordered.
 
 use std::collections::BTreeSet;
 
-use lockstep_model::{Mode, Owner, session::MAX_LABELS};
+use lockstep_model::{Mode, Owner, locks::command::LockSpec};
 
 use super::{
     format1::EMPTY_OWNER,
     legacy_marks,
-    state::{Goal, Presence, Role, State},
+    state::{Acquisition, Goal, State},
 };
 
-/// Labels the sessions as those of old clients, and turns campaigns into elections.
+/// See the module.
 pub(super) fn adapt(state: &mut State) {
-    let (key, value) = legacy_marks::SESSION_LABEL;
-    for presence in state.sessions.values_mut() {
-        if let Presence::Open {
-            role: Role::Home(home),
-            ..
-        } = presence
-        {
-            if home.labels.len() >= MAX_LABELS && !home.labels.contains_key(key) {
-                home.labels.pop_last();
-            }
-            home.labels.insert(key.to_owned(), value.to_owned());
-        }
-    }
     hold_elections(state);
     name_empty_owners(state);
 }
 
 /// An exclusive lock with a value becomes an election, unless somebody waits for it as a plain lock.
 fn hold_elections(state: &mut State) {
-    let mut plain = BTreeSet::new();
-    let mut campaigns = Vec::new();
-    for (key, wait) in &mut state.waits {
-        let Goal::Acquire(asked) = &wait.goal else {
+    let (mut plain, mut campaigns) = (BTreeSet::new(), Vec::<&mut LockSpec>::new());
+    for wait in state.waits.values_mut() {
+        let Goal::Acquire(Acquisition { locks, value, .. }) = &mut wait.goal else {
             continue;
         };
-        let (mut owner, mut locks) = (as_sent(&asked.owner), asked.locks.clone());
-        let value = asked.value.clone();
-        legacy_marks::translate(&mut owner, &mut locks, &value);
-        let is_campaign = locks != asked.locks;
-        if is_campaign || owner != asked.owner {
-            // Its client repeats it after the restart, and it then arrives translated.
-            wait.identify(&owner, &locks, &value);
-        }
-        if is_campaign {
-            campaigns.push((*key, owner, locks));
+        let is_exclusive = matches!(locks.as_slice(), [only] if only.mode == Mode::Exclusive);
+        if is_exclusive && !value.as_bytes().is_empty() {
+            campaigns.extend(locks);
         } else {
-            plain.extend(locks.into_iter().map(|spec| spec.name));
+            plain.extend(locks.iter().map(|spec| spec.name.clone()));
         }
     }
     for (name, lock) in &mut state.locks {
         if lock.mode == Mode::Exclusive
             && !plain.contains(name)
-            && let Some(leader) = lock.holds.values_mut().next()
+            && let Some(leader) = lock.holds.values().next()
             && !leader.value.as_bytes().is_empty()
         {
             lock.mode = Mode::Lead;
-            leader.owner = legacy_marks::mark(&as_sent(&leader.owner));
         }
     }
-    for (key, owner, locks) in campaigns {
-        let lock = locks.first().and_then(|spec| state.locks.get(&spec.name));
-        if lock.is_some_and(|lock| lock.mode == Mode::Lead)
-            && let Some(Goal::Acquire(asked)) = state.waits.get_mut(&key).map(|wait| &mut wait.goal)
-        {
-            (asked.owner, asked.locks) = (owner, locks);
+    for campaign in campaigns {
+        let lock = state.locks.get(&campaign.name);
+        if lock.is_some_and(|lock| lock.mode == Mode::Lead) {
+            campaign.mode = Mode::Lead;
         }
     }
 }
@@ -98,7 +74,7 @@ fn name_empty_owners(state: &mut State) {
         .into_iter()
         .filter(|owner| owner.as_str() == EMPTY_OWNER)
     {
-        *owner = legacy_marks::mark(&Owner::default());
+        *owner = legacy_marks::empty_owner();
     }
     for deadlock in &mut state.deadlocks {
         let edges = deadlock.cycle.iter_mut();

@@ -10,9 +10,8 @@ use std::collections::BTreeMap;
 use lockstep_model::{
     FencingToken, LockName, Millis, Mode, Owner, Priority, Reply, Serial, SessionId, ShardId,
     Timestamp, Value,
-    codec::{Encode, FORMAT_VERSION},
+    codec::FORMAT_VERSION,
     locks::{command::LockSpec, deadlock::Deadlock},
-    request::Wait,
     session::{EndReason, Labels},
 };
 
@@ -57,7 +56,7 @@ pub(super) enum Presence {
     Open {
         role: Role,
         acked_below: Serial,
-        /// Without fingerprints: a repeated request may arrive translated, and must still get its answer.
+        /// Without fingerprints: the replay renames the empty owner, and a repeated request must still get its answer.
         answers: BTreeMap<Serial, Reply>,
     },
     Ending(Home, EndReason, Timestamp),
@@ -76,7 +75,7 @@ pub(super) struct Home {
     ttl: Millis,
     epoch: u64,
     priority: Priority,
-    pub(super) labels: Labels,
+    labels: Labels,
     opened: Timestamp,
     touched: Vec<ShardId>,
 }
@@ -153,25 +152,6 @@ impl Waiting {
             Goal::Acquire(acquisition) => acquisition.in_order().nth(acquisition.taken),
             Goal::Upgrade(name, _) => Some(name),
         }
-    }
-
-    /// Makes it the wait of an acquisition with this content, so that a repetition of that joins it.
-    ///
-    /// The timeout is derived from the deadline, which is right until the acquisition moves on to a second lock.
-    pub(super) fn identify(&mut self, owner: &Owner, locks: &[LockSpec], value: &Value) {
-        /// What the model's fingerprint of an acquisition begins with.
-        const ACQUIRE: u8 = 1;
-        let timeout = self
-            .deadline
-            .map(|at| Millis(at.0.saturating_sub(self.since.0)));
-        let mut bytes = vec![ACQUIRE];
-        owner.encode_into(&mut bytes);
-        locks.encode_into(&mut bytes);
-        timeout
-            .map_or(Wait::Forever, Wait::AtMost)
-            .encode_into(&mut bytes);
-        value.encode_into(&mut bytes);
-        self.fingerprint = xxhash_rust::xxh3::xxh3_64(&bytes);
     }
 }
 
