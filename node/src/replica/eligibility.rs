@@ -42,6 +42,7 @@ use openraft::raft::VoteRequest;
 use crate::{
     process::boot_time::BootTime,
     raft::types::{LogId, TypeConfig, Vote},
+    storage::migration::first_entries,
 };
 
 /// The promises of earlier replicas and processes on this node that bind the present one.
@@ -82,6 +83,8 @@ pub enum Withheld {
     Shorter(LogId),
     /// A leader may still rely on this replica's promise.
     Promised(u64),
+    /// The candidate has given up its own migrated state, and has only a part of a leader's.
+    Partial,
 }
 
 impl fmt::Display for Withheld {
@@ -90,6 +93,7 @@ impl fmt::Display for Withheld {
             Self::Shorter(reach) => {
                 write!(f, "its log ends before {reach}, which this node once held")
             }
+            Self::Partial => write!(f, "its log has only a part of a migrated state"),
             Self::Promised(leader) => write!(
                 f,
                 "this node has just started, and node {leader} may rely for a moment on what it promised before"
@@ -150,7 +154,9 @@ impl Eligibility {
                 promise.leader != candidate && request.leadership_transfer_from.is_none()
             })
             .map(|promise| Withheld::Promised(promise.leader));
-        promised.or_else(|| {
+        // A replica without a reach would elect it, and the shard would begin empty.
+        let partial = request.last_log_id.filter(first_entries::is_partial);
+        promised.or(partial.map(|_| Withheld::Partial)).or_else(|| {
             let reach = self
                 .reach
                 .filter(|reach| request.last_log_id < Some(*reach))?;
@@ -165,8 +171,10 @@ impl Eligibility {
 
 #[cfg(test)]
 mod tests {
+    use lockstep_model::NodeId;
+
     use super::*;
-    use crate::raft::types::LeaderId;
+    use crate::raft::types::{LeaderId, Membership};
 
     fn id(term: u64, index: u64) -> Option<LogId> {
         Some(LogId {
@@ -206,6 +214,17 @@ mod tests {
         let free = Eligibility::new(None, None, None);
         assert!(free.is_admitted() && free.may_stand(BootTime::now()));
         assert_eq!(free.refuses(&asks(2, None), BootTime::now()), None);
+    }
+
+    #[test]
+    fn not_even_a_replica_without_a_past_elects_a_part_of_a_migrated_state() {
+        let (old, members) = (id(1, 9).unwrap(), Membership::default());
+        let entries = first_entries::make(old, NodeId(2), members, &[]).unwrap();
+        let free = Eligibility::new(None, None, None);
+        let answers = entries
+            .iter()
+            .map(|last| free.refuses(&asks(2, Some(last.log_id)), BootTime::now()));
+        assert_eq!(answers.collect::<Vec<_>>(), [Some(Withheld::Partial), None]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use super::Group;
 use crate::{
     process::long_lock::LongRwLock,
-    raft::log_floor::LogFloor,
+    raft::{log_floor::LogFloor, types::LogId},
     storage::{Level, LogUse, SnapshotUse, Space, migration::first_entries},
 };
 
@@ -96,10 +96,37 @@ struct Seen {
     sending: bool,
     /// The last snapshot could not be written.
     failed: bool,
-    /// The log began with the entries of a migration, which no other release can read.
-    migrated: bool,
+    /// Set while the log still has the entries of a migration.
+    migrated: Option<Migrated>,
     /// What is beyond the slack, if it is time for a turn.
     excess: Excess,
+}
+
+/// How far a replica has got with the state in the [first entries](first_entries) of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Migrated {
+    /// Its last piece is yet to be applied.
+    Partial,
+    /// It is in the machine.
+    Applied,
+    /// A snapshot has it.
+    Covered,
+}
+
+impl Migrated {
+    /// By the entries that the members are from, and that were last applied, covered and purged.
+    fn of([members, applied, snapshot, purged]: [Option<LogId>; 4]) -> Option<Self> {
+        let has_state = |id: Option<LogId>| id.is_some_and(|id| !first_entries::is_partial(&id));
+        if !members.is_some_and(|id| first_entries::is_one(&id)) || has_state(purged) {
+            None
+        } else if has_state(snapshot) {
+            Some(Self::Covered)
+        } else if has_state(applied) {
+            Some(Self::Applied)
+        } else {
+            Some(Self::Partial)
+        }
+    }
 }
 
 /// What a replica keeps beyond its slack.
@@ -127,12 +154,11 @@ fn decide(limits: Limits, seen: Seen) -> Steps {
     if seen.sending && !overrule {
         return Steps::default();
     }
-    let state = Some(first_entries::STATE_INDEX);
-    if seen.migrated && seen.purged < state && seen.applied >= state {
+    if let Some(migrated) = seen.migrated {
         return Steps {
             overrule,
-            snapshot: seen.snapshot < state,
-            purge: seen.snapshot.filter(|_| seen.snapshot >= state),
+            snapshot: migrated == Migrated::Applied,
+            purge: seen.snapshot.filter(|_| migrated == Migrated::Covered),
         };
     }
     let kept = limits.entries / KEPT_SHARE;
@@ -271,7 +297,7 @@ impl LogKeeper {
     fn see(&self, raft: &Group, limits: Limits) -> (Seen, bool) {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
-        let index = |id: &Option<crate::raft::types::LogId>| id.as_ref().map(|id| id.index);
+        let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
         let snapshot = index(&metrics.snapshot);
         let bytes = self.log.bytes();
         let seen = Seen {
@@ -284,10 +310,12 @@ impl LogKeeper {
             applied: index(&metrics.last_applied),
             sending: self.snapshots.is_sending(),
             failed: self.snapshots.has_failed(),
-            migrated: metrics
-                .membership_config
-                .log_id()
-                .is_some_and(|id| first_entries::is_one(&id)),
+            migrated: Migrated::of([
+                *metrics.membership_config.log_id(),
+                metrics.last_applied,
+                metrics.snapshot,
+                metrics.purged,
+            ]),
             excess: Excess::default(),
         };
         (seen, metrics.state == ServerState::Leader)
@@ -330,7 +358,10 @@ impl LogKeeper {
 
 #[cfg(test)]
 mod tests {
+    use lockstep_model::NodeId;
+
     use super::*;
+    use crate::raft::types::{Membership, Vote};
 
     const LIMITS: Limits = Limits {
         share: 1_000,
@@ -351,7 +382,7 @@ mod tests {
             applied: Some(last),
             sending: false,
             failed: false,
-            migrated: false,
+            migrated: None,
             excess: Excess::default(),
         }
     }
@@ -380,8 +411,18 @@ mod tests {
 
     #[test]
     fn the_entries_of_a_migration_go_as_soon_as_they_are_applied() {
+        let old = LogId::new(Vote::new(1, 1).leader_id, 9);
+        let entries = first_entries::make(old, NodeId(1), Membership::default(), &[]).unwrap();
+        let (partial, whole) = (entries[0].log_id.leader_id, entries[1].log_id.leader_id);
+        // The last piece is at 60, so the log has more than half of its share before that.
+        let id = |index| match index {
+            0..60 => LogId::new(partial, index),
+            60 => LogId::new(whole, index),
+            _ => LogId::new(Vote::new(3, 1).leader_id, index),
+        };
         let steps = |purged, snapshot, last| {
-            let migrated = true;
+            let ids = [Some(0), Some(last), snapshot, Some(purged)];
+            let migrated = Migrated::of(ids.map(|index| index.map(id)));
             let steps = decide(
                 LIMITS,
                 Seen {
@@ -392,9 +433,11 @@ mod tests {
             (steps.snapshot, steps.purge)
         };
         assert_eq!(steps(0, None, 0), (false, None));
-        assert_eq!(steps(0, None, 2), (true, None));
-        assert_eq!(steps(0, Some(2), 3), (false, Some(2)));
-        assert_eq!(steps(2, Some(2), 3), (false, None));
+        assert_eq!(steps(0, None, 59), (false, None));
+        assert_eq!(steps(0, None, 60), (true, None));
+        assert_eq!(steps(0, Some(0), 61), (true, None));
+        assert_eq!(steps(0, Some(61), 62), (false, Some(61)));
+        assert_eq!(steps(61, Some(61), 62), (false, None));
     }
 
     #[test]
@@ -445,7 +488,7 @@ mod tests {
             applied: Some(310),
             sending: false,
             failed: false,
-            migrated: false,
+            migrated: None,
             excess: Excess::default(),
         };
         assert_eq!(decide(LIMITS, small).purge, Some(250));

@@ -22,11 +22,14 @@ use super::{
 use crate::{
     process::blocking::spawn_blocking,
     raft::types::{Entry, Payload},
-    storage::migration::first_entries,
+    storage::migration::first_entries::{self, Assembly},
 };
 
 /// How many bytes of entries are in memory while they are copied.
 const PIECE_BYTES: usize = 8 << 20;
+/// Why a replica that was [receiving a migrated state](first_entries::is_partial) has no history.
+const PARTIAL: &str =
+    "the node has only a part of the migrated state; the shard's last leader has all of it";
 
 /// A replica that has a part of the history.
 #[derive(Clone, Debug)]
@@ -80,6 +83,15 @@ impl History {
     /// Why the first snapshot leads nowhere, if none does.
     pub fn replay(&self) -> Result<Replayed, SurveyError> {
         let shard = self.shard;
+        let last = self.own.survey.last;
+        if first_entries::is_partial(&last) {
+            let index = last.index.saturating_add(1);
+            let problem = Problem::Content(PARTIAL.to_owned());
+            let records = &self.own.storage.shared.records;
+            return Err(records
+                .corrupt(RecordId::LogEntry { shard, index }, problem)
+                .into());
+        }
         let mut failure = None;
         for base in self.holders() {
             if base.survey.snapshot.map(|covered| covered.index) > Some(base.shared) {
@@ -93,6 +105,8 @@ impl History {
                 }
                 Ok(vec![self.entry(index, is_whole)?])
             };
+            let mut assembly = Assembly::default();
+            let apply = |machine: &mut Machine, entry: &Entry| apply(machine, &mut assembly, entry);
             match replay(&base.storage.shared.records, shard, start, apply, read) {
                 Ok(replayed) => return Ok(replayed),
                 Err(error) => failure = failure.or(Some(error)),
@@ -174,10 +188,12 @@ fn has_all(entry: &Entry, alive: Option<EntryBodies<'_>>) -> bool {
     !alive.ordinals().any(|ordinal| content.has_dropped(ordinal))
 }
 
-fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), String> {
-    if let Some(migrated) = first_entries::state_in(&entry.payload) {
-        *machine = migrated.map_err(|error| error.to_string())?;
-    } else if let Payload::Normal(content) = &entry.payload {
+fn apply(machine: &mut Machine, assembly: &mut Assembly, entry: &Entry) -> Result<(), String> {
+    if let Some(migrated) = assembly.add(entry).map_err(|error| error.to_string())? {
+        *machine = migrated;
+    } else if let Payload::Normal(content) = &entry.payload
+        && !first_entries::is_one(&entry.log_id)
+    {
         let bytes = content.batch().map_err(|error| error.to_string())?;
         let batch = Batch::decode(bytes).map_err(|error| error.to_string())?;
         // Whoever waits for an effect is gone.

@@ -67,7 +67,7 @@ use crate::{
             StoredMembership, TypeConfig,
         },
     },
-    storage::migration::first_entries,
+    storage::migration::first_entries::{self, Assembly},
     telemetry::metrics,
 };
 
@@ -217,14 +217,14 @@ struct Content {
 
 impl Core {
     /// Decodes the next entry.
-    fn content(&self, entry: &Entry) -> io::Result<Content> {
+    fn content(&self, entry: &Entry, assembly: &mut Assembly) -> io::Result<Content> {
         let log_id = entry.log_id;
         let invalid = io::ErrorKind::InvalidData;
         self.follows(log_id.index)
             .map_err(|gap| io::Error::new(invalid, gap))?;
-        let migrated = first_entries::state_in(&entry.payload).transpose()?;
+        let migrated = assembly.add(entry)?;
         let batch = match &entry.payload {
-            Payload::Normal(_) if migrated.is_some() => None,
+            Payload::Normal(_) if first_entries::is_one(&log_id) => None,
             Payload::Normal(content) => {
                 self.grown
                     .fetch_add(content.0.len() as u64, Ordering::Relaxed);
@@ -316,6 +316,7 @@ pub struct MachineStore {
     core: Arc<Core>,
     sink: Arc<dyn EffectSink>,
     recent_acks: RecentAcks,
+    assembly: Assembly,
     /// What it has applied since it last let other tasks run.
     work_in_turn: usize,
     /// Raft drops the store when it stops, and when applying an entry panics.
@@ -391,6 +392,7 @@ impl MachineStore {
             core,
             sink,
             recent_acks: RecentAcks::default(),
+            assembly: Assembly::default(),
             work_in_turn: 0,
         })
     }

@@ -9,6 +9,7 @@ mod format;
 mod large_entries;
 mod log;
 mod machine;
+mod migrated;
 mod reopen;
 mod repair;
 mod snapshots;

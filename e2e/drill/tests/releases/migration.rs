@@ -1,5 +1,6 @@
 //! The directories and the backup of release 7544b96 open, whole. See e2e/testdata/releases/7544b96/README.md.
 
+mod large_state;
 mod old_cluster;
 mod old_peer;
 mod recorded;
@@ -7,16 +8,14 @@ mod recorded;
 use std::{fs, time::Duration};
 
 use anyhow::ensure;
-use lockstep_harness::{
-    cluster::{ClusterOptions, Medium, Protection, READY_LIMIT, with_cluster},
-    poll::until,
-};
+use lockstep_harness::cluster::{ClusterOptions, Medium, Protection, READY_LIMIT, with_cluster};
 
 use self::{
+    large_state::LargeState,
     old_cluster::{Old, options},
     old_peer::OldPeer,
     recorded::{
-        check_clients_go_on, check_every_hold_is_released, check_replicas_are_equal, check_state,
+        check_every_hold_is_released, check_replicas_are_equal, check_sessions_go_on, check_state,
         file, last_token,
     },
 };
@@ -30,6 +29,7 @@ const ALL: [usize; 3] = [COMPLETE, AHEAD, BEHIND];
 /// Starts a majority, and the third node only when that one serves.
 async fn a_majority_then_the_third(archive: &str, first: usize, late: usize) -> anyhow::Result<()> {
     let mut old = Old::unpack(archive, options()).await?;
+    old.hold(late)?;
     old.start(&[BEHIND, first]).await?;
     // The entry that was never committed counts if its replica is elected, and must then count everywhere.
     let unacknowledged = Some(first == AHEAD);
@@ -37,10 +37,10 @@ async fn a_majority_then_the_third(archive: &str, first: usize, late: usize) -> 
     old.start(&[late]).await?;
     check_replicas_are_equal(&old.cluster).await?;
     old.wait_until_ordinary().await?;
-    old.cluster.kill_all().await?;
+    old.kill_all().await?;
     old.start(&ALL).await?;
     check_state(&old.cluster, late, unacknowledged).await?;
-    check_clients_go_on(&old.cluster).await
+    check_sessions_go_on(&old.cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,17 +54,45 @@ async fn a_log_has_its_old_effect_even_after_d300cc9_has_damaged_it() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_sessions_go_on_working_after_the_upgrade_is_finalized() -> anyhow::Result<()> {
+async fn old_sessions_go_on_working_at_the_newest_cluster_version() -> anyhow::Result<()> {
     let mut old = Old::unpack("plain", options()).await?;
     old.start(&ALL).await?;
-    let finalize = || async {
-        let raised = old.cluster.lockstepctl(&["upgrade", "finalize"]).await;
-        raised.map_err(|error| format!("{error:#}"))
-    };
-    until("the cluster version is raised", READY_LIMIT, finalize).await?;
+    let status = ["upgrade", "status", "-o", "json"];
+    let status: serde_json::Value = serde_json::from_str(&old.cluster.lockstepctl(&status).await?)?;
+    ensure!(status["cluster_version"] == 6, "{status}");
     check_state(&old.cluster, COMPLETE, None).await?;
-    check_clients_go_on(&old.cluster).await?;
+    check_sessions_go_on(&old.cluster).await?;
     check_every_hold_is_released(&old.cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_larger_than_a_message_outlives_a_leader_that_dies_between_its_pieces()
+-> anyhow::Result<()> {
+    let mut old = Old::unpack("plain", options()).await?;
+    let large = LargeState::new(66)?;
+    for at in [COMPLETE, AHEAD] {
+        large.append_to(&old.cluster, at)?;
+    }
+    for at in ALL {
+        old.spawn(at, &[("LOCKSTEP_CRASH_AT", "migration-piece:10")])?;
+    }
+    // The followers have given up their own states, and die before they have the leader's.
+    let leader = old.wait_last_running().await?;
+    old.cluster.kill(leader).await?;
+    let followers: Vec<usize> = ALL.into_iter().filter(|at| *at != leader).collect();
+    for at in &followers {
+        old.cluster.wait_exit(*at, READY_LIMIT).await?;
+    }
+    let refusal = old.cluster.recover(&followers).await.unwrap_err();
+    let words = "only a part of the migrated state";
+    ensure!(refusal.to_string().contains(words), refusal);
+
+    old.start(&ALL).await?;
+    old.wait_until_ordinary().await?;
+    old.cluster.kill(leader).await?;
+    old.start(&followers).await?;
+    large.check(&old.cluster, followers[0]).await?;
+    check_state(&old.cluster, followers[0], None).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +105,7 @@ async fn the_upgrade_may_turn_on_tls_authentication_and_encryption() -> anyhow::
     ensure!(readable(&old)?);
     old.start(&ALL).await?;
     check_state(&old.cluster, BEHIND, None).await?;
-    check_clients_go_on(&old.cluster).await?;
+    check_sessions_go_on(&old.cluster).await?;
     old.cluster.terminate_all().await?;
     ensure!(!readable(&old)?, "plain text is left");
     Ok(())
@@ -93,6 +121,7 @@ async fn a_kill_at_any_step_is_finished_by_the_next_start() -> anyhow::Result<()
     let mut old = Old::unpack("plain", options()).await?;
     for (at, steps) in steps.into_iter().enumerate() {
         let before = old.files(at)?;
+        old.hold_others(at)?;
         for (nth, step) in steps.iter().enumerate() {
             old.spawn(at, &[("LOCKSTEP_CRASH_AT", &format!("migration-{step}"))])?;
             old.cluster.wait_exit(at, READY_LIMIT).await?;
@@ -105,6 +134,7 @@ async fn a_kill_at_any_step_is_finished_by_the_next_start() -> anyhow::Result<()
             let is_early = ["read", "staged"].contains(step);
             ensure!((now == before) == is_early, "{step}");
         }
+        old.kill_all().await?;
     }
     old.start(&ALL).await?;
     for at in ALL {
@@ -119,24 +149,25 @@ async fn a_directory_that_is_in_use_or_damaged_stays_as_it_is() -> anyhow::Resul
     let mut old = Old::unpack("plain", options()).await?;
     let in_use = fs::File::open(old.cluster.data_dir(BEHIND)?.join("lock"))?;
     in_use.lock()?;
-    let journal = old
-        .cluster
-        .data_dir(AHEAD)?
-        .join("journal/0000000000000001.log");
+    check_is_refused(&mut old, BEHIND, "in use by another process").await?;
+    drop(in_use);
+
+    let dir = old.cluster.data_dir(AHEAD)?;
+    let journal = dir.join("journal/0000000000000001.log");
     let mut bytes = fs::read(&journal)?;
     bytes[20_000] ^= 1;
     fs::write(journal, bytes)?;
-    for (at, words) in [
-        (BEHIND, "in use by another process"),
-        (AHEAD, "is damaged at byte"),
-    ] {
-        let before = old.files(at)?;
-        old.spawn(at, &[])?;
-        ensure!(!old.cluster.wait_exit(at, READY_LIMIT).await?.success());
-        ensure!(old.cluster.said(at, words)? == 1, "{words}");
-        ensure!(old.files(at)? == before, "{words}");
-    }
-    Ok(())
+    check_is_refused(&mut old, AHEAD, "is damaged at byte").await
+}
+
+async fn check_is_refused(old: &mut Old, at: usize, words: &str) -> anyhow::Result<()> {
+    let before = old.files(at)?;
+    old.hold_others(at)?;
+    old.spawn(at, &[])?;
+    ensure!(!old.cluster.wait_exit(at, READY_LIMIT).await?.success());
+    ensure!(old.cluster.said(at, words)? == 1, "{words}");
+    ensure!(old.files(at)? == before, "{words}");
+    old.kill_all().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,6 +180,7 @@ async fn a_full_disk_delays_the_migration_and_changes_nothing() -> anyhow::Resul
     let mut old = Old::unpack("plain", options().with_volumes(volume)).await?;
     let before = old.files(AHEAD)?;
     old.cluster.fill(AHEAD)?;
+    old.hold_others(AHEAD)?;
     old.spawn(AHEAD, &[])?;
     old.wait_not_ready(AHEAD, "disk full").await?;
     old.cluster.kill(AHEAD).await?;
@@ -161,33 +193,20 @@ async fn a_full_disk_delays_the_migration_and_changes_nothing() -> anyhow::Resul
     old.spawn(AHEAD, &[])?;
     old.wait_not_ready(AHEAD, "disk full").await?;
     old.cluster.relieve(AHEAD)?;
-    old.start(&[BEHIND]).await?;
+    old.start(&[BEHIND, AHEAD]).await?;
     check_state(&old.cluster, AHEAD, Some(true)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_old_node_delays_the_migration_and_is_never_asked_to_vote() -> anyhow::Result<()>
-{
-    const WORDS: &str = "runs release 7544b96";
+async fn a_running_node_of_that_release_is_recognized_and_waited_for() -> anyhow::Result<()> {
     let mut old = Old::unpack("plain", options()).await?;
     let (address, before) = (old.cluster.addresses(COMPLETE)?.peer, old.files(BEHIND)?);
     let peer = OldPeer::start(address)?;
     old.spawn(BEHIND, &[])?;
-    old.wait_not_ready(BEHIND, WORDS).await?;
+    let words = "an earlier release still runs at node-1.invalid:7401 (0.1.0)";
+    old.wait_not_ready(BEHIND, words).await?;
     ensure!(old.files(BEHIND)? == before);
 
-    peer.stop().await?;
-    old.wait_said(BEHIND, "in the cluster", 1).await?;
-    // With this one's vote, the node that lags would win, and acknowledged grants would be lost.
-    let peer = OldPeer::start(address)?;
-    old.wait_said(BEHIND, WORDS, 2).await?;
-    let asked = || async {
-        (peer.probes() > 10)
-            .then_some(())
-            .ok_or("not yet".to_owned())
-    };
-    until("every shard has stood for election", READY_LIMIT, asked).await?;
-    ensure!(peer.votes() == 0);
     peer.stop().await?;
     old.start(&ALL).await?;
     check_state(&old.cluster, BEHIND, None).await

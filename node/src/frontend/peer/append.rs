@@ -6,7 +6,15 @@ use lockstep_proto::raft::v2 as pb;
 use tonic::Status;
 
 use super::PeerServer;
-use crate::{cluster::replication::conflict, process::boot_time::BootTime, raft::wire};
+use crate::{
+    cluster::replication::conflict,
+    process::{
+        boot_time::BootTime,
+        crash::{self, Point},
+    },
+    raft::wire,
+    storage::migration::first_entries,
+};
 
 /// Hands a request to its replica, when the result is first polled.
 pub(super) fn append(
@@ -43,6 +51,12 @@ pub(super) fn append(
                 Box::pin(conflict::record(&node.storage, replica.shard, found)).await;
             }
             return wire::unavailable(&found.to_string());
+        }
+        if let Some(first) = request.entries.first()
+            && first.log_id.index > 0
+            && first_entries::is_partial(&first.log_id)
+        {
+            crash::point(Point::MigrationPiece);
         }
         // Before Raft takes it, so that a vote that Raft grants afterwards reports it.
         let term = request.vote.leader_id.term;

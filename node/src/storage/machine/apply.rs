@@ -24,9 +24,12 @@ impl MachineStore {
     /// Returns how much work it was.
     pub(super) fn apply_entry(&mut self, (entry, responder): EntryResponder) -> io::Result<usize> {
         let (core, sink, recent_acks) = (&self.core, &self.sink, &mut self.recent_acks);
-        let is_migrated = first_entries::is_one(&entry.log_id);
-        let is_large = matches!(&entry.payload, Payload::Normal(it) if it.0.len() > LARGE_BYTES);
-        let content = block_in_place_if(is_large, || core.content(&entry))?;
+        // However small the last piece of a migrated state is, all of that state is decoded with it.
+        let is_migrated =
+            first_entries::is_one(&entry.log_id) && !first_entries::is_partial(&entry.log_id);
+        let is_large = is_migrated
+            || matches!(&entry.payload, Payload::Normal(it) if it.0.len() > LARGE_BYTES);
+        let content = block_in_place_if(is_large, || core.content(&entry, &mut self.assembly))?;
         let batch = content.batch.as_ref();
         let work = batch.map_or(0, |batch| core.machine.read().work(batch));
         let heavy_since = (is_large || work >= Machine::HEAVY_WORK).then(BootTime::now);

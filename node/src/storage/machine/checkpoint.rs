@@ -26,6 +26,7 @@ use crate::{
     },
     storage::{
         commit::writer::WriteFailed,
+        migration::first_entries,
         snapshots::{
             snapshot_record::CHUNK_BYTES,
             snapshot_store::{Content, Kept},
@@ -151,6 +152,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             .await
             .map_err(io::Error::other)?;
         let Planned { meta, before, .. } = planned;
+        // It would cover pieces of a migrated state that are not in the machine yet.
+        if meta
+            .last_log_id
+            .is_some_and(|last| first_entries::is_partial(&last))
+        {
+            return Ok(none_yet());
+        }
         let appended = planned.content.state.appended_bytes();
         let appended = appended.map(|size| size as u64);
         let saved = if appended.is_some() {

@@ -27,7 +27,7 @@ pub(super) struct Converted {
     records: Vec<(&'static str, Vec<u8>)>,
     /// Above each shard's vote and log.
     terms: BTreeMap<ShardId, u64>,
-    logs: BTreeMap<ShardId, [Entry; 2]>,
+    logs: BTreeMap<ShardId, Vec<Entry>>,
     /// The replicas that cannot be read, and why.
     pub(super) damaged: BTreeMap<ShardId, String>,
 }
@@ -108,17 +108,25 @@ impl Converted {
                 log_id: entry.log_id,
                 payload: Payload::Blank,
             });
-            append(new, *shard, blank.collect()).await?;
+            append(new, *shard, blank).await?;
             new.drop_shard(*shard).await?;
-            append(new, *shard, entries.to_vec()).await?;
+            append(new, *shard, entries.iter().cloned()).await?;
         }
         Ok(())
     }
 }
 
-async fn append(storage: &Storage, shard: ShardId, entries: Vec<Entry>) -> anyhow::Result<()> {
+/// One at a time, because a write is held in memory several times, and has to fit into one frame of the journal.
+async fn append(
+    storage: &Storage,
+    shard: ShardId,
+    entries: impl Iterator<Item = Entry>,
+) -> anyhow::Result<()> {
     let mut log = storage.log_store(shard).await?;
-    Ok(log.blocking_append(entries).await?)
+    for entry in entries {
+        log.blocking_append([entry]).await?;
+    }
+    Ok(())
 }
 
 /// Applies a replica's whole log; the result has the snapshot with which the migrated replica begins.

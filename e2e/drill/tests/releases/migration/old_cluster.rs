@@ -1,6 +1,11 @@
 //! This build's nodes on a copy of the recorded directories.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+    process::Command,
+};
 
 use anyhow::ensure;
 use lockstep_harness::{
@@ -17,6 +22,7 @@ pub(super) fn options() -> ClusterOptions {
 
 pub(super) struct Old {
     pub(super) cluster: Cluster,
+    held: BTreeSet<usize>,
 }
 
 impl Old {
@@ -26,15 +32,45 @@ impl Old {
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(file(&format!("{archive}.tar.gz")));
         ensure!(tar.current_dir(cluster.dir()).status()?.success());
-        Ok(Self { cluster })
+        let held = BTreeSet::new();
+        Ok(Self { cluster, held })
     }
 
     /// Starts a node's process under the address that the directories know.
     pub(super) fn spawn(&mut self, at: usize, more: &[(&str, &str)]) -> anyhow::Result<()> {
+        self.spawn_dialing(at, |peer| peer, more)
+    }
+
+    /// Starts a node that reaches only itself. The others see that it runs this release, so they do not wait for it; but
+    /// it waits for them, and leaves its directory as it is.
+    pub(super) fn hold(&mut self, at: usize) -> anyhow::Result<()> {
+        self.held.insert(at);
+        self.spawn_dialing(at, |_| at, &[])
+    }
+
+    /// Holds all nodes but one.
+    pub(super) fn hold_others(&mut self, at: usize) -> anyhow::Result<()> {
+        let mut others = (0..self.cluster.size()).filter(|other| *other != at);
+        others.try_for_each(|other| self.hold(other))
+    }
+
+    /// Kills the nodes that run.
+    pub(super) async fn kill_all(&mut self) -> anyhow::Result<()> {
+        self.held.clear();
+        self.cluster.kill_all().await
+    }
+
+    fn spawn_dialing(
+        &mut self,
+        at: usize,
+        reached: impl Fn(usize) -> usize,
+        more: &[(&str, &str)],
+    ) -> anyhow::Result<()> {
         let known = |at: usize| format!("node-{}.invalid:7401", at + 1);
         let all = 0..self.cluster.size();
         let founders = all.clone().map(known).collect::<Vec<_>>().join(",");
-        let dial = all.map(|at| Ok(format!("{}={}", known(at), self.cluster.peer_endpoint(at)?)));
+        let endpoint = |at| self.cluster.peer_endpoint(reached(at));
+        let dial = all.map(|at| Ok(format!("{}={}", known(at), endpoint(at)?)));
         let dial = dial.collect::<anyhow::Result<Vec<_>>>()?.join(",");
         let own = known(at);
         let env = [
@@ -46,15 +82,33 @@ impl Old {
             .spawn_with(at, &[env.as_slice(), more].concat())
     }
 
-    /// Starts those of these nodes that do not run, and waits until they serve.
+    /// Starts those of these nodes that do not run or are held, and waits until they serve.
     pub(super) async fn start(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
         for at in nodes {
+            if self.held.remove(at) {
+                self.cluster.kill(*at).await?;
+            }
             if !self.cluster.is_running(*at) {
                 self.spawn(*at, &[])?;
             }
         }
-        let ready = self.cluster.wait_all_ready().await;
-        ready.map_err(|error| self.cluster.explain(error))
+        for at in nodes {
+            let ready = self.cluster.wait_ready(*at).await;
+            ready.map_err(|error| self.cluster.explain(error))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all nodes but one have reached their crash points, and returns that one.
+    pub(super) async fn wait_last_running(&self) -> anyhow::Result<usize> {
+        let last = || async {
+            let runs = |at: &usize| matches!(self.cluster.said(*at, "crash point reached"), Ok(0));
+            match (0..self.cluster.size()).filter(runs).collect::<Vec<_>>()[..] {
+                [last] => Ok(last),
+                ref running => Err(format!("nodes {running:?} run")),
+            }
+        };
+        Ok(until("one node is left", READY_LIMIT, last).await?)
     }
 
     /// The content of every file in a node's directory, by its path in there.
@@ -95,20 +149,6 @@ impl Old {
             let answer = answer.map_err(|error| error.to_string())?;
             let found = answer.status == 503 && answer.body.contains(words);
             found.then_some(()).ok_or(answer.body)
-        };
-        Ok(until(words, READY_LIMIT, says).await?)
-    }
-
-    /// Waits until so many lines of a node's log have these words.
-    pub(super) async fn wait_said(
-        &self,
-        at: usize,
-        words: &str,
-        lines: usize,
-    ) -> anyhow::Result<()> {
-        let says = || async {
-            let said = self.cluster.said(at, words).unwrap_or(0);
-            (said >= lines).then_some(()).ok_or(format!("{said} lines"))
         };
         Ok(until(words, READY_LIMIT, says).await?)
     }

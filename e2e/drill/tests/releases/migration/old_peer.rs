@@ -1,13 +1,9 @@
-//! A stand-in for a running node of 7544b96: it answers probes as that release does, and counts requests for its vote.
+//! A stand-in for a running node of 7544b96: it answers probes as that release does.
 
 use std::{
     convert::Infallible,
     future::{Ready, ready},
     net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
 };
 
 use tokio::task::JoinHandle;
@@ -21,44 +17,30 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-/// The field of that release's answer whose type has changed since.
+/// A part of that release's answer. It names no cluster versions, and the field `ready` has another type today.
 #[derive(Clone, prost::Message)]
 struct ProbeResponse {
+    #[prost(string, tag = "2")]
+    version: String,
     #[prost(bool, tag = "9")]
     ready: bool,
 }
 
-#[derive(Clone, Default)]
-struct Calls {
-    probes: Arc<AtomicUsize>,
-    votes: Arc<AtomicUsize>,
-}
+#[derive(Clone)]
+struct Calls;
 
 pub(super) struct OldPeer {
-    calls: Calls,
     stop: CancellationToken,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
 }
 
 impl OldPeer {
     pub(super) fn start(address: SocketAddr) -> anyhow::Result<Self> {
-        let (calls, stop) = (Calls::default(), CancellationToken::new());
-        let server = Server::builder().add_service(calls.clone());
+        let stop = CancellationToken::new();
+        let server = Server::builder().add_service(Calls);
         let (incoming, stopped) = (TcpIncoming::bind(address)?, stop.clone().cancelled_owned());
         let serving = tokio::spawn(server.serve_with_incoming_shutdown(incoming, stopped));
-        Ok(Self {
-            calls,
-            stop,
-            serving,
-        })
-    }
-
-    pub(super) fn probes(&self) -> usize {
-        self.calls.probes.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn votes(&self) -> usize {
-        self.calls.votes.load(Ordering::Relaxed)
+        Ok(Self { stop, serving })
     }
 
     pub(super) async fn stop(self) -> anyhow::Result<()> {
@@ -75,13 +57,11 @@ impl UnaryService<()> for Calls {
     type Response = ProbeResponse;
     type Future = Ready<Result<Response<ProbeResponse>, Status>>;
 
-    /// Ready and not ready in turns: the two answers are recognized in different ways.
     fn call(&mut self, _probe: Request<()>) -> Self::Future {
-        let is_ready = self
-            .probes
-            .fetch_add(1, Ordering::Relaxed)
-            .is_multiple_of(2);
-        ready(Ok(Response::new(ProbeResponse { ready: is_ready })))
+        ready(Ok(Response::new(ProbeResponse {
+            version: "0.1.0".to_owned(),
+            ready: true,
+        })))
     }
 }
 
@@ -95,14 +75,10 @@ impl Service<http::Request<Body>> for Calls {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let calls = self.clone();
         Box::pin(async move {
-            let path = request.uri().path();
-            if path.ends_with("/Probe") {
-                return Ok(Grpc::new(ProstCodec::default()).unary(calls, request).await);
+            if request.uri().path().ends_with("/Probe") {
+                return Ok(Grpc::new(ProstCodec::default()).unary(Self, request).await);
             }
-            let is_vote = usize::from(path.ends_with("/Vote"));
-            calls.votes.fetch_add(is_vote, Ordering::Relaxed);
             Ok(Status::unimplemented("").into_http())
         })
     }

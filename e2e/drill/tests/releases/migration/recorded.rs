@@ -16,6 +16,7 @@ use lockstep_proto::{
 };
 use prost::Message;
 
+use super::large_state;
 use crate::testdata::folder;
 
 /// The recorded cluster's data shards.
@@ -39,6 +40,13 @@ fn lock(name: &str) -> anyhow::Result<pb::LockInfo> {
     found.with_context(|| format!("{name} was not recorded"))
 }
 
+/// A session that has asked for a lock in this shard, and waits for none.
+pub(super) fn session_in(shard: u32) -> anyhow::Result<u64> {
+    let is_there = |lock: &pb::LockInfo| lock.shard == shard && lock.name.starts_with("last/held");
+    let lock = locks()?.into_iter().find(is_there).context("no lock")?;
+    Ok(lock.holders[0].session_id)
+}
+
 /// The last grant in each shard is still held.
 pub(super) fn last_token() -> anyhow::Result<u64> {
     let holders = locks()?.into_iter().flat_map(|lock| lock.holders);
@@ -57,12 +65,17 @@ pub(super) async fn check_state(
     let mut service = cluster.locks(at)?;
     let listed = service.list_locks(pb::ListLocksRequest::default()).await?;
     let mut now = listed.into_inner().locks;
+    now.retain(|lock| !lock.name.starts_with(large_state::PREFIX));
     let extra = now.pop_if(|lock| lock.name == "unacknowledged").is_some();
     ensure!(unacknowledged.is_none_or(|expected| extra == expected));
     let then = locks()?;
     ensure!(now.len() == then.len() && now.len() > 20, "{now:#?}");
     for (now, mut then) in now.into_iter().zip(then) {
         then.holder_count = then.holders.len().try_into()?;
+        if then.name.ends_with("/election") {
+            then.holders[0].set_mode(LockMode::Lead);
+            then.waiters[0].set_mode(LockMode::Lead);
+        }
         ensure!(now == then, "was {then:#?}\nis {now:#?}");
     }
 
@@ -75,12 +88,7 @@ pub(super) async fn check_state(
     );
     ensure!(now == then && now.count == 2, "was {then:#?}\nis {now:#?}");
 
-    let mut then: ListSessionsResponse = answer("sessions.pb")?;
-    for session in &mut then.sessions {
-        session
-            .labels
-            .insert("lockstep.dev/api".to_owned(), "1".to_owned());
-    }
+    let then: ListSessionsResponse = answer("sessions.pb")?;
     let now = cluster
         .sessions(at)?
         .list_sessions(ListSessionsRequest::default())
@@ -129,24 +137,18 @@ async fn state_of(cluster: &Cluster, at: usize) -> anyhow::Result<Vec<u8>> {
     Ok(state)
 }
 
-/// An old client's request for one exclusive lock.
-fn request(
-    session_id: u64,
-    serial: u64,
-    name: &str,
-    owner: &str,
-    wait: wait::Wait,
-) -> pb::AcquireRequest {
+/// A request for one exclusive lock, without waiting.
+fn request(session_id: u64, serial: u64, name: &str) -> pb::AcquireRequest {
     let lock = pb::LockSpec {
         name: name.to_owned(),
         mode: LockMode::Exclusive.into(),
         ..Default::default()
     };
+    let wait = Some(wait::Wait::NoWait(pb::NoWait {}));
     let operation = pb::AcquireOperation {
         locks: vec![lock],
-        owner: owner.to_owned(),
-        wait: Some(pb::Wait { wait: Some(wait) }),
-        value: Vec::new(),
+        wait: Some(pb::Wait { wait }),
+        ..Default::default()
     };
     pb::AcquireRequest {
         session_id,
@@ -155,8 +157,6 @@ fn request(
         ..Default::default()
     }
 }
-
-const NO_WAIT: wait::Wait = wait::Wait::NoWait(pb::NoWait {});
 
 async fn grant(
     cluster: &Cluster,
@@ -173,12 +173,12 @@ pub(super) async fn take(cluster: &Cluster, at: usize, name: &str) -> anyhow::Re
         .sessions(at)?
         .open_session(OpenSessionRequest::default())
         .await?;
-    let request = request(opened.into_inner().session_id, 1, name, "", NO_WAIT);
+    let request = request(opened.into_inner().session_id, 1, name);
     Ok(grant(cluster, at, request).await?.token)
 }
 
-/// Continues as the recorded clients would, which have no session secret.
-pub(super) async fn check_clients_go_on(cluster: &Cluster) -> anyhow::Result<()> {
+/// Goes on in the recorded sessions, which have no secret.
+pub(super) async fn check_sessions_go_on(cluster: &Cluster) -> anyhow::Result<()> {
     let election = lock("late/election")?;
     let (leader, bob) = (&election.holders[0], election.waiters[0].session_id);
     let alice = leader.session_id;
@@ -188,16 +188,9 @@ pub(super) async fn check_clients_go_on(cluster: &Cluster) -> anyhow::Result<()>
     };
     cluster.sessions(0)?.keep_alive(keep_alive).await?;
 
-    // Exactly once: her first request gets its old answer. And the empty owner is still re-entrant.
-    let campaign = |session, owner, value: &[u8], wait| {
-        let mut request = request(session, 1, &election.name, owner, wait);
-        request.operation.get_or_insert_default().value = value.to_vec();
-        request
-    };
-    let again = grant(cluster, 0, campaign(alice, "main", b"alice:1", NO_WAIT)).await?;
+    // Exactly once: the serial of her first request gets its old answer.
+    let again = grant(cluster, 0, request(alice, 1, &election.name)).await?;
     ensure!((again.token, again.holds) == (leader.token, 1), "{again:?}");
-    let again = grant(cluster, 0, request(alice, 100, "late/unnamed", "", NO_WAIT)).await?;
-    ensure!(again.holds == 4, "{again:?}");
 
     check_leader(cluster, "alice:2").await?;
     let resign = pb::ReleaseRequest {
@@ -210,9 +203,17 @@ pub(super) async fn check_clients_go_on(cluster: &Cluster) -> anyhow::Result<()>
         ..Default::default()
     };
     cluster.locks(0)?.release(resign).await?;
-    // The candidate repeats the request that was waiting.
-    let a_day = wait::Wait::TimeoutMs(86_400_000);
-    let elected = grant(cluster, 0, campaign(bob, "~0", b"bob:1", a_day)).await?;
+    let name = election.name.clone();
+    let now = cluster
+        .locks(0)?
+        .get_lock(pb::GetLockRequest { name })
+        .await?;
+    let elected = now
+        .into_inner()
+        .lock
+        .and_then(|mut lock| lock.holders.pop());
+    let elected = elected.context("nobody leads")?;
+    ensure!(elected.session_id == bob, "{elected:?}");
     let same_shard = locks()?
         .into_iter()
         .filter(|lock| lock.shard == election.shard);
@@ -255,7 +256,7 @@ pub(super) async fn check_every_hold_is_released(cluster: &Cluster) -> anyhow::R
     }
 }
 
-/// Checks that today's clients see an election with this value.
+/// Checks that clients see an election with this value.
 async fn check_leader(cluster: &Cluster, value: &str) -> anyhow::Result<()> {
     let shown = cluster
         .lockstepctl(&["elect", "show", "late/election"])
