@@ -198,7 +198,7 @@ kubernetes() {
     fi
     step "build-$name" "${BUILDER[@]}" make build operator ASSERTIONS=1
     if [[ -n $release ]]; then
-        step "build-$release" "${BUILDER[@]}" .ci/release-programs --operator "$release"
+        step "build-$release" "${BUILDER[@]}" .ci/release-programs --operator --load "$release"
         variables+=("$(programs_of "$release")")
     fi
     step "$name" env "${variables[@]}" "${MAKE_AS_BUILT[@]}" e2e-kube ARGS="$scenarios"
@@ -213,7 +213,7 @@ compose() {
     fi
     step "build-$1" "${BUILDER[@]}" make build ASSERTIONS=1
     if [[ -n $release ]]; then
-        step "build-$release" "${BUILDER[@]}" .ci/release-programs "$release"
+        step "build-$release" "${BUILDER[@]}" .ci/release-programs --load "$release"
         variables+=("$(programs_of "$release")")
     fi
     local scenarios=(env "${variables[@]}" "${MAKE_AS_BUILT[@]}" e2e-compose ARGS="${2:-}")

@@ -93,7 +93,7 @@ services:
     # `init` builds it. Two services that build one image at the same time can fail with "already exists".
     image: ${LOCKSTEP_CLI_IMAGE:-lockstep-cli:dev}
     depends_on: [node]
-    # The variable makes this the check. An older image ignores it and succeeds, even while the nodes are starting.
+    # The variable makes this the check.
     command: version
     environment:
       LOCKSTEP_COMPOSE_CHECK: "true"
@@ -113,8 +113,6 @@ services:
       dockerfile: docker/proxy.Dockerfile
     command: [-W, -db, -f, /etc/haproxy.cfg]
     depends_on:
-      # Nodes of release 0.2.0 hold these ports until they are recreated.
-      node: {condition: service_started}
       # `up` notices a failure only of a service that another one waits for.
       if-this-fails-scale-up-again: {condition: service_completed_successfully}
     restart: unless-stopped

@@ -51,40 +51,18 @@ save_setting() {
     printf '%s\n' ${others:+"$others"} "$1=$2" >"$env_file"
 }
 
-# Release 0.2.0 took ranges of ports, within which Docker moves at every start. Keeps the first of each, and puts the
-# console two ports after gRPC. What is not a plain address, such as one with a variable in it, is left to Compose.
-pin_ports() {
-    local name address='^(([][0-9a-fA-F.:]+:)?([1-9][0-9]*))(-[0-9]+)?$'
-    for name in LOCKSTEP_PUBLISH LOCKSTEP_PUBLISH_SQS LOCKSTEP_PUBLISH_REDIS; do
-        [[ $(setting "$name" '') =~ $address ]] || continue
-        export "$name=${BASH_REMATCH[1]}"
-        if [[ $name == LOCKSTEP_PUBLISH && -z $(setting LOCKSTEP_PUBLISH_HTTP '') ]]; then
-            export LOCKSTEP_PUBLISH_HTTP=127.0.0.1:$((BASH_REMATCH[3] + 2))
-        fi
-    done
+# Puts the console two ports after gRPC, unless it has an address of its own. What is not a plain address, such as one
+# with a variable in it, is left to Compose.
+place_console() {
+    local address='^([][0-9a-fA-F.:]+:)?([1-9][0-9]*)$'
+    if [[ -z $(setting LOCKSTEP_PUBLISH_HTTP '') && $(setting LOCKSTEP_PUBLISH '') =~ $address ]]; then
+        export LOCKSTEP_PUBLISH_HTTP=127.0.0.1:$((BASH_REMATCH[2] + 2))
+    fi
 }
-
-# Writes what `pin_ports` makes of the ranges in .env back to it. Compose cannot take a range apart, so without this a
-# plain `docker compose up` would move the ports again.
-save_pinned_ports() (
-    local name range
-    unset LOCKSTEP_PUBLISH LOCKSTEP_PUBLISH_SQS LOCKSTEP_PUBLISH_REDIS LOCKSTEP_PUBLISH_HTTP
-    [[ -w $env_file ]] || return 0
-    pin_ports
-    for name in LOCKSTEP_PUBLISH LOCKSTEP_PUBLISH_SQS LOCKSTEP_PUBLISH_REDIS; do
-        range=$(saved_setting "$name")
-        [[ -n ${!name:-} && ${!name} != "$range" ]] || continue
-        save_setting "$name" "${!name} # release 0.2.0 needs the range $range"
-        echo "$env_file: $name is now ${!name}, the first port of its range"
-        if [[ $name == LOCKSTEP_PUBLISH && -n ${LOCKSTEP_PUBLISH_HTTP:-} ]]; then
-            save_setting LOCKSTEP_PUBLISH_HTTP "$LOCKSTEP_PUBLISH_HTTP"
-        fi
-    done
-)
 
 # compose ARGUMENTS...: Compose on this repository's files.
 compose() (
-    pin_ports
+    place_console
     # `--file` overrides COMPOSE_FILE, which would close those ports.
     if [[ $(setting COMPOSE_FILE '') == *protocols.yml* ]]; then
         set -- --file "$root/docker/protocols.yml" "$@"
@@ -119,6 +97,21 @@ node_containers() {
         --filter label=com.docker.compose.service=node --filter label=com.docker.compose.oneoff=False \
         --format '{{.Label "com.docker.compose.container-number"}} {{.Names}}' |
         sort -n | cut -d ' ' -f 2
+}
+
+# cluster_version min|max: reads what `lockstep-node version` prints.
+cluster_version() { sed -n "s/.*\"$1_cluster_version\":\([0-9]*\).*/\1/p"; }
+
+# Succeeds if a node runs that has no cluster version in common with the image.
+needs_full_stop() {
+    local name least most
+    least=$("$docker" run --rm --network none "$(setting LOCKSTEP_NODE_IMAGE lockstep-node:dev)" version | cluster_version min)
+    for name in $(node_containers); do
+        [[ $("$docker" inspect --format '{{.State.Status}}' "$name") == running ]] || continue
+        most=$("$docker" exec "$name" /usr/local/bin/lockstep-node version 2>/dev/null | cluster_version max) || true
+        ((${most:-0} >= ${least:-0})) || return 0
+    done
+    return 1
 }
 
 # Prints the nodes' containers that are not healthy.

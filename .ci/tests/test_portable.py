@@ -65,46 +65,28 @@ def test_git_for_windows_checks_out_lf(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("settings", "exported"),
     [
-        ("LOCKSTEP_PUBLISH=127.0.0.1:7400-7419\r\n", "127.0.0.1:7400,127.0.0.1:7402"),
-        ('export LOCKSTEP_PUBLISH="[::1]:8400-8402" # second', "[::1]:8400,127.0.0.1:8402"),
-        ("LOCKSTEP_PUBLISH=8400\nLOCKSTEP_PUBLISH_HTTP=80\n", "8400,"),
-        ("LOCKSTEP_PUBLISH=${IP}:8400\n", ","),
-        ("# LOCKSTEP_PUBLISH=8400\n", ","),
-        ("\ufeffLOCKSTEP_PUBLISH=127.0.0.1:8400-8419\r\n", "127.0.0.1:8400,127.0.0.1:8402"),
+        ("LOCKSTEP_PUBLISH=127.0.0.1:7400\r\n", "127.0.0.1:7402"),
+        ('export LOCKSTEP_PUBLISH="[::1]:8400" # second', "127.0.0.1:8402"),
+        ("LOCKSTEP_PUBLISH=8400\nLOCKSTEP_PUBLISH_HTTP=80\n", ""),
+        ("LOCKSTEP_PUBLISH=${IP}:8400\n", ""),
+        ("# LOCKSTEP_PUBLISH=8400\n", ""),
+        ("\ufeffLOCKSTEP_PUBLISH=8400\r\n", "127.0.0.1:8402"),
     ],
 )
-def test_a_range_of_ports_means_its_first(tmp_path: Path, settings: str, exported: str) -> None:
+def test_the_console_is_two_ports_after_grpc(tmp_path: Path, settings: str, exported: str) -> None:
     (tmp_path / "env").write_text(settings)
-    script = 'source "$root/docker/engine.sh"; pin_ports; printf %s "${LOCKSTEP_PUBLISH-},${LOCKSTEP_PUBLISH_HTTP-}"'
+    script = 'source "$root/docker/engine.sh"; place_console; printf %s "${LOCKSTEP_PUBLISH_HTTP-}"'
     environment = {"PATH": os.environ["PATH"], "root": str(ROOT), "LOCKSTEP_ENV_FILE": str(tmp_path / "env")}
     assert subprocess.check_output(["bash", "-euc", script], env=environment, text=True) == exported
 
 
-def saved(tmp_path: Path, settings: str, commands: str, **variables: str) -> str:
+def saved(tmp_path: Path, settings: str, commands: str) -> str:
     """Return .env after these commands of engine.sh."""
     file = tmp_path / "env"
     file.write_text(settings)
-    environment = {"PATH": os.environ["PATH"], "root": str(ROOT), "LOCKSTEP_ENV_FILE": str(file), **variables}
+    environment = {"PATH": os.environ["PATH"], "root": str(ROOT), "LOCKSTEP_ENV_FILE": str(file)}
     subprocess.run(["bash", "-euc", f'source "$root/docker/engine.sh"; {commands}'], env=environment, check=True)
     return file.read_text()
-
-
-def test_the_ranges_of_release_0_2_0_are_saved_as_their_first_ports(tmp_path: Path) -> None:
-    ranges = (
-        "LOCKSTEP_PUBLISH=127.0.0.1:7400-7419\n# Mine.\nLOCKSTEP_PUBLISH_REDIS=127.0.0.1:6380-6399\nLOCKSTEP_CPUS=1"
-    )
-    pinned = (
-        "# Mine.\nLOCKSTEP_CPUS=1\n"
-        "LOCKSTEP_PUBLISH=127.0.0.1:7400 # release 0.2.0 needs the range 127.0.0.1:7400-7419\n"
-        "LOCKSTEP_PUBLISH_HTTP=127.0.0.1:7402\n"
-        "LOCKSTEP_PUBLISH_REDIS=127.0.0.1:6380 # release 0.2.0 needs the range 127.0.0.1:6380-6399\n"
-    )
-    assert saved(tmp_path, ranges, "save_pinned_ports; save_pinned_ports", LOCKSTEP_PUBLISH="9000") == pinned
-
-
-def test_single_ports_are_left_as_they_are(tmp_path: Path) -> None:
-    settings = "LOCKSTEP_PUBLISH=127.0.0.1:8400\nLOCKSTEP_PUBLISH_SQS=${IP}:9324\n"
-    assert saved(tmp_path, settings, "save_pinned_ports", LOCKSTEP_PUBLISH="9000-9019") == settings
 
 
 def test_a_variable_behind_a_byte_order_mark_is_replaced(tmp_path: Path) -> None:

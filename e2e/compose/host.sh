@@ -57,7 +57,7 @@ no_diagnosis() {
         echo 'no answer'
 }
 
-# Each node is lost in turn, then the majority, and then everything restarts with the variables of release 0.2.0.
+# Each node is lost in turn, then the majority, and then everything restarts with the console at its default port.
 scenario_addresses() {
     local node nodes
     mapfile -t nodes < <(node_containers)
@@ -78,11 +78,10 @@ scenario_addresses() {
     await "$ready_limit" 'the last node is not ready' last_is_healthy "${nodes[2]}"
     check 'addresses: status and console answer without a majority' await 60 'they answer' no_diagnosis
 
-    LOCKSTEP_PUBLISH=$LOCKSTEP_PUBLISH-17419 LOCKSTEP_PUBLISH_SQS=$LOCKSTEP_PUBLISH_SQS-19343 \
-        LOCKSTEP_PUBLISH_REDIS=$LOCKSTEP_PUBLISH_REDIS-16399 LOCKSTEP_PUBLISH_HTTP='' docker/up
+    LOCKSTEP_PUBLISH_HTTP='' docker/up
     compose restart
     await "$ready_limit" 'every node is healthy' unhealthy
-    check_host 'restarted, with ranges of ports'
+    check_host restarted
     watch_cluster
 }
 last_is_healthy() { [[ $(unhealthy) == *"$1: running, unhealthy"* ]] || echo 'not yet'; }
