@@ -12,7 +12,7 @@ pub fn set_commit(commit: &str) {
     VERSION.get_or_init(|| format!("{}+{commit}", env!("CARGO_PKG_VERSION")));
 }
 
-/// The version of this server, with its commit as build metadata: `0.3.0+1a2b3c4`.
+/// The version of this server, with its commit as build metadata: `1.2.3+1a2b3c4`.
 #[must_use]
 pub fn version() -> &'static str {
     let unknown = concat!(env!("CARGO_PKG_VERSION"), "+unknown");

@@ -18,6 +18,8 @@ mod install;
 mod links;
 #[path = "tidy/outside.rs"]
 mod outside;
+#[path = "tidy/versions.rs"]
+mod versions;
 
 use std::{
     collections::BTreeSet,

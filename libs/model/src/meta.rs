@@ -100,7 +100,6 @@ struct Founded {
     /// The machines of the nodes that have named one.
     machines: BTreeMap<NodeId, String>,
     quotas: Quotas,
-    /// From cluster version 5 on.
     notifications: Notifications,
 }
 

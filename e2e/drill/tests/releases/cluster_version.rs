@@ -52,7 +52,9 @@ async fn restart_with_next(cluster: &mut Cluster, at: usize) -> anyhow::Result<(
 
 async fn roll_and_finalize(cluster: &mut Cluster) -> anyhow::Result<()> {
     let resize = "semaphore resize pool --size 3";
-    ask(cluster, resize).await?;
+    cluster
+        .script(&format!("lockstepctl {resize}"), cluster.dir())
+        .await?;
     // There and back.
     restart_with_next(cluster, 0).await?;
     let refused = refusal(cluster, &format!("upgrade finalize --to {NEXT}")).await?;
@@ -102,7 +104,9 @@ async fn roll_and_finalize(cluster: &mut Cluster) -> anyhow::Result<()> {
         cluster.spawn_with(at, &[WITH_NEXT])?;
     }
     cluster.wait_all_ready().await?;
-    ask(cluster, resize).await?;
+    cluster
+        .script(&format!("lockstepctl {resize}"), cluster.dir())
+        .await?;
     let refused = refusal(cluster, &format!("upgrade finalize --to {NEWEST}")).await?;
     ensure!(refused.contains("cannot be lowered"), "{refused}");
     Ok(())

@@ -50,7 +50,7 @@ pub enum MetaCommand {
     },
     /// Raises the cluster version, unless it is as high already.
     RaiseVersion {
-        /// The new one, at least [`ClusterVersion::V3`].
+        /// The new one.
         version: ClusterVersion,
         /// The nodes that have marked their directories with it. All nodes of the registry must be among them.
         prepared: Vec<NodeId>,

@@ -11,7 +11,7 @@ use crate::{
     queue::id::QueueId,
 };
 
-/// See the module. Empty before cluster version 5.
+/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Declared {
     /// Each exists.

@@ -1,4 +1,4 @@
-//! Which keyspace notifications each Redis database publishes: a table of the meta shard, from cluster version 5 on.
+//! Which keyspace notifications each Redis database publishes: a table of the meta shard.
 //!
 //! Invariants: no shard's state depends on it. A change that is repeated, or refused, changes nothing.
 

@@ -38,7 +38,7 @@ pub enum MetaQuery {
         /// The revision that the asker has.
         known: u64,
     },
-    /// One topic. Nodes of cluster version 2 cannot read this, or the next.
+    /// One topic.
     Topic {
         /// Its name.
         name: Name,
@@ -77,14 +77,14 @@ pub enum MetaQuery {
         /// Its name.
         name: QueueName,
     },
-    /// A page of the queues that use a dead-letter queue or were detached from it, by id. From cluster version 4 on.
+    /// A page of the queues that use a dead-letter queue or were detached from it, by id.
     DeadLetterSources {
         /// The dead-letter queue's name.
         name: QueueName,
         /// Only greater ids.
         after: QueueId,
     },
-    /// Move tasks, oldest first. From cluster version 4 on.
+    /// Move tasks, oldest first.
     MoveTasks {
         /// None: of all queues.
         source: Option<QueueId>,
@@ -108,13 +108,13 @@ pub enum MetaQuery {
         /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
-    /// What applications have declared. From cluster version 5 on.
+    /// What applications have declared.
     Declared,
-    /// The tenants' quotas. From cluster version 5 on.
+    /// The tenants' quotas.
     Quotas,
-    /// The keyspace notifications of Redis databases. From cluster version 5 on.
+    /// The keyspace notifications of Redis databases.
     Notifications,
-    /// The names of queues and namespaces, of which data shards know only the ids. From cluster version 5 on.
+    /// The names of queues and namespaces, of which data shards know only the ids.
     Names {
         /// At most [`MAX_NAMES`].
         queues: Vec<QueueId>,

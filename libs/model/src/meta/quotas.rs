@@ -1,4 +1,4 @@
-//! How much memory each [tenant](crate::tenant) may take: a table of the meta shard, from cluster version 5 on.
+//! How much memory each [tenant](crate::tenant) may take: a table of the meta shard.
 //!
 //! Invariants: only leaders go by a quota, before a command enters a log, so no shard's state depends on one. A change
 //! that is repeated, or refused, changes nothing.

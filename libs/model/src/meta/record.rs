@@ -33,7 +33,7 @@ pub const MAX_VERSION_BYTES: usize = 64;
 pub struct Settings {
     /// Data shards, [`MIN_SHARDS`]..=[`MAX_SHARDS`]; their ids are 1..=`shards`.
     pub shards: u32,
-    /// Locks and sessions live in data shards 1..=`lock_shards`. Fewer than `shards` need cluster version 4.
+    /// Locks and sessions live in data shards 1..=`lock_shards`.
     pub lock_shards: u32,
     /// Replicas of each data shard: 1, 3 or 5.
     pub replication_factor: u32,

@@ -8,7 +8,7 @@ use crate::{
     types::id::{ShardTime, Timestamp},
 };
 
-/// The replicated part of the expiry clock. All zero until cluster version 3.
+/// The replicated part of the expiry clock. All zero until a leader first advances it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clock {
     /// The latest time that a leader has reported.

@@ -40,7 +40,7 @@ pub const MAX_SHARDS: u32 = 1_024;
 
 /// The version of the mapping from keys to shards.
 pub const RING_VERSION: u32 = 1;
-/// In the settings of clusters founded at cluster version 4 or later: queues take the shards in turn, not by a hash.
+/// The ring that clusters are founded with: queues take the shards in turn, not by a hash.
 /// Keys are mapped as in [`RING_VERSION`], so clients, which never compute a queue's shard, are still told that.
 pub const ROUND_ROBIN_RING_VERSION: u32 = 2;
 

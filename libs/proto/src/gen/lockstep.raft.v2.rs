@@ -1153,7 +1153,7 @@ pub struct ProbeResponse {
     pub shards: u32,
     #[prost(uint32, tag = "14")]
     pub replication_factor: u32,
-    /// Likewise, with the default filled in. 0 from a release before 0.3.0, which keeps locks in all shards.
+    /// Likewise, with the default filled in.
     #[prost(uint32, tag = "20")]
     pub lock_shards: u32,
     #[prost(message, optional, tag = "15")]
@@ -1163,7 +1163,6 @@ pub struct ProbeResponse {
     pub disk_free_bytes: u64,
     #[prost(uint64, tag = "17")]
     pub disk_total_bytes: u64,
-    /// Absent: version 2 alone.
     #[prost(message, optional, tag = "18")]
     pub cluster_versions: ::core::option::Option<
         super::super::cluster::v1::ClusterVersionRange,
@@ -1258,7 +1257,6 @@ pub struct JoinRequest {
     /// True if the caller encrypts its disk.
     #[prost(bool, tag = "7")]
     pub encrypts: bool,
-    /// Absent: version 2 alone.
     #[prost(message, optional, tag = "8")]
     pub cluster_versions: ::core::option::Option<
         super::super::cluster::v1::ClusterVersionRange,
@@ -1514,7 +1512,7 @@ pub mod freeze_shard_request {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseWriters {
-    /// How long the pause may last. The callee keeps that between 150 ms and 2 s; release 0.3.0 always takes 150 ms.
+    /// How long the pause may last. The callee keeps that between 150 ms and 2 s.
     #[prost(uint32, tag = "1")]
     pub limit_ms: u32,
 }
@@ -3199,7 +3197,7 @@ pub mod peer_service_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Freezes the state of a shard that the callee leads, and reads it for a backup. Each request gets one answer. The end
-        /// of the stream releases the shard. From cluster version 4 on.
+        /// of the stream releases the shard.
         pub async fn freeze_shard(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -3643,7 +3641,7 @@ pub mod peer_service_server {
             + std::marker::Send
             + 'static;
         /// Freezes the state of a shard that the callee leads, and reads it for a backup. Each request gets one answer. The end
-        /// of the stream releases the shard. From cluster version 4 on.
+        /// of the stream releases the shard.
         async fn freeze_shard(
             &self,
             request: tonic::Request<tonic::Streaming<super::FreezeShardRequest>>,

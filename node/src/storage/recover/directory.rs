@@ -35,7 +35,7 @@ pub struct Directory {
     pub damaged: BTreeMap<ShardId, String>,
     /// Those of them that can still give single entries to others.
     pub partial: BTreeMap<ShardId, Survey>,
-    /// If it is of release 7544b96: the migrated copy that `storage` has open, and so is dropped before.
+    /// If it needs a migration: the migrated copy that `storage` has open, and so is dropped before.
     pub migrated: Option<Staged>,
 }
 
