@@ -291,3 +291,32 @@ async fn self_signed_and_client_certificates_work() -> anyhow::Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_home_takes_the_fence_and_notices_when_another_has_it() -> anyhow::Result<()> {
+    const FENCE: &str = "sessions:__lockstep__:fence:1";
+    with_redis("redis-fence", 3, async |cluster, redis| {
+        cluster.make_leader(1, 2).await?;
+        let cache = create(cluster, redis).await?.cache(NAMESPACE);
+        let taken_from = async |before: Option<String>| {
+            let taken = until("the fence has a new owner", SAVED, || async {
+                match redis.get(FENCE).await {
+                    Ok(Some(owner)) if Some(&owner) != before.as_ref() => Ok(owner),
+                    same => Err(format!("{same:?}")),
+                }
+            });
+            let owner = taken.await?;
+            flushed(&cache, redis).await?;
+            anyhow::Ok(owner)
+        };
+        let mut owner = taken_from(None).await?;
+        for at in [1, 0] {
+            cluster.make_leader(1, at).await?;
+            owner = taken_from(Some(owner)).await?;
+        }
+        // As a deposed home does whose connection opens late.
+        redis.set(FENCE, "another").await?;
+        taken_from(Some("another".to_owned())).await.map(drop)
+    })
+    .await
+}
