@@ -122,7 +122,7 @@ impl CacheServer {
         };
         let (namespace, revision) = changed(
             context
-                .command(ShardId::META, change.command(&context, command))
+                .command(ShardId::META, change.command(command))
                 .await?,
         )?;
         let record = NamespaceRecord {
