@@ -29,7 +29,7 @@ use std::{
     path::{Path, PathBuf},
     process::ExitStatus,
     thread,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -182,6 +182,14 @@ impl Cluster {
         clock::set(&self.dir, at, ahead)
     }
 
+    /// Sets all nodes' own wall clocks to this time, from which they run on.
+    ///
+    /// # Errors
+    /// As [`Self::set_clock`].
+    pub fn set_clocks_to(&self, time: SystemTime) -> anyhow::Result<()> {
+        (0..self.size()).try_for_each(|at| clock::set_to(&self.dir, at, time))
+    }
+
     /// Takes all that is free on a node's volume, if it has one of its own.
     ///
     /// # Errors
@@ -327,6 +335,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Sets a variable of a node from its next start on.
+    ///
+    /// # Errors
+    /// If there is no such node.
+    pub fn set_env(&mut self, at: usize, key: &str, value: &str) -> anyhow::Result<()> {
+        self.node_mut(at)?.set_env(key, value);
+        Ok(())
+    }
+
     /// Starts all nodes that do not run; does not wait for them.
     ///
     /// # Errors
@@ -397,6 +414,22 @@ impl Cluster {
     /// If it does not run, does not stop in [`STOP_LIMIT`], or says that it failed.
     pub async fn terminate(&mut self, at: usize) -> anyhow::Result<()> {
         self.node(at)?.ask_to_stop()?;
+        self.wait_stopped(at).await
+    }
+
+    /// Asks all nodes to stop in an orderly way at the same moment, and waits until they have.
+    ///
+    /// # Errors
+    /// As [`Self::terminate`].
+    pub async fn terminate_at_once(&mut self) -> anyhow::Result<()> {
+        self.nodes.iter().try_for_each(Node::ask_to_stop)?;
+        for at in 0..self.nodes.len() {
+            self.wait_stopped(at).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_stopped(&mut self, at: usize) -> anyhow::Result<()> {
         let status = self.wait_exit(at, STOP_LIMIT).await?;
         ensure!(
             status.success(),
@@ -406,7 +439,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops all nodes in an orderly way, one after another, as an upgrade would.
+    /// Stops all nodes in an orderly way, one after another.
     ///
     /// # Errors
     /// As [`Self::terminate`].

@@ -153,7 +153,8 @@ impl Watcher {
                 let position = Position {
                     shard: message.shard,
                     revision: message.revision,
-                    cluster_id: message.cluster_id,
+                    // Stands for this cluster. The SDK's watches name it.
+                    cluster_id: String::new(),
                 };
                 self.positions.insert(message.shard, position);
             }

@@ -1,16 +1,10 @@
-//! What users have of a release keeps working: their data, and their programs. See e2e/testdata/releases/README.md.
+//! What a release has stored opens whole, and can be used on. See e2e/testdata/releases/README.md.
 
-#[cfg(test)]
-mod backups;
 mod cluster_version;
-#[cfg(test)]
-mod failover;
 #[cfg(test)]
 mod from_version_3;
 #[cfg(test)]
 mod migration;
-#[cfg(test)]
-mod old_clients;
 #[cfg(test)]
 mod ports;
 #[cfg(test)]
@@ -19,5 +13,7 @@ mod rights;
 mod stored;
 #[cfg(test)]
 mod testdata;
+#[cfg(test)]
+mod upgrade;
 #[cfg(test)]
 mod workload;

@@ -1,4 +1,4 @@
-//! The users that a release stored may do what they could, and no more, before and after the upgrade is finalized.
+//! The users that a release stored may do what they could, and no more.
 
 use lockstep_harness::cluster::Protection;
 
@@ -36,8 +36,6 @@ async fn stored_users_keep_their_rights() -> anyhow::Result<()> {
         };
         cluster.script(&tokens, cluster.dir()).await?;
         let act = format!("version={}\n{ACT}", recorded.version());
-        cluster.script(&act, cluster.dir()).await?;
-        cluster.lockstepctl(&["upgrade", "finalize"]).await?;
         cluster.script(&act, cluster.dir()).await?;
     }
     Ok(())

@@ -7,20 +7,23 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Protection, READY_LIMIT, with_cluster},
     poll::until,
 };
-use serde_json::Value;
+use lockstep_model::VersionRange;
+use serde_json::{Value, json};
 
 use crate::{
     ports,
     testdata::{folder, releases},
+    workload::write_anew,
 };
 
 /// For a scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
 
 /// One recorded cluster.
+#[derive(Debug)]
 pub(crate) struct Recorded {
     release: String,
-    /// `plain` or `encrypted`.
+    /// As in e2e/testdata/releases/README.md, such as `plain`.
     name: &'static str,
 }
 
@@ -36,13 +39,14 @@ impl Recorded {
         releases.map(|release| Self { release, name }).collect()
     }
 
-    /// The cluster version that it was recorded at.
+    /// The cluster version that it was founded at, which says what `.ci/record-data` has stored as `early` and `late`.
     pub(crate) fn version(&self) -> u32 {
-        match self.release.as_str() {
-            "d300cc9" => 2,
-            "38f53c1" => 3,
-            "7f1a9c18" => 4,
-            other => panic!("add the cluster version of release {other} here"),
+        match (self.release.as_str(), self.name) {
+            ("d300cc9", _) | ("46cadaa1", "unapplied") => 2,
+            ("38f53c1", _) | ("46cadaa1", "unfinalized") => 3,
+            ("7f1a9c18", _) | ("46cadaa1", "interrupted") => 4,
+            ("46cadaa1", _) => 5,
+            (other, _) => panic!("add the cluster version of release {other} here"),
         }
     }
 
@@ -54,24 +58,32 @@ impl Recorded {
         (self.name == "encrypted").then(|| self.file("test.keys"))
     }
 
-    /// Starts this build's nodes on a copy of the directories.
+    /// Starts this build's nodes on a copy of the directories, and checks that they upgrade them by themselves.
     pub(crate) async fn open(&self) -> anyhow::Result<Cluster> {
         self.open_with(Protection::Off).await
     }
 
     /// As [`Self::open`], with TLS and authentication if `protection` has them.
     pub(crate) async fn open_with(&self, protection: Protection) -> anyhow::Result<Cluster> {
-        let mut cluster = Cluster::prepare(
-            ClusterOptions::new("stored")
-                .with_lock_shards(0)
-                .with_shards(4)
-                .with_protection(protection)
-                .with_front_ends(),
-        )
-        .await?;
+        let options = ClusterOptions::new("stored").with_protection(protection);
+        let mut cluster = self.unpack(options).await?;
+        self.start_all(&mut cluster).await?;
+        for at in 0..cluster.size() {
+            let version = cluster.status(at).await?.cluster_version;
+            ensure!(
+                version == VersionRange::SUPPORTED.min.0,
+                "{self:?}: node {at} serves at cluster version {version}"
+            );
+        }
+        Ok(cluster)
+    }
+
+    /// A cluster with a copy of the directories, none of whose nodes runs.
+    pub(crate) async fn unpack(&self, options: ClusterOptions) -> anyhow::Result<Cluster> {
+        let options = options.with_lock_shards(0).with_shards(4).with_front_ends();
+        let mut cluster = Cluster::prepare(options).await?;
         let archive = self.file(&format!("{}.tar.gz", self.name));
         cluster.unpack(archive.as_ref()).await?;
-        self.start_all(&mut cluster).await?;
         Ok(cluster)
     }
 
@@ -94,7 +106,7 @@ impl Recorded {
     }
 
     /// What the release was asked, as [`ask`] takes it, and its answers.
-    fn answers(&self) -> anyhow::Result<Vec<(String, Value)>> {
+    pub(crate) fn answers(&self) -> anyhow::Result<Vec<(String, Value)>> {
         let lines = fs::read_to_string(self.file(&format!("{}.jsonl", self.name)))?;
         let answers = lines.lines().map(|line| {
             let mut line: Value = serde_json::from_str(line)?;
@@ -115,8 +127,7 @@ impl Recorded {
             let now = ask(cluster, &asked).await?;
             ensure!(
                 includes(&now, &then),
-                "{}: {asked}\n was {then}\n is {now}",
-                self.release
+                "{self:?}: {asked}\n was {then}\n is {now}"
             );
         }
         Ok(())
@@ -140,8 +151,8 @@ impl Recorded {
             let take = ["queue", "consume", queue, "--count", "51", "--wait", "20s"];
             let taken = cluster.lockstepctl(&take).await?;
             ensure!(taken.lines().eq(&expected), "{queue} gave {taken}");
-            // That release had neither these ports nor topics.
-            if self.release != "d300cc9" {
+            // Version 2 had neither these ports nor topics.
+            if self.version() >= 3 {
                 ports::check_goes_on(cluster, queue).await?;
             }
         }
@@ -218,12 +229,14 @@ fn recount_hashes(asked: &str, then: &mut Value) {
     then["bytes"] = (bytes - hashes * (192 + fields * (24 - 4))).into();
 }
 
-/// Equal, but for ages, and for fields that were added since.
+/// Equal, but for ages, estimates of memory, and fields that were added since.
 fn includes(now: &Value, then: &Value) -> bool {
     match (now, then) {
         (Value::Object(now), Value::Object(then)) => then
             .iter()
-            .filter(|(key, _)| !["age_ms", "oldest_ms"].contains(&key.as_str()))
+            .filter(|(key, _)| {
+                !["age_ms", "oldest_ms", "used_memory_bytes"].contains(&key.as_str())
+            })
             .all(|(key, then)| now.get(key).is_some_and(|now| includes(now, then))),
         (Value::Array(now), Value::Array(then)) => {
             now.len() == then.len() && now.iter().zip(then).all(|(now, then)| includes(now, then))
@@ -250,57 +263,54 @@ async fn directories_open(name: &'static str) -> anyhow::Result<()> {
         recorded.check_answers(&cluster).await?;
         close_sessions(&cluster).await?;
         recorded.check_goes_on(&cluster).await?;
+        write_anew(&cluster).await?;
     }
     Ok(())
 }
 
-async fn backups_restore(name: &'static str) -> anyhow::Result<()> {
-    for recorded in Recorded::all(name) {
+/// Checks that a restored cluster has what the release answered. Versions, sequences and times are given anew.
+async fn check_restored(cluster: &Cluster, asked: &str, then: &Value) -> anyhow::Result<()> {
+    let contents = |answer: &Value, list: &str, field: &str| -> Value {
+        let rows = answer[list].as_array().into_iter().flatten();
+        let mut rows: Vec<_> = rows.map(|row| json!([row["key"], row[field]])).collect();
+        // A restore may give a key another partition. The sort keeps the order of each key's messages.
+        rows.sort_by_key(|row| row[0].to_string());
+        rows.into()
+    };
+    let kept: &(dyn Fn(&Value) -> Value + Sync) = match asked.split(' ').collect::<Vec<_>>()[..] {
+        ["cache", "scan", ..] => &|answer| contents(answer, "keys", "value"),
+        ["queue", "peek", ..] => &|answer| contents(answer, "messages", "data"),
+        ["cache", "ns", ..] | ["queue", "describe", ..] => &|answer| answer["settings"].clone(),
+        // The settings for keyspace notifications are not in backups.
+        ["redis", "CONFIG", ..] => return Ok(()),
+        ["redis" | "sqs" | "topic" | "quota", ..] | ["lock", "records", ..] => &Value::clone,
+        _ => return Ok(()),
+    };
+    let (then, now) = (kept(then), kept(&ask(cluster, asked).await?));
+    ensure!(then != json!([]) && !then.is_null(), "{asked} gave nothing");
+    ensure!(includes(&now, &then), "{asked}\n was {then}\n is {now}");
+    Ok(())
+}
+
+async fn backups_restore(all: Vec<Recorded>) -> anyhow::Result<()> {
+    for recorded in all {
         let options = ClusterOptions::new("restored").with_front_ends();
-        with_cluster(options, LIMIT, async |cluster| {
-            let (backup, keys) = (recorded.file(&format!("{name}.backup")), recorded.keys());
+        let restored = with_cluster(options, LIMIT, async |cluster| {
+            let backup = recorded.file(&format!("{}.backup", recorded.name));
+            let keys = recorded.keys();
             let mut restore = vec!["backup", "restore", &backup];
             restore.extend(keys.iter().flat_map(|keys| ["--encryption-key-file", keys]));
             cluster.lockstepctl(&restore).await?;
             let mut verify = restore.clone();
             verify[1] = "verify";
             cluster.lockstepctl(&verify).await?;
-            // Versions, sequences and times are given anew.
             for (asked, then) in recorded.answers()? {
-                let (list, fields) = match asked.split(' ').collect::<Vec<_>>()[..] {
-                    ["cache", "scan", ..] => ("keys", ["key", "value"]),
-                    ["queue", "peek", ..] => ("messages", ["key", "data"]),
-                    ["cache", "ns", ..] => {
-                        let now = &ask(cluster, &asked).await?["settings"];
-                        ensure!(
-                            includes(now, &then["settings"]),
-                            "{asked}\n was {then}\n is {now}"
-                        );
-                        continue;
-                    }
-                    ["redis" | "sqs" | "topic", ..] | ["lock", "records", ..] => {
-                        let now = ask(cluster, &asked).await?;
-                        ensure!(includes(&now, &then), "{asked}\n was {then}\n is {now}");
-                        continue;
-                    }
-                    _ => continue,
-                };
-                let contents = |answer: &Value| -> Option<Vec<[Value; 2]>> {
-                    let rows = answer[list].as_array().filter(|rows| !rows.is_empty())?;
-                    rows.iter()
-                        .map(|row| Some([row.get(fields[0])?.clone(), row.get(fields[1])?.clone()]))
-                        .collect()
-                };
-                let now = ask(cluster, &asked).await?;
-                let before = contents(&then).context("the release had some")?;
-                ensure!(
-                    contents(&now) == Some(before),
-                    "{asked}\n was {then}\n is {now}"
-                );
+                check_restored(cluster, &asked, &then).await?;
             }
-            recorded.check_goes_on(cluster).await
-        })
-        .await?;
+            recorded.check_goes_on(cluster).await?;
+            write_anew(cluster).await
+        });
+        restored.await.with_context(|| format!("{recorded:?}"))?;
     }
     Ok(())
 }
@@ -317,10 +327,15 @@ async fn the_encrypted_directories_of_each_release_open() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_each_release_restores() -> anyhow::Result<()> {
-    backups_restore("plain").await
+    backups_restore(Recorded::all("plain")).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_encrypted_backup_of_each_release_restores() -> anyhow::Result<()> {
-    backups_restore("encrypted").await
+    backups_restore(Recorded::all("encrypted")).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_an_unfinalized_cluster_restores() -> anyhow::Result<()> {
+    backups_restore(vec![Recorded::new("46cadaa1", "unfinalized")]).await
 }

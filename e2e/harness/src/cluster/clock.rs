@@ -5,7 +5,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use anyhow::{Context, bail};
@@ -31,10 +31,23 @@ pub(super) fn env(dir: &Path, at: usize) -> anyhow::Result<Vec<(String, String)>
 
 /// Says how far ahead a node's clock is.
 pub(super) fn set(dir: &Path, at: usize, ahead: Duration) -> anyhow::Result<()> {
+    shift(dir, at, ahead.as_secs().into())
+}
+
+/// Makes a node's clock show this time now.
+pub(super) fn set_to(dir: &Path, at: usize, time: SystemTime) -> anyhow::Result<()> {
+    let seconds = match time.duration_since(SystemTime::now()) {
+        Ok(ahead) => i128::from(ahead.as_secs()),
+        Err(behind) => -i128::from(behind.duration().as_secs()),
+    };
+    shift(dir, at, seconds)
+}
+
+fn shift(dir: &Path, at: usize, seconds: i128) -> anyhow::Result<()> {
     let file = file(dir, at);
     // Written beside it and moved: the node never reads half of it.
     let new = file.with_extension("new");
-    fs::write(&new, format!("+{}\n", ahead.as_secs()))?;
+    fs::write(&new, format!("{seconds:+}\n"))?;
     fs::rename(&new, &file).with_context(|| format!("writing {}", file.display()))
 }
 

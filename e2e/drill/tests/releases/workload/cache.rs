@@ -21,6 +21,8 @@ pub(super) async fn rewrite_all(cluster: &Cluster, client: &Client) -> anyhow::R
     let rewritten = all.iter().map(|namespace| async {
         let name = namespace.name.as_str();
         let rewritten = match name.strip_prefix("redis-") {
+            // The only database that was recorded without keys.
+            Some("7") => Ok(()),
             Some(database) => redis::rewrite(cluster, database.parse()?).await,
             None => rewrite(&client.cache(name)).await,
         };

@@ -32,6 +32,16 @@ lockstepctl cache ns declare "$name-local" --write-policy back-local
 lockstepctl semaphore resize "$name/grown" --size 8
 lockstepctl user add "$name.app" --role "$name" --allow "queue use $name*" --allow 'cache use redis-0' \
     --allow "cache read $name" --allow 'lock use "till # 1"'
+if ((version >= 5)); then
+    lockstepctl quota set "$name" --memory 64Mi
+    lockstepctl cache ns declare "$name-declared"
+    lockstepctl queue create "$name-taken-over" --partitions 1
+    lockstepctl cache ns create "$name-taken-over" --max-bytes 9000
+    for policy in back back-local through; do
+        lockstepctl cache ns create "$name-$policy" --write-policy $policy
+    done
+    [[ $(redis "XGROUP CREATE $name:stream workers 0 MKSTREAM") == -BUSYGROUP* ]]
+fi
 [[ $name == early ]] || exit 0
 
 lockstepctl cache ns create redis-1 --one-shard --max-bytes 173200

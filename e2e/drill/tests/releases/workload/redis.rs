@@ -63,8 +63,8 @@ fn command(name: &str, key: &str, arguments: &[&[u8]]) -> Cmd {
 
 async fn contents(connection: &mut MultiplexedConnection) -> anyhow::Result<Vec<Stored>> {
     let mut keys: Vec<String> = cmd("KEYS").arg("*").query_async(connection).await?;
-    // Whether these have expired depends on the date.
-    keys.retain(|key| !key.ends_with(":timed"));
+    // Whether the former have expired depends on the date. `writes.sh` writes to the streams.
+    keys.retain(|key| !key.ends_with(":timed") && !key.ends_with("stream"));
     keys.sort();
     let of_each = |name| keys.iter().map(move |key| command(name, key, &[]));
     let kinds: Vec<String> = run(connection, of_each("TYPE")).await?;

@@ -1,4 +1,4 @@
-# Uses the locks and queues that .ci/record-data has stored under `name`, once their sessions are closed.
+# Uses the locks, queues and streams that .ci/record-data has stored under `name`, once their sessions are closed.
 # `version` is the record's cluster version.
 set -x
 consume() { lockstepctl queue consume "$1" --count "$2" --wait 20s | xargs; }
@@ -35,3 +35,21 @@ test "$(consume "$name-dead" 1)" = poison
 consume "$name-delayed" 2 | grep 'in a second'
 echo 'order 1.3' | lockstepctl queue publish "$name-keyed.fifo" --key customer-1
 test "$(consume "$name-keyed.fifo" 13 | grep -o '1\..' | xargs)" = '1.1 1.2 1.3'
+((version >= 5)) || exit 0
+
+# An administrator replaces what an application has declared, but only once.
+lockstepctl queue create "$name-declared" --partitions 2
+lockstepctl cache ns create "$name-declared" --max-bytes 7000
+refused QUEUE_EXISTS lockstepctl queue create "$name-taken-over" --partitions 2
+refused NAMESPACE_EXISTS lockstepctl cache ns create "$name-taken-over" --max-bytes 7000
+lockstepctl quota set "$name" --memory 32Mi
+lockstepctl quota rm "$name"
+
+# The group goes on after its last delivery, and each pending entry is with its consumer.
+key=$name:stream
+test "$(redis "XREADGROUP GROUP workers eve COUNT 1 STREAMS $key >")" = "$key 7-1 job 7 empty"
+test "$(redis "XREADGROUP GROUP workers ada STREAMS $key 0")" = "$key 4-1 job 4 empty"
+test "$(redis "XAUTOCLAIM $key workers eve 0 0 JUSTID")" = '0-0 4-1 5-1 6-1 7-1'
+test "$(redis "XACK $key workers 3-1 4-1 5-1 6-1 7-1" "XADD $key 10-* job 11" "XTRIM $key MAXLEN 2")" = '4 10-2 6'
+test "$(redis "XADD $name:empty-stream 99-* job 1" "XGROUP DELCONSUMER $name:large-stream workers ada")" = '99-1 550'
+test "$(redis "DEL $key $name:empty-stream $name:timed-stream $name:large-stream")" = 4
