@@ -2,7 +2,7 @@
 # Runs the scenarios of e2e/kube/run on a Kubernetes made for that: e2e/kind.sh [SCENARIO...]. Needs Docker,
 # kind, kubectl, helm and jq; three workers' worth of memory (about 4 GiB). Of the images, those that
 # NODE_IMAGE, OPERATOR_IMAGE, CLI_IMAGE and LOAD_IMAGE name are taken; the others are built. With BINARIES=prebuilt they take
-# the programs in $PROGRAMS, which must run on Debian 12. PROGRAMS_<COMMIT> names such programs of an earlier release.
+# the programs in $PROGRAMS, which must run on Debian 12. PROGRAMS_46CADAA1 names such programs of that release.
 #
 # KEEP=1 leaves the Kubernetes there: kind export kubeconfig --name lockstep-e2e.
 set -euo pipefail
@@ -26,31 +26,37 @@ wanted=()
 [[ -n ${OPERATOR_IMAGE:-} ]] || wanted+=(operator)
 [[ -n ${CLI_IMAGE:-} ]] || wanted+=(cli)
 ((${#wanted[@]} == 0)) || BINARIES=${BINARIES:-light} docker/images "${PROGRAMS:-}" "${wanted[@]}"
+# build_load BINARIES DIRECTORY-OF-PROGRAMS IMAGE
+build_load() {
+    if [[ $1 == prebuilt ]]; then
+        mkdir -p docker/prebuilt
+        strip --strip-debug -o docker/prebuilt/lockstep-drill "${2:?which directory holds the programs?}/lockstep-drill"
+    fi
+    docker build --file e2e/compose/load.Dockerfile --build-arg "BINARIES=$1" --tag "$3" .
+}
 if [[ -z ${LOAD_IMAGE:-} ]]; then
     load=source
-    if [[ ${BINARIES:-} == prebuilt ]]; then
-        load=prebuilt
-        mkdir -p docker/prebuilt
-        strip --strip-debug -o docker/prebuilt/lockstep-drill "${PROGRAMS:?which directory holds the programs?}/lockstep-drill"
-    fi
-    docker build --file e2e/compose/load.Dockerfile --build-arg "BINARIES=$load" --tag lockstep-load:dev .
+    [[ ${BINARIES:-} != prebuilt ]] || load=prebuilt
+    build_load "$load" "${PROGRAMS:-}" lockstep-load:dev
 fi
-earlier=()
-for commit in 7544b96 d300cc9 38f53c1 7f1a9c18; do
-    old=PROGRAMS_${commit^^}
-    for pair in node:lockstep-node cli:lockstepctl operator:lockstep-operator; do
-        [[ -n ${!old:-} && -x ${!old}/${pair#*:} ]] || continue
-        component=${pair%:*}
-        image=lockstep-$component:$commit
-        env BINARIES=prebuilt "LOCKSTEP_${component^^}_IMAGE=$image" docker/images "${!old}" "$component"
-        export "${component^^}_IMAGE_${commit^^}=$image"
-        earlier+=("$image")
-    done
-done
+others=()
+if [[ -n ${PROGRAMS_46CADAA1:-} ]]; then
+    export TAG_46CADAA1=46cadaa1
+    others=(lockstep-{node,cli,operator,load}:"$TAG_46CADAA1")
+    BINARIES=prebuilt LOCKSTEP_NODE_IMAGE=${others[0]} LOCKSTEP_CLI_IMAGE=${others[1]} LOCKSTEP_OPERATOR_IMAGE=${others[2]} \
+        docker/images "$PROGRAMS_46CADAA1"
+    build_load prebuilt "$PROGRAMS_46CADAA1" "${others[3]}"
+fi
 export NODE_IMAGE=${NODE_IMAGE:-lockstep-node:dev} OPERATOR_IMAGE=${OPERATOR_IMAGE:-lockstep-operator:dev}
 export CLI_IMAGE=${CLI_IMAGE:-lockstep-cli:dev} LOAD_IMAGE=${LOAD_IMAGE:-lockstep-load:dev}
 export NEXT_IMAGE=lockstep-node:e2e-next
 docker tag "$NODE_IMAGE" "$NEXT_IMAGE"
+later=lockstep-node:e2e-later
+printf 'FROM %s\nENV LOCKSTEP_NEXT_VERSION=1\n' "$NODE_IMAGE" | docker build --tag "$later" -
+if [[ $(docker run --rm "$later" version) != "$(docker run --rm "$NODE_IMAGE" version)" ]]; then
+    export NEXT_VERSION_IMAGE=$later
+    others+=("$later")
+fi
 
 KUBECONFIG=$(mktemp)
 export KUBECONFIG
@@ -60,7 +66,7 @@ clean_up() {
 }
 trap clean_up EXIT
 create_kind_cluster "$name"
-kind load docker-image --name "$name" "$NODE_IMAGE" "$NEXT_IMAGE" "$OPERATOR_IMAGE" "$CLI_IMAGE" "$LOAD_IMAGE" "${earlier[@]}"
+kind load docker-image --name "$name" "$NODE_IMAGE" "$NEXT_IMAGE" "$OPERATOR_IMAGE" "$CLI_IMAGE" "$LOAD_IMAGE" "${others[@]}"
 # Pods reach this machine at the gateway of kind's network, unless the engine runs in a virtual machine.
 gateway=$(docker network inspect kind | jq --raw-output '[.[0].IPAM.Config[].Gateway | strings | select(contains("."))][0]')
 if ip -4 -oneline address | grep --fixed-strings " $gateway/" >/dev/null; then

@@ -5,9 +5,9 @@
 read -ra other_loads <<<"${LOADS-queue cache}"
 
 # start_load CLUSTER [ARGUMENTS-FOR-LOCKS...]: clients of locks, a queue and the cache. They share a machine, so that
-# another can be stopped: `load_machine`, if that is set. `load_option` is one more option for all of them.
+# another can be stopped: `load_machine`, if that is set.
 start_load() {
-    local service load_machine=${load_machine:-} how=(--seconds 1800 --clients "${LOAD_CLIENTS:-16}" ${load_option:+"$load_option"})
+    local service load_machine=${load_machine:-} how=(--seconds 1800 --clients "${LOAD_CLIENTS:-16}")
     loaded_cluster=$1 loaded_name=load-$RANDOM
     start_load_in load "$@" "${how[@]}"
     load_machine=$(machine_of load)

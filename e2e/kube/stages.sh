@@ -16,19 +16,19 @@ readonly sharing_the_operator=(
     'roll services kill volume stop'
     'missing_secret scaled_by_hand sidecar denied_policy quota bad_image deleted_objects foreign foreign_objects'
     'tls issuer given to_tls manifests report recover protection platform'
-    'disaster remedies storage_class'
+    'disaster remedies storage_class next_version'
     'node_addresses autogrow full_disk protocols tokens client_ports'
 )
 # These stop, change or watch the operator, so each lane has its own, with `watchNamespaces`.
 readonly with_own_operators=(
-    'from_7544b96 stranded strict'
+    'strict'
     'operators keys operator_killed'
     'upgrade_nodes upgrade health gitops operator_name'
 )
 # So does this one, and its twenty clusters would starve those of any other lane.
 readonly alone=idle
-# These need all of Kubernetes, or a quiet machine. The first seven begin without Lockstep installed.
-readonly first_stage='example takeover pages from_d300cc9 from_38f53c1 from_7f1a9c18 install create lock scale roll_image partition_gaps nearly_full isolated slow_links'
+# These need all of Kubernetes, or a quiet machine. The first five begin without Lockstep installed.
+readonly first_stage='example takeover pages from_46cadaa1 install create lock scale roll_image partition_gaps nearly_full isolated slow_links'
 readonly last_stage='partition zones spread releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
 
 run_stages() {
@@ -57,25 +57,22 @@ run_own_lanes() {
     scale_operator 1
 }
 
-# run_stage NAME: one stage, without the scenarios that need the images of earlier releases.
+# run_stage NAME: one stage, without the scenario that needs the images of the last release.
 run_stage() {
-    local lanes
-    # shellcheck disable=SC2046,SC2086 # they are words
+    # shellcheck disable=SC2086 # they are words
     case $1 in
-    stage-first) run_in_turn $(without_releases "$first_stage") rbac ;;
+    stage-first) run_in_turn ${first_stage/from_46cadaa1/} rbac ;;
     stage-shared)
         run_shared_lanes
         run_in_turn rbac
         ;;
     stage-own)
-        mapfile -t lanes < <(without_releases "${with_own_operators[@]}")
-        run_own_lanes "${lanes[@]}"
+        run_own_lanes "${with_own_operators[@]}"
         run_in_turn rbac
         ;;
     stage-last) run_in_turn $last_stage ;;
     esac
 }
-without_releases() { printf '%s\n' "$@" | sed -E 's/(from_[0-9a-f]+|stranded) //g'; }
 
 # run_lanes NAME LANE...: runs this script once for each lane, and adds up their counts.
 run_lanes() {

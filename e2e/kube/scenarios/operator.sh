@@ -96,6 +96,11 @@ operator_pid() {
 }
 # upgrade [OPTION...]: of the release, with the images of this run.
 upgrade() { helm upgrade "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_values)" --wait --timeout 120s "$@" >/dev/null; }
+scale_operator() {
+    quietly kubectl -n "$operator_namespace" scale deployment "$release" --replicas "$1"
+    await 60 "$1 operators are ready" operators_missing "$1"
+    (($1 > 0)) || await 60 'the operator is gone' operators --output name
+}
 operators_missing() {
     local count
     count=$(operators --output json | jq '[.items[] | select(any(.status.containerStatuses[]?; .ready))] | length')

@@ -1,79 +1,52 @@
 # shellcheck shell=bash disable=SC2154 # what is not set here is set in e2e/kube/run or lib.sh
-# Clusters of earlier releases are upgraded to this build.
+# A cluster of the last release is upgraded to this build by a full stop, and one of this build rolls to the next version.
 
-scenario_from_d300cc9() {
-    # That release repeats deliveries when a leader changes, also among its own nodes.
-    upgrade_from d300cc9 2 "$OPERATOR_IMAGE_D300CC9" "$NODE_IMAGE_D300CC9" '' --allow-repeated-receipts
-}
-scenario_from_38f53c1() {
-    upgrade_from 38f53c1 3 "$OPERATOR_IMAGE_38F53C1" "$NODE_IMAGE_38F53C1" '"protocols":{"sqs":true,"redis":true}'
-}
-scenario_from_7f1a9c18() {
-    upgrade_from 7f1a9c18 4 "$OPERATOR_IMAGE_7F1A9C18" "$NODE_IMAGE_7F1A9C18" '"protocols":{"sqs":true,"redis":true}'
-}
-# The highest cluster version of this build.
-newest_version() { sed -n '/ const SUPPORTED:/,/};/s/.* max: ClusterVersion::V\([0-9]*\),/\1/p' libs/model/src/types/cluster_version.rs; }
+# The longest that the full stop may keep clients waiting, in seconds.
+readonly pause_goal=45
 
-# upgrade_from COMMIT CLUSTER-VERSION OPERATOR-IMAGE NODE-IMAGE [JSON-OF-FIELDS] [LOAD-OPTION]
-# The charts, the operator and the nodes of that release are upgraded as the manual says, rolled back before the cluster
-# version is raised, and upgraded again; all under load. It leaves this build installed.
-upgrade_from() {
-    local commit=$1 version=$2 old_operator=$3 old=$4 before objects newest available=null
-    newest=$(newest_version)
-    ((newest == version)) || available=$newest
-    if [[ -z $old || -z $old_operator ]]; then
-        skip "$scenario: NODE_IMAGE_${commit^^} and OPERATOR_IMAGE_${commit^^} name no images of that release"
+# The charts, the operator and the nodes of that release are upgraded as the manual says, while its own clients use them.
+# It leaves this build installed.
+scenario_from_46cadaa1() {
+    if [[ -z $TAG_46CADAA1 ]]; then
+        skip "$scenario: TAG_46CADAA1 names no images of that release"
         return
     fi
-    install_release "$commit" "$old_operator" "$old"
+    local objects before token held
+    as_released install_release 46cadaa1
     objects=$(chart_objects)
-    apply_cluster aged "{$small${5:+,$5}}"
-    apply SyncUser aged '{"clusterRef":{"name":"aged"},"permissions":[{"service":"lock","verbs":["use"]}]}'
-    apply SyncQueue aged.fifo '{"clusterRef":{"name":"aged"}}'
-    apply SyncQueue aged '{"clusterRef":{"name":"aged"}}'
-    await "$create_limit" 'aged is as wanted' unsettled aged 3
-    becomes syncqueue/aged AsWanted
-    becomes syncqueue/aged.fifo AsWanted
-    becomes syncuser/aged AsWanted
-    # As a program has them that read its Secret once.
-    k create secret generic first-credentials --from-file token=<(entry aged token) --from-file ca.crt=<(entry aged ca.crt) >/dev/null
-    cli aged queue publish aged --file /etc/os-release
-    before=$(kept aged)
-    load_option=${6:-} start_load aged --sessions-survive
+    as_released fill_aged
+    as_released start_load aged
+    before=$(belongings aged) token=$(as_released token aged) held=$(held_token)
+
     helm upgrade "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
-    patch_cluster aged '{"upgrade":{"holdClusterVersion":true}}'
-    move_release "$NODE_IMAGE" held upgrade
-    check "$commit: the version is held" versions_are aged "$version $available"
-    check "$commit: the chart's objects keep their names" test -z "$(comm -23 <(echo "$objects") <(chart_objects))"
-    move_release "$old" back helm rollback "$release" -n "$operator_namespace" --wait --timeout 120s
-    check "$commit: its operator is back" test "$(operator_image)" = "$old_operator"
-    check "$commit: the first token and CA work after the rollback" use_first_credentials
     upgrade
-    patch_cluster aged '{"upgrade":null}'
-    check "$commit: the version is $newest after the roll" versions_are aged "$newest null"
-    ((newest == version)) || check "$commit: an event says so" await 30 'there is an event' no_event ClusterVersionRaised
-    await "$change_limit" 'aged is as wanted' unsettled aged 3
-    check "$commit: no volume goes, no node leaves" same_kept aged "$before"
-    check "$commit: its SyncQueue is kept" becomes syncqueue/aged AsWanted
-    check "$commit: with its message" grep PRETTY_NAME <(cli aged queue consume aged --count 1 --wait 20s)
-    check "$commit: so is a FIFO queue with the old default of partitions" becomes syncqueue/aged.fifo AsWanted
-    check "$commit: the first token and CA work after the upgrade" use_first_credentials
-    if ((newest > version)); then
-        before=$(belongings aged)
-        patch_cluster aged "{\"image\":\"$old\"}"
-        check "$commit: a rollback is refused" await 60 'it is' unlike aged Degraded "True IncompatibleImage *version $newest*"
-        check "$commit: no pod was touched" unchanged aged "$before"
-    fi
-    check "$commit: no violations, no lost sessions" end_load
-    start_load aged --sessions-survive
-    recreate_pod aged-1
-    check "$commit: a deleted pod comes back with the new image" images_are aged "$NODE_IMAGE"
-    check "$commit: no violations among upgraded nodes" end_load
-    k delete syncqueue/aged{,.fifo} syncuser/aged synccluster/aged --timeout 60s >/dev/null
+    check "upgrade: the chart's objects keep their names" test -z "$(comm -23 <(echo "$objects") <(chart_objects))"
+    check 'upgrade: the cluster says why it waits' becomes synccluster/aged FullStopRequired
+    condition aged Degraded
+    use_waiting_cluster
+    check 'upgrade: neither the StatefulSet nor a pod was touched' unchanged aged "$before"
+
+    before=$(kept aged)
+    stop_and_upgrade
+    check 'upgrade: no volume goes, no node leaves' same_kept aged "$before"
+    check 'upgrade: the lock is still held' test "$(held_token)" = "$held"
+    check 'upgrade: its holder still runs' test "$(running holder)" = Running
+    check 'upgrade: tokens rise' test "$(as_released token aged)" -gt "$token"
+    check 'upgrade: nothing confirmed is lost, and the old clients go on' end_load
+    judge_pause
+    check_aged
+    quietly k delete pod holder --grace-period 1
+    k delete syncqueue/aged{,.fifo} syncqueue/waiting syncuser/{aged,waiting} syncbackup/first synccluster/aged --timeout 60s >/dev/null
+    quietly k delete pvc/backups secret/first-credentials --wait=false
 }
-use_first_credentials() { client aged:7400 first-credentials "$bearer" lock run mine -- lockstepctl whoami; }
-chart_objects() { helm get manifest "$release" -n "$operator_namespace" | kubectl get --filename - --output name | sort; }
-# install_release COMMIT OPERATOR-IMAGE NODE-IMAGE
+
+# as_released COMMAND...: with the images of the last release.
+as_released() {
+    local tag=$TAG_46CADAA1
+    NODE_IMAGE=${NODE_IMAGE%:*}:$tag OPERATOR_IMAGE=${OPERATOR_IMAGE%:*}:$tag CLI_IMAGE=${CLI_IMAGE%:*}:$tag \
+        LOAD_IMAGE=${LOAD_IMAGE%:*}:$tag "$@"
+}
+# install_release COMMIT
 install_release() {
     local charts=$logs/$1
     remove_lockstep
@@ -81,105 +54,116 @@ install_release() {
     git archive "$1" charts | tar --extract --directory "$charts"
     helm install "$release-crds" "$charts/charts/lockstep-crds" -n "$crds_namespace" --create-namespace >/dev/null
     helm install "$release" "$charts/charts/lockstep" -n "$operator_namespace" --wait --timeout 120s \
-        --set "$(helm_values "$2" "$3")" >/dev/null
+        --set "$(helm_values)" >/dev/null
     quietly kubectl create namespace "$namespace"
 }
-operator_image() { kubectl -n "$operator_namespace" get deployment "$release" --output 'jsonpath={.spec.template.spec.containers[0].image}'; }
+chart_objects() { helm get manifest "$release" -n "$operator_namespace" | kubectl get --filename - --output name | sort; }
 
-# The cluster keeps its image until a full stop is allowed, and a lock is held throughout.
-scenario_from_7544b96() {
-    if [[ -z $NODE_IMAGE_7544B96 || -z $CLI_IMAGE_7544B96 ]]; then
-        skip 'from_7544b96: NODE_IMAGE_7544B96 and CLI_IMAGE_7544B96 name no images of that release'
-        return
-    fi
-    local before
-    found_first first
-    before=$(belongings first)
-    patch_cluster first '{"image":null}'
-    check '7544b96: it says why it waits' becomes synccluster/first FullStopRequired
-    check '7544b96: no pod was touched' unchanged first "$before"
-    recreate_pod first-1
-    check '7544b96: a deleted pod comes back with the old image' images_are first "$NODE_IMAGE_7544B96"
-    stop_and_upgrade first
-}
-
-# The operator of d300cc9 has rolled one pod into its own image, which has damaged the volume.
-scenario_stranded() {
-    if [[ -z $NODE_IMAGE_7544B96 || -z $CLI_IMAGE_7544B96 || -z $NODE_IMAGE_D300CC9 ]]; then
-        skip 'stranded: it needs the images of both releases'
-        return
-    fi
-    found_first stranded "$NODE_IMAGE_D300CC9"
-    check 'stranded: it says why the pod fails' await 60 'it does' unlike stranded Degraded 'True FullStopRequired pod 2 *'
-    check 'stranded: the template has the old image again' \
-        test "$(k get statefulset stranded --output 'jsonpath={.spec.template.spec.containers[0].image}')" = "$NODE_IMAGE_7544B96"
-    stop_and_upgrade stranded
-}
-
-# found_first CLUSTER [IMAGE]: a cluster of 7544b96 with a held lock, as older operators leave it; its last pod is rolled
-# into IMAGE.
-found_first() {
-    local cluster=$1 hold=(lock run --ttl 10m held --)
-    apply_cluster "$cluster" "{\"image\":\"$NODE_IMAGE_7544B96\",$small}"
-    await "$create_limit" "$cluster is as wanted" unsettled "$cluster" 3
+readonly of_aged='"clusterRef":{"name":"aged"}' uses_locks='"permissions":[{"service":"lock","verbs":["use"]}]'
+# The cluster aged, with a user, queues, a message and a held lock.
+fill_aged() {
+    local hold=(lock run --ttl 10m held --)
+    apply_cluster aged "{$small,"'"protocols":{"sqs":true,"redis":true}}'
+    apply SyncUser aged "{$of_aged,$uses_locks}"
+    apply SyncQueue aged.fifo "{$of_aged}"
+    apply SyncQueue aged "{$of_aged}"
+    await "$create_limit" 'aged is as wanted' unsettled aged 3
+    becomes syncqueue/aged AsWanted
+    becomes syncqueue/aged.fifo AsWanted
+    becomes syncuser/aged AsWanted
+    # As a program has them that read its Secret once.
+    k create secret generic first-credentials --from-file token=<(entry aged token) --from-file ca.crt=<(entry aged ca.crt) >/dev/null
+    cli aged queue publish aged --file /etc/os-release
     # Its command waits for the same lock, so it never ends.
-    plain_pod holder "$CLI_IMAGE_7544B96" "$cluster" "${hold[@]}" lockstepctl "${hold[@]}" lockstepctl version |
+    client_pod holder "$CLI_IMAGE" aged:7400 aged-admin-tls "$shown" "${hold[@]}" lockstepctl "${hold[@]}" lockstepctl version |
         quietly k create --filename -
-    await 60 'the lock is held' quietly old_cli "$cluster" lock validate held 1
-    scale_operator 0
-    k get statefulset "$cluster" --output json | jq --arg image "${2:-$NODE_IMAGE_7544B96}" '
-        del(.status, .spec.volumeClaimTemplates[0].metadata.annotations)
-        | .metadata |= {name, labels, ownerReferences, annotations: (.annotations | {"lockstep.dev/shards", "lockstep.dev/replication-factor"})}
-        | .spec.template.spec.containers[0].image = $image' >"$logs/set.json"
-    quietly k delete statefulset "$cluster" --cascade=orphan --timeout 60s
-    quietly k apply --server-side --field-manager lockstep-operator --filename "$logs/set.json"
-    quietly k annotate pvc --selector "app.kubernetes.io/instance=$cluster" \
-        lockstep.dev/{cluster-id,cluster-version,image,shards,replication-factor}-
-    if (($# > 1)); then
-        quietly k delete pod "$cluster-2" --timeout 90s
-        await 60 'the pod has crashed' not_crashed "$cluster-2"
-        patch_cluster "$cluster" '{"image":null}'
-    fi
-    scale_operator 1
+    await 60 'the lock is held' quietly held_token
 }
-not_crashed() { (($(k get pod "$1" --output 'jsonpath={.status.containerStatuses[0].restartCount}') > 0)); }
-scale_operator() {
-    quietly kubectl -n "$operator_namespace" scale deployment "$release" --replicas "$1"
-    await 60 "$1 operators are ready" operators_missing "$1"
-    (($1 > 0)) || await 60 'the operator is gone' operators --output name
+held_token() { as_released cli aged --output json lock show held | jq --exit-status '[.. | .token? | numbers] | max'; }
+
+# What the new operator still does for a cluster that waits for its full stop.
+use_waiting_cluster() {
+    patch_cluster aged '{"log":{"filter":"info,openraft=error"}}'
+    apply SyncUser waiting "{$of_aged,$uses_locks}"
+    apply SyncQueue waiting "{$of_aged}"
+    sed 's/{name: demo}/{name: aged}/' examples/kubernetes/backup.yaml | k apply --filename - >/dev/null
+    k delete syncbackupschedule nightly >/dev/null
+    k delete secret aged-client-tls >/dev/null
+    check 'waiting: a user is created' becomes syncuser/waiting AsWanted
+    check 'waiting: a queue is created' becomes syncqueue/waiting AsWanted
+    check 'waiting: a backup is taken' becomes syncbackup/first Completed
+    check 'waiting: certificates are issued' await 90 'the Secret is back' quietly k get secret aged-client-tls
+    check 'waiting: a new spec waits too' becomes synccluster/aged FullStopRequired
 }
 
-# stop_and_upgrade CLUSTER: the operator is killed in the middle.
 stop_and_upgrade() {
-    local cluster=$1 start before
-    before=$(kept "$cluster") start=$(now)
-    patch_cluster "$cluster" '{"upgrade":{"allowFullStop":true}}'
-    await 60 'the full stop begins' field "$cluster" 'select(.status.currentNodes != 0 and .status.clusterVersion == 1) | .status.phase'
-    quietly operators_delete --grace-period 0 --force
-    check "$cluster: it reaches the newest version" versions_are "$cluster" "$(newest_version) null"
-    await "$change_limit" "$cluster is as wanted" unsettled "$cluster" 3
-    figure "${cluster}_full_stop_to_settled" "$(since "$start")" s
-    check "$cluster: every pod has the new image" images_are "$cluster" "$NODE_IMAGE"
-    check "$cluster: no volume goes, no node leaves" same_kept "$cluster" "$before"
-    check "$cluster: the old client finds the lock held, in plain text" old_cli "$cluster" lock validate held 1
-    check "$cluster: the holder still runs" test "$(running holder)" = Running
-    quietly k delete pod holder --grace-period 1
-    k delete synccluster "$cluster" --timeout 60s >/dev/null
-}
-
-# plain_pod NAME IMAGE CLUSTER ARGUMENTS...: the manifest of a client without TLS.
-plain_pod() { client_pod "$1" "$2" "$3:7400" none '{}' "${@:4}" | jq 'del(.spec.volumes, .spec.containers[0].volumeMounts)'; }
-old_cli() { plain_pod "cli-$RANDOM" "$CLI_IMAGE_7544B96" "$@" | run_pod; }
-
-# move_release IMAGE FIGURE COMMAND...: the command changes the operator's release, which rolls aged to this image.
-move_release() {
     local start
     start=$(now)
-    "${@:3}"
-    images_are aged "$1"
+    patch_cluster aged '{"upgrade":{"allowFullStop":true}}'
+    images_are aged "$NODE_IMAGE"
     await "$change_limit" 'aged is as wanted' unsettled aged 3
-    figure "${scenario}_roll_$2" "$(since "$start")" s
+    figure upgrade_allowed_to_settled "$(since "$start")" s
+    check 'upgrade: an event says so' await 30 'there is an event' no_event FullStopStarted
+    check 'upgrade: the cluster has the newest version' versions_are aged "$(cluster_version) null"
 }
+# The highest cluster version that this build's users get.
+cluster_version() {
+    client_pod version "$NODE_IMAGE" unused aged-admin-tls '{}' version | jq 'del(.spec.containers[0].env)' | run_pod | jq .max_cluster_version
+}
+# The longest that any service of the last load did not serve.
+judge_pause() {
+    local pause
+    pause=$(awk '$1 == "figure" && $2 == "longest_gap" { print $3 }' "$logs"/load{,-queue,-cache}.log | sort --general-numeric-sort | tail -n 1)
+    judge kubernetes_upgrade_pause "$pause" s "$pause_goal" || true
+    check "upgrade: service pauses for at most $pause_goal s" at_most "$pause" "$pause_goal"
+}
+
+check_aged() {
+    local before
+    check 'upgrade: its SyncQueue is kept' becomes syncqueue/aged AsWanted
+    check 'upgrade: with its message' grep PRETTY_NAME <(as_released cli aged queue consume aged --count 1 --wait 20s)
+    check 'upgrade: so is its FIFO queue' becomes syncqueue/aged.fifo AsWanted
+    check 'upgrade: the first token and CA work' \
+        as_released client aged:7400 first-credentials "$bearer" lock run mine -- lockstepctl whoami
+    before=$(belongings aged)
+    patch_cluster aged "{\"image\":\"${NODE_IMAGE%:*}:$TAG_46CADAA1\"}"
+    check 'upgrade: a rollback is refused' await 60 'it is' unlike aged Degraded 'True IncompatibleImage *'
+    check 'upgrade: and touches no pod' unchanged aged "$before"
+}
+
+# A roll to a release with a higher cluster version is held, rolled back, repeated and finalized; all under load.
+scenario_next_version() {
+    if [[ -z $NEXT_VERSION_IMAGE ]]; then
+        skip "$scenario: NEXT_VERSION_IMAGE names no image that supports the next cluster version"
+        return
+    fi
+    local version before
+    apply_cluster rolled "{$small,"'"upgrade":{"holdClusterVersion":true}}'
+    await "$create_limit" 'rolled is as wanted' unsettled rolled 3
+    version=$(field rolled .status.clusterVersion) before=$(kept rolled)
+    start_load rolled --sessions-survive
+    roll_to "$NEXT_VERSION_IMAGE"
+    check 'next version: it is held' versions_are rolled "$version $((version + 1))"
+    roll_to "$NODE_IMAGE"
+    check 'next version: the rollback raises nothing' versions_are rolled "$version null"
+    patch_cluster rolled '{"upgrade":null}'
+    roll_to "$NEXT_VERSION_IMAGE"
+    check 'next version: it is raised after the roll' versions_are rolled "$((version + 1)) null"
+    check 'next version: an event says so' await 30 'there is an event' no_event ClusterVersionRaised
+    check 'next version: no volume goes, no node leaves' same_kept rolled "$before"
+    before=$(belongings rolled)
+    patch_cluster rolled '{"image":null}'
+    check 'next version: a rollback is refused' await 60 'it is' unlike rolled Degraded "True IncompatibleImage *version $((version + 1))*"
+    check 'next version: no pod was touched' unchanged rolled "$before"
+    check 'next version: no violations, no lost sessions' end_load
+    k delete synccluster rolled --timeout 60s >/dev/null
+}
+roll_to() {
+    patch_cluster rolled "{\"image\":\"$1\"}"
+    images_are rolled "$1"
+    await "$change_limit" 'rolled is as wanted' unsettled rolled 3
+}
+
 images_are() { await "$change_limit" "every pod of $1 runs $2" other_images "$@"; }
 other_images() {
     k get pods --selector "app.kubernetes.io/instance=$1" --output json |
@@ -189,8 +173,4 @@ other_images() {
 versions_are() {
     await "$change_limit" "$1 has the versions $2" \
         field "$1" "\"\(.status.clusterVersion) \(.status.availableClusterVersion)\" | select(. != \"$2\")"
-}
-recreate_pod() {
-    quietly k delete pod "$1" --timeout 90s
-    await "$change_limit" "$1 is back" pod_unready "$1"
 }
