@@ -41,7 +41,7 @@ impl Locks {
     }
 
     /// Whether the shard may start above this token: because it already does, or is unused.
-    pub(crate) fn may_begin_above(&self, kernel: &Kernel, token: FencingToken) -> bool {
+    fn may_begin_above(&self, kernel: &Kernel, token: FencingToken) -> bool {
         let unused = self.last_token == FencingToken(0) && kernel.is_unused();
         self.last_token >= token || unused
     }

@@ -257,7 +257,7 @@ impl Shard {
         moves.into_iter().flatten()
     }
 
-    /// What the next message of a partition is at a time; plain if there is none, and before cluster version 3.
+    /// What the next message of a partition is at a time; plain if there is none, or the clock has never been advanced.
     #[must_use]
     pub fn head_of(&self, partition: PartitionId, now: ShardTime) -> Head {
         let is_known = self.clock.time != ShardTime(0);
@@ -299,11 +299,5 @@ impl Shard {
     #[must_use]
     pub fn next_timer_in_queues(&self) -> Option<ShardTime> {
         self.queues.next_timer()
-    }
-
-    /// Whether it may begin above this token: it does already, or nobody has used it yet.
-    #[must_use]
-    pub fn may_begin_above(&self, token: FencingToken) -> bool {
-        self.locks.may_begin_above(&self.kernel, token)
     }
 }
