@@ -52,6 +52,8 @@ fn entries(snapshot: &[u8]) -> Vec<Entry> {
 /// Appends entries, and returns the state that a recovery then finds.
 async fn recovered(storage: &Storage, more: &[Entry]) -> Result<Vec<u8>, String> {
     append(&mut storage.log_store(SHARD).await.unwrap(), more.to_vec()).await;
+    // A survey reads the database, which follows the journal.
+    storage.shared.writer.barrier().await.unwrap();
     let survey = storage.survey(SHARD).unwrap().unwrap();
     let replayed = History::new(SHARD, storage, &survey, &[]).replay();
     Ok(replayed
