@@ -434,8 +434,9 @@ fault-tools:
 # Builds the last release from git history, unless the environment names its programs. Exits with 77 without the history.
 WITH_LAST_RELEASE := from=$${LOCKSTEP_RELEASE_PROGRAMS:-$$(.ci/release-programs)}; LOCKSTEP_RELEASE_PROGRAMS=$$from
 
-drill: drill-name build fault-tools ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
-	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) $(if $(filter evict,$(NAME)),$(WITH_REDIS)) '$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
+drill: drill-name build fault-tools $(if $(filter upgrade,$(NAME)),python-client) ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
+	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) $(if $(filter evict,$(NAME)),$(WITH_REDIS)) '$(BIN)/lockstep-drill' '$(NAME)' \
+		$(if $(filter upgrade,$(NAME)),--python '$(PYTHON)/bin/python') $(ARGS)
 
 drill-name:
 	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort upgrade evict topic-rate $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }

@@ -27,7 +27,6 @@ mod partition;
 mod pause;
 mod queue;
 mod queue_probe;
-mod raise;
 mod reclaim;
 mod recover;
 mod removed_voter;
@@ -71,7 +70,6 @@ pub use self::{
     pause::pause,
     queue::{QueueFault, queue},
     queue_probe::QueueProbe,
-    raise::raise_amid_kills,
     reclaim::{MostlyDead, disk_use, reclaim},
     recover::recover,
     removed_voter::removed_voter,
@@ -81,7 +79,7 @@ pub use self::{
     scale::scale,
     topic::topic,
     topic_rate::topic_rate,
-    upgrade::upgrade,
+    upgrade::{Release, upgrade},
 };
 use crate::checker::{Verdict, Violation};
 

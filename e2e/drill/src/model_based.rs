@@ -17,7 +17,7 @@ mod space;
 
 pub use self::{
     finding::{Finding, Stop},
-    generate::{Feature, generate},
+    generate::generate,
     program::Step,
     run::{Ending, run},
     shrink::shrink,

@@ -9,7 +9,7 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
     CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, GrayFault, ModelOptions,
-    MostlyDead, Outcome, QueueFault, Service, backup_cut, bit_rot, cache, clock, deadlock,
+    MostlyDead, Outcome, QueueFault, Release, Service, backup_cut, bit_rot, cache, clock, deadlock,
     descriptors, disk_full, driver_kill, evict, flood, gray, kill, load, lose_disk, model,
     overload, partition, pause, queue, reclaim, recover, removed_voter, restore, roll, rotate,
     scale, topic, topic_rate, upgrade,
@@ -56,7 +56,7 @@ enum Drill {
     Scale(Asked),
     /// Restarts every node in an orderly way, one after another.
     Roll(Asked),
-    /// Rolls from an earlier release to this build and back, under the loads of all three services.
+    /// Upgrades from the last release by a full stop, and rolls to a next cluster version, under the loads of all services.
     Upgrade(AskedUpgrade),
     /// Kills nodes and deletes their data; they come back empty.
     LoseDisk(Asked),
@@ -128,9 +128,21 @@ struct Asked {
 struct AskedUpgrade {
     #[command(flatten)]
     asked: Asked,
-    /// The directory with that release's lockstep-node and lockstepctl; .ci/release-programs makes it.
+    /// The directory with that release's programs; .ci/release-programs makes it.
     #[arg(long, env = "LOCKSTEP_RELEASE_PROGRAMS", value_name = "DIR")]
     from: PathBuf,
+    /// A Python with the dependencies of that release's client, which then takes part too.
+    #[arg(long, value_name = "PROGRAM")]
+    python: Option<PathBuf>,
+}
+
+impl AskedUpgrade {
+    fn release(&self) -> anyhow::Result<Release> {
+        Ok(Release {
+            programs: std::path::absolute(&self.from)?,
+            python: self.python.as_ref().map(std::path::absolute).transpose()?,
+        })
+    }
 }
 
 #[derive(Args)]
@@ -185,9 +197,6 @@ struct AskedModel {
     /// Most runs that are spent on shrinking each kind of finding.
     #[arg(long, default_value_t = 40)]
     shrink_runs: usize,
-    /// What no program uses, separated by commas: for nodes of a release that lacks it.
-    #[arg(long, value_enum, value_delimiter = ',')]
-    without: Vec<lockstep_drill::model_based::Feature>,
     /// Of the first program; each of the others has the next number [default: random].
     #[arg(long)]
     seed: Option<u64>,
@@ -228,7 +237,6 @@ impl AskedModel {
             steps: self.steps,
             jobs: self.jobs,
             shrink_runs: self.shrink_runs,
-            without: self.without.clone(),
             seed: self.seed.unwrap_or_else(rand::random),
         }
     }
@@ -305,9 +313,6 @@ struct AskedLoad {
     /// A lost session is a violation: say so where every fault is shorter than their TTL of 10 s.
     #[arg(long)]
     sessions_survive: bool,
-    /// A queue may give a receipt out twice: say so where nodes of release d300cc9 run, which have this fault.
-    #[arg(long)]
-    allow_repeated_receipts: bool,
     /// Repeats the random choices of an earlier run [default: random].
     #[arg(long)]
     seed: Option<u64>,
@@ -322,7 +327,6 @@ impl AskedLoad {
             clients: self.clients,
             limit: Duration::from_secs(self.seconds),
             sessions_survive: self.sessions_survive,
-            allow_repeated_receipts: self.allow_repeated_receipts,
             seed: self.seed.unwrap_or_else(rand::random),
         }
     }
@@ -386,9 +390,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::Gray(it) => gray(it.asked.options(), cluster("gray"), &it.fault, it.slowness).await,
         Drill::Scale(asked) => scale(asked.options(), cluster("scale")).await,
         Drill::Roll(asked) => roll(asked.options(), cluster("roll")).await,
-        Drill::Upgrade(AskedUpgrade { asked, from }) => {
-            upgrade(asked.options(), cluster("upgrade"), from).await
-        }
+        Drill::Upgrade(it) => upgrade(it.asked.options(), cluster("upgrade"), &it.release()?).await,
         Drill::LoseDisk(asked) => lose_disk(asked.options(), cluster("lose-disk")).await,
         Drill::DriverKill(asked) => driver_kill(asked.options(), cluster("driver-kill")).await,
         Drill::Deadlock(asked) => deadlock(asked.options(), cluster("deadlock")).await,

@@ -34,8 +34,8 @@ const LOOK_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const FAILOVER_GOAL: f64 = 2.5;
 /// The same if the home is still heard: it sends heartbeats until its followers have been silent for 0.7 s.
 const ONE_WAY_GOAL: f64 = FAILOVER_GOAL + 0.7;
-/// The same if a majority has to start again first. Before cluster version 4, also that of any lost home: an election of up
-/// to 1.5 s, then 1.05 x (an agent's lease of 2 s and a leader's of 0.75 s), and 0.3 s.
+/// The same if a majority has to start again first: an election of up to 1.5 s, then 1.05 x (an agent's lease of 2 s and a
+/// leader's of 0.75 s), and 0.3 s.
 pub(super) const LONG_GOAL: f64 = 4.7;
 /// Longest silence of a key in a roll: a node that stops in order makes nobody wait for a lease.
 const ROLL_GOAL: f64 = 0.2;

@@ -56,6 +56,8 @@ pub struct Exercise {
     judge: Judge,
     verdict: Verdict,
     load: Option<Load>,
+    /// Of the load's sessions, if not its default.
+    ttl: Option<Duration>,
     rounds: u32,
 }
 
@@ -69,6 +71,17 @@ impl Exercise {
         options: DrillOptions,
         cluster: ClusterOptions,
         expectations: Expectations,
+    ) -> anyhow::Result<Self> {
+        Self::start_with_ttl(name, options, cluster, expectations, None).await
+    }
+
+    /// The same, with this TTL for the load's sessions.
+    pub(super) async fn start_with_ttl(
+        name: &str,
+        options: DrillOptions,
+        cluster: ClusterOptions,
+        expectations: Expectations,
+        ttl: Option<Duration>,
     ) -> anyhow::Result<Self> {
         say(format_args!("{name}: seed {}, {options:?}", options.seed));
         let mut figures = Figures::new(name);
@@ -93,6 +106,7 @@ impl Exercise {
             judge: Judge::new(expectations),
             verdict: Verdict::default(),
             load: None,
+            ttl,
             rounds: 0,
         };
         exercise.begin_round();
@@ -103,7 +117,8 @@ impl Exercise {
     }
 
     fn begin_round(&mut self) {
-        let options = LoadOptions::new(self.options.clients, self.rng.random());
+        let mut options = LoadOptions::new(self.options.clients, self.rng.random());
+        options.ttl = self.ttl.unwrap_or(options.ttl);
         let endpoints = self.cluster.endpoints();
         self.load = Some(Load::start(&self.arena, &endpoints, &options));
         self.rounds += 1;

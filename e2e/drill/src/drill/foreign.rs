@@ -73,8 +73,6 @@ pub struct ForeignOptions {
     pub limit: Duration,
     /// Whether a lost session is a violation.
     pub sessions_survive: bool,
-    /// Whether a queue may give a receipt out twice, as release d300cc9 does.
-    pub allow_repeated_receipts: bool,
     /// From which all that is random is drawn.
     pub seed: u64,
 }
@@ -121,9 +119,6 @@ async fn measure_gaps(options: ForeignOptions, terminate: Signal) -> anyhow::Res
 async fn load_queue(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
     let (endpoints, name, seed) = (&options.endpoints, &options.name, options.seed);
     let load = QueueLoad::start_paced(endpoints, name, options.clients, seed, THINK).await?;
-    if options.allow_repeated_receipts {
-        load.ledger().allow_repeated_receipts();
-    }
     load.serving().await?;
     last(options.limit, terminate).await;
     load.serving().await?;
@@ -215,15 +210,7 @@ async fn lock_shards(channels: &[Channel]) -> Result<u32, TimedOut> {
         for channel in channels {
             let mut client = ClusterServiceClient::new(channel.clone());
             match client.get_status(GetStatusRequest {}).await {
-                Ok(status) if status.get_ref().lock_shards > 0 => {
-                    return Ok(status.get_ref().lock_shards);
-                }
-                // Before 0.3.0, all do.
-                Ok(status) => {
-                    let shards = status.into_inner().shards;
-                    // Shard 0 is the cluster's own.
-                    return Ok(shards.iter().filter(|shard| shard.shard != 0).count() as u32);
-                }
+                Ok(status) => return Ok(status.get_ref().lock_shards),
                 Err(status) => last = status.to_string(),
             }
         }

@@ -16,7 +16,7 @@ use lockstep_harness::{
 use super::Outcome;
 use crate::{
     checker::{Verdict, Violation},
-    model_based::{Ending, Feature, Finding, Step, Stop, generate, run, shrink},
+    model_based::{Ending, Finding, Step, Stop, generate, run, shrink},
 };
 
 /// How often an inconclusive program is run. A busy machine can make a step too slow to be judged, but not each time.
@@ -37,13 +37,11 @@ pub struct ModelOptions {
     pub shrink_runs: usize,
     /// Of the first program. Each of the others has the next number.
     pub seed: u64,
-    /// What no program uses.
-    pub without: Vec<Feature>,
 }
 
 impl ModelOptions {
     fn program(&self, seed: u64) -> Vec<Step> {
-        generate(seed, self.steps, &self.without)
+        generate(seed, self.steps)
     }
 }
 

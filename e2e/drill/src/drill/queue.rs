@@ -159,9 +159,6 @@ pub(super) fn judge(figures: &mut Figures, summary: Summary, gap_limit: Option<G
     figures.note("acknowledged", summary.acknowledged as f64, "count");
     figures.note("delivered_again", summary.again as f64, "count");
     figures.note("asked_again", summary.asked_again as f64, "count");
-    if let Some(count) = summary.repeated_receipts {
-        figures.note("repeated_receipts", count as f64, "count");
-    }
     figures.push(
         "longest_gap",
         summary.longest_stall.as_secs_f64(),

@@ -1,50 +1,45 @@
-//! A cluster of an earlier release is rolled to this build and back, node by node, while all three services are used,
-//! and the Redis port's collections if that release has them. In the end the cluster version is raised, after which the
-//! earlier release must refuse the data. Leaders of the cache are killed while both releases run, and around the raise.
+//! A cluster of the last release is upgraded by a [full stop](full_stop), while all three services, the Redis port's
+//! collections and that release's own clients are in use. One cluster is killed for it, and another stopped in order. The
+//! second is then [rolled](rolling) to a next cluster version.
 
-use std::path::{Path, PathBuf};
+mod full_stop;
+mod old_clients;
+mod raise;
+mod rolling;
 
-use anyhow::{Context as _, bail, ensure};
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::bail;
 use lockstep_harness::{
-    cluster::{ClusterOptions, Protection, READY_LIMIT},
-    console::say,
-    figure::{Figures, Goal},
-    poll::until,
+    cluster::{ClusterOptions, Protection},
+    figure::Figures,
 };
-use lockstep_model::ClusterVersion;
 use lockstep_proto::cache::v1::WritePolicy;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
-use super::{
-    DrillOptions, Exercise, Going, Outcome, cache, queue,
-    raise::{kill_home, raise_amid_kills},
-    roll,
-};
+use self::full_stop::Stop;
+use super::{DrillOptions, Exercise, Going, Outcome, cache, queue};
 use crate::{
     caches::{CacheLoad, collections::CollectionLoad},
     checker::Expectations,
+    history::Moment,
     queues::QueueLoad,
 };
 
-/// Few, so that each release writes snapshots that the other has to read.
+/// Few, so that this build has to read the release's snapshots as well as its logs.
 const SNAPSHOT_ENTRIES: u32 = 500;
 /// Of the queue, and of the cache. With fewer, the queue's backlog is spread over so few keys that it drains slowly.
 const CLIENTS: usize = 16;
+/// No session may be lost, and the default TTL does not outlast every pause that meets the goal.
+const TTL: Duration = Duration::from_secs(30);
 
-/// What the earlier release's command line does after every step, as `$ctl`.
-const OLD_CLIENT: &str = r#"
-word=$RANDOM
-"$ctl" lock run old-client -- true
-"$ctl" cache put old-client key $word
-test "$("$ctl" cache get old-client key)" = $word
-echo $word | "$ctl" queue publish old-client
-test "$("$ctl" queue consume old-client --count 1)" = $word
-"$ctl" status"#;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Release {
-    Earlier,
-    This,
+/// The release that the drill upgrades from. The paths are absolute.
+#[derive(Clone, Debug)]
+pub struct Release {
+    /// Has its `lockstep-node` and `lockstepctl`, and its Python client in `python/`.
+    pub programs: PathBuf,
+    /// A Python that has that client's dependencies. None: the client is left out.
+    pub python: Option<PathBuf>,
 }
 
 /// The cluster and its loads.
@@ -53,164 +48,75 @@ struct Upgrade {
     queue: QueueLoad,
     cache: CacheLoad,
     collections: Option<CollectionLoad>,
-    /// The earlier release's newest, at which the cluster is founded.
-    version: ClusterVersion,
-    /// Where the earlier release's programs are.
-    earlier: PathBuf,
-    /// The longest time without a grant in each step, in seconds, and which release the step went to.
-    gaps: Vec<(Release, f64)>,
     /// The cache's figures for the deaths of leaders.
     failovers: Figures,
 }
 
-/// Each cycle rolls every node forward, and back. `earlier` has the programs of the earlier release.
+/// Each cycle rolls every node forward, and back. The figures of the cluster that is killed begin with `killed_`.
 ///
 /// # Errors
-/// If the harness itself fails, a node does not start on the other release's data, or a service stops.
+/// If the harness itself fails, a node does not start on the release's data, or a service stops.
 pub async fn upgrade(
     options: DrillOptions,
     cluster: ClusterOptions,
-    earlier: &Path,
+    from: &Release,
 ) -> anyhow::Result<Outcome> {
-    let cycles = options.cycles;
-    let earlier = std::path::absolute(earlier)?;
     let cluster = ClusterOptions {
-        program: Some(earlier.join("lockstep-node")),
+        program: Some(from.programs.join("lockstep-node")),
         // The Redis clients have no TLS.
         front_ends: cluster.protection == Protection::Off,
         ..cluster.with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES)
     };
-    let expectations = Expectations {
-        sessions_survive: true,
+    // A directory that was asked for is the second cluster's.
+    let temporary = ClusterOptions {
+        dir: None,
+        ..cluster.clone()
     };
-    let mut exercise = Exercise::start("upgrade", options, cluster, expectations).await?;
-    let (endpoints, rng) = (exercise.cluster.endpoints(), &mut exercise.rng);
-    let (cluster, policy) = (&exercise.cluster, WritePolicy::Back);
-    let version = ClusterVersion(cluster.status(0).await?.cluster_version);
-    let cache = CacheLoad::start(&endpoints, "drill", CLIENTS, policy, rng.random()).await?;
-    let ports = (0..cluster.size()).map(|at| Ok(cluster.addresses(at)?.redis));
-    let ports = ports.collect::<anyhow::Result<_>>()?;
-    let has_collections = cluster.options().front_ends && version >= ClusterVersion::V4;
-    let queue = QueueLoad::start(&endpoints, "drill", CLIENTS, rng.random()).await?;
-    if version < ClusterVersion::V3 {
-        queue.ledger().allow_repeated_receipts();
+    let mut first = Upgrade::start(options.clone(), temporary).await?;
+    let upgraded = first.full_stop(from, Stop::Kill).await;
+    upgraded.map_err(|error| first.exercise.cluster.explain(error))?;
+    let killed = first.finish().await?;
+    if !killed.verdict.is_clean() {
+        return Ok(killed);
     }
-    let mut upgrade = Upgrade {
-        queue,
-        collections: has_collections.then(|| CollectionLoad::start(ports, cache.ledger(), rng)),
-        cache,
-        version,
-        exercise,
-        earlier,
-        gaps: Vec::new(),
-        failovers: Figures::new("cache"),
+
+    let cycles = options.cycles;
+    let mut second = Upgrade::start(options, cluster).await?;
+    let exercise = &mut second.exercise;
+    exercise.include("killed", &killed.figures, killed.verdict);
+    let upgraded = async {
+        second.full_stop(from, Stop::Terminate).await?;
+        second.roll(cycles).await
     };
-    if let Err(error) = upgrade.run(cycles).await {
-        return Err(upgrade.exercise.cluster.explain(error));
-    }
-    upgrade.finish().await
+    let upgraded = upgraded.await;
+    upgraded.map_err(|error| second.exercise.cluster.explain(error))?;
+    second.finish().await
 }
 
 impl Upgrade {
-    async fn run(&mut self, cycles: u32) -> anyhow::Result<()> {
-        self.old_client(r#""$ctl" queue create old-client; "$ctl" cache ns create old-client"#)
-            .await?;
-        let raises = self.raises_version().await?;
-        let nodes = 0..self.exercise.cluster.size();
-        for cycle in 1..=cycles {
-            say(format_args!("cycle {cycle}/{cycles}"));
-            for at in nodes.clone() {
-                self.switch(at, Release::This).await?;
-                if raises && at + 1 < nodes.end {
-                    self.cannot_finalize().await?;
-                }
-            }
-            for at in nodes.clone().rev() {
-                self.switch(at, Release::Earlier).await?;
-                if at + 1 == nodes.end {
-                    self.replace_disk(at).await?;
-                }
-            }
-            self.exercise.cycle_done(cycle).await?;
-        }
-        let mut longest = 0.0_f64;
-        for at in nodes {
-            self.switch(at, Release::This).await?;
-            let Exercise { cluster, rng, .. } = &mut self.exercise;
-            longest = longest.max(kill_home(cluster, &self.cache, rng).await?);
-        }
-        let goal = Goal::seconds(match self.version >= ClusterVersion::V4 {
-            true => cache::FAILOVER_GOAL,
-            false => cache::LONG_GOAL,
-        });
-        self.failovers
-            .judge("failover_before_raise", longest, "s", goal);
-        if raises {
-            self.finalize().await?;
-        }
-        Ok(())
+    async fn start(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Result<Self> {
+        let expectations = Expectations {
+            sessions_survive: true,
+        };
+        let mut exercise =
+            Exercise::start_with_ttl("upgrade", options, cluster, expectations, Some(TTL)).await?;
+        let (endpoints, rng) = (exercise.cluster.endpoints(), &mut exercise.rng);
+        let (cluster, policy) = (&exercise.cluster, WritePolicy::Back);
+        let cache = CacheLoad::start(&endpoints, "drill", CLIENTS, policy, rng.random()).await?;
+        let ports = (0..cluster.size()).map(|at| Ok(cluster.addresses(at)?.redis));
+        let ports = ports.collect::<anyhow::Result<_>>()?;
+        let has_ports = cluster.options().front_ends;
+        Ok(Self {
+            queue: QueueLoad::start(&endpoints, "drill", CLIENTS, rng.random()).await?,
+            collections: has_ports.then(|| CollectionLoad::start(ports, cache.ledger(), rng)),
+            cache,
+            exercise,
+            failovers: Figures::new("cache"),
+        })
     }
 
-    /// True if this build has a cluster version that the earlier release lacks.
-    async fn raises_version(&self) -> anyhow::Result<bool> {
-        let cluster = &self.exercise.cluster;
-        let this = cluster
-            .script("lockstep-node version", cluster.dir())
-            .await?;
-        let this: serde_json::Value = serde_json::from_str(&this)?;
-        let newest = this
-            .get("max_cluster_version")
-            .and_then(serde_json::Value::as_u64);
-        Ok(newest > Some(self.version.0.into()))
-    }
-
-    fn program(&self, release: Release) -> Option<PathBuf> {
-        (release == Release::Earlier).then(|| self.earlier.join("lockstep-node"))
-    }
-
-    /// Restarts a node in order, as another release.
-    async fn switch(&mut self, at: usize, to: Release) -> anyhow::Result<()> {
-        let (begin, program) = (self.exercise.now(), self.program(to));
-        let cluster = &mut self.exercise.cluster;
-        cluster.terminate(at).await?;
-        cluster.set_program(at, program)?;
-        cluster.restart(at).await?;
-        let shards: Vec<u32> = (1..=cluster.options().shards).collect();
-        // Or one release might never lead a shard while the other follows.
-        cluster
-            .wait_settled("leaders are spread again", cluster.size())
-            .await?;
-        self.serving(&format!("after node-{} went to {to:?}", at + 1))
-            .await?;
-        let gaps = self.exercise.gaps(&shards, begin);
-        let gap = gaps.into_iter().fold(0.0, f64::max);
-        self.gaps.push((to, gap));
-        say(format_args!(
-            "node-{} runs release {to:?}; longest gap of locks {:.0} ms",
-            at + 1,
-            gap * 1e3
-        ));
-        Ok(())
-    }
-
-    /// Has a node of the earlier release join, and get all its data as snapshots from nodes of this one.
-    async fn replace_disk(&mut self, at: usize) -> anyhow::Result<()> {
-        let cluster = &mut self.exercise.cluster;
-        cluster.kill(at).await?;
-        cluster.wipe(at)?;
-        cluster.restart(at).await?;
-        cluster
-            .wait_settled("the replicas are replaced", cluster.size())
-            .await?;
-        say(format_args!(
-            "node-{} lost its disk, and joined again",
-            at + 1
-        ));
-        self.serving("after a disk was replaced").await
-    }
-
+    /// Waits until every service has served after now, and then goes on with other keys of the cache.
     async fn serving(&mut self, when: &str) -> anyhow::Result<()> {
-        self.cache.ledger().next_cycle();
         let now = self.exercise.now();
         if self.exercise.serving(when, now).await? == Going::Stuck {
             bail!("locks are not granted {when}");
@@ -220,58 +126,15 @@ impl Upgrade {
         if let Some(collections) = &self.collections {
             collections.serving().await?;
         }
-        let used = self.old_client(OLD_CLIENT).await;
-        used.with_context(|| format!("the earlier lockstepctl {when}"))
-    }
-
-    async fn old_client(&self, script: &str) -> anyhow::Result<()> {
-        let cluster = &self.exercise.cluster;
-        let script = format!("ctl=./lockstepctl\n{script}");
-        cluster.script(&script, &self.earlier).await.map(drop)
-    }
-
-    /// Beside an earlier node, a backup works as in that release, and the upgrade cannot be finalized.
-    async fn cannot_finalize(&self) -> anyhow::Result<()> {
-        let cluster = &self.exercise.cluster;
-        let is_cut = self.version >= ClusterVersion::V4;
-        let save = format!(
-            "lockstepctl backup save - | lockstepctl -o json backup verify - | jq -e '.consistent == {is_cut}'"
-        );
-        let saved = cluster.script(&save, cluster.dir()).await;
-        saved.context("a backup beside an earlier node")?;
-        // Each node is asked by itself, because the two releases answer differently.
-        for endpoint in cluster.endpoints() {
-            let finalize = format!(
-                "LOCKSTEP_ENDPOINTS={endpoint} lockstepctl --only-endpoints upgrade finalize"
-            );
-            // An earlier node tells of the newer version only if a newer node has answered it in time.
-            let is_refused = || async {
-                match cluster.script(&finalize, cluster.dir()).await {
-                    Err(error) if error.to_string().contains("upgrade every node first") => Ok(()),
-                    other => Err(format!("{endpoint}: {other:?}")),
-                }
-            };
-            until("finalizing is refused", READY_LIMIT, is_refused).await?;
-        }
+        self.cache.ledger().next_cycle();
         Ok(())
     }
 
-    async fn finalize(&mut self) -> anyhow::Result<()> {
-        let program = self.program(Release::Earlier);
-        let Exercise { cluster, rng, .. } = &mut self.exercise;
-        raise_amid_kills(cluster, &self.cache, rng, &mut self.failovers).await?;
-        self.serving("after the cluster version was raised").await?;
-
-        let cluster = &mut self.exercise.cluster;
-        cluster.kill(0).await?;
-        cluster.set_program(0, program)?;
-        cluster.spawn(0)?;
-        let exit = cluster.wait_exit(0, READY_LIMIT).await?;
-        ensure!(!exit.success(), "the earlier release took the directory");
-        cluster.set_program(0, None)?;
-        cluster.restart(0).await?;
-        say("the earlier release refuses the directory, and this one still opens it");
-        self.serving("after a rollback was refused").await
+    /// The longest time without a grant on any shard since then, in seconds.
+    fn longest_gap(&self, since: Moment) -> f64 {
+        let shards: Vec<u32> = (1..=self.exercise.cluster.options().shards).collect();
+        let gaps = self.exercise.gaps(&shards, since);
+        gaps.into_iter().fold(0.0, f64::max)
     }
 
     async fn finish(mut self) -> anyhow::Result<Outcome> {
@@ -289,15 +152,6 @@ impl Upgrade {
         let cache = cache::judge(&mut of_cache, summary);
         self.exercise.include("queue", &of_queue, queue);
         self.exercise.include("cache", &of_cache, cache);
-        let figures = self.exercise.figures();
-        for (to, way) in [(Release::This, "forward"), (Release::Earlier, "back")] {
-            let gaps = self.gaps.iter().filter(|(release, _)| *release == to);
-            let gaps: Vec<f64> = gaps.map(|(_, gap)| *gap).collect();
-            figures.note(&format!("steps_{way}"), gaps.len() as f64, "count");
-            let longest = gaps.into_iter().fold(0.0, f64::max);
-            let goal = Goal::seconds(roll::GAP_GOAL);
-            figures.judge(&format!("longest_gap_{way}"), longest, "s", goal);
-        }
         self.exercise.finish().await
     }
 }

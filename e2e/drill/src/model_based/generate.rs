@@ -15,15 +15,12 @@ const MAX_BYTES: u64 = 6_000;
 
 /// The program of a seed: it creates all queues and namespaces, and then takes so many steps.
 #[must_use]
-pub fn generate(seed: u64, steps: usize, without: &[Feature]) -> Vec<Step> {
+pub fn generate(seed: u64, steps: usize) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut features = rng.random::<u32>() | rng.random::<u32>();
     // Topics restrict dead-letter queues, so fewer programs have them.
     if rng.random_bool(0.3) {
         features &= !(1 << Feature::Topic as u32);
-    }
-    for feature in without {
-        features &= !(1 << *feature as u32);
     }
     let mut draw = Draw { rng, features };
     let mut program = Vec::new();
@@ -64,9 +61,8 @@ pub fn generate(seed: u64, steps: usize, without: &[Feature]) -> Vec<Step> {
 }
 
 /// What a program may leave out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[expect(missing_docs, reason = "each is named after what it stands for")]
-pub enum Feature {
+#[derive(Clone, Copy)]
+enum Feature {
     Outage,
     Restore,
     RestoreIntoSource,

@@ -132,9 +132,8 @@ impl Consumer {
         let name = name_of(&message.data);
         let lease = Duration::from_millis(delivery.lease_ms);
         self.served.increment();
-        if self.ledger.receipt(&format!("{:x}", delivery.receipt)) {
-            self.ledger.deliver(name, &message.key, lease);
-        }
+        self.ledger.receipt(&format!("{:x}", delivery.receipt));
+        self.ledger.deliver(name, &message.key, lease);
         self.received
             .retain(|(partition, _)| *partition != delivery.partition);
         self.received

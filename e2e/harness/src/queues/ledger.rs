@@ -40,8 +40,6 @@ struct State {
     /// Of each key: the last message that was delivered for the first time, and which are out.
     keys: HashMap<String, Key>,
     receipts: HashSet<String>,
-    /// None where a repeated receipt is a violation.
-    allowed_repetitions: Option<u64>,
     violations: Vec<String>,
     violation_count: u64,
     acknowledged: u64,
@@ -51,6 +49,8 @@ struct State {
     out_of_order: u64,
     unexpected: u64,
     longest_stall: Duration,
+    last_delivery: Option<Instant>,
+    longest_silence: Duration,
 }
 
 #[derive(Default)]
@@ -80,8 +80,6 @@ pub struct Summary {
     pub asked_again: u64,
     /// Deliveries of what nobody has sent.
     pub unexpected: u64,
-    /// Deliveries that repeated a receipt, if that was [allowed](Ledger::allow_repeated_receipts).
-    pub repeated_receipts: Option<u64>,
     /// The longest that a producer waited for a batch, which spans all partitions.
     pub longest_stall: Duration,
     /// What should not have happened, at most the first few.
@@ -109,6 +107,18 @@ impl Ledger {
     pub fn waited(&self, time: Duration) {
         let mut state = self.state.lock();
         state.longest_stall = state.longest_stall.max(time);
+    }
+
+    /// The longest that a producer has waited so far.
+    #[must_use]
+    pub fn longest_stall(&self) -> Duration {
+        self.state.lock().longest_stall
+    }
+
+    /// The longest time between two deliveries so far.
+    #[must_use]
+    pub fn longest_silence(&self) -> Duration {
+        self.state.lock().longest_silence
     }
 
     /// A consumer asks for a message to be delivered again.
@@ -150,6 +160,10 @@ impl Ledger {
     ) {
         let mut state = self.state.lock();
         state.deliveries += 1;
+        let now = Instant::now();
+        if let Some(last) = state.last_delivery.replace(now) {
+            state.longest_silence = state.longest_silence.max(now - last);
+        }
         let Some(name) = message else {
             state.unexpected += 1;
             state.violate("a message came whose content nobody has sent".to_owned());
@@ -166,7 +180,6 @@ impl Ledger {
         if key.is_empty() {
             return;
         }
-        let now = Instant::now();
         let known = state.keys.entry(key.to_owned()).or_default();
         known
             .out
@@ -193,24 +206,11 @@ impl Ledger {
     }
 
     /// A consumer was given this receipt. If two have the same, both work on the message, and it is hidden from neither.
-    ///
-    /// Returns whether its delivery is to be judged, which an allowed repetition is not.
-    pub fn receipt(&self, receipt: &str) -> bool {
+    pub fn receipt(&self, receipt: &str) {
         let mut state = self.state.lock();
-        if state.receipts.insert(receipt.to_owned()) {
-            return true;
+        if !state.receipts.insert(receipt.to_owned()) {
+            state.violate(format!("the receipt {receipt} was given out twice"));
         }
-        if let Some(count) = &mut state.allowed_repetitions {
-            *count += 1;
-            return false;
-        }
-        state.violate(format!("the receipt {receipt} was given out twice"));
-        true
-    }
-
-    /// For a cluster with nodes of release d300cc9, whose new leaders repeat the last deliveries of the old ones.
-    pub fn allow_repeated_receipts(&self) {
-        self.state.lock().allowed_repetitions.get_or_insert(0);
     }
 
     /// A consumer is about to settle a message, or gives it up.
@@ -243,7 +243,6 @@ impl Ledger {
             again: again.sum(),
             asked_again: state.asked_again,
             unexpected: state.unexpected,
-            repeated_receipts: state.allowed_repetitions,
             longest_stall: state.longest_stall,
             violations: state.violations.clone(),
             violation_count: state.violation_count,
@@ -315,17 +314,6 @@ mod tests {
         assert_eq!(ledger.summary().violation_count, 0);
         ledger.receipt("a");
         assert_eq!(ledger.summary().violation_count, 1);
-    }
-
-    #[test]
-    fn an_allowed_repetition_is_counted_and_not_judged() {
-        let ledger = Ledger::default();
-        ledger.allow_repeated_receipts();
-        let judged = ["a", "b", "a"].map(|receipt| ledger.receipt(receipt));
-        assert_eq!(judged, [true, true, false]);
-        let summary = ledger.summary();
-        assert_eq!(summary.repeated_receipts, Some(1));
-        assert_eq!(summary.violation_count, 0);
     }
 
     #[test]

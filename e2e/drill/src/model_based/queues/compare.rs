@@ -87,11 +87,12 @@ pub(in crate::model_based) async fn observe(node: &Node) -> Result<Observed, Sto
         );
     }
     let request = pb::ListTopicsRequest::default();
-    let topics = match node.topics().list_topics(request).await {
-        // Nodes of d300cc9, on which programs without topics can still run.
-        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
-        listed => listed?.into_inner().topics,
-    };
+    let topics = node
+        .topics()
+        .list_topics(request)
+        .await?
+        .into_inner()
+        .topics;
     Ok(Observed(all, topics))
 }
 

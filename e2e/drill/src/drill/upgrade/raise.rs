@@ -1,4 +1,4 @@
-//! Kills leaders of the cache around the raise of the cluster version, from which on a new home waits less.
+//! Kills leaders of the cache around the raise of the cluster version.
 //!
 //! Invariant: each node that is killed serves again before the next one is.
 
@@ -13,8 +13,10 @@ use lockstep_harness::{
 use rand::{Rng as _, rngs::StdRng};
 use tokio::time::sleep;
 
-use super::cache::{FAILOVER_GOAL, LONG_GOAL};
-use crate::caches::{CacheLoad, HOT};
+use crate::{
+    caches::{CacheLoad, HOT},
+    drill::cache::{FAILOVER_GOAL, LONG_GOAL},
+};
 
 const FINALIZE: [&str; 2] = ["upgrade", "finalize"];
 /// About how long `lockstepctl` takes to start and raise the version, in milliseconds.
@@ -25,7 +27,7 @@ const RAISE_MS: u64 = 100;
 ///
 /// # Errors
 /// If the version cannot be raised, or the cache does not serve again.
-pub async fn raise_amid_kills(
+pub(super) async fn raise_amid_kills(
     cluster: &mut Cluster,
     load: &CacheLoad,
     rng: &mut StdRng,
@@ -45,6 +47,7 @@ pub async fn raise_amid_kills(
     let during = load.ledger().longest_silence(found.key).as_secs_f64();
     cluster.kill(found.home).await?;
     restart(cluster, load, found.home).await?;
+    let raised = raised.map_err(|error| format!("{error:#}"));
     say(format_args!("a leader died during the raise: {raised:?}"));
 
     let finalize = || async {
@@ -70,7 +73,7 @@ pub async fn raise_amid_kills(
 }
 
 /// Kills the home of a hot key, and starts it again. For how many seconds the key had no answer.
-pub(super) async fn kill_home(
+async fn kill_home(
     cluster: &mut Cluster,
     load: &CacheLoad,
     rng: &mut StdRng,
