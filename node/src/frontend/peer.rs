@@ -61,6 +61,22 @@ pub struct PeerServer {
 }
 
 impl PeerServer {
+    /// The answer to a probe.
+    #[must_use]
+    pub fn describe(&self, request: pb::ProbeRequest) -> pb::ProbeResponse {
+        let not_ready = self.entry.ready().err().unwrap_or_default();
+        let caller = NodeId(request.node_id);
+        let removed = self.router();
+        let removed = removed.is_ok_and(|router| router.directory().was_removed(caller));
+        let version = self.router().map(|router| router.directory().version());
+        pb::ProbeResponse {
+            removed,
+            resources: self.entry.resources(),
+            cluster_version: version.map_or(0, |version| version.0),
+            ..self.lobby.probe(not_ready)
+        }
+    }
+
     /// A server at this way in.
     #[must_use]
     pub fn new(lobby: Arc<Lobby>, entry: EntryPoint, authorizer: Authorizer) -> Self {
@@ -422,17 +438,7 @@ impl PeerService for PeerServer {
         &self,
         request: Request<pb::ProbeRequest>,
     ) -> Result<Response<pb::ProbeResponse>, Status> {
-        let not_ready = self.entry.ready().err().unwrap_or_default();
-        let caller = NodeId(request.into_inner().node_id);
-        let removed = self.router();
-        let removed = removed.is_ok_and(|router| router.directory().was_removed(caller));
-        let version = self.router().map(|router| router.directory().version());
-        Ok(Response::new(pb::ProbeResponse {
-            removed,
-            resources: self.entry.resources(),
-            cluster_version: version.map_or(0, |version| version.0),
-            ..self.lobby.probe(not_ready)
-        }))
+        Ok(Response::new(self.describe(request.into_inner())))
     }
 
     async fn found(

@@ -36,7 +36,6 @@ use crate::{
         types::{PeerAddress, Snapshot, TypeConfig, Vote},
         wire,
     },
-    storage::migration::old_peers,
 };
 
 /// A message did not get through, in words.
@@ -116,8 +115,6 @@ impl Link {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.peer()?.client();
         let asked = async {
-            // First, because it tells the owner of a peer that is too old.
-            old_peers::check_voter(&mut client, request.last_log_id).await?;
             let admitted = self.router.copy_check.admits(self.node.0);
             admitted.map_err(tonic::Status::unavailable)?;
             client

@@ -109,7 +109,6 @@ async fn exchange(
     let opened = timeout(liveness.allow(OPEN_TIMEOUT), opening).await;
     let opened = opened.unwrap_or_else(|_| Err(Status::unavailable("no stream opened in time")));
     let mut answers = opened
-        .inspect_err(crate::storage::migration::old_peers::report_if_unimplemented)
         .inspect_err(|_| liveness.set_entries_fail(true))?
         .into_inner();
     while let Some(message) = answers.message().await? {

@@ -7,7 +7,7 @@ use super::{command::MAX_TTL, redis::Redis};
 use crate::{
     cache::id::MAX_VALUE_BYTES,
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, tagged, within},
-    types::{cluster_version::ClusterVersion, id::Millis},
+    types::id::Millis,
 };
 
 /// Largest value in bytes in a namespace that says nothing of it.
@@ -80,25 +80,6 @@ impl Default for Definition {
             require_encryption: false,
             one_shard: false,
             redis: None,
-        }
-    }
-}
-
-impl Definition {
-    /// The oldest cluster version whose nodes can read it.
-    #[must_use]
-    pub const fn min_cluster_version(&self) -> ClusterVersion {
-        if self.one_shard {
-            return ClusterVersion::V3;
-        }
-        if let Some(redis) = &self.redis
-            && !redis.identity.is_empty()
-        {
-            return ClusterVersion::V3;
-        }
-        match self.eviction {
-            Eviction::None => ClusterVersion::V2,
-            Eviction::Lru => ClusterVersion::V3,
         }
     }
 }
