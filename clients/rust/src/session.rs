@@ -141,6 +141,13 @@ impl Session {
         self.handle.state()
     }
 
+    /// For a holder that stops its work `head_start` before the lease ends: sends each keep-alive that much earlier, so
+    /// that the work survives as long a failover as the session otherwise does. Keep-alives come at most four times
+    /// as often. The lease itself stays as it is.
+    pub fn renew_early(&self, head_start: Duration) {
+        self.handle.renew_early(head_start);
+    }
+
     /// Resolves when the session is over. Does not borrow this handle.
     pub fn lost(&self) -> impl Future<Output = Loss> + Send + 'static + use<> {
         self.handle.lost()

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use lockstep_client::{FencingToken, Session, SessionState};
-use tokio::time::{Instant, interval, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use crate::{
     args::Supervised,
@@ -15,7 +15,9 @@ use crate::{
     supervisor::{Ended, GRACE, Lease},
 };
 
-/// The longest time between two looks at the lease.
+/// The shortest time between two looks at the lease.
+const MIN_LOOK: Duration = Duration::from_millis(10);
+/// The longest one.
 const MAX_LOOK: Duration = Duration::from_secs(1);
 /// How long after its time a supervisor that has not ended the command is given up.
 const SUPERVISOR_PATIENCE: Duration = Duration::from_secs(1);
@@ -40,6 +42,7 @@ impl Supervision<'_> {
         mut environment: Vec<(&'static str, String)>,
         signals: &mut Signals,
     ) -> Result<u8, Failure> {
+        self.session.renew_early(Lease::head_start(self.terms.ttl));
         let lease = self.lease()?;
         environment.extend([
             ("LOCKSTEP_TOKEN", self.token.to_string()),
@@ -100,11 +103,22 @@ impl Supervision<'_> {
         }
     }
 
+    /// When to look at the lease again: ever sooner as the command's time runs out, so that the supervisor hears
+    /// of a renewal that comes at the last moment.
+    fn next_look(&self) -> Instant {
+        let ttl = self.terms.ttl;
+        let left = match self.session.state() {
+            SessionState::Alive { remaining } => remaining.saturating_sub(Lease::head_start(ttl)),
+            SessionState::Lost(_) => Duration::ZERO,
+        };
+        Instant::now() + (left / 10).clamp(MIN_LOOK, MAX_LOOK)
+    }
+
     /// Tells the supervisor what it has to know, until the command has ended.
     async fn guard(&self, mut child: Child, signals: &mut Signals) -> Outcome {
         let lost = self.session.lost();
         tokio::pin!(lost);
-        let mut look = interval((self.terms.ttl / 10).clamp(Duration::from_millis(10), MAX_LOOK));
+        let mut look = Instant::now();
         let mut overdue = None;
         loop {
             tokio::select! {
@@ -119,8 +133,11 @@ impl Supervision<'_> {
                 }
                 ended = child.ended() => return ended,
                 number = signals.any() => child.signal(number),
-                _ = look.tick(), if overdue.is_none() => if let Ok(lease) = self.lease() {
-                    child.renewed(lease);
+                () = sleep_until(look), if overdue.is_none() => {
+                    look = self.next_look();
+                    if let Ok(lease) = self.lease() {
+                        child.renewed(lease);
+                    }
                 }
             }
         }

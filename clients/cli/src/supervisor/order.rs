@@ -75,13 +75,16 @@ impl Lease {
         }
     }
 
-    /// A lease of `remaining` from `now`, of a session with this TTL. The command has the last
-    /// quarter of the TTL to end, [`GRACE`] at most: keep-alives come every third of a TTL, so by
-    /// then two were not answered.
+    /// How long before the end of its lease a command is told to end: a quarter of the TTL, [`GRACE`] at most.
+    pub(crate) fn head_start(ttl: Duration) -> Duration {
+        (ttl / 4).min(GRACE)
+    }
+
+    /// A lease of `remaining` from `now`, of a session with this TTL.
     pub(crate) fn new(now: BootTime, remaining: Duration, ttl: Duration) -> Self {
         let end = now.after(remaining);
         Self {
-            warn: end.before((ttl / 4).min(GRACE)),
+            warn: end.before(Self::head_start(ttl)),
             end,
         }
     }

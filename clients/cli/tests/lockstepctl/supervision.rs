@@ -201,6 +201,19 @@ async fn a_command_is_told_before_its_lock_is_lost_and_killed_when_it_is() {
     assert!(words.contains("killing it"), "{words}");
 }
 
+/// The outage begins just before a third of the TTL has passed, and ends within its last quarter.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_survives_an_outage_that_any_session_does() {
+    let fake = FakeCluster::start(1).await;
+    let (child, _lines, _) = start(&fake, &["--ttl", "16s"], "echo $$; exec sleep 16");
+    tokio::time::sleep(Duration::from_millis(4_800)).await;
+    fake.down(1, true);
+    tokio::time::sleep(Duration::from_millis(6_600)).await;
+    fake.down(1, false);
+    let ended = end(child).await;
+    assert_eq!(ended.status.code(), Some(0), "{}", text(&ended.stderr));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_ignored_stays_ignored_as_under_nohup() {
     let fake = FakeCluster::start(1).await;

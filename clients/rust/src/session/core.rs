@@ -126,6 +126,13 @@ impl Core {
         loss.map_or(Ok(self.lease.ends() - now), Err)
     }
 
+    /// Renews so much earlier, beginning now.
+    pub(super) fn renew_early(&mut self, head_start: Duration, now: LeaseTime) {
+        self.lease.set_head_start(head_start);
+        self.links.keep_alive_by(now);
+        self.early = true;
+    }
+
     /// Starts an operation. None if the session is over: its sink has been told.
     pub(super) fn submit(&mut self, submission: Submission, now: LeaseTime) -> Option<u64> {
         let Submission {

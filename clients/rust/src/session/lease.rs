@@ -26,6 +26,8 @@ pub(super) struct Lease {
     confirmed: LeaseTime,
     /// How long the latest answer to a keep-alive took.
     round_trip: Duration,
+    /// How long before its end the holder stops relying on it.
+    head_start: Duration,
 }
 
 impl Lease {
@@ -34,6 +36,7 @@ impl Lease {
             ttl,
             confirmed: opened,
             round_trip: Duration::ZERO,
+            head_start: Duration::ZERO,
         }
     }
 
@@ -59,9 +62,15 @@ impl Lease {
         self.round_trip = time;
     }
 
-    /// The time between keep-alives: three in a TTL.
+    pub(super) const fn set_head_start(&mut self, head_start: Duration) {
+        self.head_start = head_start;
+    }
+
+    /// The time between keep-alives: three in a TTL. A head start shortens it by as much, so that as long an outage
+    /// is survived; but they come at most four times as often.
     pub(super) fn interval(&self) -> Duration {
-        (self.ttl / 3).min(MAX_KEEP_ALIVE_INTERVAL)
+        let usual = (self.ttl / 3).min(MAX_KEEP_ALIVE_INTERVAL);
+        usual.saturating_sub(self.head_start).max(usual / 4)
     }
 
     /// How long an answer to a keep-alive is awaited before its node counts as silent. Longer while answers are slow, so

@@ -180,6 +180,13 @@ impl Links {
         Some(sent)
     }
 
+    /// Makes the next keep-alives due by this time at the latest.
+    pub(super) fn keep_alive_by(&mut self, time: LeaseTime) {
+        for link in &mut self.open {
+            link.next_keep_alive = link.next_keep_alive.min(time);
+        }
+    }
+
     /// Sends what keep-alives are due on the streams that matter, and breaks the silent ones.
     /// Returns when to look again.
     pub(super) fn keep_alive(

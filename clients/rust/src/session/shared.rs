@@ -149,6 +149,11 @@ impl Handle {
     }
 
     /// How the session stands now.
+    pub(super) fn renew_early(&self, head_start: Duration) {
+        self.shared
+            .with(|core, now| core.renew_early(head_start, now));
+    }
+
     pub(crate) fn state(&self) -> SessionState {
         match self.shared.with(Core::standing) {
             Ok(remaining) => SessionState::Alive { remaining },
