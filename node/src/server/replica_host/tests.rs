@@ -75,7 +75,7 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
         last_node: NodeId(4),
         revision,
         lifecycles: BTreeMap::new(),
-        version: lockstep_model::ClusterVersion::V2,
+        version: lockstep_model::VersionRange::SUPPORTED.min,
     };
     let identity = Identity {
         cluster,
@@ -103,7 +103,8 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
         storage: Arc::clone(storage),
         memory,
     };
-    ReplicaHost::new(config, identity, &node, stop)
+    let authorizer = crate::auth::Authorizer::open(None, config::AllowedHosts::default()).unwrap();
+    ReplicaHost::new(config, identity, &node, authorizer, stop)
 }
 
 /// A node that died when it had stored the tables, and before it deleted the replica.
