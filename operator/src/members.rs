@@ -6,6 +6,7 @@
 //! none is made by an old picture.
 
 mod address;
+pub(crate) mod early_releases;
 mod health;
 
 use std::{
@@ -23,7 +24,6 @@ use tonic::transport::Channel;
 
 pub use self::address::{Address, Credentials};
 use crate::controllers::cluster::{
-    early_releases,
     identity::{self, ClusterId, Electorate, Identity, Stranger},
     observed::{
         CAUGHT_UP_LAG, ClusterVersion, Lifecycle, Member, Members, Ordinal, Replica, Shard,

@@ -12,7 +12,7 @@ mod caution;
 pub mod certificates;
 mod decide;
 pub mod dereference;
-pub(crate) mod early_releases;
+mod early_releases;
 mod exposure;
 pub mod identity;
 pub(crate) mod keeper;

@@ -39,8 +39,8 @@ const READERS: &[(&str, &str)] = &[
     ),
     ("node/src/storage/migration", "directories of layout 2"),
     (
-        "operator/src/controllers/cluster/early_releases.rs",
-        "claims and annotations",
+        "operator/src/members/early_releases.rs",
+        "claims, and the status of a cluster that waits for its full stop",
     ),
 ];
 /// What may ask a running node for its cluster's version: to refuse a command, to report it, and to raise it.

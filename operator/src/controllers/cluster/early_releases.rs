@@ -1,32 +1,16 @@
-//! Recognizes clusters of the first two releases, which neither report nor note their cluster version.
+//! Recognizes claims of the first two releases, which do not note their cluster version.
 //!
-//! Invariant: no other module tells one earlier release from another.
+//! Invariant: no other module tells one earlier release from another by its claims.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use lockstep_proto::cluster::v1::GetStatusResponse;
 
 use super::{
     build::{CLUSTER_VERSION_ANNOTATION, ENCRYPTED_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION},
     dereference::{annotated, is_labelled},
     observed::ClusterVersion,
 };
-
-/// Release 0.1a.
-const FIRST: ClusterVersion = ClusterVersion(1);
-/// Release 0.1b.
-const SECOND: ClusterVersion = ClusterVersion(2);
-
-/// The version of a node that reports none. Only the second release says how the nodes that it reaches are protected. A
-/// node that was removed may reach none.
-pub(crate) fn of_answer(answer: &GetStatusResponse) -> Option<ClusterVersion> {
-    let reached = answer.nodes.iter().filter(|node| node.reachable);
-    let versions = reached.map(|node| match node.security {
-        Some(_) => SECOND,
-        None => FIRST,
-    });
-    versions.max()
-}
+use crate::members::early_releases::{FIRST, SECOND};
 
 /// The version of a claim that notes none. The first release's operator labelled its claims, and noted nothing on them.
 /// A claim without labels comes from a snapshot or from a person, and may hold anything.
