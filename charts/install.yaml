@@ -4292,10 +4292,10 @@ spec:
                 - message: clusterRef is fixed when the user is created
                   rule: self == oldSelf
               deletionPolicy:
-                default: Retain
+                default: Delete
                 description: |-
-                  What becomes of the user and its Secret when this object is deleted: with `Retain` (default) both stay and keep
-                  working; `Delete` deletes both.
+                  What becomes of the user and its Secret when this object is deleted: `Delete` (default) deletes both; with
+                  `Retain` both stay and keep working.
                 enum:
                 - Retain
                 - Delete
@@ -4884,4 +4884,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 1892097304 499555
+# Checksum: 348500687 499555

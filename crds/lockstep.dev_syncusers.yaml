@@ -98,10 +98,10 @@ spec:
                 - message: clusterRef is fixed when the user is created
                   rule: self == oldSelf
               deletionPolicy:
-                default: Retain
+                default: Delete
                 description: |-
-                  What becomes of the user and its Secret when this object is deleted: with `Retain` (default) both stay and keep
-                  working; `Delete` deletes both.
+                  What becomes of the user and its Secret when this object is deleted: `Delete` (default) deletes both; with
+                  `Retain` both stay and keep working.
                 enum:
                 - Retain
                 - Delete

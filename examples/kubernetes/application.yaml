@@ -39,7 +39,6 @@ spec:
     - {service: lock, prefix: shop/, verbs: [use]}
     - {service: queue, prefix: orders, verbs: [use]}
     - {service: cache, prefix: redis-0, verbs: [use]}
-  deletionPolicy: Delete
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -8,4 +8,3 @@ spec:
   authentication: {type: tls}
   permissions:
     - {service: lock, prefix: parcels/, verbs: [use]}
-  deletionPolicy: Delete

@@ -42,7 +42,6 @@ spec:
   clusterRef: {name: shared, namespace: platform}
   permissions:
     - {service: queue, prefix: shop., verbs: [use]}
-  deletionPolicy: Delete
 ---
 apiVersion: v1
 kind: Namespace
@@ -67,4 +66,3 @@ spec:
   clusterRef: {name: shared, namespace: platform}
   permissions:
     - {service: cache, prefix: search., verbs: [use]}
-  deletionPolicy: Delete

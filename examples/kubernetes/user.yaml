@@ -10,7 +10,6 @@ spec:
     - {service: queue, prefix: orders, verbs: [use]}
     - {service: cache, prefix: sessions, verbs: [read]}
     - {service: cache, prefix: redis-0, verbs: [use]}
-  deletionPolicy: Delete
 ---
 apiVersion: v1
 kind: Pod

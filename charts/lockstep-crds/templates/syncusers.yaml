@@ -104,10 +104,10 @@ spec:
                   rule: self == oldSelf
 {{- end }}
               deletionPolicy:
-                default: Retain
+                default: Delete
                 description: |-
-                  What becomes of the user and its Secret when this object is deleted: with `Retain` (default) both stay and keep
-                  working; `Delete` deletes both.
+                  What becomes of the user and its Secret when this object is deleted: `Delete` (default) deletes both; with
+                  `Retain` both stay and keep working.
                 enum:
                 - Retain
                 - Delete

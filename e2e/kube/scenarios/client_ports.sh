@@ -34,7 +34,7 @@ scenario_client_ports() {
     apply_cluster edge "$spec"
     becomes synccluster/edge AsWanted
     check 'CA: the first Secret opens the cluster that was created again' locks edge-first "$bearer" a
-    k delete synccluster/edge syncuser/edge-app secret/edge-{app,first,own} --timeout 60s >/dev/null
+    k delete synccluster/edge syncuser/edge-app secret/edge-{first,own} --timeout 60s >/dev/null
     check 'CA: it goes when the volumes do' await 60 'it has' k get secret edge-ca --ignore-not-found --output name
 }
 

@@ -20,6 +20,7 @@ scenario_example() {
         <(k logs job/shop --all-containers | grep --line-regexp --fixed-strings --file <(documented_output) | sort)
     check 'example: applying both files again changes nothing' \
         kubectl diff --filename charts/install.yaml --filename examples/kubernetes/application.yaml
+    check 'example: its user goes with its object by default' test "$(k get syncuser shop --output 'jsonpath={.spec.deletionPolicy}')" = Delete
     example_ports
     follow 'Remove it'
     check 'example: nothing is left' await 90 'all is gone' k get pods,pvc,secrets --output name

@@ -20,7 +20,7 @@ scenario_tokens() {
     use_generated_token
     within "$tenant" follow_given_token
     kubectl delete namespace "$tenant" --timeout 120s >/dev/null
-    k delete synccluster/vault syncuser/go secret/go secret/go-before --timeout 60s >/dev/null
+    k delete synccluster/vault syncuser/go secret/go-before --timeout 60s >/dev/null
 }
 
 use_given_token() {

@@ -218,7 +218,7 @@ async fn step<K: External>(
         }
         Step::Done => {
             context.succeeded(this);
-            status::write(context, object, Verdict::as_wanted()).await?;
+            status::write(context, object, Verdict::as_wanted(read)).await?;
             Ok(Requeue::requeue(
                 read.poll_interval().unwrap_or_else(|| while_well(read)),
             ))

@@ -76,6 +76,10 @@ async fn a_rotated_token_works_until_its_grace_period_ends() {
         replaced[1] = json!(replaced[1].as_i64().unwrap() - 48 * 3_600);
     }
     *note = json!(history.to_string());
+    // The object is lost rather than deleted, so no finalizer runs.
+    let mut lost = world.lock().get("syncusers", "web").unwrap();
+    lost["metadata"]["finalizers"] = json!([]);
+    world.lock().plant("syncusers/web", lost);
     world.lock().uproot("syncusers/web");
     world.lock().plant("secrets/web", secret);
     apply_token(&world, &client, json!({"rotation": 16})).await;

@@ -201,7 +201,7 @@ pub(crate) async fn apply(
 }
 
 fn may(service: &str, prefix: &str, verb: &str) -> Value {
-    json!({"permissions": [{"service": service, "prefix": prefix, "verbs": ["read", verb]}], "deletionPolicy": "Delete"})
+    json!({"permissions": [{"service": service, "prefix": prefix, "verbs": ["read", verb]}]})
 }
 
 pub(crate) fn entry(world: &Shared, secret: &str, name: &str) -> Vec<u8> {
@@ -247,6 +247,34 @@ async fn the_token_in_the_secret_is_the_only_one() {
         world.lock().uproot("syncusers/web");
         settle_held::<SyncUser>(&world, &client, "web").await;
         assert!(world.lock().users.is_empty());
+    }
+    nodes.stop().await;
+}
+
+#[tokio::test]
+async fn a_user_goes_with_its_object_unless_its_condition_warns() {
+    let (world, client, nodes) = secured(14).await;
+    settle(&world, &client, "creation").await;
+    // Objects of 0.4.0 have `Retain` stored, whether or not their manifest says so.
+    for (spec, stays) in [
+        (json!({}), false),
+        (json!({"deletionPolicy": "Retain"}), true),
+    ] {
+        let reason = apply(&world, &client, "syncusers", "default", spec.clone()).await;
+        assert_eq!(reason, "AsWanted");
+        let found = world.lock().get("syncusers", "web").unwrap();
+        assert_eq!(found["spec"]["deletionPolicy"], spec["deletionPolicy"]);
+        let [status, _, message] = condition(&found, "Ready").unwrap();
+        let warns = message.contains("spec.deletionPolicy");
+        let secret = world.lock().get("secrets", "web").unwrap();
+        let is_orphan = secret["metadata"]["ownerReferences"][0].is_null();
+        world.lock().uproot("syncusers/web");
+        settle_held::<SyncUser>(&world, &client, "web").await;
+        let has_access = world.lock().users.contains_key("default.web");
+        assert_eq!(
+            (status, [has_access, is_orphan, warns]),
+            ("True", [stays; 3])
+        );
     }
     nodes.stop().await;
 }

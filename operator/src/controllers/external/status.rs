@@ -17,7 +17,7 @@ use super::{
 use crate::{
     context::Context,
     controllers::cluster::build::MANAGER,
-    crd::v1alpha1::{Condition, ConditionKind, ExternalStatus, LocalRef},
+    crd::v1alpha1::{Condition, ConditionKind, DeletionPolicy, ExternalStatus, LocalRef},
 };
 
 /// Whether the resource is as wanted.
@@ -28,11 +28,17 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    pub(super) fn as_wanted() -> Self {
+    pub(super) fn as_wanted<K: External>(object: &K) -> Self {
+        // `Retain` was the default until 0.5.0, and the API server has stored it in objects whose owners never chose it.
+        let message = if K::IS_ACCESS && object.deletion_policy() == DeletionPolicy::Retain {
+            "it is as its spec says, but deleting this object will not end the user's access, because spec.deletionPolicy is Retain: set it to Delete"
+        } else {
+            "it is as its spec says"
+        };
         Self {
             is_as_wanted: true,
             reason: "AsWanted",
-            message: "it is as its spec says".to_owned(),
+            message: message.to_owned(),
         }
     }
 

@@ -63,10 +63,15 @@ pub struct SyncUserSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub permissions: Vec<Permission>,
-    /// What becomes of the user and its Secret when this object is deleted: with `Retain` (default) both stay and keep
-    /// working; `Delete` deletes both.
-    #[serde(default)]
+    /// What becomes of the user and its Secret when this object is deleted: `Delete` (default) deletes both; with
+    /// `Retain` both stay and keep working.
+    #[serde(default = "default_deletion_policy")]
     pub deletion_policy: Disposal,
+}
+
+/// Unlike a queue, a user holds no data, and whoever deletes it expects its access to end.
+const fn default_deletion_policy() -> Disposal {
+    Disposal::Delete
 }
 
 /// How a user proves who it is.
