@@ -14,6 +14,7 @@ mod health;
 mod issuers;
 mod killed;
 mod member;
+mod monitoring;
 mod objects;
 mod placement;
 mod policies;

@@ -115,7 +115,7 @@ fn config(world: &World, ordinal: u32) -> Option<ServerConfig> {
     let files = secret.data.unwrap();
     assert_eq!(
         files["rights"].0,
-        b"operator * admin *\nadmin * admin *\nclient * use *\n"
+        b"pod-monitor cluster read *\noperator * admin *\nadmin * admin *\nclient * use *\n"
     );
     let mut roots = RootCertStore::empty();
     for authority in CertificateDer::pem_slice_iter(&files["ca.crt"].0) {

@@ -41,7 +41,7 @@ pub(crate) use encryption::encrypts;
 pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
 pub(super) use pod::has_second_seed;
-pub(crate) use tls::{AUTHORITIES, ISSUERS, SEAL, TOKEN, requires_tls, stage_of};
+pub(crate) use tls::{AUTHORITIES, ISSUERS, SEAL, TOKEN, monitor_secret, requires_tls, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
 /// The container that is a node.

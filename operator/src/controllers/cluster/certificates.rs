@@ -48,6 +48,9 @@ pub(crate) const OPERATOR: &str = "operator";
 pub(crate) const ADMIN: &str = "admin";
 /// The name of programs.
 const CLIENT: &str = "client";
+/// The name of Prometheus. It has a token, so `spec.tls.secretPrefix` needs no certificate for it. A stored user of the same
+/// name would add its rights, so this is not a name that people choose.
+pub(crate) const MONITOR: &str = "pod-monitor";
 /// Clients that have a certificate, and what each may do with everything.
 pub(super) const CLIENTS: [(&str, &str); 3] =
     [(OPERATOR, "admin"), (ADMIN, "admin"), (CLIENT, "use")];
@@ -199,7 +202,7 @@ pub fn renew(
         format!("{own}{}", before.believed)
     };
     let (admin_token, tokenless) = admin_token(valid, seen)?;
-    let seal = before.seal.clone();
+    let (seal, monitor_token) = (before.seal.clone(), before.monitor_token.clone());
     let (client_ports, client_ports_error) = client_ports::renew(valid, seen, now);
     let held = Held {
         client_ports,
@@ -208,6 +211,7 @@ pub fn renew(
         nodes,
         clients,
         admin_token: Some(admin_token),
+        monitor_token: Some(monitor_token.map_or_else(|| Token::new(MONITOR), Ok)?),
         seal: Some(seal.map_or_else(|| random_digits().map(Key), Ok)?),
     };
     Ok(Renewed {

@@ -119,7 +119,14 @@ fn everything_is_owned_and_labelled() {
     .unwrap();
     let names = secrets.iter().map(|secret| secret.metadata.name.as_deref());
     let names: Vec<&str> = names.flatten().collect();
-    let expected = ["ca", "nodes-tls", "admin-tls", "client-tls", "operator-tls"];
+    let expected = [
+        "ca",
+        "nodes-tls",
+        "admin-tls",
+        "client-tls",
+        "operator-tls",
+        "monitor-token",
+    ];
     assert_eq!(names, expected.map(|name| format!("demo-{name}")));
     let secrets = secrets.into_iter().map(serde_json::to_value);
     let all = [

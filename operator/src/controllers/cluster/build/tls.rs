@@ -14,11 +14,14 @@ use serde_json::{Value, json};
 use super::{ARGO_CD_ANNOTATIONS, CONTAINER, Valid, defaults::variable, metadata};
 use crate::{
     controllers::cluster::{
-        certificates::{ADMIN, CLIENTS, Held, OPERATOR, Renewed, internal_host, service_host},
+        certificates::{
+            ADMIN, CLIENTS, Held, MONITOR, OPERATOR, Renewed, internal_host, service_host,
+        },
         stage::Stage,
     },
     crd::v1alpha1::ReclaimPolicy,
     secret::Files,
+    token::Token,
 };
 
 /// A certificate in a Secret, as Kubernetes and cert-manager name it.
@@ -75,6 +78,11 @@ pub fn admin_secret(cluster: &str) -> String {
     client_secret(cluster, ADMIN)
 }
 
+/// The Secret with the token for Prometheus.
+pub(crate) fn monitor_secret(cluster: &str) -> String {
+    format!("{cluster}-monitor-token")
+}
+
 /// Is a cluster with such a pod called with TLS?
 #[must_use]
 pub fn speaks_tls(pod: &PodSpec) -> bool {
@@ -126,6 +134,7 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         nodes,
         clients,
         admin_token,
+        monitor_token,
         seal,
         client_ports,
     } = &made.held;
@@ -138,9 +147,10 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         key.chain([(format!("{pod}.crt"), node.certificate.clone())])
     });
     let seal = seal.iter().map(|key| (SEAL.to_owned(), key.0.clone()));
-    let hashes = admin_token
-        .iter()
-        .map(|token| format!("{ADMIN} {}\n", hex::encode(token.sha256())));
+    let hashes = [(ADMIN, admin_token), (MONITOR, monitor_token)]
+        .into_iter()
+        .filter_map(|(name, token)| Some((name, token.as_ref()?.sha256())))
+        .map(|(name, hash)| format!("{name} {}\n", hex::encode(hash)));
     let shared = [
         (TOKENS.to_owned(), hashes.collect()),
         (AUTHORITIES.to_owned(), believed.clone()),
@@ -155,24 +165,36 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
             .chain(seal)
             .chain(client_ports.node_entries(valid)),
     );
+    let trusted = format!("{believed}{issuers}{}", client_ports.authorities);
     let clients = clients.iter().map(|(name, pair)| {
         let mut data = Files::from(files(pair));
-        let mut believed = believed.clone();
         // The operator trusts only the cluster's CA, and hands the others on to users.
         if name == OPERATOR {
             data.extend(client_ports.public_entries());
             data.extend((!issuers.is_empty()).then(|| (ISSUERS.to_owned(), issuers.clone())));
+            data.insert(AUTHORITIES.to_owned(), believed.clone());
         } else {
-            believed.push_str(issuers);
-            believed.push_str(&client_ports.authorities);
+            data.insert(AUTHORITIES.to_owned(), trusted.clone());
         }
-        data.insert(AUTHORITIES.to_owned(), believed);
         let token = admin_token.as_ref().filter(|_| name == ADMIN);
         let token = token.map(|token| (TOKEN.to_owned(), token.reveal().to_owned()));
         data.extend(token);
         secret(valid, client_secret(&valid.name, name), TYPE, data)
     });
-    authority.chain([nodes]).chain(clients).collect()
+    let monitor = monitor_token
+        .iter()
+        .map(|token| monitor(valid, token, &trusted));
+    authority
+        .chain([nodes])
+        .chain(clients)
+        .chain(monitor)
+        .collect()
+}
+
+fn monitor(valid: &Valid, token: &Token, trusted: &str) -> Secret {
+    let data = [(TOKEN, token.reveal()), (AUTHORITIES, trusted)];
+    let data = data.map(|(name, text)| (name.to_owned(), text.to_owned()));
+    secret(valid, monitor_secret(&valid.name), "Opaque", data)
 }
 
 fn authority(valid: &Valid, pair: &Pair) -> Secret {
@@ -209,10 +231,11 @@ fn secret(
 
 /// What the clients may do, as nodes read it. Programs may do nothing until a restore has ended.
 fn rights(valid: &Valid) -> String {
+    let monitor = format!("{MONITOR} cluster read *\n");
     CLIENTS
         .iter()
         .filter(|(_, verb)| *verb == "admin" || !valid.is_restoring)
-        .fold(String::new(), |mut rights, (name, verb)| {
+        .fold(monitor, |mut rights, (name, verb)| {
             // A text takes whatever is written to it.
             let _ = writeln!(rights, "{name} * {verb} *");
             rights
@@ -258,25 +281,29 @@ pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
             "LOCKSTEP_AUTH_DIR",
             valid.authenticates().then_some(TLS_MOUNT),
         ),
+        // A new cluster lacks TLS or authentication only if its spec turns them off.
+        variable(
+            "LOCKSTEP_INSECURE",
+            (!valid.authenticates()).then_some("true"),
+        ),
     ];
     variables.into_iter().flatten()
 }
 
-/// How Prometheus scrapes a node: as the client whose Secret is beside it.
+/// How Prometheus scrapes a node: with a token that can read no data. A node that does not authenticate ignores it.
 pub(super) fn scrape(valid: &Valid) -> Value {
     if !valid.stage.is_called_with_tls() {
         return json!({"port": "http", "path": "/metrics"});
     }
-    let name = client_secret(&valid.name, "client");
+    let name = monitor_secret(&valid.name);
     let host = match valid.client_ports().secret_name {
         Some(_) => internal_host(&valid.name, &valid.namespace),
         None => service_host(&valid.name, &valid.namespace),
     };
     let from = |key: &str| json!({"name": name, "key": key});
-    json!({"port": "http", "path": "/metrics", "scheme": "https", "tlsConfig": {
-        "serverName": host,
-        "ca": {"secret": from(AUTHORITIES)},
-        "cert": {"secret": from(CERTIFICATE)},
-        "keySecret": from(KEY),
-    }})
+    json!({
+        "port": "http", "path": "/metrics", "scheme": "https",
+        "authorization": {"credentials": from(TOKEN)},
+        "tlsConfig": {"serverName": host, "ca": {"secret": from(AUTHORITIES)}},
+    })
 }

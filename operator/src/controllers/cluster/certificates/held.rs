@@ -23,6 +23,8 @@ pub struct Held {
     pub clients: BTreeMap<String, Pair>,
     /// For the console: browsers have no client certificate.
     pub admin_token: Option<Token>,
+    /// For Prometheus.
+    pub monitor_token: Option<Token>,
     /// Encrypts the nodes' keys on their volumes, so that a stolen disk is no way into the cluster.
     pub seal: Option<Key>,
     /// What the client ports offer besides.
@@ -61,9 +63,13 @@ impl Held {
         chain::lacks_root(&format!("{}{}", self.believed, self.issuers))
     }
 
-    /// Changes when a pod gets another certificate or other authorities.
+    /// Changes when a pod gets another certificate or other authorities, or Prometheus another token: scrapes fail until
+    /// the node knows it.
     pub(super) fn pod_revision(&self, pod: &str) -> Option<String> {
-        Some(self.revision(&self.nodes.get(pod)?.certificate))
+        let certificate = &self.nodes.get(pod)?.certificate;
+        let monitor = self.monitor_token.as_ref();
+        let hash = monitor.map(|token| hex::encode(token.sha256()));
+        Some(self.revision(&format!("{certificate}{}", hash.unwrap_or_default())))
     }
 
     fn revision(&self, certificate: &str) -> String {

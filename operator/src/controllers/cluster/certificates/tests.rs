@@ -242,6 +242,7 @@ fn a_cluster_moves_to_given_certificates_and_back_without_locking_anybody_out() 
     let now = SystemTime::now();
     let (given, offers) = (finished(now), fresh().offers);
     let mut last = next(&json!({}), &fresh(), now);
+    let monitor_token = last.held.monitor_token.clone();
     for prefix in [Some("my-"), None] {
         for _ in 0..3 {
             let seen = Seen {
@@ -253,6 +254,7 @@ fn a_cluster_moves_to_given_certificates_and_back_without_locking_anybody_out() 
             assert!(believe(&seen.held, &last.held, now) && believe(&last.held, &seen.held, now));
         }
         assert!(!last.is_underway);
+        assert!(monitor_token.is_some() && last.held.monitor_token == monitor_token);
         let key = prefix.map(|_| Key(given["my-demo-1"]["tls.key"].clone()));
         assert_eq!(last.held.nodes["demo-1"].key, key);
     }

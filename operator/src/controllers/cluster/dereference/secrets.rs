@@ -12,11 +12,11 @@ use super::{DereferenceError, Sight, is_ours, unreadable};
 use crate::{
     controllers::cluster::{
         build::{
-            AUTHORITIES, ISSUERS, SEAL, TOKEN, authority_secret, client_secret, nodes_secret,
-            requires_tls, speaks_tls,
+            AUTHORITIES, ISSUERS, SEAL, TOKEN, authority_secret, client_secret, monitor_secret,
+            nodes_secret, requires_tls, speaks_tls,
         },
         certificates::{
-            ADMIN, CLIENTS, Held, Key, NodeCertificate, OPERATOR, Seen,
+            ADMIN, CLIENTS, Held, Key, MONITOR, NodeCertificate, OPERATOR, Seen,
             client_ports::ClientPortsState, internal_host,
         },
         validate::{self, Founded},
@@ -133,6 +133,7 @@ impl Vault<'_> {
                 clients.insert(name.to_owned(), pair);
             }
         }
+        let monitor = self.own(&monitor_secret(cluster)).await?;
         let certificates = nodes.iter().filter(|(file, _)| *file != AUTHORITIES);
         let certificates = certificates.filter_map(|(file, certificate)| {
             let (pod, certificate) = (file.strip_suffix(".crt")?, certificate.clone());
@@ -146,6 +147,7 @@ impl Vault<'_> {
             seal: nodes.get(SEAL).cloned().map(Key),
             clients,
             admin_token,
+            monitor_token: monitor.and_then(|found| Token::parse(MONITOR, found.get(TOKEN)?)),
             client_ports: ClientPortsState::read(&nodes),
         })
     }
