@@ -2020,12 +2020,16 @@ spec:
                   requests:
                     cpu: 250m
                     memory: 512Mi
-                description: "Processor and memory of each node. Default: requests of 250m and 512Mi, no limits."
+                description: |-
+                  Processor and memory of each node. Default: a request of 250m, and 1Gi as request and limit. A cluster that was
+                  founded before 0.5.0 requests 512Mi, and has no limit.
                 properties:
                   limits:
                     additionalProperties:
                       x-kubernetes-int-or-string: true
-                    description: Limits by resource. Default none.
+                    description: |-
+                      Limits by resource. Default for `memory`: that of the namespace's LimitRanges, or else `1Gi` or a higher request;
+                      none in a cluster that was founded before 0.5.0.
                     type: object
                   requests:
                     additionalProperties:
@@ -2035,7 +2039,7 @@ spec:
                       memory: 512Mi
                     description: |-
                       Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default). These two amounts are fitted to
-                      the limits and to the namespace's LimitRanges.
+                      the limits and to the namespace's LimitRanges. With the default memory limit, this default requests all of it.
                     type: object
                 type: object
               rollout:

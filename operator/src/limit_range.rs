@@ -22,6 +22,19 @@ const CONTAINER: &[&str] = &["Container"];
 /// The only container of a pod has to keep the pod's bounds too.
 const ONLY_CONTAINER: &[&str] = &["Container", "Pod"];
 
+/// Request and limit are equal, so that a machine that runs short evicts other pods first.
+const NODE_MEMORY: DefaultAmount = DefaultAmount {
+    resource: Resource::Memory,
+    request: 1 << 30,
+    limit: 1 << 30,
+};
+
+/// Whether a pod or a container names one.
+pub(crate) fn has_memory_limit(resources: &ResourceRequirements) -> bool {
+    let limits = resources.limits.as_ref();
+    limits.is_some_and(|limits| limits.contains_key(Resource::Memory.name()))
+}
+
 /// The amounts of a spec as a pod has them.
 pub(crate) fn quantities(amounts: &BTreeMap<String, IntOrString>) -> Quantities {
     let converted = amounts.iter().map(|(name, amount)| {
@@ -181,6 +194,20 @@ impl LimitRanges {
     pub(crate) fn limit_memory(&self) -> bool {
         let bounds = self.bounds(Resource::Memory, CONTAINER);
         bounds.default_limit.is_some()
+    }
+
+    /// Gives a node [`NODE_MEMORY`], unless its user or its namespace has chosen a limit. A chosen request stays, and a
+    /// higher one becomes the limit too.
+    pub(crate) fn default_node_memory(&self, resources: &mut ResourceRequirements) {
+        if has_memory_limit(resources) || self.limit_memory() {
+            return;
+        }
+        // The API server writes these into a spec without requests.
+        let defaults = quantities(&Resources::default().requests);
+        if let Some(requests) = resources.requests.as_mut().filter(|it| **it == defaults) {
+            requests.remove(Resource::Memory.name());
+        }
+        *resources = self.complete(std::mem::take(resources), &[NODE_MEMORY]);
     }
 
     /// Fits a node's default requests to its limits and the ranges. The API server writes these defaults into the spec, so

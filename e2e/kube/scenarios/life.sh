@@ -45,6 +45,8 @@ scenario_create() {
     await "$create_limit" 'demo is as wanted' unsettled demo 3
     figure create_to_settled "$(since "$start")" s
     check 'create: it is ready' k wait --for condition=Ready synccluster/demo --timeout 30s
+    check 'create: a node has a memory limit, and the request that was asked for' \
+        test "$(k get pod demo-0 --output 'jsonpath={.spec.containers[0].resources.limits.memory} {.spec.containers[0].resources.requests.memory}')" = '1Gi 64Mi'
     check 'create: the token of Prometheus reads the status' quietly client demo:7400 demo-monitor-token "$bearer" status
     check 'create: and takes no lock' refuses 'may not' client demo:7400 demo-monitor-token "$bearer" lock run hello -- lockstepctl version
     k get synccluster demo

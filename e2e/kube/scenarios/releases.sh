@@ -120,6 +120,7 @@ judge_pause() {
 
 check_aged() {
     local before
+    check 'upgrade: its nodes get no memory limit' test -z "$(k get pod aged-0 --output 'jsonpath={.spec.containers[0].resources.limits.memory}')"
     check 'upgrade: its SyncQueue is kept' becomes syncqueue/aged AsWanted
     check 'upgrade: with its message' grep PRETTY_NAME <(as_released cli aged queue consume aged --count 1 --wait 20s)
     check 'upgrade: so is its FIFO queue' becomes syncqueue/aged.fifo AsWanted

@@ -201,7 +201,8 @@ pub struct SyncClusterSpec {
     /// What the nodes log.
     #[serde(default)]
     pub log: Log,
-    /// Processor and memory of each node. Default: requests of 250m and 512Mi, no limits.
+    /// Processor and memory of each node. Default: a request of 250m, and 1Gi as request and limit. A cluster that was
+    /// founded before 0.5.0 requests 512Mi, and has no limit.
     #[serde(default)]
     pub resources: Resources,
     /// The pods that save, restore and delete this cluster's backups. A change applies to new Jobs.
@@ -338,11 +339,12 @@ impl ImagePullPolicy {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 pub struct Resources {
     /// Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default). These two amounts are fitted to
-    /// the limits and to the namespace's LimitRanges.
+    /// the limits and to the namespace's LimitRanges. With the default memory limit, this default requests all of it.
     #[serde(default = "default::requests")]
     #[schemars(schema_with = "amounts")]
     pub requests: BTreeMap<String, IntOrString>,
-    /// Limits by resource. Default none.
+    /// Limits by resource. Default for `memory`: that of the namespace's LimitRanges, or else `1Gi` or a higher request;
+    /// none in a cluster that was founded before 0.5.0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "amounts")]
     pub limits: BTreeMap<String, IntOrString>,

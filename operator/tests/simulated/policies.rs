@@ -133,6 +133,91 @@ async fn defaults_yield_to_limits_and_limit_ranges() {
 }
 
 #[tokio::test]
+async fn a_new_cluster_gets_a_memory_limit_unless_it_has_one() {
+    let requests =
+        |memory: &str| json!({"resources": {"requests": {"cpu": "1", "memory": memory}}});
+    let overlay = |pod: Value| json!({"podTemplate": {"spec": pod}});
+    let limit = json!({"limits": {"memory": "2Gi"}});
+    let small = json!([{"type": "Pod", "max": {"memory": "768Mi"}}]);
+    let none = || json!([]);
+    let cases = [
+        (json!({}), none(), "250m - 1Gi 1Gi"),
+        (json!({}), small, "250m - 768Mi 768Mi"),
+        (
+            json!({"resources": {"requests": {"cpu": "1"}}}),
+            none(),
+            "1 - 1Gi 1Gi",
+        ),
+        (requests("512Mi"), none(), "1 - 512Mi 1Gi"),
+        (requests("3Gi"), none(), "1 - 3Gi 3Gi"),
+        (json!({"resources": limit}), none(), "250m - 512Mi 2Gi"),
+        (
+            overlay(json!({"containers": [{"name": "lockstep", "resources": limit}]})),
+            none(),
+            "250m - 512Mi 2Gi",
+        ),
+        (
+            overlay(json!({"resources": limit})),
+            none(),
+            "250m - 512Mi -",
+        ),
+    ];
+    for (at, (spec, limits, node)) in (20..).zip(cases) {
+        let (world, client, members) = world(at, spec).await;
+        world
+            .lock()
+            .plant("limitranges/range", json!({"spec": {"limits": limits}}));
+        settle(&world, &client, "creation").await;
+        assert_eq!(memory(&world), (node.to_owned(), false));
+        members.abort();
+    }
+}
+
+/// The first node's amounts, and whether `Ready` warns that it has no limit.
+fn memory(world: &Shared) -> (String, bool) {
+    let world = world.lock();
+    let cluster = world.cluster();
+    let [status, _, message] = condition(&cluster, "Ready").unwrap();
+    assert_eq!(status, "True", "{message}");
+    let node = amounts(&world.get("pods", "demo-0").unwrap()).remove(0);
+    (node, message.contains("no memory limit"))
+}
+
+#[tokio::test]
+async fn a_cluster_and_its_volumes_keep_the_memory_that_they_were_founded_with() {
+    let unlimited = ("250m - 512Mi -".to_owned(), true);
+    let limited = ("250m - 1Gi 1Gi".to_owned(), false);
+    for (at, is_old, expected) in [(30, true, &unlimited), (31, false, &limited)] {
+        let (world, client, members) = world(at, json!({})).await;
+        settle(&world, &client, "creation").await;
+        if is_old {
+            world.lock().backdate("old");
+            let allowed = json!({"upgrade": {"allowFullStop": true}});
+            world.lock().patch_spec(&allowed);
+            settle(&world, &client, "the full stop").await;
+        }
+        assert_eq!(memory(&world), *expected);
+        world.lock().delete_cluster(false, &json!({}));
+        settle(&world, &client, "a new object on old volumes").await;
+        assert_eq!(memory(&world), *expected);
+        members.abort();
+    }
+}
+
+#[tokio::test]
+async fn volumes_of_unknown_origin_get_no_memory_limit() {
+    let (world, client, members) = world(32, json!({})).await;
+    settle(&world, &client, "creation").await;
+    world.lock().delete_cluster(false, &json!({}));
+    for ordinal in 0..3 {
+        world.lock().strip_volume(ordinal);
+    }
+    settle(&world, &client, "volumes from snapshots").await;
+    assert_eq!(memory(&world), ("250m - 512Mi -".to_owned(), true));
+    members.abort();
+}
+
+#[tokio::test]
 async fn a_chosen_request_above_its_limit_is_invalid() {
     let resources = json!({"requests": {"cpu": "300m"}, "limits": {"cpu": "0.2"}});
     let (world, client, members) = world(

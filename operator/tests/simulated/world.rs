@@ -345,6 +345,7 @@ impl World {
         self.version = releases::versions(image).1;
         let notes = json!({"metadata": {"annotations": {
             "lockstep.dev/cluster-version": self.version.to_string(), "lockstep.dev/image": image,
+            "lockstep.dev/default-memory": null,
         }}});
         self.objects.retain(|path, _| !path.starts_with("pods/"));
         for (path, object) in &mut self.objects {

@@ -66,6 +66,8 @@ pub const SHARDS_ANNOTATION: &str = "lockstep.dev/shards";
 pub const LOCK_SHARDS_ANNOTATION: &str = "lockstep.dev/lock-shards";
 /// On a StatefulSet and its claims: the replication factor that the cluster was made with.
 pub const REPLICATION_FACTOR_ANNOTATION: &str = "lockstep.dev/replication-factor";
+/// On a StatefulSet and its claims: see [`Valid::has_default_memory`].
+pub const DEFAULT_MEMORY_ANNOTATION: &str = "lockstep.dev/default-memory";
 /// On a StatefulSet: see [`super::observed::Set::recorded`].
 pub const REPLICAS_ANNOTATION: &str = "lockstep.dev/replicas";
 /// On a StatefulSet: see [`super::observed::Set::leaving`].

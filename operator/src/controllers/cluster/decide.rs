@@ -48,6 +48,7 @@ pub(super) fn decide(
     })?;
     valid.account_name.clone_from(&seen.account_name);
     valid.is_restoring = seen.restore.is_some();
+    valid.has_default_memory = seen.has_default_memory;
     seen.pod_defaults.apply_to(&mut valid);
     autogrow::adjust(&mut valid, &seen.observed);
     valid.desired.moving = relocation::wanted(&valid, &seen.observed);

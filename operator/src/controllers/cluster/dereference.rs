@@ -47,7 +47,7 @@ use crate::{
     members::{self, Address, Credentials, Door},
 };
 use belongings::belongings;
-use founded::founded;
+use founded::{founded, has_default_memory};
 use pod_defaults::PodDefaults;
 use pods::Sight;
 pub(crate) use secrets::credentials;
@@ -59,6 +59,8 @@ pub struct Dereferenced {
     pub observed: Observed,
     /// What is for ever, if the cluster was made.
     pub founded: Option<Founded>,
+    /// See [`Valid::has_default_memory`](super::validate::Valid::has_default_memory).
+    pub has_default_memory: bool,
     /// See [`Valid::account_name`](super::validate::Valid::account_name).
     pub account_name: String,
     /// The StatefulSet's unique id, if there is one.
@@ -174,6 +176,7 @@ pub async fn dereference(
         check_uid,
         certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers, &pods).await?,
         founded,
+        has_default_memory: has_default_memory(set, &pods, &volumes),
         set_uid: set.and_then(|set| set.metadata.uid.clone()),
         template: set.and_then(|set| Some(set.spec.as_ref()?.template.clone())),
         owned_claims: owned.map(|(ordinal, _)| *ordinal).collect(),

@@ -145,7 +145,7 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
         phase.clone_into(&mut status.phase);
     }
     let has_limit = cluster.spec.resources.limits.contains_key("memory")
-        || matches!(outcome, Outcome::Valid { valid, .. } if valid.limit_ranges.limit_memory());
+        || matches!(outcome, Outcome::Valid { valid, .. } if valid.has_default_memory || valid.limit_ranges.limit_memory());
     let ready = ready::ready(&verdicts, has_limit);
     verdicts.push(tolerance::warn(ready, &verdicts));
     qualify_commands(&mut verdicts, cluster);

@@ -67,6 +67,9 @@ pub struct Valid {
     pub placement: Option<super::observed::Notes>,
     /// What its namespace demands of resources.
     pub limit_ranges: LimitRanges,
+    /// Its nodes get a memory limit if nothing else gives them one. Not so in a cluster that was founded before 0.5.0,
+    /// or on volumes of unknown origin: its nodes may hold more already, and would be killed.
+    pub has_default_memory: bool,
     /// The operator's pull secrets, for pods that name none.
     pub default_pull_secrets: Vec<String>,
     /// The pods' template, if it stays as it is; see [`super::plan::Release::is_outdated`].
@@ -220,6 +223,7 @@ pub fn validate(
         },
         is_restoring: false,
         limit_ranges: LimitRanges::default(),
+        has_default_memory: false,
         default_pull_secrets: Vec::new(),
         annotates_claims: storage.is_none_or(|storage| storage.is_annotated),
         template_size: storage.map(|storage| storage.size.clone()),

@@ -14,9 +14,10 @@ use crate::{
     controllers::cluster::{
         build::{
             ARGO_CD_ANNOTATIONS, CLUSTER_ID_ANNOTATION, CLUSTER_VERSION_ANNOTATION,
-            ENCRYPTED_ANNOTATION, IMAGE_ANNOTATION, LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION,
-            ORIGIN_ANNOTATION, REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION,
-            SHARDS_ANNOTATION, TLS_ANNOTATION, selector,
+            DEFAULT_MEMORY_ANNOTATION, ENCRYPTED_ANNOTATION, IMAGE_ANNOTATION,
+            LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION, ORIGIN_ANNOTATION,
+            REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION,
+            selector,
         },
         dereference::Dereferenced,
         identity::{ClusterId, Identity},
@@ -61,7 +62,7 @@ fn notes(
     origin: Option<String>,
     record: Option<&Record>,
     found: Option<&PersistentVolumeClaim>,
-) -> [(&'static str, Option<String>); 11] {
+) -> [(&'static str, Option<String>); 12] {
     let or_kept = |key: &'static str, value: Option<String>| {
         (
             key,
@@ -97,6 +98,10 @@ fn notes(
         or_kept(
             REPLICATION_FACTOR_ANNOTATION,
             founding(valid.spec.replication_factor),
+        ),
+        (
+            DEFAULT_MEMORY_ANNOTATION,
+            valid.has_default_memory.then(|| true.to_string()),
         ),
         (
             ENCRYPTED_ANNOTATION,

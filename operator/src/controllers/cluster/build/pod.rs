@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
-    limit_range::quantities,
+    limit_range::{has_memory_limit, quantities},
     served::Served,
 };
 
@@ -60,6 +60,8 @@ pub(super) fn template(
             pod.image_pull_secrets = non_empty(&secrets);
         }
         let has_sidecars = pod.containers.len() > 1;
+        let needs_limit =
+            valid.has_default_memory && !pod.resources.as_ref().is_some_and(has_memory_limit);
         // After the overlay, so that only the plan chooses the image.
         for node in pod
             .containers
@@ -67,6 +69,10 @@ pub(super) fn template(
             .filter(|one| one.name == CONTAINER)
         {
             node.image = image.cloned();
+            if needs_limit {
+                let resources = node.resources.get_or_insert_default();
+                valid.limit_ranges.default_node_memory(resources);
+            }
             if let Some(resources) = &mut node.resources {
                 valid.limit_ranges.fit_node(resources, has_sidecars);
             }

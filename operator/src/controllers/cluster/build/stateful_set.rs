@@ -18,10 +18,11 @@ use k8s_openapi::{
 };
 
 use super::{
-    ACCOUNT_ANNOTATION, CLUSTER_VERSION_ANNOTATION, IMAGE_ANNOTATION, LEAVING_ANNOTATION,
-    LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION, OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION,
-    REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION,
-    STORAGE_CLASS_ANNOTATION, VOLUME, Valid, label_selector, metadata, peers_name, selector,
+    ACCOUNT_ANNOTATION, CLUSTER_VERSION_ANNOTATION, DEFAULT_MEMORY_ANNOTATION, IMAGE_ANNOTATION,
+    LEAVING_ANNOTATION, LOCK_SHARDS_ANNOTATION, MIGRATING_ANNOTATION, OPERATOR_ANNOTATION, Plan,
+    REPLICAS_ANNOTATION, REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION,
+    SPEC_ANNOTATION, STORAGE_CLASS_ANNOTATION, VOLUME, Valid, label_selector, metadata, peers_name,
+    selector,
 };
 use crate::controllers::cluster::validate::{bytes, quantity};
 
@@ -91,6 +92,9 @@ fn annotations(valid: &Valid, plan: &Plan, keeper: &str) -> BTreeMap<String, Str
         if let Some(from) = record.migrating_from {
             annotations.insert(MIGRATING_ANNOTATION.to_owned(), from.to_string());
         }
+    }
+    if valid.has_default_memory {
+        annotations.insert(DEFAULT_MEMORY_ANNOTATION.to_owned(), true.to_string());
     }
     if valid.is_restoring {
         annotations.insert(RESTORING_ANNOTATION.to_owned(), true.to_string());

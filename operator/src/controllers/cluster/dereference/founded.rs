@@ -16,8 +16,8 @@ use super::{
 };
 use crate::controllers::cluster::{
     build::{
-        ENCRYPTED_ANNOTATION, LOCK_SHARDS_ANNOTATION, REPLICATION_FACTOR_ANNOTATION,
-        SHARDS_ANNOTATION, TLS_ANNOTATION, encrypts,
+        DEFAULT_MEMORY_ANNOTATION, ENCRYPTED_ANNOTATION, LOCK_SHARDS_ANNOTATION,
+        REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION, encrypts,
     },
     early_releases::is_unprotected,
     observed::Ordinal,
@@ -32,13 +32,8 @@ pub(super) fn founded(
     pods: &[KubePod],
     volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
 ) -> Option<Founded> {
-    // Pods may be there without a set, and are what others talk to. What is being deleted may be a predecessor's.
-    let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
-    let running = pods.iter().find(|pod| stays(&pod.metadata));
     let founded = set.map(|set| founded_by(set, volumes)).or_else(|| {
-        let mut kept = volumes
-            .values()
-            .filter(|claim| running.is_some() || stays(&claim.metadata));
+        let mut kept = kept(pods, volumes);
         let noted = kept
             .clone()
             .map(founded_on)
@@ -51,6 +46,33 @@ pub(super) fn founded(
         tls: tls::progress(set, pods).or(founded.tls),
         ..founded
     })
+}
+
+/// True for a new cluster, and for one that says it was founded so.
+pub(super) fn has_default_memory(
+    set: Option<&StatefulSet>,
+    pods: &[KubePod],
+    volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
+) -> bool {
+    if let Some(set) = set {
+        return set.annotations().contains_key(DEFAULT_MEMORY_ANNOTATION);
+    }
+    let mut kept = kept(pods, volumes).peekable();
+    kept.peek().is_none()
+        || kept.any(|claim| claim.annotations().contains_key(DEFAULT_MEMORY_ANNOTATION))
+}
+
+/// The claims that a cluster without a StatefulSet goes on with.
+fn kept<'a>(
+    pods: &[KubePod],
+    volumes: &'a BTreeMap<Ordinal, PersistentVolumeClaim>,
+) -> impl Iterator<Item = &'a PersistentVolumeClaim> + Clone {
+    // Pods may be there without a set, and are what others talk to. What is being deleted may be a predecessor's.
+    let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
+    let is_running = pods.iter().any(|pod| stays(&pod.metadata));
+    volumes
+        .values()
+        .filter(move |claim| is_running || stays(&claim.metadata))
 }
 
 fn founded_by(set: &StatefulSet, volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>) -> Founded {
