@@ -77,7 +77,7 @@ pub(super) fn template(
                 valid.limit_ranges.fit_node(resources, has_sidecars);
             }
         }
-        separation::enforce(pod, valid);
+        separation::enforce(pod, valid, served);
         if valid.has_tls() {
             keygen::add(pod);
         }

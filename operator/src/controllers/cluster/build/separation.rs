@@ -11,7 +11,7 @@ use k8s_openapi::{
 };
 
 use super::{EXTRA_LABEL, Valid, label_selector};
-use crate::crd::v1alpha1::Separation;
+use crate::{crd::v1alpha1::Separation, served::Served};
 
 const MACHINE: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -31,7 +31,7 @@ pub(super) fn constraints(valid: &Valid) -> Vec<TopologySpreadConstraint> {
 }
 
 /// Adds the rules that no setting may remove.
-pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid) {
+pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, served: Served) {
     // Zones are preferred by anti-affinity too. Added to a user's constraints, ours would make the scheduler ignore them
     // on machines without a zone.
     let preferred = &mut anti_affinity(pod).preferred_during_scheduling_ignored_during_execution;
@@ -49,9 +49,17 @@ pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid) {
     if valid.spec.separation == Separation::Zones {
         let constraints = pod.topology_spread_constraints.get_or_insert_default();
         // Kubernetes refuses two of a kind.
-        constraints.retain(|it| it.topology_key != ZONE || it.when_unsatisfiable != MANDATORY);
+        let is_replaced = |it: &TopologySpreadConstraint| {
+            it.topology_key == ZONE && it.when_unsatisfiable == MANDATORY
+        };
+        let replaced = constraints.iter().find(|it| is_replaced(it));
+        let chosen = replaced.and_then(|it| it.node_taints_policy.clone());
+        constraints.retain(|it| !is_replaced(it));
+        // Otherwise a zone with only tainted machines counts as empty, and no other zone may get a second pod.
+        let honor = served.honors_taints.then(|| "Honor".to_owned());
         constraints.push(TopologySpreadConstraint {
             min_domains: Some(MIN_ZONES),
+            node_taints_policy: chosen.or(honor),
             ..over_zones(MANDATORY, valid)
         });
     }
@@ -63,6 +71,8 @@ pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid) {
 /// anti-affinity. Terms that every machine matches narrow that gap, and keep the user's order. A spread constraint on
 /// machines would not do: beside the one on zones it is ignored on machines without a zone, and in its place it lets the
 /// preference crowd a zone.
+///
+/// Each added term is lighter than the user's heaviest, because Karpenter buys machines by the heaviest term alone.
 fn weaken_node_preferences(pod: &mut PodSpec) {
     let affinity = pod.affinity.as_mut();
     let nodes = affinity.and_then(|it| it.node_affinity.as_mut());
@@ -80,14 +90,21 @@ fn weaken_node_preferences(pod: &mut PodSpec) {
         }]),
         match_fields: None,
     };
-    let given: i32 = terms.iter().map(|it| it.weight.clamp(0, MAX_WEIGHT)).sum();
-    let mut missing = given.saturating_mul(BASELINE);
+    // No weight is below 1. Doubling all of them changes no score.
+    if terms.iter().all(|it| it.weight == 1) {
+        for term in terms.iter_mut() {
+            term.weight = 2;
+        }
+    }
+    let weights = terms.iter().map(|it| it.weight.clamp(0, MAX_WEIGHT));
+    let lighter = weights.clone().fold(2, i32::max) - 1;
+    let mut missing = weights.sum::<i32>().saturating_mul(BASELINE);
     while missing > 0 {
         terms.push(PreferredSchedulingTerm {
             preference: every_machine.clone(),
-            weight: missing.min(MAX_WEIGHT),
+            weight: missing.min(lighter),
         });
-        missing -= MAX_WEIGHT;
+        missing -= lighter;
     }
 }
 

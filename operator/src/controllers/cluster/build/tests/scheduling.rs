@@ -78,13 +78,39 @@ fn one_field_makes_separation_mandatory() {
 }
 
 #[test]
-fn a_preference_for_machines_counts_for_a_quarter() {
+fn zones_with_only_tainted_machines_do_not_count_where_kubernetes_knows_the_field() {
+    let policy = |honors_taints, given: Value| {
+        let served = Served {
+            honors_taints,
+            ..Served::default()
+        };
+        let valid = valid(json!({"separation": "Zones", "topologySpreadConstraints": given}));
+        let pod = json!(build::pod::template(&valid, None, served).unwrap());
+        let constraints = pod["spec"]["topologySpreadConstraints"].as_array().unwrap();
+        assert_eq!(constraints.len(), 1);
+        constraints[0]["nodeTaintsPolicy"].clone()
+    };
+    assert_eq!(policy(true, json!([])), "Honor");
+    assert_eq!(policy(false, json!([])), Value::Null);
+    let own = json!([{
+        "maxSkew": 2, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
+        "nodeTaintsPolicy": "Ignore",
+    }]);
+    assert_eq!(policy(true, own), "Ignore");
+}
+
+#[test]
+fn a_preference_for_machines_counts_for_a_quarter_and_stays_the_heaviest() {
     const TERMS: &str = "/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution";
     let term = |key: &str, weight: i32| json!({"weight": weight, "preference": {"matchExpressions": [{"key": key, "operator": "Exists"}]}});
-    for (weight, added) in [(1, vec![3]), (50, vec![100, 50]), (100, vec![100; 3])] {
+    for (weight, kept, added) in [
+        (1, 2, vec![1; 6]),
+        (50, 50, vec![49, 49, 49, 3]),
+        (100, 100, vec![99, 99, 99, 3]),
+    ] {
         let given = json!([term("pool", weight)]);
         let affinity = json!({"affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": given}}});
-        let mut expected = vec![term("pool", weight)];
+        let mut expected = vec![term("pool", kept)];
         expected.extend(
             added
                 .into_iter()
