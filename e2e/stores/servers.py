@@ -104,6 +104,39 @@ class EmptyS3(Handler):
         return _xml("ListBucketResult", f"<Name>{BUCKET}</Name><KeyCount>0</KeyCount><IsTruncated>false</IsTruncated>")
 
 
+class Flaky(Handler):
+    """Serves one file as all three stores do, but ends each download after a few bytes."""
+
+    data = hashlib.shake_128().digest(30_000)
+    bytes_per_request = 1_000
+
+    def etag(self, _start: int) -> str:
+        """Name the version that a download from this offset gets."""
+        return _etag(self.data)
+
+    def do_GET(self) -> None:
+        """Promise the rest of the file, and send a part of it."""
+        asked, size = self.headers["Range"], len(self.data)
+        start = int(asked.removeprefix("bytes=").partition("-")[0]) if asked else 0
+        self.send_response(206 if asked else 200)
+        if asked:
+            self.send_header("Content-Range", f"bytes {start}-{size - 1}/{size}")
+        self.send_header("Content-Length", str(size - start))
+        self.send_header("ETag", self.etag(start))
+        self.send_header("Last-Modified", format_datetime(datetime.fromtimestamp(0, UTC), usegmt=True))
+        self.end_headers()
+        self.wfile.write(self.data[start : start + self.bytes_per_request])
+        self.close_connection = True
+
+
+class Overwritten(Flaky):
+    """Its file gets another version in the middle of the download."""
+
+    def etag(self, start: int) -> str:
+        """Change halfway."""
+        return super().etag(start) if start < len(self.data) // 2 else _etag(b"another")
+
+
 class Tokens(Handler):
     """GKE's metadata server, and the token endpoint of Microsoft Entra."""
 

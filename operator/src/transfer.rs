@@ -10,7 +10,9 @@ use std::{io::Write as _, path::PathBuf, process::Stdio};
 
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
-use object_store::{GetResult, ObjectStore, ObjectStoreExt as _, WriteMultipart, path::Path};
+use object_store::{
+    GetOptions, GetResult, ObjectStore, ObjectStoreExt as _, WriteMultipart, path::Path,
+};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -149,7 +151,7 @@ async fn save(
     // A Job that was restored runs again. Other errors than a missing file pass too: credentials may only allow writing.
     if let Ok(existing) = store.get(path).await {
         let bytes = i64::try_from(existing.meta.size)?;
-        let sha256 = download(existing, &mut tokio::io::sink()).await?;
+        let sha256 = download(store, existing, &mut tokio::io::sink()).await?;
         return Ok(Receipt { bytes, sha256 });
     }
     let mut upload =
@@ -191,12 +193,38 @@ async fn pump(
 }
 
 /// Returns the file's SHA-256.
-async fn download(file: GetResult, to: &mut (impl AsyncWrite + Unpin)) -> anyhow::Result<String> {
+///
+/// object_store's retries are counted and timed from the start of a request, so a long download runs out of them. A new
+/// request then asks for the rest, provided that the last one has brought something.
+async fn download(
+    store: &dyn ObjectStore,
+    file: GetResult,
+    to: &mut (impl AsyncWrite + Unpin),
+) -> anyhow::Result<String> {
     let mut sum = digest::Context::new(&digest::SHA256);
-    let mut chunks = file.into_stream();
-    while let Some(chunk) = chunks.try_next().await? {
-        sum.update(&chunk);
-        to.write_all(&chunk).await?;
+    let (meta, mut chunks) = (file.meta.clone(), file.into_stream());
+    let (mut received, mut requested_from) = (0, 0);
+    loop {
+        match chunks.try_next().await {
+            Ok(None) => break,
+            Ok(Some(chunk)) => {
+                sum.update(&chunk);
+                to.write_all(&chunk).await?;
+                received += u64::try_from(chunk.len())?;
+            }
+            Err(_) if received > requested_from && meta.e_tag.is_some() => {
+                requested_from = received;
+                let options = GetOptions::new().with_range(Some(received..));
+                let rest = store.get_opts(&meta.location, options).await?;
+                ensure!(
+                    rest.meta.e_tag == meta.e_tag,
+                    "{} has changed during its download",
+                    meta.location
+                );
+                chunks = rest.into_stream();
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
     to.flush().await?;
     Ok(hex::encode(sum.finish().as_ref()))
@@ -210,7 +238,7 @@ async fn restore(
 ) -> anyhow::Result<()> {
     let copy = tempfile::NamedTempFile::new()?;
     let mut file = tokio::fs::File::from_std(copy.reopen()?);
-    let found = download(store.get(path).await?, &mut file).await?;
+    let found = download(store, store.get(path).await?, &mut file).await?;
     ensure!(
         sha256.is_none_or(|expected| expected == found),
         "{path} has another checksum, {found}: nothing was restored"

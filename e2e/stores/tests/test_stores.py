@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from cluster import Cluster, program
 
-from servers import BUCKET, EmptyS3, Handler, Proxy, Website, serve
+from servers import BUCKET, EmptyS3, Flaky, Handler, Overwritten, Proxy, Website, serve
 
 Settings = dict[str, dict[str, str]]
 OPTIONS = {"azure": "--azure-container", "gcs": "--gcs-bucket", "s3": "--bucket"}
@@ -113,6 +113,25 @@ def test_a_backup_of_several_parts_arrives_whole_or_not_at_all(settings: Setting
     assert json.loads((tmp_path / "receipt").read_text()) == {"bytes": len(data), "sha256": sha256}
     jobs.replace_lockstepctl('cmp "$TMPDIR/data" "$3"')
     jobs.succeed("restore", "a.backup", f"--sha256={sha256}")
+
+
+@pytest.mark.parametrize("cloud", OPTIONS)
+def test_a_download_goes_on_while_it_makes_progress(settings: Settings, tmp_path: Path, cloud: str) -> None:
+    jobs = Jobs(settings, tmp_path, cloud, "key")
+    (tmp_path / "data").write_bytes(Flaky.data)
+    jobs.replace_lockstepctl('cmp "$TMPDIR/data" "$3"')
+    with serve(Flaky) as address:
+        jobs.variables[ENDPOINTS[cloud]] = f"http://{address}"
+        jobs.succeed("restore", "a.backup")
+
+
+def test_a_download_does_not_mix_two_versions_of_a_file(settings: Settings, tmp_path: Path) -> None:
+    jobs = Jobs(settings, tmp_path, "s3", "key")
+    jobs.replace_lockstepctl("true")
+    with serve(Overwritten) as address:
+        jobs.variables[ENDPOINTS["s3"]] = f"http://{address}"
+        result = jobs.run("restore", "a.backup")
+    assert (result.returncode, "has changed" in result.stderr) == (1, True), result.stderr
 
 
 @each_cloud

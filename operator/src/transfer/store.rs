@@ -8,7 +8,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use object_store::{
-    Certificate, ClientOptions, ObjectStore,
+    Certificate, ClientOptions, ObjectStore, RetryConfig,
     aws::AmazonS3Builder,
     azure::{AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder},
     gcp::GoogleCloudStorageBuilder,
@@ -18,6 +18,9 @@ use object_store::{
 
 /// How long a store may be silent. A whole request has no limit, because a download may be large.
 const SILENCE: Duration = Duration::from_secs(300);
+/// For how long a request is retried after it began: twice if the store stays [silent](SILENCE). A retry has the first
+/// attempt's signature, which S3 and Azure accept for 15 minutes.
+const RETRY_TIME: Duration = Duration::from_secs(720);
 /// Where a pod gets the tokens of its workload identity. A proxy would get those of its own machine there, or none.
 const NOT_PROXIED: &str = "localhost,metadata.google.internal,169.254.0.0/16,fd00:ec2::/32";
 
@@ -61,6 +64,7 @@ impl Location {
             let store = GoogleCloudStorageBuilder::from_env()
                 .with_bucket_name(bucket)
                 .with_http_connector(listing::Connector)
+                .with_retry(retries())
                 .with_client_options(self.client_options("GOOGLE_BASE_URL")?);
             return Ok((Box::new(store.build()?), path));
         }
@@ -71,6 +75,7 @@ impl Location {
         let store = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
             .with_http_connector(listing::Connector)
+            .with_retry(retries())
             .with_client_options(self.client_options("AWS_ENDPOINT")?)
             // Not every compatible service has it.
             .with_disable_bulk_delete(true);
@@ -123,10 +128,18 @@ impl Location {
     }
 }
 
+fn retries() -> RetryConfig {
+    RetryConfig {
+        retry_timeout: RETRY_TIME,
+        ..RetryConfig::default()
+    }
+}
+
 /// Names the kind of credential: left to choose, object_store would fall back to the identity of the machine.
 fn azure(container: &str, options: ClientOptions) -> anyhow::Result<MicrosoftAzure> {
     let mut store = MicrosoftAzureBuilder::from_env()
         .with_container_name(container)
+        .with_retry(retries())
         .with_client_options(options);
     if let Some(key) = store.get_config_value(&AzureConfigKey::AccessKey) {
         // A Secret that was made from a file often ends with a newline.
