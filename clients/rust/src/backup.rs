@@ -302,6 +302,11 @@ impl Backup {
         };
         let part = BackupPart(response.part.unwrap_or_default());
         self.order.take(&part)?;
+        if self.order.contents().is_none() {
+            let words = "it lacks the queues and the cache, because the cluster runs an earlier release: take the backup \
+                         with the lockstepctl of that release";
+            return Err(BackupError::Unreadable(words.to_owned()).into());
+        }
         Ok(Some(part))
     }
 }
