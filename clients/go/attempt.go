@@ -53,6 +53,9 @@ func (g *gateway) send(ctx context.Context, a *attempt, c call, message any) err
 	if c.waits {
 		request.Header.Set("Connect-Timeout-Ms", strconv.FormatInt(g.longPoll.Milliseconds(), 10))
 	}
+	if c.requestID != "" {
+		request.Header.Set("Lockstep-Request-Id", c.requestID)
+	}
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}

@@ -47,7 +47,9 @@ func (c *Client) ResizeSemaphore(ctx context.Context, name string, size int) err
 		return err
 	}
 	request := fixed(map[string]any{"name": name, "size": size})
-	return c.gateway.request(ctx, call{method: lockService + "ResizeSemaphore", request: request, overwrites: true})
+	id, end := c.gateway.ids.next()
+	defer end()
+	return c.gateway.request(ctx, call{method: lockService + "ResizeSemaphore", request: request, requestID: id})
 }
 
 // inDefaultSession calls take with one session after another, for as long as they are lost and the wait may last.

@@ -67,7 +67,7 @@ func (x *exchange) run(ctx context.Context) (isWaiting bool, err error) {
 		var refusal *Error
 		if a.err == nil || errors.As(a.err, &refusal) && !x.gateway.isRetried(refusal, x.call) {
 			x.accept(a)
-			if a.err == nil && x.call.overwrites {
+			if a.err == nil && x.call.requestID != "" {
 				x.awaitLatest(ctx, due)
 			}
 			return false, a.err

@@ -27,6 +27,7 @@ type gateway struct {
 	lanes    *lanes
 	longPoll time.Duration
 	outage   outageLog
+	ids      *requestIDs
 	// wasAccepted says that a request has succeeded, so the credentials were right once.
 	wasAccepted atomic.Bool
 
@@ -59,8 +60,8 @@ type call struct {
 	onlyReads bool
 	// isNumbered says that a node gives a repeated request the answer to the first.
 	isNumbered bool
-	// overwrites says that a late copy of it could undo the caller's next call.
-	overwrites bool
+	// requestID is set if a late copy of it could undo the caller's next call.
+	requestID string
 	// onFailure, if set, hears of each attempt that failed.
 	onFailure func(error)
 }
@@ -93,7 +94,7 @@ func newGateway(config Config) (*gateway, error) {
 	if config.Logf == nil {
 		config.Logf = log.Printf
 	}
-	g := &gateway{config: config, longPoll: defaultLongPoll, outage: outageLog{logf: config.Logf}}
+	g := &gateway{config: config, longPoll: defaultLongPoll, outage: outageLog{logf: config.Logf}, ids: newRequestIDs()}
 	for _, endpoint := range config.Endpoints {
 		url, err := config.baseURL(endpoint)
 		if err != nil {

@@ -72,6 +72,28 @@ func TestResizeLeavesNoFreshCopyBehind(t *testing.T) {
 	}
 }
 
+func TestResizeNumbersItsAttemptsAlikeAndItsCallsApart(t *testing.T) {
+	ids := make(chan string, 3)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ids <- r.Header.Get("Lockstep-Request-Id")
+		if len(ids) == 1 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		_, _ = w.Write([]byte("{}"))
+	}))
+	defer server.Close()
+	client := must(NewClient(Config{Endpoints: []string{server.URL}}))
+	for size := 1; size <= 2; size++ {
+		if err := client.ResizeSemaphore(testContext(t), "pool", size); err != nil {
+			t.Fatal(err)
+		}
+	}
+	own := client.gateway.ids.client
+	if got := [3]string{<-ids, <-ids, <-ids}; got != [3]string{own + "/1/1", own + "/1/1", own + "/2/2"} {
+		t.Fatal(got)
+	}
+}
+
 func confirmedAt(session *Session) instant {
 	session.mu.Lock()
 	defer session.mu.Unlock()

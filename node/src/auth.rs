@@ -10,8 +10,12 @@ mod declaration;
 mod gate;
 mod issuers;
 mod lapse;
+mod lease;
 mod limits;
+mod losses;
+mod maker;
 mod redaction;
+mod request_id;
 mod rights;
 mod rules;
 mod tokens;
@@ -36,7 +40,10 @@ pub use self::{
     caller::{Access, AuditGuard, Caller},
     declaration::{DESCRIPTORS, Declaration, Need, Scope, Shape},
     lapse::Right,
+    lease::Urgency,
     limits::{Charge, LARGE_ANSWER_BYTES, SessionSlot, answer_dropped, charged},
+    losses::Losses,
+    request_id::NumberedRequest,
 };
 use crate::{
     error::fault::Fault,
@@ -244,7 +251,9 @@ impl Authorizer {
     ) -> Result<Caller, Fault> {
         let header = headers.get(AUTHORIZATION);
         let token = header.map(|header| bearer(header.to_str().unwrap_or_default()));
-        self.identify(remote, token, method).await
+        let mut caller = self.identify(remote, token, method).await?;
+        caller.request_id = headers.get(request_id::HEADER).cloned();
+        Ok(caller)
     }
 
     /// Checks only that a caller is known.

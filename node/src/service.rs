@@ -9,6 +9,7 @@ pub mod cache;
 pub mod connected;
 pub mod context;
 pub mod declared;
+mod deduplication;
 pub mod drain;
 pub mod locks;
 pub mod operation;

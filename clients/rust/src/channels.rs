@@ -20,8 +20,9 @@ use lockstep_proto::{
 };
 use parking_lot::Mutex;
 use tonic::{
-    Status,
-    service::interceptor::InterceptedService,
+    Request, Status,
+    metadata::{Ascii, MetadataValue},
+    service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
 };
 
@@ -37,19 +38,35 @@ use crate::{
 const MAX_FRAME_BYTES: u32 = 128 << 10;
 
 /// The way of calls to a node.
-pub(crate) type Way = InterceptedService<Channel, Bearer>;
+pub(crate) type Way = InterceptedService<Channel, CallMetadata>;
+
+/// What calls carry beside their messages.
+#[derive(Clone, Debug)]
+pub struct CallMetadata {
+    bearer: Bearer,
+    request_id: Option<MetadataValue<Ascii>>,
+}
+
+impl Interceptor for CallMetadata {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(id) = self.request_id.clone() {
+            request.metadata_mut().insert("lockstep-request-id", id);
+        }
+        self.bearer.call(request)
+    }
+}
 
 /// The generated client of a gRPC service.
 pub(crate) trait Service {
-    /// The service of a node.
-    fn at(channels: &Channels, address: &Address) -> Self;
+    /// The service at the end of a way.
+    fn over(way: Way) -> Self;
 }
 
 macro_rules! services {
     ($($client:ident),*) => {$(
         impl Service for $client<Way> {
-            fn at(channels: &Channels, address: &Address) -> Self {
-                Self::new(channels.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+            fn over(way: Way) -> Self {
+                Self::new(way).max_decoding_message_size(MAX_ANSWER_BYTES)
             }
         }
     )*};
@@ -105,32 +122,32 @@ impl Channels {
 
     /// The lock service of a node.
     pub(crate) fn locks(&self, address: &Address) -> LockServiceClient<Way> {
-        Service::at(self, address)
+        Service::over(self.way(address, None))
     }
 
     /// The session service of a node.
     pub(crate) fn sessions(&self, address: &Address) -> SessionServiceClient<Way> {
-        Service::at(self, address)
+        Service::over(self.way(address, None))
     }
 
     /// The queue service of a node.
     pub(crate) fn queues(&self, address: &Address) -> QueueServiceClient<Way> {
-        Service::at(self, address)
+        Service::over(self.way(address, None))
     }
 
     /// The topic service of a node.
     pub(crate) fn topics(&self, address: &Address) -> TopicServiceClient<Way> {
-        Service::at(self, address)
+        Service::over(self.way(address, None))
     }
 
     /// The cache service of a node.
     pub(crate) fn caches(&self, address: &Address) -> CacheServiceClient<Way> {
-        Service::at(self, address)
+        Service::over(self.way(address, None))
     }
 
     /// The cluster service of a node.
     pub(crate) fn cluster(&self, address: &Address) -> ClusterServiceClient<Way> {
-        Service::at(self, address)
+        Service::over(self.way(address, None))
     }
 
     /// Closes connections to all other nodes. Streams in use keep theirs.
@@ -140,8 +157,10 @@ impl Channels {
             .retain(|address, _| addresses.contains(address));
     }
 
-    fn way(&self, address: &Address) -> Way {
-        InterceptedService::new(self.channel(address), self.bearer.clone())
+    /// The way to a node, for calls with this `lockstep-request-id`.
+    pub(crate) fn way(&self, address: &Address, request_id: Option<MetadataValue<Ascii>>) -> Way {
+        let bearer = self.bearer.clone();
+        InterceptedService::new(self.channel(address), CallMetadata { bearer, request_id })
     }
 
     fn channel(&self, address: &Address) -> Channel {

@@ -9,6 +9,7 @@ pub(crate) mod compare;
 mod deletion;
 mod look;
 mod nodes;
+mod request_ids;
 mod upgrade;
 pub(crate) mod usage;
 
@@ -26,6 +27,7 @@ use lockstep_proto::session::v1::{
 use tokio::sync::watch;
 
 pub(crate) use self::attempts::Effect;
+use self::request_ids::RequestIds;
 use crate::{
     address::Address,
     cache_pipe::Pipes,
@@ -52,6 +54,7 @@ struct Inner {
     /// The streams of the cache, from its first use.
     cache: OnceLock<Pipes>,
     trunks: Trunks,
+    request_ids: RequestIds,
 }
 
 impl fmt::Debug for Client {
@@ -82,6 +85,7 @@ impl Client {
                 cluster: Arc::new(Cluster { channels, follower }),
                 cache: OnceLock::new(),
                 trunks: Trunks::default(),
+                request_ids: RequestIds::new(),
             }),
         })
     }

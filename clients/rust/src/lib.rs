@@ -142,7 +142,7 @@ pub use self::{
 
 /// Part of the types that [`Client::unary`] infers.
 #[doc(hidden)]
-pub use self::security::Bearer;
+pub use self::channels::CallMetadata;
 
 #[cfg(unix)]
 pub use self::queues::shutdown::shutdown_signal;

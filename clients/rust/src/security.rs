@@ -221,7 +221,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityErr
 
 /// Adds the token and the trace context to every call, where there are any.
 #[derive(Clone)]
-pub struct Bearer(Option<Arc<Token>>);
+pub(crate) struct Bearer(Option<Arc<Token>>);
 
 struct Token {
     file: PathBuf,

@@ -21,6 +21,7 @@ pub(crate) mod record;
 mod recovered;
 mod register;
 pub(crate) mod reply;
+pub mod requests;
 mod restore;
 
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ use namespaces::NamespaceTable;
 use notifications::{NotificationChange, Notifications};
 use queues::QueueTable;
 use quotas::{QuotaChange, Quotas};
+use requests::{KeptAnswer, RequestId, Requests};
 
 use crate::{
     cache::id::NamespaceId,
@@ -101,6 +103,7 @@ struct Founded {
     machines: BTreeMap<NodeId, String>,
     quotas: Quotas,
     notifications: Notifications,
+    requests: Requests,
 }
 
 impl Meta {
@@ -313,9 +316,7 @@ impl Meta {
                 definition,
                 expected,
             } => self.change_queues(|queues| queues.define(name, manager, definition, expected)),
-            MetaCommand::DeleteQueue { queue, manager } => {
-                self.change_queues(|queues| queues.delete(queue, &manager))
-            }
+            MetaCommand::DeleteQueue { queue, manager } => self.delete_queue(queue, &manager),
             MetaCommand::CloseQueue { queue, manager } => self.close_queue(queue, &manager),
             MetaCommand::ConcludeQueue {
                 queue,
@@ -332,6 +333,9 @@ impl Meta {
                 expected,
             } => self.change_namespaces(|all| all.define(name, manager, definition, expected)),
             MetaCommand::Declare(command) => self.apply_one(*command),
+            MetaCommand::BeginRequest { id, acked_below } => self.begin_request(id, acked_below),
+            MetaCommand::ForRequest { id, command } => self.admit_for(id, *command),
+            MetaCommand::FinishRequest { id, answer } => self.finish_request(id, answer),
             MetaCommand::DeleteNamespace { namespace, manager } => {
                 self.change_namespaces(|all| all.delete(namespace, &manager))
             }
@@ -349,8 +353,34 @@ impl Meta {
         }
     }
 
+    fn begin_request(&mut self, id: RequestId, acked_below: u64) -> Reply {
+        self.change(|founded| match founded.requests.begin(id, acked_below) {
+            Some(answer) => Ok(Reply::Meta(MetaReply::Answered(answer))),
+            None if founded.requests.is_over(id) => Err(over(id)),
+            None => Ok(Reply::Done),
+        })
+    }
+
+    fn admit_for(&mut self, id: RequestId, command: MetaCommand) -> Reply {
+        match &self.founded {
+            Some(founded) if founded.requests.is_over(id) => Reply::Refused(over(id)),
+            Some(_) | None => self.admit(command),
+        }
+    }
+
+    fn finish_request(&mut self, id: RequestId, answer: KeptAnswer) -> Reply {
+        self.change(|founded| {
+            founded.requests.finish(id, answer);
+            Ok(Reply::Done)
+        })
+    }
+
     fn set_machine(&mut self, node: NodeId, machine: String) -> Reply {
         self.change(|founded| founded.set_machine(node, machine))
+    }
+
+    fn delete_queue(&mut self, queue: QueueId, manager: &str) -> Reply {
+        self.change_queues(|queues| queues.delete(queue, manager))
     }
 
     fn close_queue(&mut self, queue: QueueId, manager: &str) -> Reply {
@@ -402,6 +432,10 @@ impl Meta {
     }
 }
 
+fn over(RequestId { serial, .. }: RequestId) -> Refusal {
+    MetaRefusal::RequestOver { serial }.into()
+}
+
 fn malformed(what: String) -> Reply {
     Reply::Refused(Refusal::Malformed { what })
 }
@@ -444,6 +478,7 @@ impl Founded {
             machines: BTreeMap::new(),
             quotas: Quotas::default(),
             notifications: Notifications::default(),
+            requests: Requests::default(),
         };
         founded.check()?;
         Ok(founded)

@@ -20,8 +20,10 @@ use super::{
     caller::{Access, AuditGuard, Caller},
     declaration::{Declaration, Need, Scope},
     lapse::{Right, broken_off},
+    lease::Urgency,
     limits::Charge,
     redaction::{MAX_SHOWN_BYTES, redacted},
+    request_id::NumberedRequest,
 };
 use crate::error::fault::Fault;
 
@@ -35,6 +37,8 @@ pub struct Call {
     audit: AuditGuard,
     /// Watched only for a stream, and for a call that waits.
     right: Right,
+    urgency: Urgency,
+    numbered: Option<NumberedRequest>,
 }
 
 impl Call {
@@ -55,6 +59,8 @@ impl Call {
             bytes: None,
             audit: AuditGuard::NONE,
             right: Right::default(),
+            urgency: Urgency::of(declaration),
+            numbered: caller.number(declaration, request)?,
         };
         if caller.known().is_none() {
             return Ok(call);
@@ -89,6 +95,12 @@ impl Call {
     #[must_use]
     pub fn caller(&self) -> &Caller {
         &self.access
+    }
+
+    /// Its request's id, if it has one and its operation is deduplicated.
+    #[must_use]
+    pub const fn numbered(&self) -> Option<NumberedRequest> {
+        self.numbered
     }
 
     /// For the checks that the request alone does not allow.

@@ -4,10 +4,12 @@
 
 use std::{net::SocketAddr, ops::Deref, sync::Arc};
 
+use http::HeaderValue;
 use lockstep_model::{
     SessionId,
     rule::{Rule, Service, Verb, What},
 };
+use prost::Message;
 use serde_json::Value;
 use tonic::Code;
 
@@ -18,6 +20,7 @@ use super::{
     gate::{Gate, Identity, Proof, not_ready},
     limits::{Allowance, Charge, SessionSlot},
     redaction::shorten,
+    request_id::NumberedRequest,
     rules::Rules,
 };
 use crate::{
@@ -39,6 +42,8 @@ pub struct Caller {
     budget: Arc<Budget>,
     address: Option<SocketAddr>,
     is_audited: bool,
+    /// The header by which it has numbered its request.
+    pub(super) request_id: Option<HeaderValue>,
 }
 
 /// A caller that has proven who it is.
@@ -129,11 +134,25 @@ impl Caller {
             budget: Arc::clone(&remote.budget),
             address: remote.address,
             is_audited: false,
+            request_id: None,
         }
     }
 
     pub(super) fn known(&self) -> Option<&Known> {
         self.known.as_deref()
+    }
+
+    /// The id that it has given a request, if the operation goes by one.
+    pub(super) fn number(
+        &self,
+        declaration: &Declaration,
+        request: &impl Message,
+    ) -> Result<Option<NumberedRequest>, Fault> {
+        let (header, path) = (self.request_id.as_ref(), declaration.path);
+        let user = self.name().map_or("", AsRef::as_ref);
+        let parse = |header| NumberedRequest::parse(header, user, path, &request.encode_to_vec());
+        let header = header.filter(|_| declaration.is_deduplicated);
+        header.map(parse).transpose()
     }
 
     /// Has all its calls audited like administration.
@@ -266,7 +285,7 @@ impl Caller {
     }
 
     /// Counts a request on a stream against the rate, and its bytes.
-    pub fn charge(&self, request: &impl prost::Message) -> Result<Option<Charge>, Fault> {
+    pub fn charge(&self, request: &impl Message) -> Result<Option<Charge>, Fault> {
         match self.known {
             Some(_) => self.charge_bytes(request.encoded_len()),
             None => Ok(None),

@@ -45,6 +45,8 @@ pub struct Declaration {
     pub is_checked_by_body: bool,
     /// It waits for other clients, so it ends when its right lapses.
     pub is_waiting: bool,
+    /// Its clients may number their requests, so that late copies do nothing.
+    pub is_deduplicated: bool,
 }
 
 impl Declaration {
@@ -66,6 +68,13 @@ impl Declaration {
     #[must_use]
     pub const fn waiting(mut self) -> Self {
         self.is_waiting = true;
+        self
+    }
+
+    /// For a change that has no serial or identity in its message, and whose late copy could undo a later change.
+    #[must_use]
+    pub const fn deduplicated(mut self) -> Self {
+        self.is_deduplicated = true;
         self
     }
 

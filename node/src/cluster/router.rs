@@ -5,6 +5,7 @@
 //!
 //! Each request allocates and copies a future as large as its largest branch, so rare branches are boxed.
 
+mod request_scope;
 mod tries;
 
 use std::{
@@ -38,6 +39,7 @@ use crate::{
     process::{ticks::Ticks, version},
     replica::{Replica, Replicas, closed::Closed, copy_check::CopyCheck, state_turns::Turns},
 };
+pub use request_scope::for_request;
 use tries::{Next, Tries};
 
 /// How long a request looks for a leader before it is refused. Longer than an election, short
@@ -267,7 +269,8 @@ impl Router {
         command: Command,
     ) -> impl Future<Output = Result<Reply, RouteError>> + Send {
         async move {
-            match self.execute(shard, &Request::Command(command)).await? {
+            let request = Request::Command(request_scope::marked(command));
+            match self.execute(shard, &request).await? {
                 Response::Reply(reply) => Ok(reply),
                 other => Err(mismatch(&other)),
             }

@@ -395,6 +395,7 @@ impl From<MetaRefusal> for Fault {
             }
             MetaRefusal::NotEmpty => failed(Reason::NotEmpty).with("shard", 0),
             MetaRefusal::HoldsData => failed(Reason::NotEmpty),
+            MetaRefusal::RequestOver { .. } => failed(Reason::SerialForgotten),
             MetaRefusal::RestoreUnfinished => failed(Reason::RestoreUnfinished),
             MetaRefusal::DeadLetterCycle => failed(Reason::DeadLetterCycle),
             MetaRefusal::IsDeadLetter { name, of } => failed(Reason::IsDeadLetterQueue)

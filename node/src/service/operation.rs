@@ -166,7 +166,7 @@ pub(crate) async fn bidirectional<S, M: Payload, R>(
 /// - `body` is an async method of the server that takes a `&Call` and the request. For a unary operation, the entry gets
 ///   a method of the same name that takes a `&Caller`.
 /// - `SCOPE` says on which names the right is needed: see [`crate::auth::Need`].
-/// - `FLAG` is `unpaced`, `checked_by_body` or `waiting`: see [`Declaration`].
+/// - `FLAG` is `unpaced`, `checked_by_body`, `waiting` or `deduplicated`: see [`Declaration`].
 macro_rules! operations {
     (
         $(#[$doc:meta])*
@@ -203,6 +203,7 @@ macro_rules! operations {
                             is_paced: true,
                             is_checked_by_body: false,
                             is_waiting: false,
+                            is_deduplicated: false,
                         }$(.$flag())*,
                         scope: $scope,
                         body: operations!(@body $shape $body),
@@ -226,8 +227,13 @@ macro_rules! operations {
         $crate::auth::Shape { streams_requests: $requests, streams_responses: $responses }
     };
 
-    (@body unary $body:ident) => { |server, call, input| Box::pin(server.$body(call, input)) };
-    (@body client_stream $body:ident) => { operations!(@body unary $body) };
+    (@body unary $body:ident) => {
+        |server, call, input| {
+            let body = Box::pin(server.$body(call, input));
+            $crate::service::deduplication::once(&server.entry, call.numbered(), body)
+        }
+    };
+    (@body client_stream $body:ident) => { |server, call, input| Box::pin(server.$body(call, input)) };
     (@body $streams:ident $body:ident) => {
         |server, call, input| Box::pin(async move {
             server.$body(call, input).await.map($crate::auth::Responses::new)

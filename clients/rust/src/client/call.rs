@@ -2,8 +2,8 @@
 //!
 //! Invariants: a call ends within its time limit, the request timeout unless it says otherwise, and only requests that are
 //! safe to repeat are made here. A slow node is not taken for a dead one: when an attempt is overdue, the next node is asked
-//! as well, and the first answer counts. A change returns only when its last attempt has ended or is overdue, or the caller's
-//! next change could overtake that copy, and be undone by it.
+//! as well, and the first answer counts. All attempts of a change have [the same id](super::request_ids). It returns only when
+//! its last attempt has ended or is overdue, because a data shard does not check the id of a copy that a node has begun.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tonic::{Response, Status};
 use super::{
     Client,
     attempts::{Effect, Failures},
+    request_ids::RequestId,
 };
 use crate::{
     address::Address,
@@ -71,9 +72,11 @@ impl Client {
         method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
         request: R,
     ) -> Result<T, RequestError> {
-        let (method, request) = (&method, &request);
+        let id = (effect != Effect::None).then(|| self.inner.request_ids.next());
+        let (method, request, id) = (&method, &request, id.as_ref());
         let response = self.call_for(limit, key, effect, |address| async move {
-            let mut service = S::at(self.channels(), &address);
+            let id = id.and_then(RequestId::header);
+            let mut service = S::over(self.channels().way(&address, id));
             method(&mut service, request.clone()).await
         });
         Ok(response.await?.into_inner())

@@ -25,8 +25,9 @@ impl Client {
         request: R,
     ) -> Result<Option<T>, RequestError> {
         let (method, request, in_doubt) = (&method, &request, &AtomicUsize::new(0));
+        let id = &self.inner.request_ids.next();
         let response = self.call_for(limit, &Key::Any, Effect::Change, |address| async move {
-            let mut service = S::at(self.channels(), &address);
+            let mut service = S::over(self.channels().way(&address, id.header()));
             // Counted first, because an attempt that times out is dropped.
             in_doubt.fetch_add(1, Relaxed);
             let result = method(&mut service, request.clone()).await;

@@ -22,6 +22,7 @@ const DECLARED_SECTION: u8 = 51;
 const MACHINES_SECTION: u8 = 52;
 const QUOTAS_SECTION: u8 = 60;
 const NOTIFICATIONS_SECTION: u8 = 65;
+const REQUESTS_SECTION: u8 = 70;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -80,6 +81,7 @@ impl Encode for Founded {
         sections::encode(MACHINES_SECTION, &self.machines, out);
         sections::encode(QUOTAS_SECTION, &self.quotas, out);
         sections::encode(NOTIFICATIONS_SECTION, &self.notifications, out);
+        sections::encode(REQUESTS_SECTION, &self.requests, out);
     }
 }
 
@@ -108,6 +110,7 @@ impl Founded {
             machines: sections::decode(MACHINES_SECTION, input)?,
             quotas: sections::decode(QUOTAS_SECTION, input)?,
             notifications: sections::decode(NOTIFICATIONS_SECTION, input)?,
+            requests: sections::decode(REQUESTS_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

@@ -11,8 +11,11 @@ use crate::{
         id::{NamespaceId, NamespaceName},
     },
     meta::{
-        accounts::AccountChange, move_tasks::MoveTaskChange, notifications::NotificationChange,
+        accounts::AccountChange,
+        move_tasks::MoveTaskChange,
+        notifications::NotificationChange,
         quotas::QuotaChange,
+        requests::{KeptAnswer, MAX_ANSWER_BYTES, RequestId},
     },
     queue::{
         Definition,
@@ -184,6 +187,27 @@ pub enum MetaCommand {
         /// The definition's revision; after its end, [`ENDED`](super::ENDED).
         revision: u64,
     },
+    /// A node is about to carry out an administrative request, unless [that is over](super::requests).
+    BeginRequest {
+        /// The request.
+        id: RequestId,
+        /// Its client's requests below this serial are over.
+        acked_below: u64,
+    },
+    /// A step of such a request. It is refused if the request is over.
+    ForRequest {
+        /// The request.
+        id: RequestId,
+        /// Any other command.
+        command: Box<Self>,
+    },
+    /// The request has succeeded, and is over.
+    FinishRequest {
+        /// The request.
+        id: RequestId,
+        /// For its other copies.
+        answer: KeptAnswer,
+    },
 }
 
 properties!(MetaCommand, {
@@ -211,4 +235,7 @@ properties!(MetaCommand, {
     Declare(_)                         => true,  true,      None, DEFINITION_WEIGHT;
     DeleteNamespace { .. }             => false, true,      None, DEFINITION_WEIGHT;
     NamespaceTold { .. }               => false, true,      None, DEFINITION_WEIGHT;
+    BeginRequest { .. }                => false, true,      None, DEFINITION_WEIGHT;
+    ForRequest { command, .. }         => command.grows(), true, None, command.weight();
+    FinishRequest { .. }               => false, true,      None, MAX_ANSWER_BYTES;
 });

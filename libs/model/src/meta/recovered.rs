@@ -82,6 +82,7 @@ impl Meta {
             machines,
             quotas: old.quotas.clone(),
             notifications: old.notifications.clone(),
+            requests: old.requests.clone(),
         };
         founded.check()?;
         Ok(Self {

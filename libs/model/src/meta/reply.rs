@@ -5,7 +5,7 @@
 use crate::{
     cache::id::{NamespaceId, NamespaceName},
     codec::{Decode, DecodeError, Encode, Reader, tagged},
-    meta::{accounts::AccountRefusal, quotas::QuotaRefusal},
+    meta::{accounts::AccountRefusal, quotas::QuotaRefusal, requests::KeptAnswer},
     queue::id::{QueueId, QueueName},
     topic::TopicRefusal,
     types::id::{NodeId, ShardId},
@@ -58,6 +58,8 @@ pub enum MetaReply {
         /// Of its definition; if it is gone, that of the table.
         revision: u64,
     },
+    /// Another copy of the request has succeeded.
+    Answered(KeptAnswer),
 }
 
 /// Why the tables were not changed. Each says what to do about it.
@@ -250,6 +252,12 @@ pub enum MetaRefusal {
         /// By what.
         by: String,
     },
+    /// This is a late copy of a request.
+    #[error("request {serial} was answered or given up already: use a new serial for each request")]
+    RequestOver {
+        /// Its number at its client.
+        serial: u64,
+    },
 }
 
 tagged!(MetaReply, "meta reply", {
@@ -257,6 +265,7 @@ tagged!(MetaReply, "meta reply", {
     2 => Changed { revision },
     3 => Queue { queue, revision },
     4 => Namespace { namespace, revision },
+    170 => Answered(answer),
 });
 
 tagged!(MetaRefusal, "meta refusal", {
@@ -289,4 +298,5 @@ tagged!(MetaRefusal, "meta refusal", {
     100 => Topics(refusal),
     130 => HoldsData,
     140 => Quotas(refusal),
+    170 => RequestOver { serial },
 });

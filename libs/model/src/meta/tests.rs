@@ -526,4 +526,5 @@ mod namespaces;
 mod notifications;
 mod queues;
 mod quotas;
+mod requests;
 mod versions;

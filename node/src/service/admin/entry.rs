@@ -20,13 +20,13 @@ operations! {
         Read, |_, need| need.all();
 
     unary DrainNode drain_node(pb::DrainNodeRequest) -> pb::DrainNodeResponse:
-        Admin, |_, need| need.all();
+        Admin, |_, need| need.all(), deduplicated;
     unary RemoveNode remove_node(pb::RemoveNodeRequest) -> pb::RemoveNodeResponse:
-        Admin, |_, need| need.all();
+        Admin, |_, need| need.all(), deduplicated;
     unary ReplaceNode replace_node(pb::ReplaceNodeRequest) -> pb::ReplaceNodeResponse:
-        Admin, |_, need| need.all();
+        Admin, |_, need| need.all(), deduplicated;
     unary ActivateNode activate_node(pb::ActivateNodeRequest) -> pb::ActivateNodeResponse:
-        Admin, |_, need| need.all();
+        Admin, |_, need| need.all(), deduplicated;
     unary TransferLeaders transfer_leaders(pb::TransferLeadersRequest) -> pb::TransferLeadersResponse:
         Admin, |_, need| need.all();
     unary CompareReplicas compare_replicas(pb::CompareReplicasRequest) -> pb::CompareReplicasResponse:

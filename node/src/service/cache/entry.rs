@@ -21,13 +21,13 @@ operations! {
     grpc = "lockstep.cache.v1.CacheService", rights = Cache, max_request_bytes = MAX_CACHE_MESSAGE_BYTES;
 
     unary CreateNamespace create_namespace(pb::CreateNamespaceRequest) -> pb::CreateNamespaceResponse:
-        Admin, |it, need| need.name(&it.name);
+        Admin, |it, need| need.name(&it.name), deduplicated;
     unary DeclareNamespace declare_namespace(pb::DeclareNamespaceRequest) -> pb::DeclareNamespaceResponse:
-        Use, |it, need| need.name(&it.name);
+        Use, |it, need| need.name(&it.name), deduplicated;
     unary UpdateNamespace update_namespace(pb::UpdateNamespaceRequest) -> pb::UpdateNamespaceResponse:
-        Admin, |it, need| need.name(&it.name);
+        Admin, |it, need| need.name(&it.name), deduplicated;
     unary DeleteNamespace delete_namespace(pb::DeleteNamespaceRequest) -> pb::DeleteNamespaceResponse:
-        Admin, |it, need| need.name(&it.name);
+        Admin, |it, need| need.name(&it.name), deduplicated;
     unary GetNamespace get_namespace(pb::GetNamespaceRequest) -> pb::GetNamespaceResponse:
         Read, |it, need| need.name(&it.name);
     unary ListNamespaces list_namespaces(pb::ListNamespacesRequest) -> pb::ListNamespacesResponse:

@@ -60,9 +60,9 @@ operations! {
     unary CompleteRun complete_run(pb::CompleteRunRequest) -> pb::CompleteRunResponse:
         Use, |it, need| need.name(&it.name), checked_by_body;
     unary ResizeSemaphore resize_semaphore(pb::ResizeSemaphoreRequest) -> pb::ResizeSemaphoreResponse:
-        Use, |it, need| need.name(&it.name);
+        Use, |it, need| need.name(&it.name), deduplicated;
     unary DeleteLockRecord delete_lock_record(pb::DeleteLockRecordRequest) -> pb::DeleteLockRecordResponse:
-        Use, |it, need| need.name(&it.name);
+        Use, |it, need| need.name(&it.name), deduplicated;
 
     unary ListLockRecords list_lock_records(pb::ListLockRecordsRequest) -> pb::ListLockRecordsResponse:
         Read, |it, need| need.listing(&it.prefix, true);

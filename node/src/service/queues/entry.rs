@@ -29,13 +29,13 @@ operations! {
     grpc = "lockstep.queue.v1.QueueService", rights = Queue, max_request_bytes = MAX_PUBLISH_MESSAGE_BYTES;
 
     unary CreateQueue create_queue(pb::CreateQueueRequest) -> pb::CreateQueueResponse:
-        Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
+        Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref()), deduplicated;
     unary DeclareQueue declare_queue(pb::DeclareQueueRequest) -> pb::DeclareQueueResponse:
-        Use, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
+        Use, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref()), deduplicated;
     unary UpdateQueue update_queue(pb::UpdateQueueRequest) -> pb::UpdateQueueResponse:
-        Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
+        Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref()), deduplicated;
     unary DeleteQueue delete_queue(pb::DeleteQueueRequest) -> pb::DeleteQueueResponse:
-        Admin, |it, need| need.name(&it.name);
+        Admin, |it, need| need.name(&it.name), deduplicated;
     unary GetQueue get_queue(pb::GetQueueRequest) -> pb::GetQueueResponse:
         Read, |it, need| need.name(&it.name);
     unary ListQueues list_queues(pb::ListQueuesRequest) -> pb::ListQueuesResponse:
@@ -64,15 +64,15 @@ operations! {
     unary PeekQueue peek_queue(pb::PeekQueueRequest) -> pb::PeekQueueResponse:
         Read, |it, need| need.name(&it.queue);
     unary Purge purge(pb::PurgeRequest) -> pb::PurgeResponse:
-        Admin, |it, need| need.name(&it.queue);
+        Admin, |it, need| need.name(&it.queue), deduplicated;
     unary Redrive redrive(pb::RedriveRequest) -> pb::RedriveResponse:
-        Admin, |it, need| need.name(&it.queue);
+        Admin, |it, need| need.name(&it.queue), deduplicated;
     unary RedriveDeadLetter redrive_dead_letter(pb::RedriveDeadLetterRequest) -> pb::RedriveDeadLetterResponse:
-        Admin, |it, need| need.name(&it.queue);
+        Admin, |it, need| need.name(&it.queue), deduplicated;
     unary DeleteDeadLetter delete_dead_letter(pb::DeleteDeadLetterRequest) -> pb::DeleteDeadLetterResponse:
-        Admin, |it, need| need.name(&it.queue);
+        Admin, |it, need| need.name(&it.queue), deduplicated;
     unary PurgeDeadLetters purge_dead_letters(pb::PurgeDeadLettersRequest) -> pb::PurgeDeadLettersResponse:
-        Admin, |it, need| need.name(&it.queue);
+        Admin, |it, need| need.name(&it.queue), deduplicated;
 }
 
 impl Queues {

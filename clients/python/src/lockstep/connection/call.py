@@ -82,7 +82,7 @@ class Call:
         return answered
 
     async def _await_copies(self, answered: Attempt) -> None:
-        """Wait until later attempts have ended or are overdue. The caller's next change could overtake them."""
+        """Wait until later attempts have ended or are overdue: a data shard does not check a request's id."""
         while later := [attempt.sent for attempt in self._attempts.open if attempt.sent > answered.sent]:
             if await self._attempts.next_ended(min(max(later) + self._patience, self._deadline) - clock.now()) is None:
                 return

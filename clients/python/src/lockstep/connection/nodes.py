@@ -18,6 +18,7 @@ from lockstep.connection.attempts import Attempt, Attempts
 from lockstep.connection.call import ATTEMPTS_PER_ROUND, Call, CallOptions
 from lockstep.connection.channels import Channels
 from lockstep.connection.outage import Outage
+from lockstep.connection.request_ids import RequestIds
 from lockstep.connection.ring import VERSION, Ring
 from lockstep.connection.wire import CACHE, CLUSTER, LOCKS, Method, cluster
 from lockstep.errors import (
@@ -65,6 +66,7 @@ class Nodes:
         self.check_loop = channels.check_loop
         self._channels = channels
         self._only_endpoints = only_endpoints
+        self._request_ids = RequestIds()
         self._order: list[str] = []
         self._leaders: dict[int, str] = {}
         self._suspected: dict[str, float] = {}
@@ -151,7 +153,7 @@ class Nodes:
         """As `call`, but return the attempt that was answered: a lease counts from when that one was sent."""
         attempts = None
         try:
-            with self.attempts(method, request) as attempts:
+            with self._request_ids.numbered(method) as numbered, self.attempts(numbered, request) as attempts:
                 return await Call(self, method, attempts, options).run()
         except ClosedError as error:
             is_sent = options.begun is not None or (attempts is not None and attempts.has_sent)
@@ -191,7 +193,8 @@ class Nodes:
         call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
         on_send()
         try:
-            answer = await call(request, timeout=deadline - clock.now(), metadata=self._channels.metadata())
+            metadata = self._channels.metadata() + method.metadata
+            answer = await call(request, timeout=deadline - clock.now(), metadata=metadata)
         except self._channels.grpc.aio.AioRpcError as error:
             refused = self._refusal(address, error)
             if not refused.reason:

@@ -41,12 +41,15 @@ class Method:
     has_steps: bool = False
     """True if a node may refuse it after a part is done, such as the purge of the first partitions."""
     is_administrative: bool = False
-    """True for a change that nodes do not deduplicate, so that a late copy could undo the caller's next one."""
+    """True for a change that needs a request id, or a late copy of it could undo the caller's next one."""
+    metadata: tuple[tuple[str, str], ...] = ()
+    """Sent with each attempt."""
 
 
 _READS = ("Get", "Inspect", "KeepAlive", "List", "Locate", "Peek", "Scan", "Validate", "WhoAmI")
 _ADMINISTRATIVE = re.compile(
-    "(Activate|Add|Create|Declare|Delete|Drain|Put|Remove|Replace|Resize|Revoke|Update).+|Subscribe|Unsubscribe"
+    "(Activate|Add|Create|Declare|Delete|Drain|Put|Remove|Replace|Resize|Revoke|Update).+"
+    "|(Purge|Redrive).*|Subscribe|Unsubscribe"
 )
 _SERVICES_WITH_STEPS = ("ClusterService", "QueueService", "TopicService")
 

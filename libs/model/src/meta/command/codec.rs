@@ -43,7 +43,20 @@ tagged!(MetaCommand, "meta command", {
     140 => SetQuota(change),
     141 => SetMachine { node, machine: decode_machine },
     165 => SetNotifications(change),
+    170 => BeginRequest { id, acked_below },
+    171 => ForRequest { id, command: decode_step },
+    172 => FinishRequest { id, answer },
 });
+
+/// Any other command, so that damaged input cannot nest them without end.
+fn decode_step(input: &mut Reader<'_>) -> Result<Box<MetaCommand>, DecodeError> {
+    const FOR_REQUEST: u8 = 171;
+    if input.clone().byte()? == FOR_REQUEST {
+        let what = "a request within a request";
+        return Err(DecodeError::Inconsistent { what });
+    }
+    Decode::decode_from(input).map(Box::new)
+}
 
 /// Only a definition, so that damaged input cannot nest commands without end.
 fn decode_defining(input: &mut Reader<'_>) -> Result<Box<MetaCommand>, DecodeError> {

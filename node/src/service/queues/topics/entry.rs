@@ -18,19 +18,19 @@ operations! {
     grpc = "lockstep.queue.v1.TopicService", rights = Queue, max_request_bytes = MAX_PUBLISH_MESSAGE_BYTES;
 
     unary CreateTopic create_topic(pb::CreateTopicRequest) -> pb::CreateTopicResponse:
-        Use, |it, need| need.name(&it.name);
+        Use, |it, need| need.name(&it.name), deduplicated;
     unary PutTopic put_topic(pb::PutTopicRequest) -> pb::PutTopicResponse:
-        Admin, |it, need| need.names([&it.name].into_iter().chain(it.subscriptions.iter().map(|one| &one.queue)));
+        Admin, |it, need| need.names([&it.name].into_iter().chain(it.subscriptions.iter().map(|one| &one.queue))), deduplicated;
     unary DeleteTopic delete_topic(pb::DeleteTopicRequest) -> pb::DeleteTopicResponse:
-        Admin, |it, need| need.name(&it.name);
+        Admin, |it, need| need.name(&it.name), deduplicated;
     unary GetTopic get_topic(pb::GetTopicRequest) -> pb::GetTopicResponse:
         Read, |it, need| need.name(&it.name);
     unary ListTopics list_topics(pb::ListTopicsRequest) -> pb::ListTopicsResponse:
         Read, |it, need| need.listing("", it.readable_only);
     unary Subscribe subscribe(pb::SubscribeRequest) -> pb::SubscribeResponse:
-        Use, |it, need| need.names([&it.topic, &it.queue]);
+        Use, |it, need| need.names([&it.topic, &it.queue]), deduplicated;
     unary Unsubscribe unsubscribe(pb::UnsubscribeRequest) -> pb::UnsubscribeResponse:
-        Use, |it, need| need.names([&it.topic, &it.queue]);
+        Use, |it, need| need.names([&it.topic, &it.queue]), deduplicated;
 
     unary Publish publish(pb::PublishToTopicRequest) -> pb::PublishResponse:
         Use, |it, need| need.name(&it.topic);

@@ -23,7 +23,8 @@ use crate::{
 
 /// Serves clients' topics.
 pub struct TopicServer {
-    entry: EntryPoint,
+    pub(super) entry: EntryPoint,
+    authorizer: Authorizer,
     queues: Definitions,
     publisher: Publisher,
 }

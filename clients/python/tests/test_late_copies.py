@@ -1,0 +1,82 @@
+"""A copy of an administrative change that arrives late does not undo what came after it."""
+
+import asyncio
+from typing import Any
+
+import grpc
+import pytest
+from cluster import Cluster
+from proxy import DENIED, LOST, Proxy
+
+from lockstep import RefusedError
+from lockstep.connection.wire import QUEUES, TOPICS, Method
+
+
+def copy_of(proxy: Proxy, method: Method) -> tuple[str, bytes, Any]:
+    """Return the last call of a method that has passed the proxy."""
+    name = method.path.rpartition("/")[2]
+    return method.path, proxy.requests[name][-1], tuple(proxy.metadata[name].items())
+
+
+async def deliver(node: Cluster, path: str, request: bytes, metadata: Any) -> bytes:
+    async with grpc.aio.insecure_channel(node.endpoints[0]) as channel:
+        return await channel.unary_unary(path)(request, metadata=metadata)
+
+
+@pytest.mark.parametrize("deleter", ["python", "lockstepctl"])
+async def test_a_late_deletion_spares_the_next_queue(node: Cluster, proxy: Proxy, name: str, deleter: str) -> None:
+    async with proxy.connect() as first, proxy.connect() as second:
+        queue = second.queue(name)
+        await queue.create(partitions=1)
+        if deleter == "python":
+            await first.queue(name).delete()
+        else:
+            ctl = Cluster.ctl.__get__(type("Proxied", (), {"endpoints": (proxy.address,)}))
+            await asyncio.to_thread(ctl, "--only-endpoints", "queue", "rm", name)
+        late = copy_of(proxy, QUEUES.DeleteQueue)
+        await queue.create(partitions=1)
+        await (await queue.producer()).publish("job")
+        await deliver(node, *late)
+        assert (await queue.depth()).ready == 1
+
+
+async def test_a_late_purge_spares_later_messages(node: Cluster, proxy: Proxy, name: str) -> None:
+    async with proxy.connect() as client:
+        queue = client.queue(name)
+        await queue.create(partitions=1)
+        await queue.purge()
+        await (await queue.producer()).publish("job")
+        await deliver(node, *copy_of(proxy, QUEUES.Purge))
+        assert (await queue.depth()).ready == 1
+
+
+async def test_a_retry_gets_the_answer_that_was_lost(proxy: Proxy, name: str) -> None:
+    async with proxy.connect() as client:
+        queue = client.queue(name)
+        await queue.create(partitions=1)
+        await (await queue.producer()).publish("job")
+        proxy.rules["Purge"] = {1: LOST}.get
+        assert (await queue.purge(), proxy.calls["Purge"]) == (1, 2)
+
+
+async def test_a_change_that_was_given_up_is_refused_after_the_next(node: Cluster, proxy: Proxy, name: str) -> None:
+    async with proxy.connect() as client:
+        topic = client.topic(name)
+        await topic.create()
+        proxy.rules["DeleteTopic"] = lambda _: DENIED
+        with pytest.raises(RefusedError):
+            await topic.delete()
+        await topic.create()
+        request = TOPICS.DeleteTopic.request(name=name).SerializeToString()
+        with pytest.raises(grpc.aio.AioRpcError, match="answered or given up"):
+            await deliver(node, TOPICS.DeleteTopic.path, request, tuple(proxy.metadata["DeleteTopic"].items()))
+        assert (await topic.describe()).name == name
+
+
+async def test_an_id_that_another_request_has_used_is_refused(node: Cluster, proxy: Proxy, name: str) -> None:
+    async with proxy.connect() as client:
+        await client.topic(name).create()
+        path, _, metadata = copy_of(proxy, TOPICS.CreateTopic)
+        other = TOPICS.CreateTopic.request(name=f"{name}-other").SerializeToString()
+        with pytest.raises(grpc.aio.AioRpcError, match="belongs to another request"):
+            await deliver(node, path, other, metadata)
