@@ -16,6 +16,7 @@ pub mod change;
 pub mod command;
 mod conversion;
 pub mod deadlock;
+mod forget;
 pub mod hold_limit;
 mod job;
 pub mod lock;
@@ -206,6 +207,12 @@ impl Locks {
             LockCommand::CompleteRun { hold, start } => reply(self.complete_run(&hold, start)),
             LockCommand::Resize { name, size } => reply(self.resize(kernel, &name, size)),
             LockCommand::DeleteRecord { name } => reply(self.delete_record(&name)),
+            LockCommand::ForgetAnswers { session } => self.forget_answers(kernel, session),
+            LockCommand::ReleaseWhenFull {
+                request,
+                name,
+                token,
+            } => return self.release_when_full(kernel, request, name, token),
         };
         Outcome::Done(reply)
     }

@@ -18,8 +18,8 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterVersion, Command, Millis, NodeId, Query, Refusal, Reply, SessionCommand, SessionId,
-    SessionRefusal, SessionReply, ShardId, body::BodyRef, name::Name,
+    ClusterVersion, Command, LockCommand, Millis, NodeId, Query, Refusal, Reply, SessionCommand,
+    SessionId, SessionRefusal, SessionReply, ShardId, body::BodyRef, name::Name,
 };
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng as _, seq::IndexedRandom as _};
@@ -372,7 +372,8 @@ impl Router {
         }
     }
 
-    /// Changes a shard on behalf of a session, and makes the session known there first if need be.
+    /// Changes a shard on behalf of a session. If need be, it first makes the session known there, or has the
+    /// shard forget old answers that the client has not acknowledged.
     ///
     /// # Errors
     /// As [`Router::execute`]. That the session is gone is a reply, not an error.
@@ -382,12 +383,18 @@ impl Router {
         shard: ShardId,
         command: Command,
     ) -> Result<Reply, RouteError> {
-        let request = Request::Command(command);
+        let mut request = Request::Command(command);
         for _ in 0..MAX_ATTACHES {
             let reply = match self.execute(shard, &request).await? {
                 Response::Reply(reply) => reply,
                 other => return Err(mismatch(&other)),
             };
+            if is_full(&reply) {
+                if Box::pin(self.make_room(session, shard, &mut request)).await? {
+                    continue;
+                }
+                return Ok(reply);
+            }
             if !matches!(
                 reply,
                 Reply::Refused(Refusal::Session(SessionRefusal::NotAttached { .. }))
@@ -399,6 +406,33 @@ impl Router {
             }
         }
         Err(RouteError::Overloaded { shard })
+    }
+
+    /// Prepares another attempt at a request for which its session had no room. False if there is none to make,
+    /// because all its requests wait. A release gets through even then: they may be waiting for it.
+    async fn make_room(
+        &self,
+        session: SessionId,
+        shard: ShardId,
+        attempt: &mut Request,
+    ) -> Result<bool, RouteError> {
+        let forget = Command::Lock(LockCommand::ForgetAnswers { session });
+        let reply = self.command(shard, forget).await?;
+        if let Request::Command(Command::Lock(command)) = attempt
+            && let LockCommand::Release {
+                request,
+                name,
+                token,
+            } = command
+        {
+            *command = LockCommand::ReleaseWhenFull {
+                request: *request,
+                name: name.clone(),
+                token: *token,
+            };
+            return Ok(true);
+        }
+        Ok(!is_full(&reply))
     }
 
     /// Records at the session's home that it uses the shard, then tells the shard. A refusal if the
@@ -441,6 +475,13 @@ impl Router {
         tracing::warn!(%session, %shard, "attaching keeps being overtaken by ends of sessions");
         Err(RouteError::Overloaded { shard })
     }
+}
+
+const fn is_full(reply: &Reply) -> bool {
+    matches!(
+        reply,
+        Reply::Refused(Refusal::Session(SessionRefusal::TooManyInFlight { .. }))
+    )
 }
 
 /// Refuses a command that some node of the cluster may be unable to read.

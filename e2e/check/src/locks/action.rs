@@ -308,6 +308,8 @@ fn told_of_locks(command: &LockCommand) -> String {
         | LockCommand::BeginRun { .. }
         | LockCommand::CompleteRun { .. }
         | LockCommand::Resize { .. }
+        | LockCommand::ForgetAnswers { .. }
+        | LockCommand::ReleaseWhenFull { .. }
         | LockCommand::DeleteRecord { .. }) => {
             format!("{other:?}")
         }

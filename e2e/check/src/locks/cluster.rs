@@ -215,6 +215,8 @@ impl Cluster {
                 | LockCommand::BeginRun { .. }
                 | LockCommand::CompleteRun { .. }
                 | LockCommand::Resize { .. }
+                | LockCommand::ForgetAnswers { .. }
+                | LockCommand::ReleaseWhenFull { .. }
                 | LockCommand::DeleteRecord { .. },
             )
             | Command::Expire

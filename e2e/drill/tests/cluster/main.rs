@@ -47,3 +47,4 @@ mod snapshots;
 mod topics;
 mod traces;
 mod transactions;
+mod unacknowledged;

@@ -308,6 +308,8 @@ const fn asker(command: &Command) -> Option<SessionId> {
             | LockCommand::BeginRun { .. }
             | LockCommand::CompleteRun { .. }
             | LockCommand::Resize { .. }
+            | LockCommand::ForgetAnswers { .. }
+            | LockCommand::ReleaseWhenFull { .. }
             | LockCommand::DeleteRecord { .. },
         )
         | Command::Queue(_)

@@ -166,6 +166,21 @@ pub enum LockCommand {
         /// The job or semaphore.
         name: LockName,
     },
+    /// Makes room in a session that has as many requests as a shard remembers, by forgetting old answers: last
+    /// those of grants that it still holds. Refused if all of them wait.
+    ForgetAnswers {
+        /// The session.
+        session: SessionId,
+    },
+    /// As [`LockCommand::Release`], but if there is no room for its answer, that is forgotten at once.
+    ReleaseWhenFull {
+        /// Who asks.
+        request: RequestId,
+        /// Of what.
+        name: LockName,
+        /// The grant's token.
+        token: FencingToken,
+    },
 }
 
 /// Identifies a session's hold of a lock.
@@ -219,6 +234,8 @@ properties!(LockCommand, {
     CompleteRun { hold, .. }              => false, true,      None, hold.name.as_str().len();
     Resize { name, .. }                   => true,  true,      None, name.as_str().len();
     DeleteRecord { name }                 => false, true,      None, name.as_str().len();
+    ForgetAnswers { .. }                  => false, true,      None, 0;
+    ReleaseWhenFull { request, name, .. } => false, is_recorded(request), None, name.as_str().len();
 });
 
 /// True if the shard keeps the request's answer for a repetition.

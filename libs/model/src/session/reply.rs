@@ -86,9 +86,9 @@ pub enum SessionRefusal {
         /// The session.
         session: SessionId,
     },
-    /// The answer of this serial was acknowledged and forgotten.
+    /// The answer of this serial is forgotten: it was acknowledged, or made room for later ones.
     #[error(
-        "the client has already acknowledged the answer to serial {serial} (all below {acked_below}): use each serial once"
+        "the answer to serial {serial} is forgotten (as are all below {acked_below}), because it was acknowledged or thousands came after it: use each serial once"
     )]
     SerialForgotten {
         /// The serial of the operation.
@@ -103,9 +103,7 @@ pub enum SessionRefusal {
         serial: u64,
     },
     /// Too many answers are kept for the session.
-    #[error(
-        "the session has {limit} unacknowledged operations: read the answers, then acknowledge them with acked_below and acked"
-    )]
+    #[error("the session has {limit} operations that wait: cancel some, or use another session")]
     TooManyInFlight {
         /// The bound.
         limit: usize,

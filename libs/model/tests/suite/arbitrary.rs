@@ -479,6 +479,14 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
                 token
             }
         )),
+        session().prop_map(|session| Command::Lock(LockCommand::ForgetAnswers { session })),
+        (request(), name(), token()).prop_map(|(request, name, token)| Command::Lock(
+            LockCommand::ReleaseWhenFull {
+                request,
+                name,
+                token
+            }
+        )),
         Just(Command::Expire),
         (0..=lockstep_model::locks::LAST_START).prop_map(|above| Command::Lock(
             LockCommand::RaiseTokens {

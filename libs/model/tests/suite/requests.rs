@@ -434,3 +434,70 @@ fn a_named_owner_gives_back_what_nobody_has_heard_of() {
         assert_eq!(left, done(Reply::Lock(LockReply::Released { holds })));
     }
 }
+
+fn forget_answers(world: &mut World) -> Reply {
+    world.reply(Command::Lock(LockCommand::ForgetAnswers { session: A }))
+}
+
+fn is_forgotten(reply: &Reply) -> bool {
+    matches!(
+        reply,
+        Reply::Refused(Refusal::Session(SessionRefusal::SerialForgotten { .. }))
+    )
+}
+
+/// Old answers make room, whatever serials went to other shards. A wait and a present hold keep theirs.
+#[test]
+fn unacknowledged_answers_make_room() {
+    for step in [1, 3] {
+        let mut world = World::new();
+        let blocker = world.take(B, "late", X);
+        world.take(B, "busy", X);
+        let held = acquire(request(A, 1), &[("held", X)], Wait::Try);
+        let grant = world.reply(held.clone());
+        let late = acquire(request(A, 2), &[("late", X)], Wait::Forever);
+        world.blocks(late.clone());
+        let attempt = |serial| acquire(request(A, serial), &[("busy", X)], Wait::Try);
+        let busy = world.reply(attempt(3));
+        let serials = (4..).step_by(step).take(3 * MAX_IN_FLIGHT);
+        for serial in serials.clone() {
+            if world.reply(attempt(serial)) != busy {
+                assert_eq!(forget_answers(&mut world), Reply::Done);
+                assert_eq!(world.reply(attempt(serial)), busy);
+            }
+        }
+        assert!(is_forgotten(&world.reply(attempt(3))));
+        for serial in serials.skip(3 * MAX_IN_FLIGHT - MAX_IN_FLIGHT / 2) {
+            assert_eq!(world.reply(attempt(serial)), busy);
+        }
+        assert_eq!(world.reply(held), grant);
+        world.release(B, "late", blocker);
+        assert_eq!(world.reply(late), granted("late", X, 4, 1));
+    }
+}
+
+/// Nothing can be forgotten of a session whose requests all wait. It still releases, and only once.
+#[test]
+fn a_session_that_is_full_of_waits_releases() {
+    let mut world = World::new();
+    world.take(B, "busy", X);
+    for serial in [1, 2] {
+        world.reply(acquire(request(A, serial), &[("l", X)], Wait::Try));
+    }
+    let last = MAX_IN_FLIGHT as u64 + 3;
+    for serial in 3..last {
+        assert_eq!(forget_answers(&mut world), Reply::Done);
+        world.blocks(acquire(request(A, serial), &[("busy", X)], Wait::Forever));
+    }
+    let limit = MAX_IN_FLIGHT;
+    let full = Refusal::Session(SessionRefusal::TooManyInFlight { limit });
+    assert_eq!(forget_answers(&mut world), Reply::Refused(full));
+    let release = Command::Lock(LockCommand::ReleaseWhenFull {
+        request: request(A, last),
+        name: name("l"),
+        token: FencingToken(2),
+    });
+    let released = Reply::Lock(LockReply::Released { holds: 1 });
+    assert_eq!(world.reply(release.clone()), released);
+    assert!(is_forgotten(&world.reply(release)));
+}

@@ -6,6 +6,7 @@
 mod fan_out;
 mod pipeline;
 mod results;
+mod window;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -84,6 +85,7 @@ impl Default for Publisher {
 }
 
 /// A message that is to be stored.
+#[derive(Clone)]
 struct Incoming {
     /// Its place in the request.
     place: usize,
@@ -287,7 +289,7 @@ impl Publisher {
                 Some(Err(refusal)) => return (partition, group, Err(refusal.clone().into())),
             };
             let stored = self
-                .store(router, queue, partition, producer, after, &group)
+                .store_with_room(router, queue, partition, producer, after, &group)
                 .await;
             (partition, group, stored)
         });
@@ -404,6 +406,9 @@ impl Publisher {
             if group.iter().any(|one| one.former_id.is_some()) {
                 let ids = group.iter().map(|one| one.former_id.clone());
                 command = QueueCommand::WithFormerIds(Box::new(command), ids.collect());
+            }
+            if group.iter().any(|one| one.message.delay.0 > 0) {
+                command = sqs::hold_groups(command, &queue.record);
             }
             let bodies = group.iter().map(|one| one.body.clone()).collect();
             let name = Some(queue.record.name.clone());

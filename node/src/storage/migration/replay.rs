@@ -96,6 +96,8 @@ impl Replay {
             | LockCommand::BeginRun { .. }
             | LockCommand::CompleteRun { .. }
             | LockCommand::Resize { .. }
+            | LockCommand::ForgetAnswers { .. }
+            | LockCommand::ReleaseWhenFull { .. }
             | LockCommand::DeleteRecord { .. }
             | LockCommand::Release { .. }
             | LockCommand::Downgrade { .. }

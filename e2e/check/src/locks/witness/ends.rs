@@ -81,6 +81,8 @@ fn acts(seen: &Seen<'_>) -> Option<SessionId> {
             | LockCommand::BeginRun { .. }
             | LockCommand::CompleteRun { .. }
             | LockCommand::Resize { .. }
+            | LockCommand::ForgetAnswers { .. }
+            | LockCommand::ReleaseWhenFull { .. }
             | LockCommand::DeleteRecord { .. },
         )
         | Command::Queue(_)

@@ -31,6 +31,8 @@ tagged!(LockCommand, "lock command", {
     14 => CompleteRun { hold, start },
     15 => Resize { name, size: within("number of permits", 1..=MAX_PERMITS) },
     16 => DeleteRecord { name },
+    17 => ForgetAnswers { session },
+    18 => ReleaseWhenFull { request, name, token },
 });
 
 fn decode_locks(input: &mut Reader<'_>) -> Result<Vec<LockSpec>, DecodeError> {

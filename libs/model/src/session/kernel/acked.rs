@@ -7,7 +7,7 @@
 //! The floor alone would not do: a single request that waits for days holds it back, and all later
 //! answers would have to be kept.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use crate::types::{
     id::Serial,
@@ -64,7 +64,11 @@ impl Acked {
             });
             self.raise(below);
         }
-        news.extend(ranges.iter().filter(|range| self.add(*range)));
+        news.extend(
+            ranges
+                .iter()
+                .filter(|range| self.add(*range, MAX_ACKED_RANGES)),
+        );
         news
     }
 
@@ -79,8 +83,34 @@ impl Acked {
         }
     }
 
-    /// False if it was already there, or does not fit.
-    fn add(&mut self, range: SerialRange) -> bool {
+    /// Adds a serial, even beyond the bound: [`Acked::close_gaps`] must follow.
+    pub(crate) fn insert(&mut self, serial: Serial) {
+        let range = SerialRange {
+            from: serial,
+            below: Serial(serial.0.saturating_add(1)),
+        };
+        self.add(range, usize::MAX);
+    }
+
+    /// Closes the oldest gaps that are `unused`, until at most half of the ranges are taken. Such a gap
+    /// is nearly always the serials of other shards, but it may be a request that has yet to arrive: so no
+    /// gap is closed without need.
+    pub(crate) fn close_gaps(&mut self, unused: impl Fn(Range<Serial>) -> bool) {
+        let excess = self.ranges.len().saturating_sub(MAX_ACKED_RANGES / 2);
+        let ends = [&self.below].into_iter().chain(self.ranges.values());
+        let gaps: Vec<SerialRange> = ends
+            .zip(self.ranges.keys())
+            .map(|(&from, &below)| SerialRange { from, below })
+            .filter(|gap| unused(gap.from..gap.below))
+            .take(excess)
+            .collect();
+        for gap in gaps {
+            self.add(gap, usize::MAX);
+        }
+    }
+
+    /// False if it was already there, or would make more than `most` ranges.
+    fn add(&mut self, range: SerialRange, most: usize) -> bool {
         let SerialRange { mut from, below } = range;
         let mut below = below.min(Serial::FIRST_EPHEMERAL);
         if below <= from || below <= self.below {
@@ -97,9 +127,7 @@ impl Acked {
                 return false;
             }
             from = start;
-        } else if self.ranges.len() >= MAX_ACKED_RANGES
-            && self.ranges.range(from..=below).next().is_none()
-        {
+        } else if self.ranges.len() >= most && self.ranges.range(from..=below).next().is_none() {
             return false;
         }
         while let Some((start, end)) = self.ranges.range(from..=below).next() {

@@ -5,7 +5,10 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Abandoned, Effect, Kernel, Outcome, Stored, presence::Presence, requests::Admission};
+use super::{
+    Abandoned, Effect, Kernel, MAX_IN_FLIGHT, Outcome, Stored, presence::Presence,
+    requests::Admission,
+};
 use crate::{
     codec::Encode,
     session::SessionRefusal,
@@ -120,6 +123,28 @@ impl<R: Stored> Kernel<R> {
             Some(member) => member.requests.abandon(serial, refusal),
             None => Abandoned::Over,
         })
+    }
+
+    /// Makes room for a request of a session, by forgetting old answers: last those that are `needed`. Returns
+    /// the refusal if there is no room even then.
+    pub(crate) fn make_room(
+        &mut self,
+        session: SessionId,
+        needed: impl Fn(&R) -> bool,
+    ) -> Option<R> {
+        let Some(member) = self.member_mut(session) else {
+            return Some(self.absent(session));
+        };
+        let limit = MAX_IN_FLIGHT;
+        let has_room = member.requests.make_room(needed);
+        (!has_room).then(|| R::from(SessionRefusal::TooManyInFlight { limit }))
+    }
+
+    /// Refuses a serial from now on. It must not be waiting.
+    pub(crate) fn forget(&mut self, session: SessionId, serial: Serial) {
+        if let Some(member) = self.member_mut(session) {
+            member.requests.forget_each([serial]);
+        }
     }
 
     /// The answer to a session that may not act here.

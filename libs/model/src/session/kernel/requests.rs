@@ -127,7 +127,7 @@ impl<R: Stored> Requests<R> {
         // A request that leaves nothing behind is admitted even then: it may be the release that
         // all others wait for.
         let is_kept = may_wait || !serial.is_ephemeral();
-        if is_kept && self.pending.len() + self.answers.len() >= MAX_IN_FLIGHT {
+        if is_kept && self.is_full() {
             let limit = MAX_IN_FLIGHT;
             return Admission::Answered(R::from(SessionRefusal::TooManyInFlight { limit }));
         }
@@ -159,7 +159,7 @@ impl<R: Stored> Requests<R> {
         if self.acked.contains(serial) {
             return Abandoned::Over;
         }
-        let is_full = self.pending.len() + self.answers.len() >= MAX_IN_FLIGHT;
+        let is_full = self.is_full();
         match self.answers.entry(serial) {
             Entry::Occupied(answered) => Abandoned::Answered(&mut answered.into_mut().reply),
             Entry::Vacant(_) if is_full => Abandoned::NoRoom,
@@ -195,6 +195,37 @@ impl<R: Stored> Requests<R> {
             self.noted.pop_front();
         }
         self.noted.push_back((serial, tokens));
+    }
+
+    fn is_full(&self) -> bool {
+        self.pending.len() + self.answers.len() >= MAX_IN_FLIGHT
+    }
+
+    /// If no room is left, forgets half of the older half of the answers: last those that are `needed`. False if
+    /// all requests wait.
+    pub(crate) fn make_room(&mut self, needed: impl Fn(&R) -> bool) -> bool {
+        if self.is_full() {
+            let older = self.answers.iter().take(self.answers.len().div_ceil(2));
+            let mut older: Vec<(bool, Serial)> = older
+                .map(|(serial, answered)| (needed(&answered.reply), *serial))
+                .collect();
+            older.sort_unstable();
+            older.truncate(older.len().div_ceil(2));
+            self.forget_each(older.into_iter().map(|(_, serial)| serial));
+        }
+        !self.is_full()
+    }
+
+    /// Treats these serials as acknowledged. None of them may be waiting.
+    pub(crate) fn forget_each(&mut self, serials: impl IntoIterator<Item = Serial>) {
+        for serial in serials {
+            self.answers.remove(&serial);
+            self.acked.insert(serial);
+        }
+        self.acked.close_gaps(|gap| {
+            self.pending.range(gap.clone()).next().is_none()
+                && self.answers.range(gap).next().is_none()
+        });
     }
 
     /// Forgets the answers that the client has.

@@ -55,6 +55,8 @@ pub(super) fn requester(command: &LockCommand, state: &State) -> Option<(Request
         | LockCommand::BeginRun { .. }
         | LockCommand::CompleteRun { .. }
         | LockCommand::Resize { .. }
+        | LockCommand::ForgetAnswers { .. }
+        | LockCommand::ReleaseWhenFull { .. }
         | LockCommand::DeleteRecord { .. } => return None,
     };
     let session = request.session;
