@@ -403,9 +403,9 @@ pub(crate) enum LeaderAction {
 pub(crate) enum BackupAction {
     /// Write what the cluster holds to a file
     ///
-    /// Copies queues with their messages, the cache with its values and Redis credentials, and users and
-    /// roles, all as of one moment, while the cluster serves. The file is compressed and checksummed, only
-    /// its owner can read it, and it must not exist yet.
+    /// Copies queues with their messages, the cache with its values, and users and roles, all as of one
+    /// moment, while the cluster serves. The file is compressed and checksummed, only its owner can read it,
+    /// and it must not exist yet. Only an encrypted file has the credentials of a backing Redis.
     Save {
         /// The file to write; - is standard output
         file: PathBuf,

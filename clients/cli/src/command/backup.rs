@@ -17,6 +17,7 @@ use lockstep_client::{
     RestoreProgress,
 };
 use lockstep_envelope::Keyring;
+use lockstep_model::text::printable;
 use tokio::sync::mpsc;
 
 pub(crate) use self::verify::verify;
@@ -141,7 +142,17 @@ async fn write<W: Write>(
         file_bytes: 0,
         held: Held::default(),
     };
+    // Decodes up to the last namespace: those come early, and nothing later is of interest here.
+    let mut verifier = keys.is_none().then(BackupVerifier::default);
     while let Some(part) = next {
+        if let Some(mut reading) = verifier.take()
+            && reading.take(&part).is_ok()
+        {
+            match reading.without_credentials() {
+                Some(names) => warn_of_credentials(names, output),
+                None => verifier = Some(reading),
+            }
+        }
         match part.kind() {
             BackupPartKind::Head { cluster_id, shards } => {
                 saved.cluster_id = cluster_id;
@@ -155,16 +166,20 @@ async fn write<W: Write>(
     }
     if let Some(contents) = backup.contents() {
         saved.held = held(contents);
-        if contents.redis_credentials > 0 && keys.is_none() {
-            output.hint(format_args!(
-                "the backup holds the Redis credentials of {} of its namespaces, unencrypted: keep it secret, or give --encryption-key-file",
-                contents.redis_credentials
-            ));
-        }
     }
     let (bytes, _) = writer.finish().map_err(&failed)?;
     saved.file_bytes = bytes;
     Ok(saved)
+}
+
+fn warn_of_credentials(namespaces: &[String], output: &Output) {
+    if !namespaces.is_empty() {
+        output.hint(format_args!(
+            "this backup is not encrypted, so it lacks the Redis credentials of {}. After a restore, changes for Redis wait \
+             in the cluster until you give the credentials again with `lockstepctl cache ns update`",
+            printable(&namespaces.join(", "))
+        ));
+    }
 }
 
 const fn held(contents: BackupContents) -> Held {
@@ -196,7 +211,7 @@ async fn restore(
 ) -> Result<(), Failure> {
     let (name, own_keys) = (file.clone(), keys.cloned());
     let opened = tokio::task::spawn_blocking(move || check(&name, own_keys.as_ref()));
-    let (opened, held) = opened
+    let (opened, held, without_credentials) = opened
         .await
         .map_err(|error| Failure::Other(error.to_string()))??;
     let reader = Reader::new(Sealed::new(BufReader::new(opened), keys))
@@ -224,6 +239,7 @@ async fn restore(
     if progress.is_repeated {
         output.hint("the cluster had this backup already: nothing was changed");
     }
+    warn_of_credentials(&without_credentials, output);
     report(&progress, from_cluster_id, held, output)
 }
 
@@ -283,8 +299,8 @@ fn open(name: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
-/// Decodes all of a backup, to see that it is whole, and what it holds.
-fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held), Failure> {
+/// Decodes all of a backup, to see that it is whole, what it holds, and which namespaces lack their Redis credentials.
+fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held, Vec<String>), Failure> {
     let unreadable = |error: io::Error| cannot(name, "be read", &error);
     let mut file = open(name).map_err(unreadable)?;
     let damaged = |error: FileError| no_backup(name, &error);
@@ -298,7 +314,8 @@ fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held), Failure> {
     }
     let held = reader.contents().map_or(counted, held);
     file.rewind().map_err(unreadable)?;
-    Ok((file, held))
+    let without_credentials = verifier.without_credentials().unwrap_or_default();
+    Ok((file, held, without_credentials.to_vec()))
 }
 
 /// Reads all records; the id of the cluster that they are of.

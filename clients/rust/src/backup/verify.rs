@@ -62,6 +62,7 @@ struct Found {
     /// Partitions that have had a page. Even an empty one has one.
     paged: HashSet<PartitionId>,
     namespaces: HashSet<NamespaceId>,
+    without_credentials: Vec<String>,
     messages: u64,
     keys: u64,
     topics: u64,
@@ -99,6 +100,15 @@ impl BackupVerifier {
             Some(Part::End(_)) | None => {}
         }
         Ok(())
+    }
+
+    /// The namespaces whose Redis credentials the backup has left out, because it is not encrypted. After a
+    /// restore, each needs them again before it uses its Redis. `None` until all namespaces have come.
+    #[must_use]
+    pub fn without_credentials(&self) -> Option<&[String]> {
+        let announced = self.head.contents.as_ref()?.namespaces;
+        let has_all = self.found.namespaces.len() as u64 == announced;
+        has_all.then_some(&self.found.without_credentials)
     }
 
     /// Checks that nothing is missing.
@@ -146,8 +156,12 @@ impl Found {
                 }
             }
             Piece::Namespaces(records) => {
-                self.namespaces
-                    .extend(records.iter().map(|it| it.namespace));
+                for record in records {
+                    self.namespaces.insert(record.namespace);
+                    if record.definition.redis.is_some_and(|it| it.lacks_secrets()) {
+                        self.without_credentials.push(record.name.to_string());
+                    }
+                }
             }
             Piece::Messages { partition, .. } => {
                 if !self.partitions.contains(&partition) {

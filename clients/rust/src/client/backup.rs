@@ -23,9 +23,9 @@ use crate::{
 const RESTORE_LIMIT: Duration = Duration::from_secs(3_600);
 
 impl Client {
-    /// A copy of the cluster's state: tokens, queues, the cache with its Redis credentials, users and roles. Unless the
-    /// caller says that it will be `encrypted`, a cluster with anything that requires encryption refuses, in the place of
-    /// the first part.
+    /// A copy of the cluster's state: tokens, queues, the cache, users and roles. Unless the caller says that it will
+    /// be `encrypted`, the credentials of any backing Redis are left out, and a cluster with anything that requires
+    /// encryption refuses, in the place of the first part.
     ///
     /// It is a consistent cut of all shards.
     ///

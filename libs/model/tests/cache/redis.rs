@@ -447,7 +447,11 @@ fn a_definition_is_read_back_with_and_without_a_client_certificate() {
     let world = World::new();
     let mut redis = world.memory.backed().next().unwrap().1.clone();
     redis.identity = Password::new(Text::new("key".to_owned()).unwrap());
-    for redis in [redis.without_secrets(), redis] {
+    let bare = Redis {
+        identity: Password::default(),
+        ..redis.clone()
+    };
+    for redis in [bare, redis.without_secrets(), redis] {
         let definition = Definition {
             redis: Some(redis),
             ..Definition::default()

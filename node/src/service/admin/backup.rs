@@ -150,7 +150,8 @@ async fn save_all(
     let shards = directory.settings.shards;
     let planned = match request.with_contents {
         true => Some(Export::plan(router, request.encrypted).await?),
-        false => None,
+        false if request.encrypted => None,
+        false => export::check_whole_state(router).await.map(|()| None)?,
     };
     let export = planned.as_ref().map(|(export, _)| export);
     let head = pb::BackupHead {

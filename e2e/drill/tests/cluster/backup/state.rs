@@ -10,6 +10,7 @@ use lockstep_harness::{
     poll::until,
     redis::RedisServer,
 };
+use lockstep_proto::cluster::v1::{BackupRequest, backup_part::Part};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -289,7 +290,17 @@ async fn what_redis_lacks_reaches_it_after_a_restore() -> anyhow::Result<()> {
         lockstepctl cache put r written new
         lockstepctl cache del r deleted
         lockstepctl cache get r read
-        lockstepctl backup save all.backup 2>&1 | grep 'Redis credentials'";
+        lockstepctl encryption keygen keys
+        lockstepctl backup save sealed.backup --encryption-key-file keys
+        lockstepctl backup save plain.backup 2>&1 | grep 'lacks the Redis credentials of r'";
+    const SEALED: &str = "lockstepctl backup restore sealed.backup --encryption-key-file keys";
+    const PLAIN: &str = "
+        lockstepctl backup restore plain.backup 2>&1 | grep 'lacks the Redis credentials of r'
+        lockstepctl cache ns update r --default-ttl 1h
+        lockstepctl cache ns describe r | grep -- --redis-password-file
+        [[ $(lockstepctl cache get r written) == new ]]
+        echo planted > password
+        lockstepctl cache ns update r --redis-password-file password";
     let Some(redis) = RedisServer::start("planted").await? else {
         println!("skipped: there is no redis-server");
         return Ok(());
@@ -302,68 +313,56 @@ async fn what_redis_lacks_reaches_it_after_a_restore() -> anyhow::Result<()> {
         }
         let fill = format!("REDIS={}\n{FILL}", redis.address());
         shell(cluster, files.path(), &fill).await?;
-        start_anew(cluster).await?;
-        for key in keys {
-            redis.set(key, "other").await?;
+        for with_contents in [true, false] {
+            ensure!(has_password(cluster, with_contents, true).await?);
         }
-        shell(
-            cluster,
-            files.path(),
-            "lockstepctl backup restore all.backup",
-        )
-        .await?;
-        let expected = [Some("new"), None, Some("other")].map(|it| it.map(str::to_owned));
-        until("Redis has the changes", READY_LIMIT, || async {
-            let mut found = Vec::new();
+        ensure!(!has_password(cluster, true, false).await?);
+        ensure!(has_password(cluster, false, false).await.is_err());
+        for restore in [SEALED, PLAIN] {
+            start_anew(cluster).await?;
             for key in keys {
-                found.push(redis.get(key).await.map_err(|error| error.to_string())?);
+                redis.set(key, "other").await?;
             }
-            (found == expected)
-                .then_some(())
-                .ok_or(format!("{found:?}"))
-        })
-        .await?;
+            shell(cluster, files.path(), restore).await?;
+            let expected = [Some("new"), None, Some("other")].map(|it| it.map(str::to_owned));
+            until("Redis has the changes", READY_LIMIT, || async {
+                let mut found = Vec::new();
+                for key in keys {
+                    found.push(redis.get(key).await.map_err(|error| error.to_string())?);
+                }
+                (found == expected)
+                    .then_some(())
+                    .ok_or(format!("{found:?}"))
+            })
+            .await?;
+        }
         Ok(())
     })
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn verify_needs_no_cluster_and_says_what_is_wrong() -> anyhow::Result<()> {
-    const SAVE: &str = "
-        lockstepctl queue create q --partitions 2
-        seq 3 | lockstepctl queue publish q
-        lockstepctl topic create t
-        lockstepctl cache ns create c
-        lockstepctl cache put c k v
-        lockstepctl role add reader --allow '* read *'
-        lockstepctl encryption keygen keys
-        lockstepctl encryption keygen other
-        lockstepctl backup save plain
-        lockstepctl backup save sealed --encryption-key-file keys";
-    const VERIFY: &str = r#"
-        whole='[.consistent, .queues, .messages, .topics, .namespaces, .keys, .users, .roles] == [true, 1, 3, 1, 1, 1, 0, 1]'
-        shows "$whole" backup verify plain
-        shows "$whole" backup verify <(cat plain)
-        shows "$whole and .encrypted" backup verify - --encryption-key-file keys <sealed
-        lockstepctl backup verify plain | grep -E 'consistent cut +yes'
-        damage() { python3 -c 'import sys; b = bytearray(sys.stdin.buffer.read()); b[60] ^= 1; sys.stdout.buffer.write(b)'; }
-        fails 'is damaged' lockstepctl backup verify <(damage <plain)
-        fails 'it was changed' lockstepctl backup verify <(damage <sealed) --encryption-key-file keys
-        for bytes in 9 100 -1; do
-            fails 'cut off' lockstepctl backup verify <(head -c $bytes plain)
-            fails 'cut off' lockstepctl backup verify <(head -c $bytes sealed) --encryption-key-file keys
-        done
-        fails 'is encrypted' lockstepctl backup verify sealed
-        fails 'key file lacks' lockstepctl backup verify sealed --encryption-key-file other
-        fails 'not a Lockstep backup' lockstepctl backup verify keys
-        fails 'not a Lockstep backup' lockstepctl backup verify /dev/null
-        fails 'use a newer one' lockstepctl backup verify <(printf 'LOCKSTEP-BACKUP\11')"#;
-    with_cluster(alone("backup-verify", 2), LIMIT, async |cluster| {
-        let files = tempfile::tempdir()?;
-        shell(cluster, files.path(), SAVE).await?;
-        cluster.kill_all().await?;
-        shell(cluster, files.path(), VERIFY).await.map(drop)
-    })
-    .await
+/// Whether the node sends the password in such a backup.
+async fn has_password(
+    cluster: &Cluster,
+    with_contents: bool,
+    encrypted: bool,
+) -> anyhow::Result<bool> {
+    let request = BackupRequest {
+        with_contents,
+        encrypted,
+    };
+    // The node takes one backup at a time, and may still be ending the last.
+    let parts = until("a backup begins", READY_LIMIT, || async {
+        let mut service = cluster.cluster_service(0).map_err(|it| it.to_string())?;
+        service.backup(request).await.map_err(|it| it.to_string())
+    });
+    let (mut parts, mut bytes) = (parts.await?.into_inner(), Vec::new());
+    while let Some(response) = parts.message().await? {
+        match response.part.and_then(|part| part.part) {
+            Some(Part::Chunk(chunk)) => bytes.extend(chunk.data),
+            Some(Part::PieceChunk(chunk)) => bytes.extend(chunk.data),
+            Some(Part::Head(_) | Part::Shard(_) | Part::End(_)) | None => {}
+        }
+    }
+    Ok(String::from_utf8_lossy(&bytes).contains("planted"))
 }

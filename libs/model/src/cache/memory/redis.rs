@@ -11,6 +11,10 @@ use crate::codec::{
 /// Longest URL, password, prefix, identity or list of authorities in bytes: some certificates.
 pub const MAX_REDIS_TEXT: usize = 16 << 10;
 
+/// Stands for a secret that a backup has left out. It is a text rather than a tag, so that the format stays, and
+/// every `lockstepctl` that knows it can verify and restore such a backup.
+const WITHHELD: &str = "\0withheld from an unencrypted backup\0";
+
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Redis {
@@ -39,14 +43,30 @@ impl Redis {
         texts.iter().map(|text| text.0.len()).sum()
     }
 
-    /// The same, without the password and the identity.
+    /// The same, with a mark in the place of the password and of the identity, if it has them.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
+        let withheld = |secret: &Password| match secret.is_empty() {
+            true => Password::default(),
+            false => Password(Text(WITHHELD.to_owned())),
+        };
         Self {
-            password: Password::default(),
-            identity: Password::default(),
+            password: withheld(&self.password),
+            identity: withheld(&self.identity),
             ..self.clone()
         }
+    }
+
+    /// True if it has a password or an identity, and not only their marks.
+    #[must_use]
+    pub fn has_secrets(&self) -> bool {
+        *self != self.without_secrets()
+    }
+
+    /// True if it cannot be used until its owner gives the password or the identity again.
+    #[must_use]
+    pub fn lacks_secrets(&self) -> bool {
+        self.password.is_withheld() || self.identity.is_withheld()
     }
 
     /// Writes an optional one. One with an identity has a tag of its own.
@@ -124,6 +144,12 @@ impl Password {
     #[must_use]
     pub fn reveal(&self) -> &str {
         self.0.as_str()
+    }
+
+    /// True if there was one, which a backup has left out.
+    #[must_use]
+    pub fn is_withheld(&self) -> bool {
+        self.reveal() == WITHHELD
     }
 
     /// True if there is none.

@@ -1,6 +1,7 @@
 //! Reads queues, the cache and accounts for a backup, while the cluster serves.
 //!
 //! Invariants: all of it is of one [cut](super::cut). Whatever forbids the backup is found before its first part is sent.
+//! Only an encrypted backup has the credentials of a backing Redis.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -8,7 +9,7 @@ use futures::future::try_join_all;
 use lockstep_model::{
     Answer, FencingToken, MetaAnswer, MetaQuery, MetaRefusal, Query, ShardId, Timestamp,
     backup::{BackupQuery, Found, Moment, Phase, Piece},
-    cache::memory::WritePolicy,
+    cache::memory::{WritePolicy, redis::Redis},
     meta::{NamespaceRecord, QueueRecord, Settings},
     name::Name,
     page::MAX_PAGE,
@@ -84,6 +85,9 @@ impl Export {
         }
         for record in &mut export.namespaces {
             record.manager.clear();
+            if let Some(redis) = record.definition.redis.as_mut().filter(|_| !is_encrypted) {
+                *redis = redis.without_secrets();
+            }
         }
         Ok((export, cut))
     }
@@ -127,9 +131,7 @@ impl Export {
             backup_id: rand::random(),
             queues: self.queues.len() as u64,
             namespaces: self.namespaces.len() as u64,
-            redis_credentials: redis
-                .filter(|redis| **redis != redis.without_secrets())
-                .count() as u64,
+            redis_credentials: redis.filter(|redis| redis.has_secrets()).count() as u64,
             requires_encryption: self.requiring_encryption().is_some(),
             terms_before: shards()
                 .map(|(_, it, _)| it.terms_before.0)
@@ -395,6 +397,30 @@ async fn namespaces(cut: &mut Cut) -> Result<Vec<NamespaceRecord>, Fault> {
         if !page.more {
             return Ok(all);
         }
+    }
+}
+
+/// Refuses to send the shards' whole state in the clear if it has the credentials of a Redis.
+pub(super) async fn check_whole_state(node: &NodeContext) -> Result<(), Fault> {
+    let mut last = Vec::new();
+    loop {
+        let query = Query::Meta(next_namespaces(&last));
+        let Answer::Meta(MetaAnswer::Namespaces(page)) = node.query(ShardId::META, query).await?
+        else {
+            return Err(wrong_answer());
+        };
+        let has_secrets =
+            |it: &&NamespaceRecord| it.definition.redis.as_ref().is_some_and(Redis::has_secrets);
+        if let Some(NamespaceRecord { name, .. }) = page.rows.iter().find(has_secrets) {
+            let words = format!(
+                "must be true unless with_contents is: the shards' state has the Redis credentials of {name}"
+            );
+            return Err(Fault::invalid("encrypted", words));
+        }
+        if !page.more {
+            return Ok(());
+        }
+        last = page.rows;
     }
 }
 

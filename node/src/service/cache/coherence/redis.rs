@@ -68,10 +68,18 @@ impl Session {
     /// Connects.
     ///
     /// # Errors
-    /// If the server does not answer, refuses the password, or may drop keys.
+    /// If the server does not answer, refuses the password, or may drop keys; or if a backup has left the credentials out.
     pub async fn open(redis: &Redis) -> Result<Self, RedisError> {
         let to = Address::parse(redis.url.as_str())?;
         let address = to.to_string();
+        // A server may let anybody in, as another user with other rights.
+        if redis.lacks_secrets() {
+            let options = match redis.password.is_withheld() {
+                true => "--redis-password-file",
+                false => "--redis-cert and --redis-key",
+            };
+            return Err(RedisError::Withheld { address, options });
+        }
         let tls = to.is_secure.then(|| OutsideTls {
             authorities: redis.authorities.as_str(),
             identity: redis.identity.reveal(),

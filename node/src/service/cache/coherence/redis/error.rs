@@ -46,6 +46,16 @@ pub enum RedisError {
         /// The server's address.
         address: String,
     },
+    /// Its credentials were not in the backup that the namespace came from.
+    #[error(
+        "the Redis at {address} is not used until it has its credentials again, which an unencrypted backup left out: run `lockstepctl cache ns update` with {options}"
+    )]
+    Withheld {
+        /// The server's address.
+        address: String,
+        /// Those that give what is missing.
+        options: &'static str,
+    },
     /// It may drop what it has.
     #[error(
         "the Redis at {address} evicts keys when its memory is full ({policy}): set its maxmemory-policy to noeviction"
@@ -155,7 +165,7 @@ impl RedisError {
             Self::Address(_) | Self::Unreachable { .. } | Self::Tls { .. } | Self::Here(_) => {
                 Reason::RedisUnreachable
             }
-            Self::Login { .. } => Reason::RedisLoginRefused,
+            Self::Login { .. } | Self::Withheld { .. } => Reason::RedisLoginRefused,
             Self::Evicts { .. } => Reason::RedisEvicts,
             Self::Full { .. } => Reason::RedisFull,
             Self::Cluster { .. } | Self::Refuses { .. } | Self::FencedOff { .. } => {
@@ -175,6 +185,7 @@ impl From<RedisError> for Fault {
             | RedisError::Here(_) => Code::Unavailable,
             RedisError::Full { .. } => Code::ResourceExhausted,
             RedisError::Login { .. }
+            | RedisError::Withheld { .. }
             | RedisError::Cluster { .. }
             | RedisError::Evicts { .. }
             | RedisError::Refuses { .. } => Code::FailedPrecondition,
