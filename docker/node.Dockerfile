@@ -68,7 +68,8 @@ LABEL org.opencontainers.image.title="lockstep-node" \
 COPY --from=files /root-of-image/ /
 USER 65532:65532
 # Who runs it says how it is reached (LOCKSTEP_CLIENT_ADVERTISE, LOCKSTEP_PEER_ADVERTISE) and who founds
-# the cluster (LOCKSTEP_INITIAL_NODES).
+# the cluster (LOCKSTEP_INITIAL_NODES). A new cluster also needs LOCKSTEP_TLS_DIR and LOCKSTEP_AUTH_DIR, or else
+# LOCKSTEP_INSECURE=true.
 ENV LOCKSTEP_DATA_DIR=/var/lib/lockstep/data \
     LOCKSTEP_CLIENT_LISTEN=0.0.0.0:7400 \
     LOCKSTEP_PEER_LISTEN=0.0.0.0:7401 \

@@ -95,6 +95,7 @@ impl Node {
             http_listen: address(HTTP_PORT),
             sqs_listen: address(SQS_PORT),
             redis_listen: address(REDIS_PORT),
+            insecure: Some(true),
             memory_mib: Some(os::MEMORY_BYTES >> 20),
             ..flags
         })?;

@@ -39,7 +39,10 @@ use self::lock_shards::LockShardChoice;
 use crate::{
     cluster::status::NotReady,
     net::{peer, transport::Dialer},
-    process::{config::Config, version},
+    process::{
+        config::{Config, Unprotected},
+        version,
+    },
     storage::{
         Storage,
         identity::{Founding, Identity, IdentityError, PLANNED, parse_plan, plan_bytes},
@@ -81,6 +84,9 @@ pub enum FormationError {
     /// The settings do not allow a placement.
     #[error("the cluster cannot be founded: {0}")]
     Placement(String),
+    /// A new cluster would be open to the network.
+    #[error(transparent)]
+    Unprotected(#[from] Unprotected),
     /// This release cannot serve in the cluster.
     #[error(transparent)]
     Version(#[from] version::Unsupported),
@@ -230,7 +236,7 @@ impl Lobby {
     /// Stores the founder's plan.
     ///
     /// # Errors
-    /// If this node belongs to another cluster, is active already under another id, or cannot store.
+    /// If this node belongs to another cluster, is active already under another id, may found none, or cannot store.
     pub async fn found(&self, request: pb::FoundRequest) -> Result<(), Status> {
         let plan = parse_plan(&request.plan)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -262,6 +268,9 @@ impl Lobby {
                 )))
             };
         }
+        if let Err(unprotected) = self.config.may_found() {
+            return Err(Status::failed_precondition(unprotected.to_string()));
+        }
         identity
             .save(&self.storage)
             .await
@@ -290,6 +299,7 @@ impl Lobby {
             }
             self.forget(&identity).await?;
         }
+        self.warn_if_it_can_only_join();
         let founder = self.config.initial_nodes.first() == Some(&self.config.peer_advertise);
         if founder {
             self.lead_founding(&peers).await
@@ -371,6 +381,7 @@ impl Lobby {
                     Gathered::Empty(nodes) => nodes,
                     Gathered::Joined(identity) => return Ok(identity),
                 };
+                self.config.may_found()?;
                 let identity = self.plan(nodes)?;
                 identity.save(&self.storage).await?;
                 self.identity.send_replace(Some(identity.clone()));

@@ -27,7 +27,7 @@ pub use host::HostError;
 pub use queue_defaults::QueueDefaults;
 pub(crate) use raw::maybe_empty_path;
 pub use raw::{Flags, Raw};
-pub use security::{AuthConfig, CallerLimits, OidcConfig, TlsMode};
+pub use security::{AuthConfig, CallerLimits, OidcConfig, TlsMode, Unprotected};
 
 /// Shortest election timeout: below it, a busy machine holds elections all day.
 const MIN_ELECTION_TIMEOUT_MS: u64 = 300;
@@ -119,6 +119,8 @@ pub struct Config {
     pub tls_key_file: Option<PathBuf>,
     /// Who may do what; none: everybody may do everything.
     pub auth: Option<AuthConfig>,
+    /// The owner lets it found a cluster that the network can reach without TLS or users.
+    pub insecure: bool,
     /// Whether plain text is still spoken beside TLS.
     pub tls_mode: TlsMode,
     /// The keys of the data directory; none: it is not encrypted.
@@ -316,6 +318,7 @@ impl Checker {
             tls_dir: raw.tls_dir,
             tls_key_file: raw.tls_key_file,
             auth,
+            insecure: raw.insecure,
             tls_mode,
             allowed_hosts,
             encryption_key_file: raw.encryption_key_file,

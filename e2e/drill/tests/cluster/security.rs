@@ -3,6 +3,7 @@
 mod at_rest;
 mod client_ports;
 mod files;
+mod founding;
 mod least_rights;
 mod members;
 mod methods;

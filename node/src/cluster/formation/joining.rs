@@ -28,6 +28,17 @@ use crate::{
 const NONCE: &str = "join-nonce";
 
 impl Lobby {
+    /// Only the others' answers tell whether an empty node founds or joins, and they may never come.
+    pub(super) fn warn_if_it_can_only_join(&self) {
+        let config = &self.config;
+        if self.identity.borrow().is_none()
+            && config.initial_nodes.contains(&config.peer_advertise)
+            && let Err(unprotected) = config.may_found()
+        {
+            tracing::warn!("looking for a running cluster to join: {unprotected}");
+        }
+    }
+
     /// Asks a member for an id. None if it gave none; then the next one is asked, or the same again.
     pub(super) async fn ask_to_join(
         &self,

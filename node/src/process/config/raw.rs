@@ -17,6 +17,7 @@ macro_rules! keys {
     ($(
         $(#[doc = $help:tt])+
         $(#[serde $serde:tt])?
+        $(#[arg $arg:tt])?
         $key:ident[$value:tt]: $type:ty = $default:expr;
     )+) => {
         /// Every key that the environment may set, lower case, without the prefix.
@@ -46,6 +47,7 @@ macro_rules! keys {
             $(
                 $(#[doc = $help])+
                 #[arg(long, value_name = $value)]
+                $(#[arg $arg])?
                 #[serde(skip_serializing_if = "Option::is_none")]
                 pub $key: Option<<$type as Setting>::Flag>,
             )+
@@ -136,6 +138,9 @@ keys! {
     /// Ask clients who they are, and let them do what the file `rights` of this directory allows. Who they are is told
     /// by their certificates, or by tokens whose hashes are in the file `tokens` [default: everybody may do everything]
     auth_dir["DIR"]: Option<PathBuf> = None;
+    /// Found a new cluster although this node listens beyond loopback without TLS or without users [default: false]
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    insecure["BOOL"]: bool = false;
     /// Without auth_dir: more host names that the HTTP and SQS ports answer to; *.DOMAIN stands for all in a domain.
     #[serde(deserialize_with = "list")]
     allowed_hosts["HOST,..."]: Vec<String> = Vec::new();

@@ -2,9 +2,9 @@
 //!
 //! Invariant: a setting that would silently protect nothing is refused.
 
-use std::{num::NonZeroU32, path::PathBuf};
+use std::{net::SocketAddr, num::NonZeroU32, path::PathBuf};
 
-use super::{Checker, Raw};
+use super::{Checker, Config, Raw};
 
 /// How far a node has come on the way from plain text to TLS. Nodes that are one step apart work together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +60,47 @@ pub struct CallerLimits {
     pub sessions: usize,
     /// Bytes of unanswered requests.
     pub bytes_in_flight: usize,
+}
+
+/// Why a node founds no cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this node founds no cluster, because {key} is {address}, which is beyond loopback, and {lack}. Protect the node \
+    (docs/operate/security.md), or set insecure to true (--insecure, LOCKSTEP_INSECURE=true)"
+)]
+pub struct Unprotected {
+    key: &'static str,
+    address: SocketAddr,
+    lack: &'static str,
+}
+
+impl Config {
+    /// Checks that a new cluster would not be open to the network without its owner's word.
+    ///
+    /// # Errors
+    /// If it would.
+    pub fn may_found(&self) -> Result<(), Unprotected> {
+        let lack = match (&self.tls_dir, &self.auth, self.tls_mode) {
+            _ if self.insecure => return Ok(()),
+            (None, None, _) => "neither tls_dir nor auth_dir is set",
+            (None, Some(_), _) => "tls_dir is not set",
+            (Some(_), None, _) => "auth_dir is not set",
+            (Some(_), Some(_), TlsMode::Accept | TlsMode::Prefer) => "tls_mode accepts plain text",
+            (Some(_), Some(_), TlsMode::Mesh | TlsMode::Require) => return Ok(()),
+        };
+        let listeners = [
+            ("client_listen", Some(self.client_listen)),
+            ("peer_listen", Some(self.peer_listen)),
+            ("http_listen", Some(self.http_listen)),
+            ("sqs_listen", self.sqs_listen),
+            ("redis_listen", self.redis_listen),
+        ];
+        let open = listeners.into_iter().find_map(|(key, address)| {
+            let address = address.filter(|it| !it.ip().to_canonical().is_loopback())?;
+            Some(Unprotected { key, address, lack })
+        });
+        open.map_or(Ok(()), Err)
+    }
 }
 
 impl Checker {

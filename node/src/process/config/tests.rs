@@ -117,6 +117,39 @@ fn front_ends_are_off_until_set_and_need_ports_of_their_own() {
 }
 
 #[test]
+fn a_founder_beyond_loopback_needs_tls_and_users_or_its_owners_word() {
+    let may_found = |flags: Flags| load(&flags).unwrap().may_found().is_ok();
+    let at = |address: &str| Flags {
+        redis_listen: Some(address.to_owned()),
+        ..flags()
+    };
+    for address in ["127.0.0.2:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
+        assert!(may_found(at(address)), "{address}");
+    }
+    for address in ["0.0.0.0:1", "[::]:1", "192.0.2.1:1"] {
+        for (tls, auth, mode, insecure, expected) in [
+            (false, false, "require", false, false),
+            (true, false, "require", false, false),
+            (false, true, "require", false, false),
+            (true, true, "accept", false, false),
+            (true, true, "prefer", false, false),
+            (true, true, "mesh", false, true),
+            (true, true, "require", false, true),
+            (false, false, "require", true, true),
+        ] {
+            let flags = Flags {
+                tls_dir: tls.then(|| "tls".into()),
+                auth_dir: auth.then(|| "auth".into()),
+                tls_mode: Some(mode.to_owned()),
+                insecure: Some(insecure),
+                ..at(address)
+            };
+            assert_eq!(may_found(flags), expected, "{address} {tls} {auth} {mode}");
+        }
+    }
+}
+
+#[test]
 fn addresses_are_told_what_is_wrong_with_them() {
     let told = |address: &str| {
         let flags = Flags {

@@ -45,6 +45,20 @@ fn only_nodes_with_tls_are_told_of_certificates() {
 }
 
 #[test]
+fn nodes_may_found_an_open_cluster_only_if_the_spec_asks_for_one() {
+    let usual = pod(&objects(json!({})).unwrap());
+    assert!(!usual.to_string().contains("LOCKSTEP_INSECURE"));
+    for spec in [
+        json!({"tls": {"mode": "Disabled"}}),
+        json!({"tls": {"mode": "Optional"}}),
+        json!({"auth": {"enabled": false}}),
+    ] {
+        let made = objects(spec).unwrap();
+        assert_eq!(environment(&made, "LOCKSTEP_INSECURE"), "true");
+    }
+}
+
+#[test]
 fn nodes_get_a_token_and_keys_only_if_the_spec_needs_them() {
     let open = pod(&objects(json!({"auth": {"enabled": false}})).unwrap());
     assert_eq!(open["spec"]["automountServiceAccountToken"], false);
