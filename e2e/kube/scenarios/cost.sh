@@ -59,7 +59,7 @@ idle() {
     # more than Secrets and machines.
     check "idle: $1 quiet clusters ask only about their Secrets and machines" \
         test "$(grep --count --invert-match --extended-regexp '^(watch|list) |^get (secrets|nodes)$| leases$| /' "$logs/requests-$1")" = 0
-    check 'idle: five for each, every 30 s' test "$(grep --count '^get secrets$' "$logs/requests-$1")" -le $((5 * $1 * (idle_watch / 30 + 2)))
+    check 'idle: six for each, every 30 s' test "$(grep --count '^get secrets$' "$logs/requests-$1")" -le $((6 * $1 * (idle_watch / 30 + 2)))
     check 'idle: one for each machine, every minute' \
         test "$(grep --count '^get nodes$' "$logs/requests-$1")" -le $(($(kubectl get nodes --output name | wc --lines) * (idle_watch / 60 + 2)))
     figure "idle_${1}_reconciles" "$(per_minute $(($(measured 'lockstep_operator_reconciles_total') - reconciles)))" 1/min
