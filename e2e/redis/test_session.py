@@ -127,3 +127,37 @@ def test_a_client_gets_only_the_replies_that_it_wants(wires: list[Wire]) -> None
     expected = [b"first", 2, b"second", [b"unsubscribe", "$-1", 0], "+OK", b"3", "+RESET", b"last"]
     wires[0].socket.sendall(b"".join(encode(*command.split()) for command in commands.split(";")))
     assert [wires[0].read() for _ in expected] == expected
+
+
+def test_the_keyspace_counts_the_keys_with_a_ttl_and_their_mean(wires: list[Wire]) -> None:
+    def keyspace() -> tuple[int, int, int]:
+        keys, expires, mean = (int(field.split("=")[1]) for field in info(wires[1])["db0"].split(","))
+        return keys, expires, round(mean / 3_600_000)
+
+    wire = wires[0]
+    wire.pipeline([["SET", "a", 1], ["SET", "b", 1, "EX", 3_600], ["RPUSH", "c", 1], ["EXPIRE", "c", 5 * 3_600]])
+    assert keyspace() == (3, 2, 3)
+    wire.pipeline([["PERSIST", "b"], ["RENAME", "c", "d"]])
+    assert keyspace() == (3, 1, 5)
+    wire("PEXPIRE", "d", 1)
+    until("the expired key is not counted", lambda: keyspace() == (2, 0, 0))
+
+
+def test_a_watch_notices_its_key_come_and_expire_but_no_other(wires: list[Wire]) -> None:
+    watcher, bystander, writer = wires
+    assert writer("SET", "stays", 1) == watcher("WATCH", "k") == bystander("WATCH", "other") == "+OK"
+    assert writer("SET", "k", 1, "PX", 1) == "+OK"
+    until("its row is swept", lambda: writer("DBSIZE") == 1)
+    assert [transact(watcher, ["PING"]), transact(bystander, ["PING"])] == ["*-1", ["+PONG"]]
+    assert watcher("WATCH", "k") == "+OK"
+    assert transact(watcher, ["PING"]) == ["+PONG"]
+
+
+def test_a_key_that_has_expired_before_its_watch_is_not_changed_by_the_sweep(wires: list[Wire]) -> None:
+    wire = wires[0]
+    for _ in range(5):
+        assert wire("SET", "k", 1, "PX", 1) == "+OK"
+        until("it has expired", lambda: wire("PTTL", "k") == -2)
+        assert wire("WATCH", "k") == "+OK"
+        until("its row is swept", lambda: wire("DBSIZE") == 0)
+        assert transact(wire, ["PING"]) == ["+PONG"]

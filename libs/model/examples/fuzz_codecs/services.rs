@@ -60,6 +60,7 @@ impl Services {
                 write.version.sequence = present.sequence.saturating_add(1);
             }
             CacheCommand::Expire { key, version, .. }
+            | CacheCommand::ExpireTraced { key, version, .. }
             | CacheCommand::Lapse { key, version, .. }
             | CacheCommand::Release { key, version } => {
                 (*key, *version) = (aim, present);
@@ -84,7 +85,7 @@ impl Services {
                 }
             }
             CacheCommand::ArchiveAnswers { keys } => *keys = vec![aim],
-            CacheCommand::Forget | CacheCommand::ForgetDeletions => {}
+            CacheCommand::Forget | CacheCommand::ForgetTraced | CacheCommand::ForgetDeletions => {}
         }
         Some(command.into())
     }

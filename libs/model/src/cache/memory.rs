@@ -57,7 +57,7 @@ use footprint::Footprint;
 use history::History;
 use receipt::{Receipts, SlotId};
 use table::RowTable;
-use tombstones::Tombstones;
+use tombstones::{Tombstones, Trace};
 
 /// How long answers are kept for those who ask again. Clients give up before.
 pub const REPEAT_LIFE: Millis = Millis(60_000);
@@ -109,6 +109,8 @@ struct Index {
     /// See [`footprint`].
     footprints: BTreeMap<NamespaceId, Footprint>,
     usage: BTreeMap<NamespaceId, Usage>,
+    /// How many values have a TTL, and the sum of the times at which these end. Never of none.
+    ttls: BTreeMap<NamespaceId, (u64, u128)>,
     /// See [`Memory::patch_bytes`].
     patch_bytes: u64,
     /// Namespaces that have a Redis behind them.
@@ -192,12 +194,17 @@ impl Memory {
             CacheCommand::Remove { namespace } => self.remove(namespace),
             CacheCommand::Write { key, write } => self.write(place, &key, &write, bodies)?,
             CacheCommand::Expire { key, version, then } => {
-                if self.expire_value(&key, version, then, place.at) {
+                if self.expire_value(&key, version, then, place.at, Trace::None) {
+                    self.change(&key, 0);
+                }
+            }
+            CacheCommand::ExpireTraced { key, version, then } => {
+                if self.expire_value(&key, version, then, place.at, Trace::Left) {
                     self.change(&key, 0);
                 }
             }
             CacheCommand::Lapse { key, version, then } => {
-                if self.expire_value(&key, version, then, place.at) {
+                if self.expire_value(&key, version, then, place.at, Trace::None) {
                     self.lapse(&key);
                 }
             }
@@ -207,7 +214,8 @@ impl Memory {
             CacheCommand::Dismiss { agent } => {
                 self.agents.remove(&agent);
             }
-            CacheCommand::Forget => return Ok(self.forget(place.at)),
+            CacheCommand::Forget => return Ok(self.forget(place.at, Trace::None)),
+            CacheCommand::ForgetTraced => return Ok(self.forget(place.at, Trace::Left)),
             CacheCommand::ForgetDeletions => return Ok(self.forget_deletions()),
             CacheCommand::ArchiveAnswers { keys } => self.archive_answers(&keys),
             CacheCommand::Load { key, load } => self.load(place, &key, &load, bodies),

@@ -64,7 +64,7 @@ fields!(Entry {
 
 impl Entry {
     /// True if the key was not written, and has not expired, since it was read with this version. A key that had no
-    /// value and has none counts as unchanged once its last deletion is forgotten, a minute later. Ask
+    /// value and has none counts as unchanged once its last deletion is forgotten. Ask
     /// [`View::may_hide_deletion`] too.
     #[must_use]
     pub fn is_unchanged_since(&self, watched: Version, had_value: bool) -> bool {

@@ -96,8 +96,10 @@ impl Naive {
                 let (count, more) = (0, false);
                 return Ok(CacheReply::Forgotten { count, more });
             }
-            // No history has it: see `tombstones.rs`.
-            CacheCommand::ArchiveAnswers { .. } => None,
+            // No history has them: see `tombstones.rs`.
+            CacheCommand::ArchiveAnswers { .. }
+            | CacheCommand::ExpireTraced { .. }
+            | CacheCommand::ForgetTraced => None,
             // Their namespaces have a Redis behind them: see `redis.rs`.
             CacheCommand::Load { .. }
             | CacheCommand::Lapse { .. }

@@ -31,6 +31,10 @@ struct Shard {
 
 impl Shard {
     fn new() -> Self {
+        Self::with(Definition::default())
+    }
+
+    fn with(definition: Definition) -> Self {
         let mut shard = Self {
             machine: Machine::new_data(ShardId(1)),
             index: 0,
@@ -39,7 +43,7 @@ impl Shard {
         shard.apply(CacheCommand::Set {
             namespace: NAMESPACE,
             revision: 1,
-            definition: Definition::default(),
+            definition,
         });
         shard
     }
@@ -76,6 +80,15 @@ impl Shard {
     }
 
     fn transact(&mut self, keys: &[CacheKey], value: ValueWrite) -> Version {
+        self.transact_until(keys, value, None)
+    }
+
+    fn transact_until(
+        &mut self,
+        keys: &[CacheKey],
+        value: ValueWrite,
+        expires: Option<ShardTime>,
+    ) -> Version {
         let version = self.next_version();
         let steps = keys.iter().map(|key| {
             let found = self.memory().found(key);
@@ -83,7 +96,7 @@ impl Shard {
                 version,
                 value,
                 kind: Kind::Bytes,
-                expires: None,
+                expires,
             };
             let step = KeyStep {
                 expected: found.value.map(|_| found.version),
@@ -278,4 +291,33 @@ fn values_marks_of_loads_and_deletions_under_back_local_keep_their_rows() {
     shard.apply(CacheCommand::ArchiveAnswers { keys: keys.clone() });
     assert!(keys.iter().all(|key| shard.has_row(key)));
     assert!(shard.memory().get(&keys[0]).body.is_some());
+}
+
+#[test]
+fn a_value_that_expires_or_is_evicted_leaves_a_tombstone_or_its_version() {
+    for (one_shard, expires, stays) in [(true, 1, true), (true, 2, false), (false, 1, false)] {
+        let mut shard = Shard::with(Definition {
+            one_shard,
+            ..Definition::default()
+        });
+        let keys = keys(1, 8);
+        let version = shard.transact_until(&keys, PUT, Some(ShardTime(expires)));
+        let (key, then) = (keys[0].clone(), shard.next_version());
+        shard.now = 1;
+        shard.apply(CacheCommand::ExpireTraced { key, version, then });
+        shard.restart();
+        let left = |it: &Shard| {
+            (
+                it.has_row(&keys[0]),
+                it.memory().forgotten_deletion(NAMESPACE),
+            )
+        };
+        assert_eq!(
+            left(&shard),
+            (stays, if stays { Version::NONE } else { version })
+        );
+        shard.now += REPEAT_LIFE.0;
+        shard.apply(CacheCommand::ForgetTraced);
+        assert_eq!(left(&shard), (false, if stays { then } else { version }));
+    }
 }

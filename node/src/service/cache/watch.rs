@@ -165,7 +165,11 @@ async fn ask(
             Changes::Missed { to } => return Ok((to, None)),
             Changes::Gone => return Err(CacheRefusal::NamespaceGone { namespace }.into()),
             // Any command gives it one, and this one only does what is due anyway.
-            Changes::NoPosition => drop(context.command(shard, CacheCommand::Forget.into()).await?),
+            Changes::NoPosition => drop(
+                context
+                    .command(shard, CacheCommand::ForgetTraced.into())
+                    .await?,
+            ),
         }
     }
     let words = format!("shard {shard} has no steady leader: try again");

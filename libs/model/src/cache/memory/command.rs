@@ -51,7 +51,16 @@ pub enum CacheCommand {
         /// How.
         write: RowWrite,
     },
-    /// A value's time is over. Nothing happens if the key was written since and got more time.
+    /// As [`Self::Expire`], and whoever watches the absent key can tell that it had a value: see [`super::tombstones`].
+    ExpireTraced {
+        /// The key.
+        key: CacheKey,
+        /// The value.
+        version: Version,
+        /// The key's version without it.
+        then: Version,
+    },
+    /// A value's time is over. Nothing happens if the key was written since and got more time. Only in stored entries.
     Expire {
         /// The key.
         key: CacheKey,
@@ -80,8 +89,10 @@ pub enum CacheCommand {
         /// The agent.
         agent: AgentId,
     },
-    /// What is remembered too long is forgotten. At most [`MAX_FORGOTTEN`] of it.
+    /// What is remembered too long is forgotten. At most [`MAX_FORGOTTEN`] of it. Only in stored entries.
     Forget,
+    /// As [`Self::Forget`], and tombstones leave their version to [`super::Memory::forgotten_deletion`].
+    ForgetTraced,
     /// A key that is not here has this value in the Redis behind it. The value follows in the log entry. Nothing
     /// happens if the key is here by now.
     Load {
@@ -166,10 +177,12 @@ properties!(CacheCommand, {
     Remove { .. }          => false, true,      None, 0;
     Write { key, write }   => false, true,      None, key.name().len() + write.weight();
     Expire { key, .. }     => false, true,      None, key.name().len();
+    ExpireTraced { key, .. } => false, true,    None, key.name().len();
     Lapse { key, .. }      => false, true,      None, key.name().len();
     Admit { .. }           => false, true,      None, 0;
     Dismiss { .. }         => false, true,      None, 0;
     Forget                 => false, true,      None, 0;
+    ForgetTraced           => false, true,      None, 0;
     Load { key, load }     => true,  true,      None, key.name().len() + load.body.length as usize;
     Saved { .. }           => false, true,      None, 0;
     Release { key, .. }    => false, true,      None, key.name().len();
@@ -201,9 +214,11 @@ impl CacheCommand {
             Self::Set { .. }
             | Self::Remove { .. }
             | Self::Expire { .. }
+            | Self::ExpireTraced { .. }
             | Self::Admit { .. }
             | Self::Dismiss { .. }
             | Self::Forget
+            | Self::ForgetTraced
             | Self::ForgetDeletions
             | Self::ArchiveAnswers { .. }
             | Self::Saved { .. }
@@ -224,9 +239,11 @@ impl CacheCommand {
             Self::Set { .. }
             | Self::Remove { .. }
             | Self::Expire { .. }
+            | Self::ExpireTraced { .. }
             | Self::Admit { .. }
             | Self::Dismiss { .. }
             | Self::Forget
+            | Self::ForgetTraced
             | Self::ForgetDeletions
             | Self::ArchiveAnswers { .. }
             | Self::Saved { .. }

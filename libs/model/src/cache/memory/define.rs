@@ -1,7 +1,7 @@
 //! Namespaces come, change and go.
 //!
 //! Invariants: a shard goes by the latest revision; a namespace that was removed never comes back. Its keys
-//! are dropped in steps, by [`super::CacheCommand::Forget`]; nothing of them can be seen meanwhile.
+//! are dropped in steps, by [`super::CacheCommand::ForgetTraced`]; nothing of them can be seen meanwhile.
 
 use super::{CacheRefusal, Definition, Due, Eviction, Known, Memory};
 use crate::{

@@ -5,6 +5,7 @@
 
 use super::{
     CacheReply, Due, Memory, command::MAX_FORGOTTEN, define::AT_ONCE, packed::Tombstone, row::Row,
+    tombstones::Trace,
 };
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
@@ -33,7 +34,7 @@ impl Memory {
         Some((row.expires?, row.version))
     }
 
-    /// When [`super::CacheCommand::Forget`] is to be proposed; none if nothing will be due.
+    /// When [`super::CacheCommand::ForgetTraced`] is to be proposed; none if nothing will be due.
     #[must_use]
     pub fn next_due(&self) -> Option<ShardTime> {
         let tombstone = self.index.tombstones.first().map(Tombstone::until);
@@ -55,25 +56,34 @@ impl Memory {
         version: Version,
         then: Version,
         now: ShardTime,
+        trace: Trace,
     ) -> bool {
         let Some(row) = self.rows.get(key) else {
             return false;
         };
         // A key that is written all the time never has the version that was due when its home looked; what was
         // written since may be as old.
-        let is_due = row.version == version || row.expires.is_some_and(|at| at <= now);
-        if !is_due || !row.has_value() || then <= row.version {
+        let (written, is_over) = (row.version, row.expires.is_some_and(|at| at <= now));
+        if !(written == version || is_over) || !row.has_value() || then <= written {
             return false;
+        }
+        // An eviction has to make room, and takes values that are older than nearly every watch.
+        let stays = trace == Trace::Left && is_over && self.needs_tombstone(key, written);
+        if trace == Trace::Left && !stays {
+            self.note_forgotten(key.namespace(), written);
         }
         self.history.record(key, false);
         self.update_row(key, &NoBodies, |row, garbage| {
             garbage.retire(row.value.take());
             (row.version, row.expires) = (then, None);
+            if stays {
+                row.keep_version(now);
+            }
         });
         true
     }
 
-    pub(super) fn forget(&mut self, now: ShardTime) -> CacheReply {
+    pub(super) fn forget(&mut self, now: ShardTime, trace: Trace) -> CacheReply {
         let mut count = 0;
         while count < MAX_FORGOTTEN
             && let Some((at, due)) = self.first_due()
@@ -81,7 +91,13 @@ impl Memory {
         {
             match due {
                 Due::Sweep(namespace) => self.sweep_one(namespace),
-                Due::Answers(key) => self.forget_answers(&key),
+                Due::Answers(key) => {
+                    let deleted = self.rows.get(&key).filter(|row| !row.has_value());
+                    match deleted.map(|row| row.version) {
+                        Some(version) if trace == Trace::Left => self.drop_tombstone(&key, version),
+                        Some(_) | None => self.forget_answers(&key),
+                    }
+                }
                 Due::Receipt(slot) => self.expire_receipt(now, slot),
                 Due::Bucket(id) => self.drop_bucket(id),
             }

@@ -12,7 +12,7 @@ use crate::{
     },
     types::{
         body::BodyRef,
-        id::{LogIndex, ShardTime},
+        id::{LogIndex, Millis, ShardTime},
     },
 };
 
@@ -21,6 +21,11 @@ use crate::{
 pub enum CacheQuery {
     /// One namespace.
     Describe {
+        /// The namespace.
+        namespace: NamespaceId,
+    },
+    /// How many keys a namespace has.
+    Count {
         /// The namespace.
         namespace: NamespaceId,
     },
@@ -70,6 +75,8 @@ pub enum CacheQuery {
 pub enum CacheAnswer {
     /// One namespace; none if the shard was not told of it, or it is gone.
     Namespace(Option<NamespaceView>),
+    /// The keys of a namespace.
+    Count(KeyCount),
     /// A page of namespaces.
     Namespaces(Vec<NamespaceView>),
     /// One key.
@@ -92,6 +99,32 @@ pub enum CacheAnswer {
         /// What the shard knows of it.
         changes: Changes,
     },
+}
+
+/// The keys that have a value, those that have just expired among them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyCount {
+    /// All of them.
+    pub keys: u64,
+    /// Those with a TTL.
+    pub expiring: u64,
+    /// The mean time that these have left; 0 without any.
+    pub mean_ttl: Millis,
+}
+
+impl KeyCount {
+    /// Of the keys of two shards.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        let total = |it: Self| u128::from(it.expiring) * u128::from(it.mean_ttl.0);
+        let expiring = self.expiring.saturating_add(other.expiring);
+        let mean = total(self).saturating_add(total(other)) / u128::from(expiring.max(1));
+        Self {
+            keys: self.keys.saturating_add(other.keys),
+            expiring,
+            mean_ttl: Millis(u64::try_from(mean).unwrap_or(u64::MAX)),
+        }
+    }
 }
 
 /// What a shard knows of the changes after an entry of its log.

@@ -134,12 +134,7 @@ impl Row {
         });
         let remembered = self.remembered.as_deref().map(|it| (it, self.version));
         let value_bytes = self.value.as_ref().map(Stored::bytes);
-        let indexed = Indexed::new(
-            name,
-            self.expires.is_some(),
-            remembered,
-            (value_bytes, memory),
-        );
+        let indexed = Indexed::new(name, self.expires, remembered, (value_bytes, memory));
         if let Some(Stored::Patched(_, patches)) = &self.value {
             return indexed.with_patches(patches.bytes());
         }
@@ -160,6 +155,15 @@ impl Row {
         remembered.until = until;
     }
 
+    /// Keeps a row without a value for [`REPEAT_LIFE`], with the answers that it has.
+    pub(super) fn keep_version(&mut self, now: ShardTime) {
+        let remembered = self.remembered.take();
+        self.remembered = Some(Box::new(Remembered {
+            answers: remembered.map_or_else(Answers::default, |it| it.answers),
+            until: now.plus(REPEAT_LIFE),
+        }));
+    }
+
     pub(super) const fn is_empty(&self) -> bool {
         self.value.is_none() && self.remembered.is_none()
     }
@@ -171,6 +175,7 @@ pub(super) struct Indexed {
     /// None for a tombstone, which has its own index.
     remembered_until: Option<ShardTime>,
     value_bytes: Option<u64>,
+    expires: Option<ShardTime>,
     footprint: Footprint,
     patch_bytes: u64,
 }
@@ -179,19 +184,20 @@ impl Indexed {
     /// Answers come with the row's version. Of a value, it takes what that counts towards limits, and its memory.
     fn new(
         name: &[u8],
-        has_ttl: bool,
+        expires: Option<ShardTime>,
         remembered: Option<(&Remembered, Version)>,
         (value_bytes, memory): (Option<u64>, u64),
     ) -> Self {
         let answers = remembered.map_or(0, |(it, version)| {
             footprint::of_answers(name, it.packed_answer(version).is_some())
         });
-        let rows = footprint::of_row(name, memory, has_ttl) + answers;
+        let rows = footprint::of_row(name, memory, expires.is_some()) + answers;
         let is_deleted = value_bytes.is_none()
             && remembered.is_some_and(|(it, version)| !it.answers.is_loading(version));
         Self {
             remembered_until: remembered.map(|(it, _)| it.until),
             value_bytes,
+            expires,
             footprint: Footprint {
                 rows,
                 order: value_bytes.map_or(0, |_| footprint::in_order(name)),
@@ -269,6 +275,9 @@ impl Index {
         }
         self.resize(key.namespace(), old.footprint, new.footprint);
         self.patch_bytes = self.patch_bytes - old.patch_bytes + new.patch_bytes;
+        if old.expires != new.expires {
+            self.move_ttl(key.namespace(), old.expires, new.expires);
+        }
         if old.value_bytes == new.value_bytes {
             return;
         }
@@ -283,6 +292,16 @@ impl Index {
         }
         if *usage == Usage::default() {
             self.usage.remove(&key.namespace());
+        }
+    }
+
+    fn move_ttl(&mut self, namespace: NamespaceId, old: Option<ShardTime>, new: Option<ShardTime>) {
+        let (count, sum) = self.ttls.entry(namespace).or_default();
+        let end = |at: Option<ShardTime>| at.map_or(0, |at| u128::from(at.0));
+        *count = *count + u64::from(new.is_some()) - u64::from(old.is_some());
+        *sum = *sum + end(new) - end(old);
+        if *count == 0 {
+            self.ttls.remove(&namespace);
         }
     }
 
@@ -361,7 +380,7 @@ impl RowRef<'_> {
         let remembered = self.remembered();
         let remembered = remembered.as_deref().map(|it| (it, self.version));
         let patch_bytes = self.patches().map_or(0, |it| it.bytes());
-        Indexed::new(self.name, self.expires.is_some(), remembered, value).with_patches(patch_bytes)
+        Indexed::new(self.name, self.expires, remembered, value).with_patches(patch_bytes)
     }
 
     /// Appends what a [`Row`] is decoded from.

@@ -3,7 +3,8 @@
 //! A tombstone stays for [`super::REPEAT_LIFE`]. Those without an answer may go earlier, when there are many, so that
 //! deleting makes room. So may the others, once their answers are archived.
 //!
-//! Invariant: a namespace's [`Memory::forgotten_deletion`] is at least the version of each tombstone that went early.
+//! Invariant: a key that had a value and has no row was last written at or below its namespace's
+//! [`Memory::forgotten_deletion`], unless a command with [`Trace::None`] has taken the row.
 
 use std::collections::BTreeSet;
 
@@ -19,6 +20,15 @@ const SECTION: u8 = 91;
 pub const MAX_DELETION_BYTES: u64 = 1 << 20;
 /// What a tombstone counts towards that beside its name.
 const FIXED_BYTES: u64 = 96;
+
+/// What a command leaves of a row that it removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trace {
+    /// Nothing: no watch can tell.
+    None,
+    /// A tombstone, or its version in [`Memory::forgotten_deletion`].
+    Left,
+}
 
 /// The tombstones of a shard, in the order in which they are due.
 #[derive(Clone, Debug, Default)]
@@ -66,7 +76,7 @@ impl Memory {
         bytes.saturating_sub(MAX_DELETION_BYTES)
     }
 
-    /// The latest deletion in a namespace whose tombstone went early. Any key without a row may have had this version.
+    /// The latest write in a namespace of which no row tells any more. Any key without a row may have had this version.
     #[must_use]
     pub fn forgotten_deletion(&self, namespace: NamespaceId) -> Version {
         let version = self.forgotten_deletions.get(&namespace);
@@ -87,13 +97,26 @@ impl Memory {
         CacheReply::Forgotten { count, more }
     }
 
-    /// Drops the row of a deleted key before its time.
+    /// Drops the row of a deleted key.
     pub(super) fn drop_tombstone(&mut self, key: &CacheKey, version: Version) {
-        if !self.is_gone(key.namespace()) {
-            let latest = self.forgotten_deletions.entry(key.namespace()).or_default();
+        self.note_forgotten(key.namespace(), version);
+        self.forget_answers(key);
+    }
+
+    /// Fails the watches of a namespace's absent keys that began before a version.
+    pub(super) fn note_forgotten(&mut self, namespace: NamespaceId, version: Version) {
+        if !self.is_gone(namespace) {
+            let latest = self.forgotten_deletions.entry(namespace).or_default();
             *latest = version.max(*latest);
         }
-        self.forget_answers(key);
+    }
+
+    /// True if forgetting an expired value of this version would fail the watches of other keys. Only namespaces with
+    /// `one_shard` pay for that: Redis's databases have it, and no other client watches absent keys.
+    pub(super) fn needs_tombstone(&self, key: &CacheKey, written: Version) -> bool {
+        let known = self.namespaces.get(&key.namespace());
+        known.is_some_and(|known| known.definition.one_shard)
+            && written > self.forgotten_deletion(key.namespace())
     }
 
     pub(crate) fn encode_forgotten_deletions(&self, out: &mut dyn Sink) {

@@ -1,21 +1,20 @@
 //! Several keys change at once, if all of them hold what their writer saw.
 //!
 //! Invariants: all of a transaction is applied or nothing; a key that it deletes keeps its version for
-//! [`REPEAT_LIFE`], so that whoever watches an absent key can tell that it was written meanwhile. See
+//! [`super::REPEAT_LIFE`], so that whoever watches an absent key can tell that it was written meanwhile. See
 //! [`super::tombstones`] for when that ends earlier.
 
 use std::collections::BTreeMap;
 
 use super::{
-    CacheRefusal, Memory, Place, REPEAT_LIFE,
+    CacheRefusal, Memory, Place,
     command::ValueWrite,
     commit::{CollectionWrite, Origin},
-    row::{Remembered, Stored},
+    row::Stored,
 };
 use crate::{
     cache::{
         collection::{Collection, Edits},
-        content::Answers,
         id::{CacheKey, Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields},
@@ -154,11 +153,7 @@ impl Memory {
             row.version = write.version;
             row.expires = write.expires.filter(|_| has_value);
             if !has_value {
-                let remembered = row.remembered.take();
-                row.remembered = Some(Box::new(Remembered {
-                    answers: remembered.map_or_else(Answers::default, |it| it.answers),
-                    until: place.at.plus(REPEAT_LIFE),
-                }));
+                row.keep_version(place.at);
             }
         });
         if has_value || had_value {

@@ -7,7 +7,7 @@ use std::ops::Bound;
 
 use super::{
     CacheAnswer, CacheQuery, CacheRefusal, Definition, Known, Memory, RowRef,
-    query::{KeyView, NamespaceView},
+    query::{KeyCount, KeyView, NamespaceView},
 };
 use crate::{
     cache::{
@@ -42,6 +42,7 @@ impl Memory {
                 let known = self.namespaces.get(namespace);
                 CacheAnswer::Namespace(known.map(|known| self.view_namespace(*namespace, known)))
             }
+            CacheQuery::Count { namespace } => CacheAnswer::Count(self.count(*namespace, now)),
             CacheQuery::List { after, limit } => {
                 let known = self.namespaces.range_from(Bound::Excluded(after));
                 let known = known.take(page(*limit));
@@ -76,6 +77,20 @@ impl Memory {
                 changes: self.changes(*namespace, prefix, *after),
             },
             CacheQuery::Agents => CacheAnswer::Agents(self.agents.iter().copied().collect()),
+        }
+    }
+
+    fn count(&self, namespace: NamespaceId, now: ShardTime) -> KeyCount {
+        let usage = self.index.usage.get(&namespace);
+        let Some(usage) = usage.filter(|_| self.namespaces.contains_key(&namespace)) else {
+            return KeyCount::default();
+        };
+        let (expiring, ends) = self.index.ttls.get(&namespace).copied().unwrap_or_default();
+        let mean_end = u64::try_from(ends / u128::from(expiring.max(1))).unwrap_or(u64::MAX);
+        KeyCount {
+            keys: usage.keys,
+            expiring,
+            mean_ttl: ShardTime(mean_end).since(now),
         }
     }
 

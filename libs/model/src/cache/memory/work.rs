@@ -22,7 +22,11 @@ impl CacheCommand {
             transaction.0.len()
         } else if let Self::ArchiveAnswers { keys } = self {
             keys.len()
-        } else if let Self::Forget | Self::ForgetDeletions | Self::Saved { .. } = self {
+        } else if let Self::Forget
+        | Self::ForgetTraced
+        | Self::ForgetDeletions
+        | Self::Saved { .. } = self
+        {
             MAX_FORGOTTEN
         } else {
             1

@@ -238,6 +238,9 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
         agent().prop_map(|agent| CacheCommand::Dismiss { agent }),
         prop_oneof![
             Just(CacheCommand::Forget),
+            Just(CacheCommand::ForgetTraced),
+            (key(), version(), version())
+                .prop_map(|(key, version, then)| CacheCommand::ExpireTraced { key, version, then }),
             Just(CacheCommand::ForgetDeletions),
             vec(key(), 0..3).prop_map(|keys| CacheCommand::ArchiveAnswers { keys })
         ],

@@ -119,10 +119,11 @@ impl Session {
         let Ok(Some(database)) = self.readable(&self.tenant.namespace(number)).await else {
             return Ok(String::new());
         };
-        Ok(match database.count().await? {
+        let count = database.count().await?;
+        let (expires, mean) = (count.expiring, count.mean_ttl.0);
+        Ok(match count.keys {
             0 => String::new(),
-            // Keys with a TTL are not counted, but parsers need the fields.
-            keys => format!("db{number}:keys={keys},expires=0,avg_ttl=0\n"),
+            keys => format!("db{number}:keys={keys},expires={expires},avg_ttl={mean}\n"),
         })
     }
 

@@ -168,7 +168,7 @@ impl Session {
 
     pub(super) async fn dbsize(&mut self) -> Outcome {
         Ok(Reply::count(match self.existing_database().await? {
-            Some(database) => database.count().await?,
+            Some(database) => database.count().await?.keys,
             None => 0,
         }))
     }

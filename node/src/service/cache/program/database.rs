@@ -13,7 +13,7 @@ use lockstep_model::{
     Answer, CacheAnswer, CacheQuery, Query, ShardId,
     cache::{
         id::{CacheKey, Kind, MAX_KEY_BYTES},
-        memory::MAX_INLINE_BYTES,
+        memory::{MAX_INLINE_BYTES, query::KeyCount},
         view::{Entry, View},
     },
     codec::decode_versioned,
@@ -408,20 +408,20 @@ impl Database {
     ///
     /// # Errors
     /// If a shard does not answer.
-    pub async fn count(&self) -> Result<u64, Fault> {
+    pub async fn count(&self) -> Result<KeyCount, Fault> {
         self.require(Verb::Read)?;
         let record = &self.namespace.record;
         let namespace = record.namespace;
-        let describe = Query::Cache(CacheQuery::Describe { namespace });
+        let query = Query::Cache(CacheQuery::Count { namespace });
         let shards = scan::shards(&self.context, record).into_iter();
-        let answers = shards.map(|shard| self.context.query(shard, describe.clone()));
-        let mut keys = 0;
+        let answers = shards.map(|shard| self.context.query(shard, query.clone()));
+        let mut total = KeyCount::default();
         for answer in try_join_all(answers).await? {
-            if let Answer::Cache(CacheAnswer::Namespace(Some(view))) = answer {
-                keys += view.usage.keys;
+            if let Answer::Cache(CacheAnswer::Count(count)) = answer {
+                total = total.plus(count);
             }
         }
-        Ok(keys)
+        Ok(total)
     }
 
     /// Deletes all keys, a page at a time.

@@ -27,6 +27,7 @@ use super::{
     budget::{Account, Budget, Short},
     execution::Execution,
     flow::{self, Held, Line, Ran},
+    language::WITHOUT_VALUES,
     pending::Pending,
     receipts::Receipts,
     source::{SharedSource, Source},
@@ -117,6 +118,8 @@ impl Runner {
         let mut keys: Vec<_> = keys.cloned().collect();
         keys.sort_unstable();
         keys.dedup();
+        let watches = jobs.iter().filter(|job| job.task.code == WITHOUT_VALUES);
+        home.expire_before_watch(watches.flat_map(|job| &job.task.keys));
         let reserved = home.reserve(keys).await.ok_or(Failure::NotDone);
         let name = jobs.front().map(|job| &job.task.namespace.record.name);
         let tenant = name.and_then(|name| tenant::of_name(name.as_str()));

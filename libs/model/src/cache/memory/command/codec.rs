@@ -27,6 +27,8 @@ tagged!(CacheCommand, "cache command", {
     91 => Commit(commit: boxed),
     100 => ForgetDeletions,
     101 => ArchiveAnswers { keys: count_within("number of keys", 0..=MAX_FORGOTTEN) },
+    102 => ExpireTraced { key, version, then },
+    103 => ForgetTraced,
 });
 
 fn boxed<T: Decode>(input: &mut Reader<'_>) -> Result<Box<T>, DecodeError> {

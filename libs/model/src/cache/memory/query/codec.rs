@@ -2,7 +2,7 @@
 //!
 //! Invariant: a tag keeps its meaning for ever.
 
-use super::{CacheAnswer, CacheQuery, Changes, KeyView, NamespaceView};
+use super::{CacheAnswer, CacheQuery, Changes, KeyCount, KeyView, NamespaceView};
 use crate::{
     cache::{
         id::{Kind, MAX_KEY_BYTES},
@@ -22,6 +22,7 @@ tagged!(CacheQuery, "cache query", {
     5 => Agents,
     6 => Changes { namespace, prefix: count_within("prefix's length", 0..=MAX_KEY_BYTES), after },
     42 => GetPatched { key },
+    43 => Count { namespace },
 });
 
 tagged!(CacheAnswer, "cache answer", {
@@ -32,6 +33,7 @@ tagged!(CacheAnswer, "cache answer", {
     5 => Agents(agents),
     6 => Changes { now, changes },
     42 => Patched(view, patches),
+    43 => Count(count),
 });
 
 tagged!(Changes, "changes of the cache", {
@@ -49,6 +51,11 @@ fields!(NamespaceView {
     unsaved
 });
 fields!(Usage { keys, bytes });
+fields!(KeyCount {
+    keys,
+    expiring,
+    mean_ttl
+});
 
 impl Encode for KeyView {
     fn encode_into(&self, out: &mut dyn Sink) {

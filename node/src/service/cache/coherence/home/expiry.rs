@@ -54,7 +54,7 @@ impl ShardHome {
             let home = Arc::clone(self);
             tokio::spawn(async move {
                 // If it is not done, it is due still.
-                while home.is_due_to_forget() && home.forget(CacheCommand::Forget).await {}
+                while home.is_due_to_forget() && home.forget(CacheCommand::ForgetTraced).await {}
                 while home.excess_deletion_bytes() > 0
                     && home.forget(CacheCommand::ForgetDeletions).await
                 {}
@@ -163,6 +163,15 @@ impl ShardHome {
                 self.time_left(key).map(|(left, _)| left)
             }
             LineToAgent::Recall { .. } | LineToAgent::Refuse { .. } => None,
+        }
+    }
+
+    /// As [`Self::expire_first`], for keys that are about to be watched: a later deletion would count as a change.
+    pub fn expire_before_watch<'k>(self: &Arc<Self>, keys: impl Iterator<Item = &'k CacheKey>) {
+        for key in keys {
+            if let Some(term) = self.term() {
+                self.expire_first(term, key);
+            }
         }
     }
 

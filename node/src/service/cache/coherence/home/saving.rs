@@ -206,7 +206,7 @@ impl ShardHome {
         let is_backed = self.memory(|memory| memory.is_backed(key.namespace())) == Some(true);
         match is_backed {
             true => CacheCommand::Lapse { key, version, then },
-            false => CacheCommand::Expire { key, version, then },
+            false => CacheCommand::ExpireTraced { key, version, then },
         }
     }
 

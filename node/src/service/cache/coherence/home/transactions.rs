@@ -165,7 +165,7 @@ impl Reservation {
     pub async fn settle(&self) {
         while self.home.leads(self.term) {
             // Any command will do that follows it in the log.
-            let behind = CacheCommand::Forget.into();
+            let behind = CacheCommand::ForgetTraced.into();
             if self.home.replica.proposer.propose(behind).await.is_ok() {
                 return;
             }
