@@ -258,11 +258,11 @@ class Programs:
 
 
 def timeless(reply: Any) -> Any:
-    """A reply of XINFO without its times and estimates."""
+    """A reply of XINFO without its times and estimates, and without the two counts that Redis 7.0 gets wrong."""
     items = [part for pair in reply.items() for part in pair] if isinstance(reply, dict) else reply
     if not isinstance(items, list):
         return "a time" if isinstance(reply, int) and reply > LONG else reply
-    varying = [b"idle", b"radix-tree-keys", b"radix-tree-nodes"]
+    varying = [b"idle", b"radix-tree-keys", b"radix-tree-nodes", b"entries-read", b"lag"]
     return type(reply), [
         timeless(it) for before, it in zip([None, *items], items, strict=False) if before not in varying
     ]

@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
 from cluster import Cluster, until
 
 from test_waiters import await_blocked, start
@@ -34,6 +35,30 @@ def test_a_stream_is_a_key_like_any_other(wires: list[Wire]) -> None:
     assert first("COMMAND", "GETKEYS", "XREADGROUP", "GROUP", "streams", "c", "STREAMS", "a", "b", 0, 0) == [b"a", b"b"]
     assert second("PEXPIRE", "moved", 1) == 1
     until("the stream has expired", lambda: third("XLEN", "moved") == third("EXISTS", "moved") == 0)
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [("read 2", 2, 8), ("XTRIM s MAXLEN 3", 2, 3), ("read 1", 8, 2), ("read 9", 10, 0)],
+        [("read 2", 2, 8), ("XTRIM s MAXLEN 0", 2, 0), ("XADD s 11 f v", 2, 1), ("read 9", 11, 0)],
+        [("read 2", 2, 8), ("XDEL s 3", 2, None), ("read 1", None, None), ("read 9", 10, 0)],
+        [("read 2", 2, 8), ("XDEL s 3", 2, None), ("XTRIM s MINID 6", 2, 5), ("read 1", 6, 4)],
+        [("XGROUP SETID s g 5 ENTRIESREAD 99", 10, 0), ("XGROUP SETID s g 0", None, 10)],
+    ],
+)
+def test_a_group_counts_what_it_has_read_and_lacks_as_in_redis_8(
+    wires: list[Wire], steps: list[tuple[str, int | None, int | None]]
+) -> None:
+    wire = wires[0]
+    wire.pipeline([*(("XADD", "s", number, "f", "v") for number in range(1, 11)), ("XGROUP", "CREATE", "s", "g", 0)])
+    for command, *expected in steps:
+        if command.startswith("read"):
+            take(wire, "ada", "COUNT", command.split()[1])
+        else:
+            wire(*command.split())
+        *_, read, _, lag = wire("XINFO", "GROUPS", "s")[0]
+        assert [None if it == "$-1" else it for it in (read, lag)] == expected, command
 
 
 def test_only_reads_are_allowed_in_a_read_only_script(wires: list[Wire]) -> None:

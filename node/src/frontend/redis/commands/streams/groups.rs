@@ -113,7 +113,7 @@ fn set_group(
     let change = StreamEdit::SetGroup {
         group,
         last_id,
-        entries_read,
+        entries_read: entries_read.map(|count| count.min(stream.counters().entries_added)),
     };
     edit(store, key, change)?;
     Ok(Reply::OK)

@@ -284,7 +284,8 @@ impl KeyReader<'_, '_> {
             bytes += entry.fields.len();
             self.builder.push(self.store, reply)?;
             self.store.visit(VISITS_PER_DELIVERY)?;
-            (last_id, entries_read) = (entry.id, progress.after_reading(entries_read, entry.id));
+            entries_read = progress.after_reading(entries_read, last_id, entry.id);
+            last_id = entry.id;
             if bytes >= MAX_DELIVERED_BYTES {
                 break;
             }
