@@ -108,6 +108,16 @@ def test_scripts_list_keys_and_share_cursors_with_clients(wires: list[Wire]) -> 
     assert replies[-1] == ["+OK", 1, [b"s"], b"s"]
 
 
+def test_a_copy_may_name_its_own_database_in_a_script_and_after_a_queued_select(wires: list[Wire]) -> None:
+    wire, script = wires[0], "return redis.call('COPY', 'a', 'b', 'DB', ARGV[1], 'REPLACE')"
+    commands = [["MULTI"], ["SELECT", 7], ["SET", "a", 1], ["COPY", "a", "b", "DB", 7], ["EXEC"]]
+    assert wire.pipeline(commands)[-1] == ["+OK", "+OK", 1]
+    assert wire("EVAL", script, 0, 7) == 1
+    for other in (0, 71, -1):
+        assert "another database" in wire("EVAL", script, 0, other)
+    assert wire("FLUSHDB") == "+OK"
+
+
 def test_a_copy_may_name_its_own_database_and_counts_its_own_memory(wires: list[Wire]) -> None:
     wire = wires[0]
     wire("HSET", "a", "page", "v" * 100_000)

@@ -129,6 +129,14 @@ def test_a_client_gets_only_the_replies_that_it_wants(wires: list[Wire]) -> None
     assert [wires[0].read() for _ in expected] == expected
 
 
+def test_replies_may_be_turned_off_inside_a_transaction_as_redisson_does(wires: list[Wire]) -> None:
+    commands = "MULTI; INCR n; INCR n; CLIENT REPLY OFF; EXEC; CLIENT REPLY ON; GET n"
+    wires[0].socket.sendall(b"".join(encode(*command.split()) for command in commands.split(";")))
+    # As in Redis, the reply to `ON` completes the array.
+    expected = ["+OK", *["+QUEUED"] * 3, [1, 2, "+OK"], b"2"]
+    assert [wires[0].read() for _ in expected] == expected
+
+
 def test_the_keyspace_counts_the_keys_with_a_ttl_and_their_mean(wires: list[Wire]) -> None:
     def keyspace() -> tuple[int, int, int]:
         keys, expires, mean = (int(field.split("=")[1]) for field in info(wires[1])["db0"].split(","))

@@ -72,6 +72,28 @@ def test_each_tenant_has_its_own_channels(secure: Deployment, tokens: dict[str, 
         assert [wire.read(), wire.read()] == [[b"pmessage", b"news*", b"news", prefix.encode()]] * 2
 
 
+def test_a_user_without_database_0_has_the_channels_of_its_own_database(secure: Deployment) -> None:
+    rights = {"three": "use redis-3", "four": "use redis-4", "zero": "use redis-0", "reader": "read redis-3"}
+    tokens = {name: secure.user(name, f"cache {right}").token for name, right in rights.items()}
+    subscribers = {name: connect(secure, token, 1) for name, token in tokens.items()}
+    publishers = {name: connect(secure, token) for name, token in tokens.items()}
+    for name, wire in subscribers.items():
+        assert [wire("SUBSCRIBE", "bulletin")[2], wire("SUBSCRIBE", f"of {name}")[2]] == [1, 2]
+    assert publishers.pop("reader")("PUBLISH", "bulletin", "reader").startswith("-NOPERM")
+    for name, wire in publishers.items():
+        wire("PUBLISH", "bulletin", name)
+    assert publishers["four"]("PUBSUB", "CHANNELS", "of *") == [b"of four"]
+    assert publishers["three"]("GET", "k").startswith("-NOPERM")
+    assert publishers["three"]("SELECT", 3) == "+OK"
+    for name, wire in publishers.items():
+        wire.pipeline([["MULTI"], ["PUBLISH", "bulletin", f"{name} again"], ["EXEC"]])
+    for name, wire in subscribers.items():
+        own = name.replace("reader", "three")
+        assert [wire.read()[2].decode() for _ in range(2)] == [own, f"{own} again"]
+    for command in (["SUBSCRIBE", "bulletin"], ["PUBLISH", "bulletin", 1]):
+        assert publishers["three"].pipeline([["SELECT", 4], command])[1].startswith("-NOPERM")
+
+
 def test_each_tenant_has_its_own_scripts(secure: Deployment, tokens: dict[str, str]) -> None:
     shop, *others = (connect(secure, token) for token in tokens.values())
     sha = shop("SCRIPT", "LOAD", "return 'secret'")

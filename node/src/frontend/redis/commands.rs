@@ -34,7 +34,7 @@ use self::{
     Keys::{All, Counted, First, FirstTwo, Nothing, Pairs, Second},
     expiry::Unit::{Millis, Seconds, UnixMillis, UnixSeconds},
 };
-pub(super) use self::{key_spec::Keys, keys::omit_own_database, streams::open_positions};
+pub(super) use self::{key_spec::Keys, streams::open_positions};
 use super::{
     number, publish,
     reply::{Error, Outcome, Reply},

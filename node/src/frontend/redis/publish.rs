@@ -93,7 +93,7 @@ impl Publisher {
 
 /// What a program has published.
 pub(super) struct Outbox {
-    /// None if the program has no script and no command that uses channels.
+    /// None if the program has no script, no `COPY`, and no command that uses channels.
     pub(super) publisher: Option<Publisher>,
     /// None if the database publishes no notifications, or the program only reads on the client's node.
     pub(super) notifier: Option<Notifier>,

@@ -149,13 +149,10 @@ impl Session {
         }
     }
 
-    fn dispatch(&mut self, mut call: Call, charge: Option<Charge>) {
+    fn dispatch(&mut self, call: Call, charge: Option<Charge>) {
         let command = call.command;
         if self.batch.is_empty() && !self.transaction.is_open() && command.name != "client" {
             self.tracking.begin_step();
-        }
-        if command.name == "copy" && !self.transaction.selects {
-            commands::omit_own_database(&mut call.request, self.selected.number);
         }
         if let Some(outcome) = self.in_subscribed_mode(&call) {
             self.answer(outcome);
@@ -212,9 +209,13 @@ impl Session {
         ) {
             return Ok(None);
         }
-        let command = call
-            .needs_database()
-            .then(|| self.on_selected(call.command.name, call.command.writes()));
+        let (name, writes) = (call.command.name, call.command.writes());
+        let command = match call.command.uses_channels() {
+            true => Some(self.on_channels(name, writes)),
+            false => call
+                .needs_database()
+                .then(|| self.on_selected(name, writes)),
+        };
         Ok(Caches::admit(
             caller,
             batch::bytes_of(&call.request),

@@ -44,6 +44,14 @@ impl Databases {
         Self(1_u64.checked_shl(number).unwrap_or_default())
     }
 
+    /// The lowest number; none if it is empty.
+    #[must_use]
+    pub fn first(self) -> Option<u8> {
+        u8::try_from(self.0.trailing_zeros())
+            .ok()
+            .filter(|_| self.0 != 0)
+    }
+
     /// True if they have a database in common.
     #[must_use]
     pub const fn overlaps(self, other: Self) -> bool {

@@ -6,10 +6,13 @@ use bytes::Bytes;
 use lockstep_model::cache::id::Kind;
 
 use super::{scan::type_name, split, word};
-use crate::frontend::redis::{
-    number,
-    reply::{Error, Outcome, Reply},
-    store::Store,
+use crate::{
+    frontend::redis::{
+        number,
+        reply::{Error, Outcome, Reply},
+        store::Store,
+    },
+    service::broker::Databases,
 };
 
 pub(super) fn del(store: &mut Store<'_>, keys: &[Bytes]) -> Outcome {
@@ -40,15 +43,7 @@ pub(super) fn rename(store: &mut Store<'_>, args: &[Bytes], replace: bool) -> Re
     Ok(from != to && (replace || !store.exists(to)) && store.rename(from, to)?)
 }
 
-/// Removes `DB` from a `COPY` if it names the selected database, as go-redis always does. Programs do not know its number.
-pub(in crate::frontend::redis) fn omit_own_database(request: &mut Vec<Bytes>, selected: u8) {
-    const OPTIONS: usize = 3;
-    let names_it = |option: &[Bytes]| matches!(option, [name, value] if word(name) == "db" && number::integer(value) == Some(selected.into()));
-    if let Some(at) = request.windows(2).skip(OPTIONS).position(names_it) {
-        request.drain(OPTIONS + at..OPTIONS + at + 2);
-    }
-}
-
+/// `DB` may name the selected database, as go-redis always has it do.
 pub(super) fn copy(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([from, to], options) = split(args)?;
     let (mut options, mut replace) = (options.iter(), false);
@@ -56,10 +51,14 @@ pub(super) fn copy(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         match word(option).as_str() {
             "replace" => replace = true,
             "db" => {
-                number::argument(options.next().ok_or(Error::SYNTAX)?)?;
-                return Err(store.abort(Error::new(
-                    "Lockstep does not serve COPY to another database: read the key, and write it there",
-                )));
+                let number = number::argument(options.next().ok_or(Error::SYNTAX)?)?;
+                let named = u32::try_from(number).ok().map(Databases::only);
+                let selected = store.outbox.publisher.as_ref().map(|it| it.scope.selected);
+                if named.is_none() || named != selected {
+                    return Err(store.abort(Error::new(
+                        "Lockstep does not serve COPY to another database: read the key, and write it there",
+                    )));
+                }
             }
             _ => return Err(Error::SYNTAX),
         }

@@ -184,7 +184,9 @@ impl Session {
                 .any(|call| is(call.command))
         };
         let uses_lua = any(Command::uses_lua);
-        if !uses_lua && !any(Command::uses_channels) && !self.tracking.skips_own() {
+        // Only its publisher tells a program the number of its database.
+        let needs_scope = any(|it| it.uses_channels() || it.name == "copy");
+        if !uses_lua && !needs_scope && !self.tracking.skips_own() {
             return self.run_resolved(steps, None).await;
         }
         let context = self.services.entry.context()?;

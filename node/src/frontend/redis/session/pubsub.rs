@@ -13,10 +13,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use lockstep_model::rule::What;
 
-use super::{Session, tracking};
+use super::{Session, handshake::NO_AUTH, tracking};
 use crate::{
-    auth::{Access, Right, Service, Verb},
+    auth::{Access, Caller, Right, Service, Verb},
     error::fault::Fault,
     frontend::redis::{
         batch::MAX_WAIT,
@@ -26,8 +27,11 @@ use crate::{
         reply::{self, Error, Protocol, Reply},
         reply_room::UNCHARGED_BYTES,
     },
-    service::broker::{
-        Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Origin, Scope, Topic,
+    service::{
+        broker::{
+            Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Origin, Scope, Topic,
+        },
+        cache::entry::{self, Caches},
     },
 };
 
@@ -109,6 +113,60 @@ impl Session {
         }
     }
 
+    /// The database in which the connection publishes and subscribes: the selected one. But clients such as
+    /// StackExchange.Redis select none for that. So a caller without any right to database 0 gets the first that it may
+    /// use, or else read, as if it had selected that one.
+    fn channel_database(&self) -> u8 {
+        let selected = self.selected.number;
+        let is_locked_out = |caller: &&Caller| {
+            let access = caller.access(Service::Cache, "subscribe");
+            !access.allows(Verb::Read, &What::Name(self.selected.namespace.as_bytes()))
+        };
+        let Some(caller) = self
+            .caller()
+            .filter(|_| selected == 0)
+            .filter(is_locked_out)
+        else {
+            return selected;
+        };
+        let first = |verb| self.tenant.allowed(caller, verb).first();
+        first(Verb::Use)
+            .or_else(|| first(Verb::Read))
+            .unwrap_or(selected)
+    }
+
+    /// A command on channels, as it is authorized.
+    pub(super) fn on_channels(&self, name: &'static str, writes: bool) -> entry::Command<'_> {
+        let namespace = self
+            .tenant
+            .namespaces
+            .get(usize::from(self.channel_database()));
+        entry::Command {
+            name,
+            namespace: namespace.unwrap_or(&self.selected.namespace),
+            writes,
+        }
+    }
+
+    pub(super) fn may_use_channels(
+        &self,
+        command: &'static str,
+        writes: bool,
+    ) -> Result<(), Error> {
+        let caller = self.caller().ok_or(NO_AUTH)?;
+        Ok(Caches::authorize(
+            caller,
+            self.on_channels(command, writes),
+        )?)
+    }
+
+    fn channel_scope(&self, verb: Verb) -> Scope {
+        Scope {
+            selected: Databases::only(self.channel_database().into()),
+            ..self.scope(verb)
+        }
+    }
+
     /// Ends the subscriptions if the caller lacks their right, and watches that right otherwise. The caller may have logged
     /// in again since the last time, with a newer token.
     fn watch_right(&mut self) {
@@ -138,7 +196,7 @@ impl Session {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         Publisher {
             broker: Arc::clone(broker),
-            scope: self.scope(Verb::Use),
+            scope: self.channel_scope(Verb::Use),
             origin: Origin {
                 client: self.client.id,
                 serial: SERIAL.fetch_add(1, Relaxed),
@@ -164,7 +222,7 @@ impl Session {
             let end = || self.unsubscribe(command, kind, topics);
             context.broker.in_turn(count, end).await;
         } else {
-            self.may(command, false)?;
+            self.may_use_channels(command, false)?;
             names.iter().try_for_each(|name| check_name(name))?;
             if kind == Kind::Channel && names.iter().any(|name| name == tracking::CHANNEL) {
                 self.accept_redirects(&context.broker)?;
@@ -191,7 +249,7 @@ impl Session {
         let weight = own.weight + new.iter().map(Topic::weight).sum::<usize>();
         let mailbox = match &own.inbox {
             Some((_, mailbox)) => Arc::clone(mailbox),
-            None => Arc::new(Mailbox::new(self.scope(Verb::Read))),
+            None => Arc::new(Mailbox::new(self.channel_scope(Verb::Read))),
         };
         if weight > MAX_CONNECTION_BYTES || !broker.subscribe(&mailbox, &new) {
             return Err(Error::new(format_args!(

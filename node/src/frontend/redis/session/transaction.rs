@@ -35,8 +35,6 @@ pub(super) struct Transaction {
     watched_bytes: usize,
     /// The database of the watched keys.
     database: Option<u8>,
-    /// It has queued a `SELECT`.
-    pub(super) selects: bool,
     /// A `WATCH` has failed.
     is_unguarded: bool,
 }
@@ -116,12 +114,15 @@ impl Transaction {
     fn queue(&mut self, call: &Call) -> Outcome {
         use SessionCommand::{Auth, FlushAll, Hello, PubSub};
         // These would run after the commands that they are meant for.
-        let is_mode =
-            |name: &Bytes| matches!(word(name).as_str(), "tracking" | "caching" | "reply");
+        let is_mode = |args: &[Bytes]| match args {
+            [name, mode] if word(name) == "reply" => word(mode) == "skip",
+            [name, ..] => matches!(word(name).as_str(), "tracking" | "caching"),
+            [] => false,
+        };
         if matches!(
             call.command.action,
             Action::Session(Auth | FlushAll | Hello | PubSub)
-        ) || (call.command.name == "client" && call.request.get(1).is_some_and(is_mode))
+        ) || (call.command.name == "client" && is_mode(arguments(&call.request)))
         {
             self.spoil();
             return Err(Error::NOT_IN_TRANSACTION);
@@ -141,7 +142,6 @@ impl Transaction {
                 .map(|part| Bytes::copy_from_slice(part))
                 .collect();
             calls.push(Call { request, ..*call });
-            self.selects |= on_connection(call) == Some(SessionCommand::Select);
         }
         Ok(Reply::status("QUEUED"))
     }
@@ -262,7 +262,11 @@ impl Session {
             return Ok(());
         }
         let writes = |call: &Call| call.command.writes();
-        self.may("exec", step.calls().iter().any(writes))
+        let writes = step.calls().iter().any(writes);
+        match step.needs_keys() {
+            true => self.may("exec", writes),
+            false => self.may_use_channels("exec", writes),
+        }
     }
 
     /// Runs a transaction that cannot join a batch.
@@ -291,6 +295,8 @@ impl Session {
                 self.replies.extend_from_slice(frames::next(&mut items));
                 continue;
             };
+            // As in Redis, `CLIENT REPLY OFF` cuts the array short. Redisson counts on that.
+            self.drop_muted_replies();
             let outcome = match self.replies.len() < 2 * MAX_REPLY_BYTES {
                 true => Box::pin(self.control(what, call)).await,
                 false => Err(Error::reply_too_large()),
