@@ -17,13 +17,14 @@
 //! in turn: each open key once in a round, its first message. A key's order beats priority: a key ranks
 //! as its first message does. A message that failed keeps its place, and one with a key holds back the
 //! others of its key until it is tried again. One that was published for later has no place until it is
-//! due, and then the one of its sequence.
+//! due, and then the one of its sequence; within [`QueueCommand::HoldingKeys`] it has that place at once.
 //!
 //! # Time
 //! That of the shard's [expiry clock](crate::types::clock). TTLs and delays end when it advances. Leases run out only by
 //! [`QueueCommand::ExpireDue`], so that a new leader can give consumers time to find it.
 
 mod attach;
+pub mod attempt;
 mod ballast;
 mod bodies;
 mod by_sequence;
@@ -90,6 +91,7 @@ use crate::{
     collections::{cow_map::CowMap, sequence_set::SequenceSet},
     types::id::{LogIndex, ShardTime, Timestamp},
 };
+use attempt::ReceiveAttempt;
 use failure::Failures;
 use id::{ConsumerEpoch, MessageId, PartitionId, QueueId};
 use index::Index;
@@ -131,6 +133,8 @@ pub struct Queues {
     failures: Failures,
     /// When a client of Amazon SQS first received each message.
     first_received: CowMap<MessageAt, Timestamp>,
+    /// The leases that answer a receive attempt.
+    attempts: CowMap<MessageAt, ReceiveAttempt>,
     index: Index,
     /// The entry in hand; no part of the state.
     entry: Entry,
@@ -140,6 +144,8 @@ pub struct Queues {
     bodies: u32,
     /// Whether messages of the command in hand may overtake each other.
     order: Order,
+    /// Whether its delayed messages hold their keys.
+    holds_keys: bool,
     /// Where something may have become ready by it.
     touched: BTreeSet<PartitionId>,
     /// When the next thing was due before it.
@@ -186,6 +192,10 @@ impl Queues {
             }
             QueueCommand::InOrder(command, after) => self.in_order(*command, after),
             QueueCommand::WithFormerIds(command, ids) => self.with_former_ids(*command, ids),
+            QueueCommand::HoldingKeys(command) => self.holding_keys(*command),
+            QueueCommand::ExtendForAttempt { partition, consumer, numbers, by, attempt } => {
+                self.extend_for_attempt(partition, consumer, &numbers, by, attempt)
+            }
             QueueCommand::Attach { partition, consumer, received } => self.attach(partition, consumer, received),
             QueueCommand::Detach { partition, consumer } => self.detach(partition, consumer),
             QueueCommand::Offer { partition, offers } => {

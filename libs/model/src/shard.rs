@@ -323,6 +323,7 @@ impl Shard {
         cache.encode_archive(out);
         sections::encode(FENCE_SECTION, fence, out);
         queues.encode_row_limits(out);
+        queues.encode_attempts(out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -350,6 +351,7 @@ impl Shard {
         cache.decode_archive(input)?;
         let fence = sections::decode(FENCE_SECTION, input)?;
         queues.decode_row_limits(input)?;
+        queues.decode_attempts(input)?;
         Ok(Self {
             kernel,
             locks,

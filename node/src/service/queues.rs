@@ -10,6 +10,7 @@
 //! Invariant: nothing here decides about messages but the model, and nothing changes them but the log.
 
 mod absent;
+pub mod attempt;
 mod census;
 pub mod chores;
 pub mod consumer;

@@ -50,7 +50,8 @@ pub(super) fn possible_growth(row: &Row, state: State) -> u64 {
         Standing::Ready if has_key && state == State::Leased => 2 * KEY_ENTRY_BYTES,
         Standing::Ready if has_key => KEY_ENTRY_BYTES,
         Standing::Ready | Standing::Retrying(_) => most,
-        Standing::Delayed(_) | Standing::Moving { .. } => ENTRY_BYTES,
+        Standing::Holding(_) if has_key => ENTRY_BYTES + KEY_ENTRY_BYTES,
+        Standing::Delayed(_) | Standing::Holding(_) | Standing::Moving { .. } => ENTRY_BYTES,
         Standing::Dead(_) => REDRIVABLE_BYTES,
     };
     let becomes_redrivable = row.origin.is_some() && state != State::Ready;

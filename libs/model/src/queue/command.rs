@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::{
     RowLimits,
+    attempt::ReceiveAttempt,
     definition::Definition,
     failure::ErrorText,
     id::{
@@ -84,6 +85,9 @@ pub enum QueueCommand {
     /// A [`Self::Publish`], perhaps within [`Self::InOrder`], with the id under which an earlier cluster version stored
     /// each of its messages. A message whose former id is still remembered is a duplicate.
     WithFormerIds(Box<Self>, Vec<Option<MessageId>>),
+    /// A command that stores messages, perhaps within the two above. Those with a key and a delay take their place in the
+    /// key's order at once, so that later ones wait behind them. Never nested.
+    HoldingKeys(Box<Self>),
     /// A consumer comes, for the first time or again: it is sent what it has leased and not received.
     Attach {
         /// The partition.
@@ -244,6 +248,19 @@ pub enum QueueCommand {
         /// Those consumers.
         sqs: SqsConsumers,
     },
+    /// Extends leases, which then count as the answer to a receive attempt until they end or are extended otherwise.
+    ExtendForAttempt {
+        /// The partition.
+        partition: PartitionId,
+        /// The consumer.
+        consumer: ConsumerEpoch,
+        /// Its deliveries: 1..=[`MAX_VERDICTS`].
+        numbers: Vec<DeliveryNumber>,
+        /// As in [`Settlement::Extend`].
+        by: Millis,
+        /// The attempt.
+        attempt: ReceiveAttempt,
+    },
     /// Forgets the ids of messages that are not leased, so that they can be sent again. At most [`MAX_EXPIRED`]: again
     /// until none is left. Its reply counts no messages.
     ForgetIds {
@@ -270,6 +287,7 @@ properties!(QueueCommand, {
     OpenProducer { .. }               => false, true,      None, 0;
     CloseProducer { .. }              => false, true,      None, 0;
     InOrder(inner, _)                 => inner.grows(), inner.repeatable(), None, inner.weight();
+    HoldingKeys(inner)                => inner.grows(), inner.repeatable(), None, inner.weight();
     WithFormerIds(inner, ids) =>
         inner.grows(), inner.repeatable(), None, inner.weight() + ids.iter().flatten().map(|id| id.as_str().len()).sum::<usize>();
     Attach { .. }                     => false, true,      None, 0;
@@ -292,15 +310,19 @@ properties!(QueueCommand, {
     PurgeAll { .. }                   => false, true,      None, 0;
     SettleBySequence { verdicts, .. } => false, true,      None, verdicts.len() * EACH;
     OfferWithSqs { offers, .. }       => false, true,      None, offers.len() * 2 * EACH;
+    ExtendForAttempt { numbers, .. }  => false, true,      None, numbers.len() * EACH;
     ForgetIds { .. }                  => false, true,      None, 0;
     LimitRows(limits)                 => false, true,      None, limits.queues.len() * 8;
 });
 
 impl QueueCommand {
-    /// The command inside [`Self::InOrder`] and [`Self::WithFormerIds`], or else this one.
+    /// The command inside [`Self::InOrder`], [`Self::WithFormerIds`] and [`Self::HoldingKeys`], or else this one.
     #[must_use]
     pub const fn unwrapped(&self) -> &Self {
-        if let Self::InOrder(command, _) | Self::WithFormerIds(command, _) = self {
+        if let Self::InOrder(command, _)
+        | Self::WithFormerIds(command, _)
+        | Self::HoldingKeys(command) = self
+        {
             return command.unwrapped();
         }
         self
@@ -317,6 +339,8 @@ impl QueueCommand {
             | Self::CloseProducer { .. }
             | Self::InOrder(..)
             | Self::WithFormerIds(..)
+            | Self::HoldingKeys(_)
+            | Self::ExtendForAttempt { .. }
             | Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Offer { .. }

@@ -90,6 +90,7 @@ impl Queues {
                 },
                 other @ (Standing::Ready
                 | Standing::Delayed(_)
+                | Standing::Holding(_)
                 | Standing::Retrying(_)
                 | Standing::Dead(_)) => other,
             };

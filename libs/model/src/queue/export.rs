@@ -140,9 +140,10 @@ impl Item {
         let (since, ttl) = match &self.saved {
             Saved::Plain { since, .. } => (*since, None),
             Saved::Row { row, .. } => match row.standing {
-                Standing::Ready | Standing::Delayed(_) | Standing::Retrying(_) => {
-                    (row.since, row.expires)
-                }
+                Standing::Ready
+                | Standing::Delayed(_)
+                | Standing::Holding(_)
+                | Standing::Retrying(_) => (row.since, row.expires),
                 Standing::Dead(_) | Standing::Moving { .. } => return None,
             },
             Saved::Window { .. }
@@ -160,7 +161,7 @@ impl Item {
     /// When its delay ends, if it is a message that was published for later.
     pub(crate) const fn delay(&self) -> Option<ShardTime> {
         if let Saved::Row { row, .. } = &self.saved
-            && let Standing::Delayed(due) = row.standing
+            && let Standing::Delayed(due) | Standing::Holding(due) = row.standing
         {
             return Some(due);
         }

@@ -106,7 +106,7 @@ impl Queues {
                     row.body = place(row.body);
                     row.since = convert(row.since).min(now);
                     row.expires = row.expires.map(&convert);
-                    if let Standing::Delayed(due) | Standing::Retrying(due) = &mut row.standing {
+                    if let Some(due) = row.standing.due_mut() {
                         *due = convert(*due);
                     }
                     self.import_row((id, sequence), row);
@@ -225,6 +225,7 @@ impl Queues {
             }
             other @ (Standing::Ready
             | Standing::Delayed(_)
+            | Standing::Holding(_)
             | Standing::Retrying(_)
             | Standing::Dead(_)) => other,
         };

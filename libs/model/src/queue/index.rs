@@ -1,8 +1,8 @@
 //! What is derived from rows, leases, consumers and windows, so that nothing is searched.
 //!
 //! Invariants: all of it follows from what is encoded, and is rebuilt from it. A key is *open* if its first
-//! message could be delivered: none of its messages is leased, or waits to be tried again. So one hot key,
-//! or one that waits, costs no search for the next.
+//! message could be delivered: it is due, and none of its messages is leased, or waits to be tried again. So one hot
+//! key, or one that waits, costs no search for the next.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,6 +58,8 @@ pub(crate) struct Index {
     /// When each [`Due::Retention`] among them is due.
     pub(crate) retention: BTreeMap<PartitionId, ShardTime>,
     pub(crate) deliveries: BTreeMap<DeliveryAt, Sequence>,
+    /// The leases of each receive attempt, by its id.
+    pub(crate) attempts: BTreeSet<(QueueId, u64, MessageAt)>,
     pub(crate) consumers: BTreeMap<(PartitionId, ConsumerId), ConsumerEpoch>,
     pub(crate) producers: BTreeMap<(PartitionId, ProducerId), ProducerEpoch>,
     /// Rows that are ready or delayed.
@@ -75,8 +77,8 @@ pub(crate) struct Index {
     pub(crate) moving: BTreeMap<(PartitionId, MoveNumber), Sequence>,
     /// Rows without a key that are ready.
     unkeyed: BTreeSet<(PartitionId, Rank, Sequence)>,
-    /// Messages with keys that have a place in their key's order.
-    keyed: BTreeMap<(PartitionId, OrderingKey, Sequence), Rank>,
+    /// Messages with keys that have a place in their key's order. One that is not due yet has no rank.
+    keyed: BTreeMap<(PartitionId, OrderingKey, Sequence), Option<Rank>>,
     /// Those of them that are leased, or wait to be tried again.
     busy: BTreeSet<(PartitionId, OrderingKey, Sequence)>,
     /// Always some key: none is where a range begins.
@@ -187,13 +189,19 @@ impl Index {
             (Standing::Ready, None) | (Standing::Dead(_), _) => {}
             (Standing::Ready, Some(key)) => {
                 let is_busy = state == State::Leased;
-                is_sound &= self.note_key(at, key, rank, is_busy, is_in);
+                is_sound &= self.note_key(at, key, Some(rank), is_busy, is_in);
             }
             (Standing::Delayed(due), _) => self.set_due(*due, Due::Delay(at), is_in),
+            (Standing::Holding(due), key) => {
+                self.set_due(*due, Due::Delay(at), is_in);
+                if let Some(key) = key {
+                    is_sound &= self.note_key(at, key, None, false, is_in);
+                }
+            }
             (Standing::Retrying(due), key) => {
                 self.set_due(*due, Due::Delay(at), is_in);
                 if let Some(key) = key {
-                    is_sound &= self.note_key(at, key, rank, true, is_in);
+                    is_sound &= self.note_key(at, key, Some(rank), true, is_in);
                 }
             }
             (Standing::Moving { number, .. }, _) => {
@@ -207,7 +215,7 @@ impl Index {
         &mut self,
         (id, sequence): MessageAt,
         key: &OrderingKey,
-        rank: Rank,
+        rank: Option<Rank>,
         is_busy: bool,
         is_in: bool,
     ) -> bool {
@@ -232,7 +240,7 @@ impl Index {
     /// The rank of a key's first message; none unless the key is open.
     fn open_rank(&self, id: PartitionId, key: &OrderingKey) -> Option<Rank> {
         let ((of, found, _), rank) = self.keyed.range((id, key.clone(), Sequence(0))..).next()?;
-        (*of == id && found == key && !self.is_busy(id, key)).then_some(*rank)
+        rank.filter(|_| *of == id && found == key && !self.is_busy(id, key))
     }
 
     /// True if a message of the key is leased, or waits to be tried again.
@@ -246,13 +254,13 @@ impl Index {
         (*of == id && found == key).then_some(*sequence)
     }
 
-    /// The message after this one in the order of its key.
+    /// The message after this one in the order of its key, unless that is not due yet.
     pub(crate) fn next_of_key(&self, at: MessageAt, key: &OrderingKey) -> Option<Sequence> {
-        let ((of, found, sequence), _) = self
+        let ((of, found, sequence), rank) = self
             .keyed
             .range((at.0, key.clone(), at.1.next())..)
             .next()?;
-        (*of == at.0 && found == key).then_some(*sequence)
+        (*of == at.0 && found == key && rank.is_some()).then_some(*sequence)
     }
 
     /// The message before this one in the order of its key.

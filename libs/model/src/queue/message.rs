@@ -170,6 +170,7 @@ impl Queues {
             number,
             deadline,
         } = lease;
+        self.leave_attempt(at);
         if self.failures.oldest.len() > 0 {
             self.failures.oldest.remove(&at);
         }
@@ -192,6 +193,7 @@ impl Queues {
         let before = std::mem::replace(&mut lease.deadline, deadline);
         self.index.set_due(before, Due::Lease(at), false);
         self.index.set_due(deadline, Due::Lease(at), true);
+        self.leave_attempt(at);
     }
 
     /// A leased message is as it was before it was leased. A plain one gets no row by it.

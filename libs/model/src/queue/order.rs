@@ -1,4 +1,4 @@
-//! Keeping the order of messages when some are refused.
+//! Keeping the order of messages when some are refused or delayed.
 //!
 //! Invariant: within [`QueueCommand::InOrder`], no message is stored after one that its sender will send again. A
 //! message that can never be stored holds up no other.
@@ -6,8 +6,10 @@
 use super::{
     QueueCommand, QueueRefusal, QueueReply, Queues,
     id::ProducerSequence,
+    row::Standing,
     window::{Known, Window},
 };
+use crate::types::id::Millis;
 
 /// What a refusal means for the later messages of the command in hand. No part of the state.
 #[derive(Clone, Debug, Default)]
@@ -77,5 +79,25 @@ impl Queues {
         let reply = self.execute(command);
         self.order = Order::Any;
         reply
+    }
+
+    pub(super) fn holding_keys(
+        &mut self,
+        command: QueueCommand,
+    ) -> Result<QueueReply, QueueRefusal> {
+        self.holds_keys = true;
+        let reply = self.execute(command);
+        self.holds_keys = false;
+        reply
+    }
+
+    /// Where a message of the command in hand stands when it is stored.
+    pub(super) const fn first_standing(&self, delay: Millis, has_key: bool) -> Standing {
+        let due = self.entry.at.plus(delay);
+        match (delay.0, self.holds_keys && has_key) {
+            (0, _) => Standing::Ready,
+            (_, true) => Standing::Holding(due),
+            (_, false) => Standing::Delayed(due),
+        }
     }
 }

@@ -187,11 +187,7 @@ impl Queues {
         if is_plain {
             return Ok(self.store_plain(storing, ordinal, length));
         }
-        let standing = if message.delay.0 == 0 {
-            Standing::Ready
-        } else {
-            Standing::Delayed(at.plus(message.delay))
-        };
+        let standing = self.first_standing(message.delay, message.key.is_some());
         let row = Row {
             body: self.body(ordinal, length),
             key: message.key,
@@ -359,10 +355,8 @@ impl Queues {
             MoveCause::Redrive | MoveCause::Task { .. } => None,
         };
         let standing = match message.cause {
-            MoveCause::Task { delay } if delay.0 > 0 => {
-                Standing::Delayed(self.entry.at.plus(delay))
-            }
-            MoveCause::Dead { .. } | MoveCause::Redrive | MoveCause::Task { .. } => Standing::Ready,
+            MoveCause::Task { delay } => self.first_standing(delay, message.key.is_some()),
+            MoveCause::Dead { .. } | MoveCause::Redrive => Standing::Ready,
         };
         let row = Row {
             body: self.body(ordinal, length),

@@ -3,6 +3,7 @@
 mod codec;
 
 use super::{
+    attempt::Attempted,
     definition::Definition,
     effect::Origin,
     failure::ErrorText,
@@ -56,6 +57,13 @@ pub enum QueueQuery {
         /// Only those that this queue gave up.
         source: Option<QueueId>,
     },
+    /// The leases that answer the receive attempts of one id.
+    Attempt {
+        /// The queue.
+        queue: QueueId,
+        /// See [`super::attempt::ReceiveAttempt::id`].
+        id: u64,
+    },
     /// Is this lease still there? Asked before a body that is missing is taken for damage.
     Holds {
         /// The partition.
@@ -89,6 +97,8 @@ pub enum QueueAnswer {
     Inspected(Vec<(MessageView, Option<ErrorText>)>),
     /// The number of dead letters, for each partition that has some.
     Received(Vec<(PartitionId, u64)>),
+    /// A page of leases, by partition and sequence.
+    Attempted(Vec<Attempted>),
     /// Whether the lease is there.
     Holds(bool),
     /// A page of consumers.

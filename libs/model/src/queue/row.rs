@@ -40,6 +40,8 @@ pub(crate) enum Standing {
     Ready,
     /// It was published for later, and has no place in its key's order until then.
     Delayed(ShardTime),
+    /// It was published for later, and has its place: the later messages of its key wait, and the earlier ones do not.
+    Holding(ShardTime),
     /// A try of it failed, and the next one is to be later. It keeps its place, and its key waits.
     Retrying(ShardTime),
     /// It was given up and stays.
@@ -50,6 +52,16 @@ pub(crate) enum Standing {
         to: QueueId,
         cause: MoveCause,
     },
+}
+
+impl Standing {
+    /// When the message is ready, if it waits for a time.
+    pub(crate) const fn due_mut(&mut self) -> Option<&mut ShardTime> {
+        match self {
+            Self::Delayed(due) | Self::Holding(due) | Self::Retrying(due) => Some(due),
+            Self::Ready | Self::Dead(_) | Self::Moving { .. } => None,
+        }
+    }
 }
 
 /// Where a message stands, as it is counted.
@@ -86,7 +98,7 @@ impl Row {
         match self.standing {
             Standing::Ready if is_leased => State::Leased,
             Standing::Ready => State::Ready,
-            Standing::Delayed(_) | Standing::Retrying(_) => State::Delayed,
+            Standing::Delayed(_) | Standing::Holding(_) | Standing::Retrying(_) => State::Delayed,
             Standing::Dead(_) => State::Dead,
             Standing::Moving { .. } => State::Moving,
         }
@@ -127,4 +139,5 @@ tagged!(Standing, "standing of a message", {
     3 => Retrying(due),
     4 => Dead(reason),
     5 => Moving { number, to, cause },
+    6 => Holding(due),
 });

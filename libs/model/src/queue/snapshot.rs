@@ -85,6 +85,7 @@ impl Queues {
         self.ids.merge();
         self.failures.merge();
         self.first_received.merge();
+        self.attempts.merge();
     }
 
     /// What there is now of all that is written, apart from the queues: its encoding is that of the
@@ -103,6 +104,7 @@ impl Queues {
             ids: self.ids.freeze(),
             failures: self.failures.freeze(),
             first_received: self.first_received.freeze(),
+            attempts: self.attempts.freeze(),
             ..Self::default()
         }
     }

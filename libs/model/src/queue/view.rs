@@ -62,6 +62,7 @@ impl Queues {
                 let counts = partitions.map(|id| (id, self.count_received(id, *source)));
                 QueueAnswer::Received(counts.filter(|(_, count)| *count > 0).collect())
             }
+            QueueQuery::Attempt { queue, id } => self.view_attempt(*queue, *id),
             QueueQuery::Holds {
                 partition,
                 consumer,
@@ -146,7 +147,7 @@ impl Queues {
         std::iter::successors(all.after((id, after)), move |at| all.after(*at))
     }
 
-    fn view_message(&self, at: MessageAt) -> Option<MessageView> {
+    pub(super) fn view_message(&self, at: MessageAt) -> Option<MessageView> {
         let lease = self.leases.get(&at);
         let row = match self.rows.get(&at) {
             Some(row) => row.into_owned(),
@@ -158,7 +159,9 @@ impl Queues {
                 number: lease.number,
                 deadline: lease.deadline,
             }),
-            Standing::Delayed(due) | Standing::Retrying(due) => MessageState::Delayed { due },
+            Standing::Delayed(due) | Standing::Holding(due) | Standing::Retrying(due) => {
+                MessageState::Delayed { due }
+            }
             Standing::Dead(reason) => MessageState::Dead { reason },
             Standing::Moving { to, .. } => MessageState::Moving { to },
         };

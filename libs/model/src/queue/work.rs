@@ -14,9 +14,9 @@ impl Queues {
     /// About how many messages a command handles at most.
     pub(crate) fn work(&self, command: &QueueCommand) -> usize {
         match command {
-            QueueCommand::InOrder(inner, _) | QueueCommand::WithFormerIds(inner, _) => {
-                self.work(inner)
-            }
+            QueueCommand::InOrder(inner, _)
+            | QueueCommand::WithFormerIds(inner, _)
+            | QueueCommand::HoldingKeys(inner) => self.work(inner),
             QueueCommand::Publish {
                 partition,
                 messages,
@@ -41,6 +41,7 @@ impl Queues {
             QueueCommand::Settle { verdicts, .. }
             | QueueCommand::SettleWithErrors { verdicts, .. } => verdicts.iter().map(span).sum(),
             QueueCommand::SettleBySequence { verdicts, .. } => verdicts.len(),
+            QueueCommand::ExtendForAttempt { numbers, .. } => numbers.len(),
             QueueCommand::Attach {
                 partition,
                 consumer,

@@ -57,12 +57,14 @@ impl World {
         self.queues.encode_failures(&mut bytes);
         self.queues.encode_id_sequences(&mut bytes);
         self.queues.encode_first_receives(&mut bytes);
+        self.queues.encode_attempts(&mut bytes);
         let input = &mut Reader::new(&bytes);
         assert_eq!(QueueCommand::decode_from(input).unwrap(), command);
         self.queues = Queues::decode_from(input).unwrap();
         self.queues.decode_failures(input).unwrap();
         self.queues.decode_id_sequences(input).unwrap();
         self.queues.decode_first_receives(input).unwrap();
+        self.queues.decode_attempts(input).unwrap();
         assert_eq!(input.remaining(), 0);
         self.index += 1;
         self.queues.begin(Entry {

@@ -213,7 +213,9 @@ impl Naive {
                 }
                 Ok(QueueReply::Done)
             }
-            QueueCommand::InOrder(..) | QueueCommand::WithFormerIds(..) => {
+            QueueCommand::InOrder(..)
+            | QueueCommand::WithFormerIds(..)
+            | QueueCommand::HoldingKeys(_) => {
                 panic!("histories have none: see the rules")
             }
             QueueCommand::OpenProducer {
@@ -328,6 +330,7 @@ impl Naive {
             | QueueCommand::PurgeAll { .. }
             | QueueCommand::OfferWithSqs { .. }
             | QueueCommand::ForgetIds { .. }
+            | QueueCommand::ExtendForAttempt { .. }
             | QueueCommand::LimitRows(_)
             | QueueCommand::SettleBySequence { .. }
             | QueueCommand::DropEach { .. } => panic!("histories lack these commands"),

@@ -36,6 +36,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V5, META, 165..=165),
     (ClusterVersion::V5, 8, 4..=7),
     (ClusterVersion::V5, 6, 100..=101),
+    (ClusterVersion::V6, 5, 102..=103),
     (ClusterVersion::V6, 6, 102..=103),
     (ClusterVersion::V6, 2, 17..=18),
 ];

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lockstep_model::{
-    Timestamp,
-    queue::{command::SqsMode, id::Sequence},
+    Millis, Timestamp,
+    queue::{attempt::ReceiveAttempt, command::SqsMode, id::Sequence},
 };
 use lockstep_proto::queue::v1 as pb;
 use serde::Serialize;
@@ -16,11 +16,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{
     ACCOUNT, Call, Reply, arn,
     attributes::{self, MAX_VISIBILITY_SECONDS, MAX_WAIT_SECONDS},
-    error::{Kind, bounded},
+    error::{Error, Kind, bounded},
     handle, is_fifo, message,
     polls::Outcome,
     reply,
     request::{Attribute, Attributes, Receive},
+    send::checked_id,
     settle::hide_for,
 };
 use crate::{
@@ -28,6 +29,7 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     process::clock,
     service::queues::{
+        attempt,
         consumer::Delivered,
         definitions::Queue,
         receipt::Receipt,
@@ -88,37 +90,23 @@ impl Call<'_> {
 
     async fn receive_from(&self, queue: &Arc<Queue>, request: &Receive) -> Reply {
         let name = queue.record.name.as_str();
-        let number = |parameter, value: Option<i64>, min, max| {
-            value
-                .map(|value| bounded(parameter, value, min, max))
-                .transpose()
-        };
-        let most = number(
-            "MaxNumberOfMessages",
-            request.max_number_of_messages,
-            1,
-            MAX_MESSAGES,
-        )?;
-        let wait = number(
-            "WaitTimeSeconds",
-            request.wait_time_seconds,
-            0,
-            MAX_WAIT_SECONDS,
-        )?;
-        let hidden = number(
-            "VisibilityTimeout",
-            request.visibility_timeout,
-            0,
-            MAX_VISIBILITY_SECONDS,
-        )?;
+        let [most, wait, hidden] = numbers(request)?;
         let definition = &queue.record.definition;
         let wait = wait.unwrap_or_else(|| attributes::wait_seconds(definition));
         let hidden = hidden.or_else(|| attributes::hides_nothing(definition).then_some(0));
+        // SQS takes it for a standard queue too, where it has no effect.
+        let attempt = request.receive_request_attempt_id.clone();
+        let attempt = checked_id("ReceiveRequestAttemptId", attempt.filter(|_| is_fifo(name)))?;
         let entry = &self.server.services.entry;
         let receiving = async {
             let _guard = entry.drain().guard()?;
             let wait = Duration::from_secs(wait.into());
-            let deliveries = self.poll(queue, most.unwrap_or(1), wait).await?;
+            let polling = self.poll(queue, most.unwrap_or(1), wait);
+            if let Some(id) = attempt.filter(|_| hidden != Some(0)) {
+                let by = hidden.map_or(definition.visibility, |it| Millis(u64::from(it) * 1_000));
+                return self.attempt(queue, &id, by, polling).await;
+            }
+            let deliveries = polling.await?;
             match hidden {
                 Some(seconds) => self.hide(name, deliveries, seconds).await,
                 None => Ok(deliveries),
@@ -184,6 +172,43 @@ impl Call<'_> {
             });
         }
         Ok(deliveries)
+    }
+
+    /// Returns the messages that a receive of this id has got, or else polls. Either way they are hidden for so long.
+    async fn attempt(
+        &self,
+        queue: &Queue,
+        id: &str,
+        by: Millis,
+        polling: impl Future<Output = Result<Vec<Delivered>, Fault>>,
+    ) -> Result<Vec<Delivered>, Fault> {
+        let id = attempt::id_of(self.caller, id);
+        let hide = |attempt, all: &[Delivered]| {
+            let receipts: Vec<_> = all.iter().map(|one| one.receipt).collect();
+            async move {
+                let queues = self.queues;
+                queues
+                    .hide_for_attempt(self.caller, queue, attempt, &receipts, by)
+                    .await
+            }
+        };
+        if let Some((attempt, all)) = self.queues.find_attempt(self.caller, queue, id).await?
+            && hide(attempt, &all).await?.len() == all.len()
+        {
+            return Ok(all);
+        }
+        let mut all = polling.await?;
+        if !all.is_empty() {
+            let attempt = ReceiveAttempt {
+                at: clock::now(),
+                id,
+                messages: u32::try_from(all.len()).unwrap_or(MAX_MESSAGES),
+            };
+            let hidden = hide(attempt, &all).await?;
+            all.retain(|one| hidden.contains(&one.receipt));
+            cut_at_gaps(&mut all);
+        }
+        Ok(all)
     }
 
     /// Changes the visibility of messages that were just received. Returns those for which that worked.
@@ -344,6 +369,35 @@ impl Call<'_> {
             .filter_map(|(name, value)| Some((name, value?)))
             .collect()
     }
+}
+
+/// Its `MaxNumberOfMessages`, `WaitTimeSeconds` and `VisibilityTimeout`.
+fn numbers(request: &Receive) -> Result<[Option<u32>; 3], Error> {
+    let number = |parameter, value: Option<i64>, min, max| {
+        value
+            .map(|value| bounded(parameter, value, min, max))
+            .transpose()
+    };
+    Ok([
+        number(
+            "MaxNumberOfMessages",
+            request.max_number_of_messages,
+            1,
+            MAX_MESSAGES,
+        )?,
+        number(
+            "WaitTimeSeconds",
+            request.wait_time_seconds,
+            0,
+            MAX_WAIT_SECONDS,
+        )?,
+        number(
+            "VisibilityTimeout",
+            request.visibility_timeout,
+            0,
+            MAX_VISIBILITY_SECONDS,
+        )?,
+    ])
 }
 
 /// True if a name is asked for by `All`, by itself, or by a prefix with `.*`.

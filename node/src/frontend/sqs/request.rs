@@ -186,6 +186,7 @@ requests! {
         max_number_of_messages: Option<i64>,
         visibility_timeout: Option<i64>,
         wait_time_seconds: Option<i64>,
+        receive_request_attempt_id: Option<String>,
     }
     CreateQueue {
         queue_name: String,

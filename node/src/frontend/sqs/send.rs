@@ -247,7 +247,7 @@ impl Envelope<'_> {
     fn delay(&self, seconds: Option<i64>) -> Result<u32, Error> {
         match seconds {
             None => Ok(sqs::delay_seconds(self.definition)),
-            // Messages of a group with different delays would overtake each other.
+            // SQS takes no other delay for a single message of a FIFO queue.
             Some(0) if is_fifo(self.name) => Ok(sqs::delay_seconds(self.definition)),
             Some(seconds) if is_fifo(self.name) => Err(wrong_queue_type("DelaySeconds", seconds)),
             Some(seconds) => bounded("DelaySeconds", seconds, 0, sqs::MAX_DELAY_SECONDS),
@@ -291,7 +291,7 @@ fn wrong_queue_type(parameter: &str, value: impl ToString) -> Error {
     )
 }
 
-fn checked_id(parameter: &str, id: Option<String>) -> Result<Option<String>, Error> {
+pub(super) fn checked_id(parameter: &str, id: Option<String>) -> Result<Option<String>, Error> {
     let is_valid = |id: &str| {
         (1..=MAX_ID_BYTES).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic())
     };

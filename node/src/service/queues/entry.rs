@@ -2,18 +2,21 @@
 //!
 //! Invariant: whoever sends dead letters to another queue needs the right to that queue too.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use lockstep_model::{
-    queue::{command::SqsMode, labels::DetachedDeadLetter},
+    Millis,
+    queue::{attempt::ReceiveAttempt, command::SqsMode, labels::DetachedDeadLetter},
     rule::What,
 };
 use lockstep_proto::queue::v1 as pb;
 
 use super::{
+    attempt,
     consumer::Delivered,
     definitions::{Definitions, Queue},
     readable,
+    receipt::Receipt,
     service::QueueServer,
 };
 use crate::{
@@ -91,6 +94,53 @@ impl Queues {
         let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
         let receiving = Box::pin(self.0.receive_as(&call, request, Some(mode)));
         let result = call.run(receiving).await;
+        call.finish(result)
+    }
+
+    /// What an earlier receive of this [id](attempt::id_of) has got, if it can be repeated. It counts as a receive.
+    ///
+    /// # Errors
+    /// If the caller may not receive, or a shard does not answer.
+    pub async fn find_attempt(
+        &self,
+        caller: &Caller,
+        queue: &Queue,
+        id: u64,
+    ) -> Result<Option<(ReceiveAttempt, Vec<Delivered>)>, Fault> {
+        let operation = Self::Receive;
+        let request = pb::ReceiveRequest {
+            queue: queue.record.name.as_str().to_owned(),
+            ..pb::ReceiveRequest::default()
+        };
+        let router = self.0.entry.router()?;
+        let _open = caller.admit(&operation.declaration)?;
+        let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
+        let result = call.run(Box::pin(attempt::find(&router, queue, id))).await;
+        call.finish(result)
+    }
+
+    /// Extends leases, and records them as the answer to a receive. Returns those that were still there.
+    ///
+    /// # Errors
+    /// As [`Self::settle`].
+    pub async fn hide_for_attempt(
+        &self,
+        caller: &Caller,
+        queue: &Queue,
+        attempt: ReceiveAttempt,
+        receipts: &[Receipt],
+        by: Millis,
+    ) -> Result<BTreeSet<Receipt>, Fault> {
+        let operation = Self::Settle;
+        let request = pb::SettleRequest {
+            queue: queue.record.name.as_str().to_owned(),
+            settlements: Vec::new(),
+        };
+        let router = self.0.entry.router()?;
+        let _open = caller.admit(&operation.declaration)?;
+        let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
+        let hiding = Box::pin(attempt::hide(&router, queue, attempt, receipts, by));
+        let result = call.run(hiding).await;
         call.finish(result)
     }
 

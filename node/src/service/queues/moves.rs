@@ -216,7 +216,7 @@ async fn deliver(
         if moves.is_empty() {
             continue;
         }
-        let command = QueueCommand::InOrder(Box::new(command), None);
+        let command = sqs::hold_groups(QueueCommand::InOrder(Box::new(command), None), &record);
         let mut reply = router
             .store(shard, command.clone().into(), bodies.clone())
             .await?;

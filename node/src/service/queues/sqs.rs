@@ -3,7 +3,8 @@
 //! Invariant: a queue's delay and deduplication by content are not among them. They apply only to what SQS clients send or move.
 
 use lockstep_model::{
-    Millis,
+    Millis, QueueCommand,
+    meta::QueueRecord,
     queue::{Definition, command::NewMessage, id::MessageId},
 };
 use lockstep_proto::queue::v1 as pb;
@@ -44,6 +45,14 @@ pub fn delay_seconds(definition: &Definition) -> u32 {
 
 pub(super) fn delay(definition: &Definition) -> Millis {
     Millis(u64::from(delay_seconds(definition)) * 1_000)
+}
+
+/// Keeps the messages that a command stores in a FIFO queue from being overtaken in their group while they are delayed.
+pub(super) fn hold_groups(command: QueueCommand, queue: &QueueRecord) -> QueueCommand {
+    match is_fifo(queue.name.as_str()) {
+        true => QueueCommand::HoldingKeys(Box::new(command)),
+        false => command,
+    }
 }
 
 /// True if a new queue gets one partition by default: a FIFO queue deduplicates across groups, and each partition

@@ -54,6 +54,14 @@ tagged!(QueueCommand, "queue command", {
     90 => MoveEach { partition, sequences: count_within("number of messages", 1..=MAX_MESSAGES), to },
     100 => WithFormerIds(command: decode_without_ids, ids: count_within("number of ids", 1..=MAX_MESSAGES)),
     101 => LimitRows(limits),
+    102 => HoldingKeys(command: decode_not_holding),
+    103 => ExtendForAttempt {
+        partition,
+        consumer,
+        numbers: count_within("number of deliveries", 1..=MAX_VERDICTS),
+        by: decode_visibility,
+        attempt,
+    },
 });
 
 fields!(SqsConsumers {
@@ -68,13 +76,18 @@ tagged!(SqsMode, "mode of an SQS consumer", {
 
 const IN_ORDER: u8 = 25;
 const WITH_FORMER_IDS: u8 = 100;
+const HOLDING_KEYS: u8 = 102;
 
 fn decode_unnested(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
-    decode_except(&[IN_ORDER, WITH_FORMER_IDS], input)
+    decode_except(&[IN_ORDER, WITH_FORMER_IDS, HOLDING_KEYS], input)
 }
 
 fn decode_without_ids(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
-    decode_except(&[WITH_FORMER_IDS], input)
+    decode_except(&[WITH_FORMER_IDS, HOLDING_KEYS], input)
+}
+
+fn decode_not_holding(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
+    decode_except(&[HOLDING_KEYS], input)
 }
 
 /// Any command but these, so that damaged input cannot nest commands without end.

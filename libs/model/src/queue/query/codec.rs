@@ -16,6 +16,7 @@ tagged!(QueueQuery, "queue query", {
     5 => Consumers { partition, after, limit: decode_limit },
     45 => Inspect { partition, after, limit: decode_limit, dead_only },
     60 => Received { queues, source },
+    61 => Attempt { queue, id },
 });
 
 tagged!(QueueAnswer, "queue answer", {
@@ -26,6 +27,7 @@ tagged!(QueueAnswer, "queue answer", {
     5 => Consumers(consumers),
     45 => Inspected(messages),
     60 => Received(counts),
+    61 => Attempted(leases),
 });
 
 fields!(QueueView {

@@ -4,6 +4,7 @@ use lockstep_model::{
     Timestamp,
     queue::{
         Labels,
+        attempt::ReceiveAttempt,
         command::{MAX_EXPIRED, MessageVerdict, SqsConsumers, SqsMode},
         definition::UNLIMITED_DELIVERIES,
         id::{DeliveryNumber, MessageId, OrderingKey},
@@ -322,4 +323,79 @@ fn ids_are_forgotten_in_steps_except_those_of_leased_and_later_messages() {
             Published::DuplicateOf(below),
         ])
     );
+}
+
+fn of_group(group: &str, delay: u64) -> NewMessage {
+    NewMessage {
+        key: OrderingKey::new(group).ok(),
+        delay: Millis(delay),
+        ..plain()
+    }
+}
+
+#[test]
+fn a_delayed_message_holds_the_later_ones_of_its_key_only_if_its_command_says_so() {
+    for (holds, first, second) in [
+        (true, vec![1, 4], vec![2, 3]),
+        (false, vec![1, 3, 4], vec![2]),
+    ] {
+        let mut world = World::new(counting(9), vec![of_group("g", 0)]);
+        let publish = QueueCommand::Publish {
+            partition: HERE,
+            producer: None,
+            messages: vec![of_group("g", 500), of_group("g", 0), of_group("h", 0)],
+        };
+        world.apply(match holds {
+            true => QueueCommand::HoldingKeys(Box::new(publish)),
+            false => publish,
+        });
+        for (expected, wait) in [(first, 0), (Vec::new(), 499), (second, 1)] {
+            world.wait(Millis(wait));
+            let got = world.receive(SqsMode::Fifo, 10);
+            let mut sequences: Vec<_> = got.iter().map(|it| it.sequence.0).collect();
+            sequences.sort_unstable();
+            assert_eq!(sequences, expected);
+            for delivery in &got {
+                world.by_sequence(delivery, Settlement::Ack);
+            }
+        }
+    }
+}
+
+#[test]
+fn an_attempt_keeps_its_leases_until_they_end_or_change() {
+    let leases = |world: &World, id| {
+        let queue = HERE.queue;
+        let QueueAnswer::Attempted(all) = world.queues.query(&QueueQuery::Attempt { queue, id })
+        else {
+            panic!("another answer");
+        };
+        all.iter()
+            .map(|it| it.message.sequence.0)
+            .collect::<Vec<_>>()
+    };
+    let mut world = World::new(counting(9), vec![of_group("g", 0); 3]);
+    let (got, by) = (world.receive(SqsMode::Fifo, 10), Millis(5_000));
+    let (reply, _) = world.apply(QueueCommand::ExtendForAttempt {
+        partition: HERE,
+        consumer: CONSUMER,
+        numbers: (1..=4).map(DeliveryNumber).collect(),
+        by,
+        attempt: ReceiveAttempt {
+            at: Timestamp(1),
+            id: 7,
+            messages: 4,
+        },
+    });
+    assert_eq!(reply, QueueReply::Settled(vec![1, 1, 1, 0]));
+    world.wait(VISIBILITY);
+    assert_eq!(
+        [6, 7, 8].map(|id| leases(&world, id)),
+        [vec![], vec![1, 2, 3], vec![]]
+    );
+    world.by_sequence(&got[0], Settlement::Ack);
+    world.by_sequence(&got[1], Settlement::Extend { by });
+    assert_eq!(leases(&world, 7), [3]);
+    world.wait(by);
+    assert!(leases(&world, 7).is_empty());
 }
