@@ -117,6 +117,7 @@ def test_native_data_that_xml_cannot_hold_comes_in_base64(cluster: Deployment, s
         (b"Action=PurgeQueue&QueueUrl=missing", "AWS.SimpleQueueService.NonExistentQueue"),
         (b"Action=SendMessageBatch&QueueUrl=q&Entries=", "AWS.SimpleQueueService.EmptyBatchRequest"),
         (b"Action=ListQueues&MaxResults=many", "InvalidParameterValue"),
+        (b"Action=ListQueues&Colour.1.x=red", "InvalidParameterValue"),
         (b"Action=CancelMessageMoveTask&TaskHandle=x", "InvalidParameterValue"),
         (b"Action=SendMessage&MessageBody=%ff", "MalformedQueryString"),
         (b"Action=ListQueues" + b"&a" * 100_000, "MalformedQueryString"),

@@ -113,8 +113,10 @@ def test_no_node_sends_by_the_settings_of_a_deleted_queue(cluster: Deployment, n
     assert length(nodes[0], name) == 3
 
 
-def test_a_send_keeps_its_trace_and_ignores_unknown_members(cluster: Deployment, sqs: Any, name: str) -> None:
-    own = {"AWSTraceHeader": {"DataType": "String", "StringValue": "Root=own", "Colour": [1]}}
+def test_a_send_keeps_its_trace_and_takes_what_clients_add_without_effect(
+    cluster: Deployment, sqs: Any, name: str
+) -> None:
+    own = {"AWSTraceHeader": {"DataType": "String", "StringValue": "Root=own"}}
     entries = [
         {"Id": "a", "MessageBody": "a", "Colour": None},
         {"Id": "b", "MessageBody": "b", "MessageSystemAttributes": own},

@@ -6,7 +6,7 @@ use lockstep_proto::queue::v1 as pb;
 use serde_json::{Value, json};
 
 use super::{
-    Call, Reply,
+    ACCOUNT, Call, Reply,
     attributes::{self, OPTIONAL, Settings},
     batch::is_identifier,
     done,
@@ -188,6 +188,10 @@ impl Call<'_> {
     pub(super) async fn get_queue_url(&self, request: GetQueueUrl) -> Reply {
         if request.queue_name.is_empty() {
             return Err(Error::missing("QueueName"));
+        }
+        if let Some(owner) = request.owner.filter(|it| !it.is_empty() && it != ACCOUNT) {
+            let reason = format!("All queues belong to the account {ACCOUNT}.");
+            return Err(Error::invalid("QueueOwnerAWSAccountId", owner, &reason));
         }
         self.get(&self.resolve(&request.queue_name)).await?;
         reply(&json!({"QueueUrl": self.url(&request.queue_name)}))

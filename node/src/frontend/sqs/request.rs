@@ -1,11 +1,14 @@
 //! The actions that are served, and their requests as JSON.
 //!
-//! Invariants: a parameter that is not known is ignored, as in SQS. A body is measured before it is parsed, so that what
+//! Invariants: a parameter that is not known is refused by name. A body is measured before it is parsed, so that what
 //! it decodes to is hardly larger than itself.
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{self, DeserializeOwned, IgnoredAny},
+};
 
 use super::error::{Error, Kind, quoted};
 
@@ -45,13 +48,13 @@ macro_rules! actions {
                 measure(body)?;
                 match action {
                     $(Action::$name => parse(body).map(Self::$name),)*
-                }
+                }?.checked()
             }
 
             pub(super) fn from_value(action: Action, value: serde_json::Value) -> Result<Self, Error> {
                 match action {
                     $(Action::$name => serde_json::from_value(value).map(Self::$name).map_err(unreadable),)*
-                }
+                }?.checked()
             }
 
             pub(super) const fn action(&self) -> Action {
@@ -99,13 +102,95 @@ impl Action {
     }
 }
 
+impl Request {
+    /// Single requests and entries of batches share their types, but not `QueueUrl` and `Id`.
+    fn checked(self) -> Result<Self, Error> {
+        let stray = match &self {
+            Self::SendMessage(Outgoing { id, .. })
+            | Self::DeleteMessage(Delete { id, .. })
+            | Self::ChangeMessageVisibility(ChangeVisibility { id, .. }) => {
+                (!id.is_empty()).then_some("Id")
+            }
+            Self::SendMessageBatch(batch) => batch.stray_url(|it| &it.queue_url),
+            Self::DeleteMessageBatch(batch) => batch.stray_url(|it| &it.queue_url),
+            Self::ChangeMessageVisibilityBatch(batch) => batch.stray_url(|it| &it.queue_url),
+            Self::ReceiveMessage(_)
+            | Self::CreateQueue(_)
+            | Self::DeleteQueue(_)
+            | Self::PurgeQueue(_)
+            | Self::GetQueueUrl(_)
+            | Self::ListQueues(_)
+            | Self::ListDeadLetterSourceQueues(_)
+            | Self::GetQueueAttributes(_)
+            | Self::SetQueueAttributes(_)
+            | Self::ListQueueTags(_)
+            | Self::TagQueue(_)
+            | Self::UntagQueue(_)
+            | Self::StartMessageMoveTask(_)
+            | Self::ListMessageMoveTasks(_)
+            | Self::CancelMessageMoveTask(_) => None,
+        };
+        stray.map_or(Ok(self), |name| Err(unknown(name)))
+    }
+}
+
+/// The members of a request beside its parameters. Reading them fails unless they ask for nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct OtherMembers;
+
+impl<'de> Deserialize<'de> for OtherMembers {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        let members = BTreeMap::<String, Option<IgnoredAny>>::deserialize(input)?;
+        let mut given = members.iter().filter(|(_, value)| value.is_some());
+        match given.find(|(name, _)| !is_tolerated(name)) {
+            Some((name, _)) => Err(de::Error::unknown_field(name, &[])),
+            None => Ok(Self),
+        }
+    }
+}
+
+/// True for what clients send with any action, and SQS takes without an effect on it.
+fn is_tolerated(name: &str) -> bool {
+    /// Of the query protocol and its signatures. A form's path stands for `QueueUrl`, and it may end with `&`.
+    const ENVELOPE: [&str; 12] = [
+        "",
+        "Action",
+        "AWSAccessKeyId",
+        "ContentType",
+        "Expires",
+        "QueueUrl",
+        "SecurityToken",
+        "Signature",
+        "SignatureMethod",
+        "SignatureVersion",
+        "Timestamp",
+        "Version",
+    ];
+    ENVELOPE.contains(&name)
+        || name.to_ascii_lowercase().starts_with("x-amz-")
+        // kombu 5.3 and 5.4 spell this as in a form, also in JSON.
+        || name.starts_with("AttributeName.")
+}
+
+fn unknown(parameter: &str) -> Error {
+    let words = format!(
+        "The parameter {} is not known here: correct it, or leave it out.",
+        quoted(parameter)
+    );
+    Kind::InvalidParameterValue.because(words)
+}
+
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
     serde_json::from_slice(body).map_err(unreadable)
 }
 
 fn unreadable(error: serde_json::Error) -> Error {
-    let words = format!("The request cannot be read: {}", quoted(&error.to_string()));
+    let text = error.to_string();
+    if let Some(rest) = text.strip_prefix("unknown field `") {
+        return unknown(rest.split('`').next().unwrap_or_default());
+    }
+    let words = format!("The request cannot be read: {}", quoted(&text));
     Kind::SerializationException.because(words)
 }
 
@@ -151,6 +236,8 @@ macro_rules! requests {
         #[serde(default, rename_all = "PascalCase")]
         pub(super) struct $name {
             $($(#[$attribute])* pub(super) $field: $kind,)*
+            #[serde(flatten)]
+            pub(super) _others: OtherMembers,
         }
     )*};
 }
@@ -199,6 +286,8 @@ requests! {
     }
     GetQueueUrl {
         queue_name: String,
+        #[serde(rename = "QueueOwnerAWSAccountId")]
+        owner: Option<String>,
     }
     ListQueues {
         queue_name_prefix: Option<String>,
@@ -245,13 +334,25 @@ requests! {
 pub(super) struct Batch<T: Default> {
     pub(super) queue_url: String,
     pub(super) entries: Vec<T>,
+    #[serde(flatten)]
+    _others: OtherMembers,
+}
+
+impl<T: Default> Batch<T> {
+    fn stray_url(&self, url: fn(&T) -> &String) -> Option<&'static str> {
+        let is_stray = |it: &T| !url(it).is_empty() && *url(it) != self.queue_url;
+        self.entries
+            .iter()
+            .any(is_stray)
+            .then_some("Entries.QueueUrl")
+    }
 }
 
 /// The attributes of a message, by name.
 pub(super) type Attributes = BTreeMap<String, Attribute>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, rename_all = "PascalCase")]
+#[serde(default, deny_unknown_fields, rename_all = "PascalCase")]
 pub(super) struct Attribute {
     pub(super) data_type: String,
     #[serde(skip_serializing_if = "Option::is_none")]

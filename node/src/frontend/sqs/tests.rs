@@ -130,7 +130,11 @@ fn damaged_requests_are_refused_briefly_or_taken_whole() {
         let request = match Request::decode(action, &body) {
             Ok(request) => request,
             Err(error) => {
-                assert_eq!(error.kind, Kind::SerializationException);
+                let expected = match error.message.contains("is not known here") {
+                    true => Kind::InvalidParameterValue,
+                    false => Kind::SerializationException,
+                };
+                assert_eq!(error.kind, expected);
                 assert!(error.message.len() < 2_048 && !error.message.contains(['\0', '\x1b']));
                 continue;
             }

@@ -24,7 +24,7 @@ const CORPUS: [(&str, &str); 7] = [
             "MessageAttributes":{"a.b":{"DataType":"Binary","BinaryValue":"AAE="}}}"#,
     ),
     (
-        "Action=ReceiveMessage&QueueUrl=r&AttributeName=All&MessageAttributeNames=&WaitTimeSeconds=20&Colour.1.x=red",
+        "Action=ReceiveMessage&QueueUrl=r&AttributeName=All&MessageAttributeNames=&WaitTimeSeconds=20&X-Amz-Date=1",
         r#"{"QueueUrl":"r","AttributeNames":["All"],"MessageAttributeNames":[],"WaitTimeSeconds":20}"#,
     ),
     (
