@@ -148,12 +148,12 @@ impl Handle {
         self.shared.core.lock().is_giving_up(names)
     }
 
-    /// How the session stands now.
     pub(super) fn renew_early(&self, head_start: Duration) {
         self.shared
             .with(|core, now| core.renew_early(head_start, now));
     }
 
+    /// How the session stands now.
     pub(crate) fn state(&self) -> SessionState {
         match self.shared.with(Core::standing) {
             Ok(remaining) => SessionState::Alive { remaining },
