@@ -20,7 +20,7 @@ mod rights;
 mod rules;
 mod tokens;
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use http::{HeaderMap, header::AUTHORIZATION};
 use lockstep_model::accounts::Accounts;
@@ -49,6 +49,7 @@ use crate::{
     error::fault::Fault,
     net::transport::origin::{Origin, Remote},
     process::{
+        boot_time::BootTime,
         config::{AllowedHosts, AuthConfig},
         reload,
     },
@@ -160,30 +161,63 @@ impl Authorizer {
 
     /// The revision of the users and roles in use; none before the first have come.
     pub(crate) fn revision(&self) -> Option<u64> {
-        Some(
-            self.gate
-                .as_ref()?
-                .rules
-                .borrow()
-                .accounts
-                .as_ref()?
-                .revision,
-        )
+        self.gate.as_ref()?.rules.borrow().revision()
     }
 
-    /// Goes by these users and roles, unless newer ones are in use.
-    pub(crate) fn adopt(&self, accounts: Accounts) {
+    /// Goes by these users and roles, unless newer ones are in use. The question for them was `sent` then.
+    pub(crate) fn adopt(&self, accounts: Accounts, sent: BootTime) {
         let Some(gate) = &self.gate else { return };
         gate.rules.send_if_modified(|rules| {
-            let is_newer = rules
-                .accounts
-                .as_ref()
-                .is_none_or(|used| used.revision < accounts.revision);
-            if is_newer {
-                rules.set_accounts(Some(accounts));
+            let used = rules.accounts.as_ref();
+            if used.is_some_and(|used| used.revision >= accounts.revision) {
+                return false;
             }
-            is_newer
+            // Another node may have a revision that this one has skipped.
+            let none = Accounts::default();
+            let used = used.unwrap_or(&none);
+            if accounts.revision - used.revision > 1 || rules::takes_away(used, &accounts) {
+                gate.lease.note_reduction();
+            }
+            rules.set_accounts(Some(accounts));
+            true
         });
+        gate.lease.renew(sent);
+    }
+
+    /// Notes that the periodic read of the users and roles is due.
+    pub(crate) fn count_read(&self) {
+        if let Some(gate) = &self.gate {
+            gate.lease.count_read();
+        }
+    }
+
+    /// False if the users and roles in use may be out of date.
+    pub(crate) fn has_lease(&self) -> bool {
+        self.gate.as_ref().is_none_or(|gate| gate.lease.is_valid())
+    }
+
+    /// For how long a silent node may still allow what the users and roles in use have taken away.
+    pub(crate) fn left_to_older_tables(&self) -> Duration {
+        let gate = self.gate.as_ref();
+        gate.map_or(Duration::ZERO, |gate| gate.lease.left_to_others())
+    }
+
+    /// The rights that have ended, and are not settled yet.
+    pub(crate) async fn losses(&self) -> Option<Losses<'_>> {
+        Losses::of(self.gate.as_ref()?).await
+    }
+
+    /// Resolves at the first change of the rules after this call.
+    pub(crate) fn next_change(&self) -> impl Future<Output = ()> + use<> {
+        let changes = self.gate.as_ref().map(|gate| gate.rules.subscribe());
+        async move {
+            if let Some(mut changes) = changes
+                && changes.changed().await.is_ok()
+            {
+                return;
+            }
+            std::future::pending().await
+        }
     }
 
     /// Audits that the holder of a certificate was refused on the peer port.

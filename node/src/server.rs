@@ -155,7 +155,7 @@ async fn serve(
         upgrade::raise_version(&node, &lobby, &identity).await;
         entry.open(Arc::clone(&node));
     });
-    let starting = start(config, &identity, &node, &tending);
+    let starting = start(config, &identity, security, &node, &tending);
     let (admitted, mut components) = tokio::join!(biased; admitting, starting);
     if admitted.is_some() {
         start_upgraded(&mut components, config, identity, security, &node, &tending);
@@ -376,11 +376,19 @@ fn assemble(
 async fn start(
     config: &Config,
     identity: &Identity,
+    security: &Security,
     node: &Arc<NodeContext>,
     stop: &CancellationToken,
 ) -> JoinSet<anyhow::Result<()>> {
     let (router, storage) = (Arc::clone(&node.router), &node.storage);
-    let host = ReplicaHost::new(config.clone(), identity.clone(), node, stop.clone());
+    let authorizer = security.authorizer.clone();
+    let host = ReplicaHost::new(
+        config.clone(),
+        identity.clone(),
+        node,
+        authorizer,
+        stop.clone(),
+    );
     let mut components = JoinSet::new();
     let sending = broker::link::run(Arc::clone(&node.broker), Arc::clone(&router), stop.clone());
     components.spawn(component("the broker", sending));

@@ -17,6 +17,7 @@ pub mod propagate;
 pub mod queues;
 mod readable;
 pub mod recent_map;
+mod rights;
 
 use std::sync::Arc;
 
@@ -73,10 +74,11 @@ impl Services {
         let locks = Arc::new(LockServer {
             ends: SessionEnds::default(),
             owners: Owners::default(),
+            authorizer: authorizer.clone(),
             entry: entry.clone(),
             stop: stop.clone(),
         });
-        let queues = QueueServer::new(entry.clone(), config, stop.clone());
+        let queues = QueueServer::new(entry.clone(), authorizer.clone(), config, stop.clone());
         let cache = CacheServer::new(entry.clone(), config, stop.clone());
         Self {
             authorizer: authorizer.clone(),
@@ -84,7 +86,7 @@ impl Services {
             sessions: Sessions(Arc::clone(&locks)),
             locks: Locks(locks),
             queues: Queues(Arc::new(queues)),
-            topics: Topics::new(entry.clone()),
+            topics: Topics::new(entry.clone(), authorizer.clone()),
             cache: Caches(Arc::new(cache)),
             accounts: Accounts(Arc::new(AuthServer {
                 entry: entry.clone(),

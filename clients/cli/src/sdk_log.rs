@@ -1,4 +1,4 @@
-//! Shows as hints what only the SDK's log tells: outages, subscriptions that outlive a right, and jobs that are not
+//! Shows as hints what only the SDK's log tells: outages, subscriptions that lose a right, and jobs that are not
 //! due for long.
 //!
 //! Invariant: the rest of that log stays off, because commands report those failures themselves.

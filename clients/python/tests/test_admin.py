@@ -68,14 +68,13 @@ def test_users_roles_and_tokens(guarded: dict[str, Any]) -> None:
                 admin.put_role("readers", rules)
 
 
-def test_subscriptions_that_outlive_a_right_are_named(
-    guarded: dict[str, Any], caplog: pytest.LogCaptureFixture
-) -> None:
+def test_subscriptions_that_lose_a_right_are_named(guarded: dict[str, Any], caplog: pytest.LogCaptureFixture) -> None:
     with connect(**guarded) as ops:
         ops.queue("payments").create()
         ops.topic("team-out").create()
-        ops.topic("team-out").subscribe("payments")
         ops.admin().put_user("team", rules=["queue use team-*", "queue use payments"])
+        with connect_as(guarded, ops.admin().add_token("team")) as team:
+            team.topic("team-out").subscribe("payments")
         ops.admin().put_user("team", rules=["queue use team-*"])
         assert caplog.text.count("team-out -> payments") == 1
         assert ops.queue("payments").topics() == ["team-out"]

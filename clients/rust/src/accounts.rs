@@ -295,7 +295,7 @@ fn wire_rules(rules: &[Rule]) -> Vec<wire::Rule> {
         .collect()
 }
 
-/// Passes on what the cluster says of subscriptions that outlive a right.
+/// Passes on what the cluster says of subscriptions whose right was taken away.
 fn warn(warning: &str) {
     if !warning.is_empty() {
         tracing::warn!("{warning}");

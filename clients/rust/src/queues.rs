@@ -198,6 +198,7 @@ impl Queues {
         Ok(QueueDescription {
             dead_letters_received: received.collect(),
             in_dead_letter_queue: found.in_dead_letter_queue,
+            suspended_dead_letter_maker: found.suspended_dead_letter_maker.clone(),
             extra: extra.unwrap_or_default(),
             info: found.into(),
         })

@@ -7,7 +7,9 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, tagged},
+    codec::{
+        Decode, DecodeError, Encode, Reader, Sink, check_bounds, count_within, fields, tagged,
+    },
     queue::id::QueueName,
     types::{name::Name, page::Page},
 };
@@ -22,6 +24,8 @@ pub const MAX_ALL_SUBSCRIPTIONS: usize = 20_000;
 pub const MAX_FILTER_HEADERS: usize = 8;
 /// Most bytes of a filter's names and values together: every publish reads them.
 pub const MAX_FILTER_BYTES: usize = 1 << 10;
+/// Most groups of a maker: two for the topic, and two for the queue.
+pub const MAX_MAKER_GROUPS: usize = 4;
 
 /// The headers that a message must have, with exactly these values. An empty one matches every message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,6 +66,17 @@ impl Filter {
     }
 }
 
+/// The user on whose rights a subscription rests: the last one who has made it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Maker {
+    /// Its name.
+    pub name: String,
+    /// Groups through which it had these rights: at most [`MAX_MAKER_GROUPS`].
+    pub groups: Vec<String>,
+    /// It had a token of this cluster, so it is gone when there is no such user.
+    pub had_token: bool,
+}
+
 /// What the cluster knows of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
@@ -71,6 +86,8 @@ pub struct Topic {
     pub manager: String,
     /// The queues that get its messages.
     pub subscriptions: BTreeMap<QueueName, Filter>,
+    /// Of those subscriptions that were made by a known caller.
+    pub makers: BTreeMap<QueueName, Maker>,
 }
 
 impl Topic {
@@ -81,6 +98,7 @@ impl Topic {
             name,
             manager: String::new(),
             subscriptions: BTreeMap::new(),
+            makers: BTreeMap::new(),
         }
     }
 }
@@ -102,7 +120,7 @@ pub enum TopicChange {
         /// Who asks.
         manager: String,
     },
-    /// Subscribes a queue, or replaces its filter.
+    /// Subscribes a queue, or replaces its filter and its maker.
     Subscribe {
         /// The topic.
         topic: Name,
@@ -110,6 +128,8 @@ pub enum TopicChange {
         queue: QueueName,
         /// What it gets.
         filter: Filter,
+        /// None if the node does not ask who calls.
+        maker: Option<Maker>,
     },
     /// Ends a subscription, if there is one.
     Unsubscribe {
@@ -211,14 +231,18 @@ impl Topics {
                 topic,
                 queue,
                 filter,
+                maker,
             } => {
                 let mut next = self.unmanaged_copy(topic)?;
+                next.makers.remove(&queue);
+                next.makers.extend(maker.map(|it| (queue.clone(), it)));
                 next.subscriptions.insert(queue, filter);
                 next
             }
             TopicChange::Unsubscribe { topic, queue } => {
                 let mut next = self.unmanaged_copy(topic)?;
                 next.subscriptions.remove(&queue);
+                next.makers.remove(&queue);
                 next
             }
         };
@@ -229,6 +253,7 @@ impl Topics {
     pub fn retain_queues(&mut self, exists: impl Fn(&QueueName) -> bool) {
         for topic in self.0.values_mut() {
             topic.subscriptions.retain(|queue, _| exists(queue));
+            topic.makers.retain(|queue, _| exists(queue));
         }
     }
 
@@ -237,8 +262,8 @@ impl Topics {
             return Err(TopicRefusal::NoSuchTopic { topic });
         };
         Ok(Topic {
-            subscriptions: present.subscriptions.clone(),
-            ..Topic::new(topic)
+            manager: String::new(),
+            ..present.clone()
         })
     }
 
@@ -248,8 +273,11 @@ impl Topics {
         exists: impl Fn(&QueueName) -> bool,
     ) -> Result<(), TopicRefusal> {
         let present = self.0.get(&next.name);
-        // Programs subscribe at every start, also where a manifest has done it for them.
-        let is_same = present.is_some_and(|present| present.subscriptions == next.subscriptions);
+        // Programs subscribe at every start, also where a manifest has done it for them. Its maker stays then.
+        let is_same = present.is_some_and(|present| {
+            present.subscriptions == next.subscriptions
+                && (present.makers == next.makers || !present.manager.is_empty())
+        });
         if is_same && next.manager.is_empty() {
             return Ok(());
         }
@@ -330,18 +358,64 @@ impl Decode for Topics {
     }
 }
 
-fields!(Topic {
+/// Begins a topic that has makers. Any other begins with the length of its name, which is never 0, so it has the bytes
+/// that it had in logs, snapshots and backups before there were makers.
+const WITH_MAKERS: u8 = 0;
+
+impl Encode for Topic {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        if !self.makers.is_empty() {
+            out.push(WITH_MAKERS);
+            self.makers.encode_into(out);
+        }
+        self.name.encode_into(out);
+        self.manager.encode_into(out);
+        self.subscriptions.encode_into(out);
+    }
+}
+
+impl Decode for Topic {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut makers = BTreeMap::new();
+        if input.clone().byte()? == WITH_MAKERS {
+            input.byte()?;
+            makers = count_within("number of makers", 1..=MAX_SUBSCRIPTIONS)(input)?;
+        }
+        let topic = Self {
+            name: Decode::decode_from(input)?,
+            manager: Decode::decode_from(input)?,
+            subscriptions: Decode::decode_from(input)?,
+            makers,
+        };
+        let is_subscribed = |queue| topic.subscriptions.contains_key(queue);
+        if !topic.makers.keys().all(is_subscribed) {
+            let what = "a maker without a subscription";
+            return Err(DecodeError::Inconsistent { what });
+        }
+        Ok(topic)
+    }
+}
+
+fields!(Maker {
     name,
-    manager,
-    subscriptions
+    groups: count_within("number of groups", 0..=MAX_MAKER_GROUPS),
+    had_token
 });
+
+/// The tag says that there is one.
+fn decode_maker(input: &mut Reader<'_>) -> Result<Option<Maker>, DecodeError> {
+    let what = "a subscription lacks its maker";
+    let maker = Option::decode_from(input)?;
+    maker.map(Some).ok_or(DecodeError::Inconsistent { what })
+}
 
 tagged!(TopicChange, "change of topics", {
     1 => Create { topic },
     2 => Put(topic),
     3 => Delete { topic, manager },
-    4 => Subscribe { topic, queue, filter },
+    4 => Subscribe { topic, queue, filter; maker: None },
     5 => Unsubscribe { topic, queue },
+    180 => Subscribe { topic, queue, filter, maker: decode_maker },
 });
 
 tagged!(TopicRefusal, "refusal about topics", {

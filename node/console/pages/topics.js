@@ -75,9 +75,9 @@ function Topic({ name, at }) {
     html`<${Table} caption="Subscriptions" columns=${['Queue', 'Filter', html`<td />`]}>
         ${topic.subscriptions.length === 0 && html`<${Nothing} columns="3">No subscriptions: published messages are discarded.<//>`}
         ${topic.subscriptions.map(
-          ({ queue, filter }) => html`<tr key=${queue}>
+          ({ queue, filter, maker, suspended }) => html`<tr key=${queue}>
             <th scope="row"><a href=${to('queues', { queue })}>${queue}</a></th>
-            <td class="wrap">${Object.entries(filter).sort().map((pair) => pair.join('=')).join(', ') || 'all messages'}</td>
+            <td class="wrap">${Object.entries(filter).sort().map((pair) => pair.join('=')).join(', ') || 'all messages'}${suspended && html`<br /><strong>Suspended: ${maker} lacks the right.</strong>`}</td>
             <td><${Actions}><${Act} act=${unsubscribe(name, queue)} /><//></td>
           </tr>`,
         )}
@@ -101,7 +101,7 @@ export function Topics({ at }) {
           ({ name, subscriptions }) => html`<tr key=${name} aria-current=${at.topic === name ? 'true' : undefined}>
             <th scope="row"><a href=${to('topics', { after, topic: name })}>${name}</a></th>
             <td class="number">${count(subscriptions.length)}</td>
-            <td class="wrap">${list(subscriptions.map((one) => one.queue)) || '–'}</td>
+            <td class="wrap">${list(subscriptions.map((one) => (one.suspended ? `${one.queue} (suspended)` : one.queue))) || '–'}</td>
           </tr>`,
         )}
       <//>

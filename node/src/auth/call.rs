@@ -65,6 +65,7 @@ impl Call {
         if caller.known().is_none() {
             return Ok(call);
         }
+        caller.check_lease(call.urgency)?;
         if !shape.streams_requests {
             let length = request.encoded_len();
             // Padding must not keep administration out of the audit log.
@@ -140,9 +141,13 @@ impl Call {
         result
     }
 
-    /// Has a stream of responses end with the right to it.
+    /// Has a stream of responses end with the right to it, and stand still while that right is in doubt.
     #[must_use]
-    pub fn authorize<T>(self, Responses(inner): Responses<T>) -> AuthorizedStream<T> {
+    pub fn authorize<T: Send + 'static>(self, responses: Responses<T>) -> AuthorizedStream<T> {
+        let Responses(mut inner) = responses;
+        if self.access.known().is_some() {
+            inner = Box::pin(self.caller().clone().while_leased(self.urgency, inner));
+        }
         AuthorizedStream {
             inner: Some(inner),
             next_check: Box::pin(self.right.next_check()),

@@ -7,13 +7,14 @@ use std::{path::PathBuf, sync::Arc};
 
 use governor::{DefaultDirectRateLimiter, RateLimiter};
 use lockstep_model::{Timestamp, accounts::TokenHash, subject::Role};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tonic::Code;
 
 use super::{
     AccessError,
     audit::{Audit, Call, Event, Share},
     issuers::Issuers,
+    lease::{Lease, ran_out},
     limits::{AUDITED_REFUSALS, Limits, pace},
     rules::{NEVER, Rules},
     tokens,
@@ -71,6 +72,10 @@ impl Identity {
 pub(super) struct Gate {
     pub(super) dir: PathBuf,
     pub(super) rules: watch::Sender<Rules>,
+    /// Of the users and roles in `rules`.
+    pub(super) lease: Lease,
+    /// The last rules whose [losses](super::Losses) were dealt with.
+    pub(super) settled: Mutex<Rules>,
     pub(super) audit: Audit,
     pub(super) limits: Limits,
     issuers: Arc<Issuers>,
@@ -83,7 +88,9 @@ impl Gate {
     pub(super) fn new(config: &AuthConfig, rules: Rules) -> Result<Self, AccessError> {
         Ok(Self {
             dir: config.dir.clone(),
+            settled: Mutex::new(rules.clone()),
             rules: watch::Sender::new(rules),
+            lease: Lease::default(),
             audit: Audit::open(config).map_err(AccessError::Audit)?,
             limits: Limits::new(config.limits),
             issuers: Arc::new(Issuers::new(config)?),
@@ -98,6 +105,7 @@ impl Gate {
         token: Option<&str>,
         call: Call,
     ) -> Result<Identity, Fault> {
+        self.lease.tried().await;
         let found = match token {
             Some(token) => self.by_token(token, call).await,
             None => by_certificate(origin),
@@ -145,12 +153,13 @@ impl Gate {
             .await?
             {
                 Some(identity) => identity,
-                None if has_accounts => {
+                None if !has_accounts => return Err(not_ready()),
+                None if !self.lease.is_valid() => return Err(ran_out()),
+                None => {
                     return Err(Fault::unauthenticated(
                         "the token is not known here: it may be misspelt, or was revoked",
                     ));
                 }
-                None => return Err(not_ready()),
             },
         };
         if identity.has_expired() {

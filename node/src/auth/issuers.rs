@@ -31,6 +31,11 @@ use crate::{
     process::config::AuthConfig,
 };
 
+/// Begins the name of a user of OpenID Connect.
+pub(super) const USER_PREFIX: &str = "oidc:";
+/// Begins the name of the user that stands for one of its groups.
+pub(super) const GROUP_PREFIX: &str = "oidc-group:";
+
 /// How long a valid token is not verified again: for so long a deleted pod's token still opens calls.
 const VALID_FOR: Duration = Duration::from_secs(60);
 /// How long any other verdict stands.

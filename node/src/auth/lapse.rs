@@ -10,6 +10,8 @@ use tonic::Status;
 
 use super::{
     caller::Access,
+    gate::Proof,
+    lease::Urgency,
     rules::{NEVER, Rules},
 };
 use crate::{
@@ -71,7 +73,7 @@ impl Right {
         })
     }
 
-    /// Runs `work`, and drops it as soon as the right lapses.
+    /// Runs `work`, and drops it as soon as the right lapses. Its result waits for the node's [lease](super::lease).
     ///
     /// # Errors
     /// Then, and if the work fails.
@@ -82,11 +84,15 @@ impl Right {
         if self.0.is_none() {
             return work.await;
         }
-        tokio::select! {
+        let done = tokio::select! {
             biased;
             fault = Box::pin(self.lapsed()) => Err(fault),
             result = work => result,
+        }?;
+        if let Some(watched) = &self.0 {
+            watched.access.leased(Urgency::Ordinary).await;
         }
+        self.recheck().map(|()| done)
     }
 
     /// The same for the work of a stream, which may have done a part by then.
@@ -167,5 +173,24 @@ impl Access {
     #[must_use]
     pub fn is_denied(&self, name: &str) -> bool {
         !self.allows(Verb::Use, &What::Name(name.as_bytes()))
+    }
+
+    /// Waits until [`Self::is_denied`] holds for one of these names.
+    pub async fn denied(&self, names: &[&str]) {
+        let Some(known) = self.known() else {
+            return pending().await;
+        };
+        let mut changes = known.gate.rules.subscribe();
+        while !names.iter().any(|name| self.is_denied(name)) {
+            // It cannot fail, because the sender is borrowed.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// True if its name does not tell its rights, because its token may name groups.
+    #[must_use]
+    pub fn may_have_groups(&self) -> bool {
+        self.known()
+            .is_some_and(|known| known.identity.proof == Proof::Oidc)
     }
 }

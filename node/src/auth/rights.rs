@@ -10,7 +10,7 @@ use lockstep_model::rule::{BadRule, Rule, line};
 pub(super) const EVERYBODY: &str = "*";
 
 /// The rules, by whom they are for.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Rights {
     rules: HashMap<String, Vec<Rule>>,
 }
@@ -28,6 +28,11 @@ pub struct RightsError {
 impl Rights {
     pub(super) fn of<'a>(&'a self, who: &str) -> impl Iterator<Item = &'a Rule> + use<'a> {
         self.rules.get(who).into_iter().flatten()
+    }
+
+    /// Those who have a rule.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.rules.keys().map(String::as_str)
     }
 }
 

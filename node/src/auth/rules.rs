@@ -13,6 +13,7 @@ use lockstep_model::{
 
 use super::{
     AccessError,
+    gate::{Identity, Proof},
     rights::{EVERYBODY, Rights},
     tokens::{Tokens, are_equal},
 };
@@ -53,6 +54,7 @@ const MIN_UNNAMED_TOKEN_BYTES: usize = 16;
 pub(super) const NEVER: Timestamp = Timestamp(u64::MAX);
 
 /// See the module.
+#[derive(Clone)]
 pub(super) struct Rules {
     pub(super) files: Files,
     pub(super) rights: Rights,
@@ -109,6 +111,15 @@ impl Rules {
         &'a self,
         names: impl Iterator<Item = &'a str>,
     ) -> impl Iterator<Item = &'a Rule> {
+        self.of_absent(names, true)
+    }
+
+    /// The same for somebody who is not calling. The rules for everybody are only for one who still `is_known`.
+    pub(super) fn of_absent<'a>(
+        &'a self,
+        names: impl Iterator<Item = &'a str>,
+        is_known: bool,
+    ) -> impl Iterator<Item = &'a Rule> {
         let own = names.flat_map(move |who| {
             let stored = self
                 .accounts
@@ -116,7 +127,36 @@ impl Rules {
                 .flat_map(move |accounts| accounts.rules_of(who));
             self.rights.of(who).chain(stored)
         });
-        own.chain(self.rights.of(EVERYBODY))
+        own.chain(self.rights.of(EVERYBODY).filter(move |_| is_known))
+    }
+
+    /// That of the users and roles.
+    pub(super) fn revision(&self) -> Option<u64> {
+        Some(self.accounts.as_ref()?.revision)
+    }
+
+    /// All who may have a rule.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        let users = self.accounts.iter().flat_map(|it| it.users.keys());
+        self.rights.names().chain(users.map(Name::as_str))
+    }
+
+    /// Whether this is a user of the cluster, or of the file `tokens`.
+    pub(super) fn has_user(&self, who: &str) -> bool {
+        let mut accounts = self.accounts.iter();
+        self.tokens.has_any(who) || accounts.any(|it| it.users.contains_key(who))
+    }
+
+    /// Whether a caller has its token, or any rule, from the cluster's users and roles.
+    pub(super) fn rests_on_accounts(&self, caller: &Identity) -> bool {
+        let has_stored_token = match &caller.proof {
+            Proof::Token(hash) => !self.tokens.has(&caller.name, hash),
+            Proof::Certificate | Proof::ServiceAccount | Proof::Oidc => false,
+        };
+        self.accounts.as_ref().is_some_and(|accounts| {
+            let mut stored = caller.names().flat_map(|who| accounts.rules_of(who));
+            has_stored_token || stored.next().is_some()
+        })
     }
 
     /// When a caller's token expires; none if it is not the caller's.
@@ -131,4 +171,22 @@ impl Rules {
             .find(|(hash, _)| are_equal(hash, shown))?;
         Some(expires.unwrap_or(NEVER))
     }
+}
+
+/// False if all that the `old` table allows is surely allowed by the `new` one.
+pub(super) fn takes_away(old: &Accounts, new: &Accounts) -> bool {
+    fn keeps<T: PartialEq>(old: &[T], new: &[T]) -> bool {
+        old == new || old.iter().all(|one| new.contains(one))
+    }
+    let keeps_users = old.users.iter().all(|(name, old)| {
+        new.users.get(name).is_some_and(|new| {
+            let mut tokens = old.tokens.iter();
+            tokens.all(|(hash, expires)| new.tokens.get(hash) == Some(expires))
+                && keeps(&old.roles, &new.roles)
+                && keeps(&old.rules, &new.rules)
+        })
+    });
+    // A role that is gone had no users.
+    let mut roles = old.roles.iter();
+    !(keeps_users && roles.all(|(name, old)| new.roles.get(name).is_none_or(|new| keeps(old, new))))
 }

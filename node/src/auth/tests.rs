@@ -372,3 +372,103 @@ fn an_optional_stream_is_limited_and_leaves_room_for_its_lane() {
     let _lane = app.stream().unwrap();
     assert!(app.admit(sessions).is_err());
 }
+
+/// A node with these files, and without users of the cluster.
+fn authorizer(rights: &str, tokens: &str) -> Authorizer {
+    let config = AuthConfig {
+        audit_file: Some("/dev/null".into()),
+        ..AuthConfig::default()
+    };
+    Authorizer {
+        gate: Some(Arc::new(Gate::new(&config, rules(rights, tokens)).unwrap())),
+        allowed_hosts: AllowedHosts::default(),
+    }
+}
+
+#[tokio::test]
+async fn only_a_right_that_was_known_and_is_surely_gone_is_lost() {
+    const KEPT: &str = "* lock use all\noidc-group:b lock use shared\n";
+    let before = format!("{KEPT}app lock use a\noidc-group:a lock use *");
+    let node = authorizer(&before, &format!("app {}", "07".repeat(32)));
+    let current = &node.gate.as_ref().unwrap().rules;
+    assert!(node.losses().await.is_none());
+    current.send_replace(rules(KEPT, ""));
+    let losses = node.losses().await.unwrap();
+    for (user, name, is_lost) in [
+        ("app", "a", true),
+        ("app", "all", true),
+        ("certified", "all", false),
+        ("known elsewhere", "a", false),
+        ("oidc:ann", "a", true),
+        ("oidc:ann", "shared", false),
+    ] {
+        let found = losses.has_lost(user, Service::Lock, name);
+        assert_eq!(found, is_lost, "{user} {name}");
+    }
+    drop(losses);
+    node.losses().await.unwrap().settle();
+    assert!(node.losses().await.is_none());
+}
+
+#[tokio::test]
+async fn a_maker_keeps_the_groups_that_give_it_the_rights() {
+    const QUEUE: &str = "oidc-group:q queue use queue\n";
+    let node = authorizer(&format!("{QUEUE}oidc-group:t queue use topic"), "");
+    let gate = node.gate.as_ref().unwrap();
+    let groups = ["other", "t", "q"].map(|group| format!("oidc-group:{group}"));
+    let identity = Identity {
+        name: "oidc:ann".into(),
+        groups: groups.into(),
+        proof: Proof::Oidc,
+        until: rules::NEVER,
+    };
+    let remote = Remote::of(&http::Extensions::new());
+    let ann = Caller::new(Some(Known::new(gate, identity, None)), &remote);
+    let (access, names) = (ann.access(Service::Queue, "Subscribe"), ["topic", "queue"]);
+    let maker = access.maker(Service::Queue, names).unwrap();
+    assert_eq!(maker.groups, ["oidc-group:q", "oidc-group:t"]);
+    let allowed = || names.map(|name| node.allows_maker(&maker, Service::Queue, name));
+    assert_eq!(allowed(), [true, true]);
+    gate.rules.send_replace(rules(QUEUE, ""));
+    assert_eq!(allowed(), [false, true]);
+}
+
+#[tokio::test]
+async fn a_stream_stands_still_without_a_lease_and_is_then_judged_anew() {
+    let table = |revision, rule: &str| {
+        let user = lockstep_model::accounts::User {
+            rules: vec![rule.parse().unwrap()],
+            ..Default::default()
+        };
+        let name = lockstep_model::name::Name::new("app").unwrap();
+        Accounts {
+            revision,
+            users: [(name, user)].into(),
+            ..Accounts::default()
+        }
+    };
+    let consume = queue::ConsumeRequest::default();
+    for (rule, goes_on) in [("queue use *", true), ("lock use *", false)] {
+        let app = caller("app", "");
+        let node = Authorizer {
+            gate: Some(Arc::clone(&app.known().unwrap().gate)),
+            allowed_hosts: AllowedHosts::default(),
+        };
+        // The call begins while the files allow it, and goes on by a table whose answer was too long on its way.
+        let current = &app.known().unwrap().gate.rules;
+        current.send_replace(rules("app queue use *", ""));
+        let call = begin(&app, Queues::Consume, &consume).unwrap();
+        current.send_replace(rules("", ""));
+        let long_ago = BootTime::now() - Duration::from_secs(6);
+        node.adopt(table(1, "queue use *"), long_ago);
+        let refused = begin(&app, Queues::Consume, &consume).err().unwrap();
+        assert_eq!(refused.reason, Reason::RightsNotReady);
+        assert_eq!(app.check_lease(Urgency::Vital), Ok(()));
+        let mut heard = call.authorize(Responses::new(stream::iter([Ok(7)])));
+        assert!(heard.next().now_or_never().is_none());
+        assert!(node.left_to_older_tables().is_zero());
+        node.adopt(table(2, rule), BootTime::now());
+        assert_eq!(heard.next().await.unwrap().is_ok(), goes_on);
+        assert_eq!(node.left_to_older_tables().is_zero(), goes_on);
+    }
+}

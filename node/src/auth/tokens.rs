@@ -10,7 +10,7 @@ use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use subtle::ConstantTimeEq as _;
 
 /// The hashes of everybody's tokens. One may have several, so that they can be replaced one after the other.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Tokens(HashMap<String, Vec<TokenHash>>);
 
 /// A line that is no token's.
@@ -36,6 +36,11 @@ pub(super) fn are_equal(one: &TokenHash, other: &TokenHash) -> bool {
 }
 
 impl Tokens {
+    /// Whether somebody has any token.
+    pub(super) fn has_any(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     /// Whether somebody has the token of this hash.
     pub(super) fn has(&self, name: &str, shown: &TokenHash) -> bool {
         self.0

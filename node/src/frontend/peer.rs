@@ -430,7 +430,7 @@ impl PeerService for PeerServer {
         &self,
         _: Request<pb::RefreshAccountsRequest>,
     ) -> Result<Response<pb::RefreshAccountsResponse>, Status> {
-        following::refresh(&*self.router()?, &self.authorizer).await;
+        following::catch_up(&*self.router()?, &self.authorizer).await?;
         Ok(Response::new(pb::RefreshAccountsResponse {}))
     }
 

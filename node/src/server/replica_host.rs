@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::opener::Opener;
 use crate::{
+    auth::Authorizer,
     cluster::{clock_sync, older_copy, router::Router},
     process::{blocking::spawn_blocking, config::Config},
     raft::types::PeerAddress,
@@ -66,6 +67,7 @@ pub struct ReplicaHost {
     router: Arc<Router>,
     cache: Arc<Cache>,
     broker: Arc<Broker>,
+    authorizer: Authorizer,
     stop: CancellationToken,
     /// Stops what looks after each replica.
     tending: Mutex<BTreeMap<ShardId, CancellationToken>>,
@@ -85,6 +87,7 @@ impl ReplicaHost {
         config: Config,
         identity: Identity,
         node: &NodeContext,
+        authorizer: Authorizer,
         stop: CancellationToken,
     ) -> Self {
         let (storage, router) = (Arc::clone(&node.storage), Arc::clone(&node.router));
@@ -105,6 +108,7 @@ impl ReplicaHost {
             router,
             cache: Arc::clone(&node.cache),
             broker: Arc::clone(&node.broker),
+            authorizer,
             stop,
             tending: Mutex::default(),
             closed_at: Mutex::default(),
@@ -306,7 +310,8 @@ impl ReplicaHost {
     fn tend(&self, replica: Arc<Replica>) {
         let one = self.stop.child_token();
         let shard = replica.shard;
-        let queues = chores::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());
+        let (router, authorizer) = (Arc::clone(&self.router), self.authorizer.clone());
+        let queues = chores::run(Arc::clone(&replica), router, authorizer, one.clone());
         let home = home::run(
             Arc::clone(&replica),
             Arc::clone(&self.cache),

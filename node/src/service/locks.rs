@@ -40,3 +40,4 @@ mod sessions;
 pub mod stream;
 mod waiter;
 pub mod watch;
+pub mod withdrawal;

@@ -112,7 +112,7 @@ pub(crate) async fn unary<S, M: Payload, R>(
     call.finish(result)
 }
 
-pub(crate) async fn server_stream<S, M: Payload, R>(
+pub(crate) async fn server_stream<S, M: Payload, R: Payload>(
     operation: &ServerStream<S, M, R>,
     server: &S,
     caller: &Caller,
@@ -141,7 +141,7 @@ pub(crate) async fn client_stream<S, M: Payload, R>(
     call.finish(result)
 }
 
-pub(crate) async fn bidirectional<S, M: Payload, R>(
+pub(crate) async fn bidirectional<S, M: Payload, R: Payload>(
     operation: &Bidirectional<S, M, R>,
     server: &S,
     caller: &Caller,

@@ -19,6 +19,7 @@ pub mod convert;
 mod create;
 pub mod credit;
 pub mod dead_letter_counts;
+mod dead_letter_maker;
 pub mod dead_letter_sources;
 mod dead_letters;
 mod declare;

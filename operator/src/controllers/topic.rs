@@ -147,6 +147,7 @@ impl ExternalClient for SyncTopic {
         let subscriptions = definition.0.iter().map(|(queue, filter)| Subscription {
             queue: queue.clone(),
             filter: filter.clone().into_iter().collect(),
+            ..Subscription::default()
         });
         let put = PutTopicRequest {
             name: name.to_owned(),

@@ -82,7 +82,7 @@ async fn publish(topics: &Topics, options: PublishOptions, output: &Output) -> R
         headers.any(|(name, value)| (name, value) == header)
     };
     let mut subscriptions = topic.subscriptions.iter();
-    if !subscriptions.any(|one| one.filter.iter().all(is_sent)) {
+    if !subscriptions.any(|one| !one.is_suspended && one.filter.iter().all(is_sent)) {
         output.hint("no subscription matches, so the messages are dropped: see `topic describe`");
     }
     let row = |topic: String, stored: u64, duplicates: u64| json!({"topic": topic, "stored": stored, "duplicates": duplicates});
@@ -105,7 +105,11 @@ async fn list(topics: &Topics, limit: u32, output: &Output) -> Result<(), Failur
     }
     let mut table = Table::new(["TOPIC", "SUBSCRIPTIONS", "MANAGED BY"]);
     for topic in all {
-        let queues = topic.subscriptions.into_iter().map(|one| one.queue);
+        let queues = topic.subscriptions.into_iter();
+        let queues = queues.map(|one| match one.is_suspended {
+            true => format!("{} (suspended)", one.queue),
+            false => one.queue,
+        });
         table.row([
             topic.name.into(),
             queues.collect::<Vec<_>>().join(", ").into(),
@@ -122,13 +126,29 @@ fn describe(topic: &Topic, output: &Output) -> Result<(), Failure> {
     if output.format() == Format::Json {
         return output.json(&row(topic));
     }
-    let mut table = Table::new(["QUEUE", "FILTER"]);
+    let mut table = Table::new(["QUEUE", "FILTER", "MAKER", "STATE"]);
     for one in &topic.subscriptions {
         let headers = one.filter.iter();
         let headers: Vec<_> = headers
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
-        table.row([one.queue.as_str().into(), headers.join(", ").into()]);
+        table.row([
+            one.queue.as_str().into(),
+            headers.join(", ").into(),
+            one.maker.clone().unwrap_or_default().into(),
+            if one.is_suspended {
+                "suspended"
+            } else {
+                "active"
+            }
+            .into(),
+        ]);
+    }
+    if topic.subscriptions.iter().any(|one| one.is_suspended) {
+        output.hint(
+            "a suspended subscription gets no messages: give its maker the right to the topic and the queue again, \
+             or adopt it with `topic subscribe` and its filter",
+        );
     }
     if let Some(manager) = &topic.manager {
         output.hint(format_args!("managed by {manager}"));
@@ -138,7 +158,9 @@ fn describe(topic: &Topic, output: &Output) -> Result<(), Failure> {
 
 fn row(topic: &Topic) -> Value {
     let subscriptions = topic.subscriptions.iter();
-    let subscriptions = subscriptions.map(|one| json!({"queue": one.queue, "filter": one.filter}));
+    let subscriptions = subscriptions.map(|one| {
+        json!({"queue": one.queue, "filter": one.filter, "maker": one.maker, "suspended": one.is_suspended})
+    });
     json!({
         "name": topic.name,
         "subscriptions": subscriptions.collect::<Vec<_>>(),

@@ -39,6 +39,9 @@ pub(crate) struct Queue {
     /// Its messages that wait in its dead-letter queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) in_dead_letter_queue: Option<u64>,
+    /// The user who set its dead-letter queue, if that user has lost the right.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) suspended_dead_letter_maker: Option<String>,
     /// The topics that feed it. Only of `describe`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) topics: Option<Vec<String>>,
@@ -211,6 +214,7 @@ impl Queue {
         Self {
             dead_letters: Some(found.dead_letters()),
             in_dead_letter_queue: found.in_dead_letter_queue,
+            suspended_dead_letter_maker: found.suspended_dead_letter_maker.clone(),
             depth: Some(info.depth().into()),
             ..Self::from(&info.queue)
         }
@@ -237,6 +241,7 @@ impl From<&lockstep_client::Queue> for Queue {
             partitions: None,
             dead_letters: None,
             in_dead_letter_queue: None,
+            suspended_dead_letter_maker: None,
             topics: None,
         }
     }

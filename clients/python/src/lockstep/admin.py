@@ -310,7 +310,7 @@ def _listed(what: str, texts: Iterable[str]) -> list[str]:
 
 
 def _warn(response: Any) -> None:
-    """Pass on what the cluster says of subscriptions that outlive a right."""
+    """Pass on what the cluster says of subscriptions whose right was taken away."""
     if response.warning:
         logging.getLogger("lockstep").warning("%s", response.warning)
 

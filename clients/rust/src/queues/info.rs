@@ -48,6 +48,8 @@ pub struct QueueDescription {
     pub dead_letters_received: BTreeMap<u32, u64>,
     /// How many of its messages wait in its dead-letter queue; none if it has none, or the number is unknown.
     pub in_dead_letter_queue: Option<u64>,
+    /// Some while its dead letters stay here: the user who set its dead-letter queue, and has lost the right to one of the two.
+    pub suspended_dead_letter_maker: Option<String>,
 }
 
 impl QueueDescription {

@@ -36,6 +36,10 @@ pub struct Subscription {
     pub queue: String,
     /// It gets the messages that have all these headers, with exactly these values.
     pub filter: BTreeMap<String, String>,
+    /// The user who subscribed last, if that is known. Only the cluster sets it.
+    pub maker: Option<String>,
+    /// Its maker lacks the right to the topic or the queue, so it gets no messages. Subscribe again to adopt it.
+    pub is_suspended: bool,
 }
 
 impl Subscription {
@@ -45,6 +49,8 @@ impl Subscription {
         Self {
             queue: queue.into(),
             filter: BTreeMap::new(),
+            maker: None,
+            is_suspended: false,
         }
     }
 
@@ -61,6 +67,8 @@ impl From<wire::Topic> for Topic {
         let subscriptions = topic.subscriptions.into_iter().map(|one| Subscription {
             queue: one.queue,
             filter: one.filter.into_iter().collect(),
+            maker: Some(one.maker).filter(|maker| !maker.is_empty()),
+            is_suspended: one.suspended,
         });
         Self {
             name: topic.name,
@@ -155,7 +163,8 @@ impl Topics {
         })
     }
 
-    /// Subscribes a queue, or replaces its filter. It gets what is published from now on.
+    /// Subscribes a queue, or replaces its filter. It gets what is published from now on, while the caller has the
+    /// right to the topic and the queue.
     ///
     /// # Errors
     /// If the topic or the queue does not exist, something else manages the topic, or the cluster does not answer.

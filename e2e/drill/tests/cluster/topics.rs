@@ -138,6 +138,7 @@ async fn bad_requests_change_nothing(cluster: &Cluster) -> anyhow::Result<()> {
     let subscription = |queue: &str, header: &str| pb::Subscription {
         queue: queue.to_owned(),
         filter: HashMap::from([(header.to_owned(), "v".to_owned())]),
+        ..pb::Subscription::default()
     };
     for (subscriptions, code) in [
         (vec![subscription("all", "")], Code::InvalidArgument),

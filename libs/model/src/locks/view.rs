@@ -14,6 +14,7 @@ use super::{
         WaiterView,
     },
     reply::Kernel,
+    wait::{Goal, WaitKey},
 };
 use crate::types::{
     id::{FencingToken, LockName, SessionId},
@@ -60,6 +61,24 @@ impl Locks {
                 LockAnswer::Locks(self.view_locks_of(*session, *limit))
             }
         }
+    }
+
+    /// See [`crate::Shard::waits_after`].
+    pub(crate) fn waits_after(
+        &self,
+        after: Option<WaitKey>,
+        limit: usize,
+    ) -> Vec<(WaitKey, Vec<LockName>)> {
+        let first = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let waits = self.waits.range_from(first.as_ref()).take(limit);
+        let names = |goal: &Goal| match goal {
+            Goal::Acquire { acquisition, .. } => {
+                let locks = acquisition.locks.iter();
+                locks.map(|spec| spec.name.clone()).collect()
+            }
+            Goal::Upgrade { name, .. } => vec![name.clone()],
+        };
+        waits.map(|(key, wait)| (*key, names(&wait.goal))).collect()
     }
 
     /// The name of one in so many locks.

@@ -156,6 +156,16 @@ impl Shard {
         self.locks.suspects(after, until, limit, turn)
     }
 
+    /// Up to `limit` waiting requests, in order of session and serial, each with the locks that it asks for here.
+    #[must_use]
+    pub fn waits_after(
+        &self,
+        after: Option<(SessionId, Serial)>,
+        limit: usize,
+    ) -> Vec<((SessionId, Serial), Vec<LockName>)> {
+        self.locks.waits_after(after, limit)
+    }
+
     /// True if somebody waits for something that can be part of a circle.
     #[must_use]
     pub fn has_waits(&self) -> bool {

@@ -8,7 +8,7 @@ use lockstep_model::{
     name::Name,
     topic::{
         BadFilter, Filter, MAX_ALL_SUBSCRIPTIONS, MAX_FILTER_BYTES, MAX_FILTER_HEADERS,
-        MAX_SUBSCRIPTIONS, MAX_TOPICS, Topic, TopicChange, TopicRefusal, Topics,
+        MAX_SUBSCRIPTIONS, MAX_TOPICS, Maker, Topic, TopicChange, TopicRefusal, Topics,
     },
 };
 
@@ -22,6 +22,7 @@ fn put(topic: impl ToString, manager: &str, queues: usize) -> TopicChange {
         name: name(topic),
         manager: manager.to_owned(),
         subscriptions: subscriptions.collect(),
+        makers: BTreeMap::new(),
     })
 }
 
@@ -30,6 +31,20 @@ fn subscribe(topic: &str, queue: &str) -> TopicChange {
         topic: name(topic),
         queue: name(queue),
         filter: Filter::default(),
+        maker: None,
+    }
+}
+
+fn subscribe_as(user: &str, queue: &str) -> TopicChange {
+    TopicChange::Subscribe {
+        topic: name("t"),
+        queue: name(queue),
+        filter: Filter::default(),
+        maker: Some(Maker {
+            name: user.to_owned(),
+            groups: vec!["g".to_owned()],
+            had_token: true,
+        }),
     }
 }
 
@@ -56,7 +71,8 @@ fn a_managed_topic_takes_from_others_only_what_changes_nothing() {
         manager: manager.to_owned(),
     };
     let create = TopicChange::Create { topic: name("t") };
-    for change in [create, subscribe("t", "0"), unsubscribe("1")] {
+    let again = [subscribe("t", "0"), subscribe_as("app", "0")];
+    for change in again.into_iter().chain([create, unsubscribe("1")]) {
         assert_eq!(apply(&mut topics, change), Ok(()));
         assert_eq!(topics, managed);
     }
@@ -107,8 +123,37 @@ fn a_subscription_keeps_its_bytes() {
         topic: name("t"),
         queue: name("q"),
         filter: Filter::new(filter).unwrap(),
+        maker: None,
     }));
     let bytes = [6, 3, 100, 4, 1, b't', 1, b'q', 1, 1, b'h', 1, b'v'];
     assert_eq!(command.encode(), bytes);
     assert_eq!(Command::decode(&bytes), Ok(command));
+}
+
+#[test]
+fn a_subscription_has_its_last_maker_for_as_long_as_it_lasts() {
+    let makers = |topics: &Topics| {
+        assert_eq!(
+            decode_versioned(&encode_versioned(topics)).as_ref(),
+            Ok(topics)
+        );
+        let makers = topics.get(&name("t")).unwrap().makers.iter();
+        let makers = makers.map(|(queue, maker)| format!("{queue}: {}", maker.name));
+        makers.collect::<Vec<_>>()
+    };
+    let mut topics = Topics::default();
+    apply(&mut topics, put("t", "", 1)).unwrap();
+    let without_makers = encode_versioned(&topics);
+    assert_eq!(without_makers, [6, 1, 1, b't', 1, b't', 0, 1, 1, b'0', 0]);
+    for (user, queue) in [("app", "1"), ("app", "2"), ("ops", "1")] {
+        let command = Command::from(MetaCommand::Topics(subscribe_as(user, queue)));
+        assert_eq!(Command::decode(&command.encode()), Ok(command));
+        apply(&mut topics, subscribe_as(user, queue)).unwrap();
+    }
+    assert_eq!(makers(&topics), ["1: ops", "2: app"]);
+    topics.retain_queues(|queue| *queue != name("1"));
+    assert_eq!(makers(&topics), ["2: app"]);
+    let (topic, queue) = (name("t"), name("2"));
+    apply(&mut topics, TopicChange::Unsubscribe { topic, queue }).unwrap();
+    assert_eq!(encode_versioned(&topics), without_makers);
 }

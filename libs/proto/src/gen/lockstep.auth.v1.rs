@@ -78,8 +78,8 @@ pub struct PutUserRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutUserResponse {
-    /// For the administrator to read: names the subscriptions that go on delivering, although this change took away the
-    /// right to their topic or queue. Empty if there are none.
+    /// For the administrator to read, if this change took away the right to the topic or queue of subscriptions: names those
+    /// that are suspended, and those that go on because they have no maker. Empty if there are none.
     #[prost(string, tag = "1")]
     pub warning: ::prost::alloc::string::String,
 }

@@ -22,6 +22,12 @@ pub struct Subscription {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Only in answers: the user who subscribed last. Empty if the nodes did not ask who calls, or were older than 0.5.0.
+    #[prost(string, tag = "3")]
+    pub maker: ::prost::alloc::string::String,
+    /// Only in answers: its maker lacks `use` on the topic or on the queue, so it misses what is published meanwhile.
+    #[prost(bool, tag = "4")]
+    pub suspended: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTopicRequest {
@@ -287,6 +293,11 @@ pub struct GetQueueResponse {
     /// How many of its messages wait in its dead-letter queue. Unset if it has none, or that queue does not answer.
     #[prost(uint64, optional, tag = "4")]
     pub in_dead_letter_queue: ::core::option::Option<u64>,
+    /// Set while its dead letters stay here: the user who gave it its dead-letter queue, and now lacks `use` on one of the two.
+    #[prost(string, optional, tag = "5")]
+    pub suspended_dead_letter_maker: ::core::option::Option<
+        ::prost::alloc::string::String,
+    >,
 }
 /// PartitionInfo tells of one partition. Add them up for the queue.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3161,7 +3172,8 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("lockstep.queue.v1.TopicService", "ListTopics"));
             self.inner.unary(req, path, codec).await
         }
-        /// Subscribes a queue, or replaces its filter. It gets what is published from the answer on.
+        /// Subscribes a queue, or replaces its filter. It gets what is published from the answer on. The caller becomes its
+        /// `maker`, unless the topic has a manager.
         pub async fn subscribe(
             &mut self,
             request: impl tonic::IntoRequest<super::SubscribeRequest>,
@@ -3323,7 +3335,8 @@ pub mod topic_service_server {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         >;
-        /// Subscribes a queue, or replaces its filter. It gets what is published from the answer on.
+        /// Subscribes a queue, or replaces its filter. It gets what is published from the answer on. The caller becomes its
+        /// `maker`, unless the topic has a manager.
         async fn subscribe(
             &self,
             request: tonic::Request<super::SubscribeRequest>,

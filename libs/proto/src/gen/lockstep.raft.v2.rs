@@ -2160,7 +2160,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Heartbeat"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Has the callee read the users and roles again, because they have changed.
+        /// Has the callee read the users and roles again, because they have changed, and withdraw the waits that have lost
+        /// their right. Fails unless both are done.
         pub async fn refresh_accounts(
             &mut self,
             request: impl tonic::IntoRequest<super::RefreshAccountsRequest>,
@@ -3288,7 +3289,8 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::HeartbeatRequest>,
         ) -> std::result::Result<tonic::Response<Self::HeartbeatStream>, tonic::Status>;
-        /// Has the callee read the users and roles again, because they have changed.
+        /// Has the callee read the users and roles again, because they have changed, and withdraw the waits that have lost
+        /// their right. Fails unless both are done.
         async fn refresh_accounts(
             &self,
             request: tonic::Request<super::RefreshAccountsRequest>,

@@ -102,7 +102,7 @@ impl Oidc {
                 .unwrap_or_else(forged));
         }
         Ok(Identity {
-            name: format!("oidc:{}", jwt.claims.sub).into(),
+            name: format!("{}{}", super::USER_PREFIX, jwt.claims.sub).into(),
             groups: groups(&jwt.payload, &self.config.groups_claim),
             proof: Proof::Oidc,
             until,
@@ -135,7 +135,8 @@ fn groups(payload: &Value, claim: &str) -> Arc<[String]> {
     names
         .map(|name| {
             format!(
-                "oidc-group:{}",
+                "{}{}",
+                super::GROUP_PREFIX,
                 name.replace('%', "%25").replace(' ', "%20")
             )
         })

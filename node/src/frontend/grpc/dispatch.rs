@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::{BodyExt as _, BodyStream, Limited, StreamBody};
 use lockstep_proto::OPTIONAL_STREAM;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -27,7 +27,7 @@ use super::{
     unsent::Unsent,
 };
 use crate::{
-    auth::{Caller, Declaration},
+    auth::{Caller, Declaration, Urgency},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
     process::memory::{Buffers, BuffersFull, CallSlot},
@@ -191,7 +191,7 @@ impl Shared {
             Instant::now(),
             Span::of_call(declaration.path, &head.headers),
         );
-        let request = http::Request::from_parts(head, Body::new(body));
+        let request = http::Request::from_parts(head, leased(body, declaration, payer.as_ref()));
         let response = blame_the_caller(span.around((method.handler)(caller, request)).await);
         drop(room);
         let code = count(declaration.path, &response, began);
@@ -212,6 +212,17 @@ impl Shared {
             })
         }))
     }
+}
+
+/// Has a stream of requests stand still while its caller's rights are in doubt.
+fn leased(body: Bounded, declaration: &Declaration, known: Option<&Caller>) -> Body {
+    let Some(caller) = known.filter(|_| declaration.shape.streams_requests) else {
+        return Body::new(body);
+    };
+    let (urgency, frames) = (Urgency::of(declaration), BodyStream::new(body));
+    Body::new(StreamBody::new(
+        caller.clone().while_leased(urgency, frames),
+    ))
 }
 
 fn is_optional(declaration: &Declaration, headers: &http::HeaderMap) -> bool {

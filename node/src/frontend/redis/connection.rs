@@ -25,7 +25,9 @@ use super::{
     session::Session,
 };
 use crate::{
-    auth::Charge, error::fault::Fault, frontend::buffered::REQUEST_COPIES,
+    auth::{Charge, Urgency},
+    error::fault::Fault,
+    frontend::buffered::REQUEST_COPIES,
     net::transport::Connection,
 };
 
@@ -116,6 +118,7 @@ impl Link {
     async fn converse(&mut self) -> io::Result<()> {
         Box::pin(self.session.begin()).await;
         loop {
+            self.session.leased(Urgency::Vital).await;
             let needs_input = self.execute().await;
             if self.session.is_refusing() {
                 Box::pin(self.refuse_pipeline()).await?;

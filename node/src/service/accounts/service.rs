@@ -21,7 +21,7 @@ use crate::{
     auth::{Authorizer, Call},
     cluster::router::unexpected,
     error::fault::Fault,
-    service::context::EntryPoint,
+    service::{context::EntryPoint, rights},
 };
 
 /// Serves users and roles.
@@ -37,7 +37,7 @@ pub struct AuthServer {
 
 impl AuthServer {
     async fn read(&self) -> Result<Accounts, Fault> {
-        Ok(following::read(&*self.entry.router()?, 0).await?)
+        Ok(rights::read(&*self.entry.router()?, 0).await?)
     }
 
     async fn change(&self, change: AccountChange) -> Result<(), Fault> {
@@ -72,8 +72,7 @@ impl AuthServer {
         let Reply::Meta(MetaReply::Changed { .. }) = reply else {
             return Err(unexpected(&reply).into());
         };
-        following::announce(&router, &self.authorizer).await;
-        Ok(())
+        Ok(following::announce(&router, &self.authorizer).await?)
     }
 
     /// Makes a change that may take rules from a user or role. Returns a warning, or an empty text.
@@ -92,7 +91,8 @@ impl AuthServer {
             .apply(change)
             .map(|_| rules_of(&accounts, &who))
             .unwrap_or_default();
-        let warning = subscriptions::warning(&router, &who, &before, &after).await;
+        let warning =
+            subscriptions::warning(&router, &self.authorizer, &who, &before, &after).await;
         Ok(warning
             .inspect(|warning| tracing::warn!("{warning}"))
             .unwrap_or_default())

@@ -1,7 +1,7 @@
-//! Names the subscriptions that outlive a right.
+//! Tells the administrator what taking a right away does to the subscriptions of the topics and queues concerned.
 //!
-//! Invariant: nobody records who made a subscription, so every one is named whose topic or queue a user or role may no
-//! longer use.
+//! Invariant: two kinds are named, because each needs a decision: those that are suspended, and so miss messages; and
+//! those without a maker, which go on although the user may have made them.
 
 use std::time::Duration;
 
@@ -11,9 +11,14 @@ use lockstep_model::{
 };
 use tokio::time::timeout;
 
-use crate::{cluster::router::Router, service::queues::topics};
+use crate::{
+    auth::Authorizer,
+    cluster::router::Router,
+    error::fault::Fault,
+    service::queues::topics::{self, suspension::Judge},
+};
 
-/// Most subscriptions in one warning.
+/// Most subscriptions of each kind in one warning.
 const MAX_NAMED: usize = 20;
 /// How long the search may take. A client that gave up would repeat the change, which then takes nothing away.
 const SEARCH_LIMIT: Duration = Duration::from_secs(2);
@@ -21,6 +26,7 @@ const SEARCH_LIMIT: Duration = Duration::from_secs(2);
 /// The warning for a change of the rules of `who`; none if no subscription is concerned.
 pub(super) async fn warning(
     router: &Router,
+    authorizer: &Authorizer,
     who: &Name,
     before: &[Rule],
     after: &[Rule],
@@ -37,25 +43,45 @@ pub(super) async fn warning(
         let what = What::Name(name.as_str().as_bytes());
         gone.iter().any(|rule| may_use(rule, what)) && !after.iter().any(|rule| may_use(rule, what))
     };
-    let search = topics::subscriptions(router, |topic, queue| is_lost(topic) || is_lost(queue));
-    let Ok(Ok(found)) = timeout(SEARCH_LIMIT, search).await else {
+    let search = async {
+        let wanted = |topic: &Name, queue: &Name| is_lost(topic) || is_lost(queue);
+        let found = topics::subscriptions(router, wanted).await?;
+        Ok::<_, Fault>((Judge::of(router, authorizer, &found).await?, found))
+    };
+    let Ok(Ok((judge, found))) = timeout(SEARCH_LIMIT, search).await else {
         return Some(format!(
-            "any subscriptions that {who} has made remain: look for them with `lockstepctl topic ls`"
+            "subscriptions that {who} has made may be suspended: look for them with `lockstepctl topic ls`"
         ));
     };
-    if found.is_empty() {
-        return None;
+    let (mut suspended, mut unowned) = (Vec::new(), Vec::new());
+    for topic in &found {
+        for queue in topic.subscriptions.keys() {
+            if judge.suspends(topic, queue) {
+                suspended.push(format!("{} -> {queue}", topic.name));
+            } else if !topic.makers.contains_key(queue) {
+                unowned.push(format!("{} -> {queue}", topic.name));
+            }
+        }
     }
-    let named = found.iter().take(MAX_NAMED);
-    let mut named: Vec<_> = named
-        .map(|(topic, queue)| format!("{topic} -> {queue}"))
-        .collect();
-    if found.len() > MAX_NAMED {
-        named.push(format!("and {} more", found.len() - MAX_NAMED));
+    let kinds = [
+        ("are suspended, and get no messages", suspended),
+        ("have no recorded maker, so they go on delivering", unowned),
+    ];
+    let kinds = kinds.into_iter().filter(|(_, all)| !all.is_empty());
+    let told: String = kinds.map(|(what, all)| sentence(what, all)).collect();
+    (!told.is_empty()).then(|| {
+        format!(
+            "{who} has lost the right to the topic or queue of some subscriptions. {told}\
+             Adopt one with `lockstepctl topic subscribe` and its filter, or end it with `topic unsubscribe`"
+        )
+    })
+}
+
+fn sentence(what: &str, mut subscriptions: Vec<String>) -> String {
+    let more = subscriptions.len().saturating_sub(MAX_NAMED);
+    if more > 0 {
+        subscriptions.truncate(MAX_NAMED);
+        subscriptions.push(format!("and {more} more"));
     }
-    Some(format!(
-        "{who} has lost the right to the topic or queue of these subscriptions, which remain and go on delivering: {}; \
-         end one with `lockstepctl topic unsubscribe TOPIC QUEUE`",
-        named.join(", ")
-    ))
+    format!("These {what}: {}. ", subscriptions.join(", "))
 }

@@ -199,7 +199,8 @@ impl ClusterServer {
         let restoring = backup::restore(&self.entry, access, Box::pin(request));
         let restored = self.stop.run_until_cancelled(Box::pin(restoring)).await;
         let restored = restored.ok_or_else(backup::stopping)??;
-        following::announce(&router, &self.authorizer).await;
+        // The restore is done, and each node reads its users within a second anyway.
+        let _unconfirmed = following::announce(&router, &self.authorizer).await;
         Ok(restored)
     }
 

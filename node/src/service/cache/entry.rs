@@ -9,7 +9,7 @@ use lockstep_proto::cache::v1 as pb;
 
 use super::{program::Database, service::CacheServer};
 use crate::{
-    auth::{AuditGuard, Caller, Charge, Service, Verb},
+    auth::{AuditGuard, Caller, Charge, Service, Urgency, Verb},
     error::{fault::Fault, reason::Reason},
     net::transport::MAX_CACHE_MESSAGE_BYTES,
     service::operation::operations,
@@ -102,6 +102,7 @@ impl Caches {
         } else {
             Verb::Read
         };
+        caller.check_lease(Urgency::Ordinary)?;
         let access = caller.access(Service::Cache, command.name);
         access.may(verb, [command.namespace])
     }

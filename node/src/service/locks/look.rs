@@ -53,15 +53,28 @@ pub async fn session(router: &Router, session: SessionId) -> Result<pb::GetSessi
 /// # Errors
 /// If the home does not answer.
 pub async fn at_home(router: &Router, session: SessionId) -> Result<Option<SessionView>, Fault> {
-    // The page that begins with it.
-    let query = Query::Session(SessionQuery::Sessions {
+    let home = router.directory().home_of(session);
+    Ok(find(router.query(home, page_of(session)).await?, session))
+}
+
+/// A session as this node's replica of its home has it, which may lag.
+pub(super) fn here(router: &Router, session: SessionId) -> Option<SessionView> {
+    let home = router.replica(router.directory().home_of(session))?;
+    let answer = home.machine.read().query(&page_of(session));
+    find(answer, session)
+}
+
+/// The page that begins with a session.
+fn page_of(session: SessionId) -> Query {
+    Query::Session(SessionQuery::Sessions {
         after: session.0.checked_sub(1).map(SessionId),
         limit: 1,
-    });
-    let home = router.directory().home_of(session);
-    let Answer::Session(SessionAnswer::Sessions(page)) = router.query(home, query).await? else {
-        return Ok(None);
+    })
+}
+
+fn find(answer: Answer, session: SessionId) -> Option<SessionView> {
+    let Answer::Session(SessionAnswer::Sessions(page)) = answer else {
+        return None;
     };
-    let mut found = page.rows.into_iter();
-    Ok(found.find(|view| view.session == session))
+    page.rows.into_iter().find(|view| view.session == session)
 }

@@ -24,7 +24,7 @@ use super::{
     watch,
 };
 use crate::{
-    auth::Call,
+    auth::{Authorizer, Call},
     cluster::{
         fan_out::everywhere,
         router::{RouteError, Router},
@@ -43,6 +43,8 @@ pub struct LockServer {
     pub ends: SessionEnds,
     /// Whose they are.
     pub owners: Owners,
+    /// Knows their rights.
+    pub authorizer: Authorizer,
     /// Cancelled when the node stops.
     pub stop: CancellationToken,
 }
@@ -57,6 +59,7 @@ impl LockServer {
             router: self.router()?,
             ends: self.ends.clone(),
             owners: self.owners.clone(),
+            authorizer: self.authorizer.clone(),
             stop: self.stop.clone(),
             buffers: self.entry.memory().buffers(),
             budget: Arc::clone(call.caller().budget()),
@@ -140,9 +143,12 @@ impl LockServer {
         let router = self.router()?;
         let acquisition = operation::acquisition(id, request.operation)?;
         let names = acquisition.locks.iter().map(|lock| lock.name.as_str());
-        // Without a serial, it ends with its call anyway.
-        let waiter = Waiter::of(&router, call.access(), id, names);
-        let grants = match waiter.filter(|_| !id.serial.is_ephemeral()) {
+        let waiter = Waiter::of(&router, &self.authorizer, call.access(), id, names);
+        let grants = match waiter {
+            // Without a serial, it ends with its call anyway.
+            Some(waiter) if id.serial.is_ephemeral() => {
+                waiter.explain(detached(router, acquisition).await).await
+            }
             Some(waiter) => waiter.run(Box::pin(detached(router, acquisition))).await,
             None => detached(router, acquisition).await,
         };
@@ -212,7 +218,7 @@ impl LockServer {
         )?;
         let router = self.router()?;
         let names = request.operation.iter().map(|it| it.name.as_str());
-        let waiter = Waiter::of(&router, call.access(), id, names);
+        let waiter = Waiter::of(&router, &self.authorizer, call.access(), id, names);
         let upgrading =
             Box::pin(async move { operation::upgrade(&router, id, request.operation).await });
         let grant = match waiter {

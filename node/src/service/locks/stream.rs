@@ -27,7 +27,7 @@ use tonic::Status;
 
 use super::{cycle, operation, owner::Owners, waiter::Waiter};
 use crate::{
-    auth::{Access, Right, Verb},
+    auth::{Access, Authorizer, Right, Urgency, Verb},
     cluster::router::{RouteError, Router, unexpected},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Budget,
@@ -61,6 +61,8 @@ pub struct Shared {
     pub ends: SessionEnds,
     /// Tells whose a session is.
     pub owners: Owners,
+    /// Knows the callers' rights.
+    pub authorizer: Authorizer,
     /// Cancelled when the node stops.
     pub stop: CancellationToken,
     /// Admits lanes and operations.
@@ -330,11 +332,17 @@ impl<Requests> SessionStream<Requests> {
         if !shards.is_empty() {
             self.blocked_in.insert(serial, shards);
         }
+        let (authorizer, names) = (&self.shared.authorizer, names_of(&operation));
         let waiter = may_block(&operation)
-            .then(|| Waiter::of(&router, &self.access, request, names_of(&operation)))
+            .then(|| Waiter::of(&router, authorizer, &self.access, request, names))
             .flatten()
             .map(|waiter| Box::new((waiter, Right::to_use(&self.access, names_of(&operation)))));
-        let allowed = self.access.may(Verb::Use, names_of(&operation));
+        let urgency = match keeps_or_releases(&operation) {
+            true => Urgency::Vital,
+            false => Urgency::Ordinary,
+        };
+        let allowed = self.access.check_lease(urgency);
+        let allowed = allowed.and_then(|()| self.access.may(Verb::Use, names_of(&operation)));
         let allowed = allowed.and_then(|()| self.admit(&operation));
         let allowed = allowed.and_then(|slot| match &operation.operation {
             Some(pb::operation::Operation::Release(_) | pb::operation::Operation::Renew(_)) => {

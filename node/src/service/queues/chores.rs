@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{absent::Absent, moves::Moves, partition::head_of};
-use crate::{cluster::router::Router, replica::Replica};
+use crate::{auth::Authorizer, cluster::router::Router, replica::Replica};
 
 /// How often is looked for what is due.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -25,12 +25,17 @@ const RETRY: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Does the chores of a replica while it leads, until cancelled.
-pub async fn run(replica: Arc<Replica>, router: Arc<Router>, stop: CancellationToken) {
+pub async fn run(
+    replica: Arc<Replica>,
+    router: Arc<Router>,
+    authorizer: Authorizer,
+    stop: CancellationToken,
+) {
     // Moving waits for other shards, which may not answer: what is due here does not wait for them.
     let chores = async {
         tokio::join!(
             look_after(&replica, &router),
-            move_messages(&replica, &router)
+            move_messages(&replica, &router, &authorizer)
         )
     };
     let _ = stop.run_until_cancelled(chores).await;
@@ -74,7 +79,7 @@ async fn look_after(replica: &Replica, router: &Router) {
     }
 }
 
-async fn move_messages(replica: &Replica, router: &Router) {
+async fn move_messages(replica: &Replica, router: &Router, authorizer: &Authorizer) {
     let mut ticks = router.ticks.every(PERIOD);
     let mut moves = Moves::default();
     loop {
@@ -83,7 +88,7 @@ async fn move_messages(replica: &Replica, router: &Router) {
             () = replica.consumers.due.notified() => {}
         }
         if replica.probably_leads() {
-            moves.carry_out(replica, router).await;
+            moves.carry_out(replica, router, authorizer).await;
         }
     }
 }

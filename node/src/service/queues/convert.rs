@@ -151,12 +151,12 @@ pub fn keep_unset(settings: &mut pb::QueueSettings, present: &Definition) {
 }
 
 fn labels(labels: &Labels) -> Option<pb::Labels> {
-    let pairs = labels
+    let shown = labels
         .iter()
-        .map(|(key, value)| (key.to_owned(), value.to_owned()));
-    (!labels.is_empty()).then(|| pb::Labels {
-        pairs: pairs.collect(),
-    })
+        .filter(|(key, _)| *key != super::dead_letter_maker::LABEL);
+    let pairs = shown.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let pairs = pairs.collect();
+    Some(pb::Labels { pairs }).filter(|labels| !labels.pairs.is_empty())
 }
 
 /// The defaults for new settings of an existing queue. It keeps its partitions, and may keep a message size from before

@@ -6,19 +6,24 @@ use lockstep_proto::queue::v1 as pb;
 
 use super::{convert, definitions, deletion, service::QueueServer};
 use crate::{
+    auth::Call,
     error::{fault::Fault, reason::Reason},
     service::declared::{self, Change},
 };
 
 impl QueueServer {
-    pub(super) async fn create(&self, request: pb::CreateQueueRequest) -> Result<pb::Queue, Fault> {
+    pub(super) async fn create(
+        &self,
+        call: &Call,
+        request: pb::CreateQueueRequest,
+    ) -> Result<pb::Queue, Fault> {
         let pb::CreateQueueRequest {
             name,
             manager,
             settings,
         } = request;
         let define =
-            |change| Box::pin(self.define(&name, manager.clone(), settings.clone(), change));
+            |change| Box::pin(self.define(call, &name, manager.clone(), settings.clone(), change));
         let refusal = match define(Change::Create).await {
             Err(fault) if fault.reason == Reason::QueueExists => fault,
             created => return created,

@@ -28,7 +28,7 @@ impl QueueServer {
             let change = Change::of_declaration(call, &request.name, self.declare_needs_admin)?;
             let logged = || serde_json::json!({"name": request.name});
             let audit = call.access().audit(logged);
-            let created = self.define(&request.name, String::new(), request.settings, change);
+            let created = self.define(call, &request.name, String::new(), request.settings, change);
             let created = Box::pin(created).await;
             audit.finish(&created);
             match created {

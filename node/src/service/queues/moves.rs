@@ -23,10 +23,10 @@ use lockstep_model::{
     },
 };
 
-use super::{content, definitions, sqs};
+use super::{content, dead_letter_maker, definitions, sqs};
 use crate::{
-    cluster::router::Router, error::fault::Fault, process::clock, replica::Replica,
-    service::queues::propagate, storage::LastEntry,
+    auth::Authorizer, cluster::router::Router, error::fault::Fault, process::clock,
+    replica::Replica, service::queues::propagate, storage::LastEntry,
 };
 
 /// Messages that are looked at in one round. Those of queues that are not tried are only passed over.
@@ -85,6 +85,8 @@ enum Outcome {
     },
     /// There is no such queue any more.
     NoQueue,
+    /// These dead letters [must not go there](dead_letter_maker). Other messages come again in the next round.
+    Suspended(Vec<MoveNumber>),
 }
 
 impl Rests {
@@ -106,11 +108,11 @@ impl Rests {
 
 impl Moves {
     /// Does one round.
-    pub async fn carry_out(&mut self, replica: &Replica, router: &Router) {
+    pub async fn carry_out(&mut self, replica: &Replica, router: &Router, authorizer: &Authorizer) {
         for ((source, to), orders) in self.next(replica, Instant::now()) {
             let moves = orders.iter().map(|order| order.number).collect();
             let partition = source;
-            let command = match deliver(replica, router, source, to, orders).await {
+            let command = match deliver(replica, router, authorizer, (source, to), orders).await {
                 Ok(Outcome::Stored {
                     moves,
                     too_large,
@@ -135,6 +137,10 @@ impl Moves {
                     QueueCommand::ConfirmMoves { partition, moves }
                 }
                 Ok(Outcome::NoQueue) => QueueCommand::AbandonMoves { partition, moves },
+                Ok(Outcome::Suspended(moves)) => {
+                    tracing::warn!(partition = %source, %to, count = moves.len(), "dead letters stay where they are: the user who set their dead-letter queue has lost the right");
+                    QueueCommand::AbandonMoves { partition, moves }
+                }
                 Err(fault) => {
                     self.rests.refused(to, Instant::now());
                     tracing::debug!(shard = %replica.shard, %to, fault.message, "messages are yet to be moved");
@@ -187,8 +193,8 @@ impl Moves {
 async fn deliver(
     replica: &Replica,
     router: &Router,
-    source: PartitionId,
-    to: QueueId,
+    authorizer: &Authorizer,
+    (source, to): (PartitionId, QueueId),
     mut orders: Vec<MoveOrder>,
 ) -> Result<Outcome, Fault> {
     let Some(record) = target(replica, router, to, &mut orders).await? else {
@@ -197,6 +203,11 @@ async fn deliver(
     apply_delay(&mut orders, &record);
     let to = record.queue;
     let from = definitions::of_id(router, source.queue).await?;
+    if let Some(from) = &from
+        && let Some(moves) = suspended(router, authorizer, from, &record, &orders).await?
+    {
+        return Ok(Outcome::Suspended(moves));
+    }
     let from = from.as_ref().map_or("", |record| record.name.as_str());
     let shards = router.directory().settings.queue_shards();
     let groups = by_partition(orders, source, record.definition.partitions);
@@ -248,6 +259,21 @@ async fn deliver(
         too_large,
         is_refusing,
     })
+}
+
+/// The dead letters among these messages, if there are any and they must stay.
+async fn suspended(
+    router: &Router,
+    authorizer: &Authorizer,
+    from: &QueueRecord,
+    to: &QueueRecord,
+    orders: &[MoveOrder],
+) -> Result<Option<Vec<MoveNumber>>, Fault> {
+    let is_dead = |order: &&MoveOrder| matches!(order.cause, MoveCause::Dead { .. });
+    let dead: Vec<_> = orders.iter().filter(is_dead).map(|it| it.number).collect();
+    let must_stay = !dead.is_empty()
+        && dead_letter_maker::is_suspended(router, authorizer, from, to.name.as_str()).await?;
+    Ok(must_stay.then_some(dead))
 }
 
 /// A move task sends as an SQS client does, so the queue's delay applies. It does not to a native redrive.

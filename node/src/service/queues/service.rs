@@ -2,6 +2,7 @@
 //!
 //! Invariant: a request is checked as a whole before any part of it takes effect.
 
+mod define;
 mod publish_stream;
 mod receive;
 
@@ -9,13 +10,11 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use lockstep_model::{
-    MetaCommand, MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardId, ShardTime,
-    meta::{MAX_MANAGER_BYTES, QueueRecord},
+    MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardTime,
+    meta::QueueRecord,
     queue::{
-        Definition,
         command::MAX_MESSAGES,
-        id::{PartitionId, QueueId, QueueName, Sequence},
-        labels::DetachedDeadLetter,
+        id::{PartitionId, QueueId, Sequence},
         query::PartitionView,
     },
 };
@@ -27,7 +26,7 @@ use tonic::{Status, Streaming};
 
 use self::publish_stream::publish_all;
 use super::{
-    census, convert, dead_letter_counts, dead_letter_sources,
+    census, convert, dead_letter_counts, dead_letter_maker,
     dead_letters::{self, Action},
     definitions::{self, Definitions, Queue, view},
     deletion, listing,
@@ -40,9 +39,9 @@ use super::{
     sqs, stream, topics,
 };
 use crate::{
-    auth::Call,
+    auth::{Authorizer, Call},
     cluster::router::{Router, unexpected},
-    error::{fault::Fault, reason::Reason},
+    error::fault::Fault,
     process::config::{Config, QueueDefaults},
     process::repoll::Repoll,
     service::{
@@ -61,6 +60,7 @@ const MAX_PUBLISHING: usize = 256;
 #[derive(Clone)]
 pub struct QueueServer {
     pub(super) entry: EntryPoint,
+    authorizer: Authorizer,
     defaults: QueueDefaults,
     /// The setting of that name.
     pub(super) declare_needs_admin: bool,
@@ -73,10 +73,16 @@ pub struct QueueServer {
 impl QueueServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub fn new(entry: EntryPoint, config: &Config, stop: CancellationToken) -> Self {
+    pub fn new(
+        entry: EntryPoint,
+        authorizer: Authorizer,
+        config: &Config,
+        stop: CancellationToken,
+    ) -> Self {
         let receivers = Arc::new(Receivers::new(entry.memory().buffers()));
         Self {
             entry,
+            authorizer,
             defaults: config.queue_defaults,
             declare_needs_admin: config.declare_needs_admin,
             stop,
@@ -100,109 +106,6 @@ impl QueueServer {
         let record = definitions::look_up(&router, &name).await?;
         let queue = self.queues.remember(&router, record);
         Ok((router, queue))
-    }
-
-    /// Makes or changes a queue, and tells the shards of it.
-    pub(super) async fn define(
-        &self,
-        name: &str,
-        manager: String,
-        settings: Option<pb::QueueSettings>,
-        change: Change,
-    ) -> Result<pb::Queue, Fault> {
-        let (name, expected) = (convert::name("name", name)?, change.expected());
-        if manager.len() > MAX_MANAGER_BYTES {
-            let words = format!("must have at most {MAX_MANAGER_BYTES} bytes");
-            return Err(Fault::invalid("manager", words));
-        }
-        let router = self.entry.router()?;
-        let mut settings = settings.unwrap_or_default();
-        let dead_letter = match settings.dead_letter_queue.as_str() {
-            "" => None,
-            other => {
-                let other = convert::name("settings.dead_letter_queue", other)?;
-                Some(definitions::look_up(&router, &other).await?)
-            }
-        };
-        let dead_letter_id = dead_letter.as_ref().map(|record| record.queue);
-        let (mut defaults, mut dead_letter_before) = (self.defaults, None);
-        let present = match definitions::look_up(&router, &name).await {
-            Err(fault) if expected.is_none() && fault.reason == Reason::QueueNotFound => None,
-            found => Some(found?.definition),
-        };
-        if sqs::wants_one_partition(name.as_str(), &settings) {
-            defaults.partitions = present.as_ref().map_or(1, |present| present.partitions);
-        }
-        if expected.is_some()
-            && let Some(present) = &present
-        {
-            defaults = convert::defaults_of_update(defaults, present, &settings);
-            convert::keep_unset(&mut settings, present);
-            dead_letter_before = present.dead_letter;
-        } else if manager.is_empty()
-            && let Some(present) = &present
-        {
-            // Programs declare their queues at every start, also after the cluster's defaults have changed.
-            defaults = convert::defaults_of_repetition(present, &settings);
-            // And while somebody has paused them.
-            settings.paused = present.paused;
-            convert::keep_unset(&mut settings, present);
-            dead_letter_before = present.dead_letter;
-        }
-        let mut definition = convert::definition(&settings, defaults, dead_letter_id)?;
-        if let Some(target) = &dead_letter {
-            definition.labels.remove(DetachedDeadLetter::LABEL);
-            if dead_letter_id != dead_letter_before {
-                dead_letter_sources::check_allowed(&name, target)?;
-            }
-        }
-        let is_new = present.is_none();
-        if is_new {
-            dead_letter_sources::check_policy(&router, &name, &definition).await?;
-        }
-        if definition.require_encryption {
-            self.entry.demand_encryption().await?;
-        }
-        let record = Self::store(&router, name, manager, definition, change).await?;
-        let wire = convert::queue(&record, dead_letter.map(|record| record.name));
-        self.queues.remember(&router, record);
-        Ok(wire)
-    }
-
-    async fn store(
-        router: &Router,
-        name: QueueName,
-        manager: String,
-        definition: Definition,
-        change: Change,
-    ) -> Result<QueueRecord, Fault> {
-        let expected = change.expected();
-        let command = MetaCommand::DefineQueue {
-            name: name.clone(),
-            manager: manager.clone(),
-            definition: definition.clone(),
-            expected,
-        };
-        let (queue, revision) = changed(
-            router
-                .command(ShardId::META, change.command(command))
-                .await?,
-        )?;
-        let record = QueueRecord {
-            queue,
-            name,
-            revision,
-            manager,
-            definition,
-        };
-        if let Err(fault) = propagate::tell_definition(router, &record).await {
-            // The queue is there; who uses it before all shards know of it has them told.
-            tracing::debug!(%queue, fault.message, "not every shard knows of a queue yet");
-        }
-        if expected.is_none() {
-            Box::pin(dead_letter_sources::reattach(router, &record.name, &[])).await?;
-        }
-        Ok(record)
     }
 }
 
@@ -274,20 +177,26 @@ async fn to_all(
 impl QueueServer {
     pub(super) async fn create_queue(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::CreateQueueRequest,
     ) -> Result<pb::CreateQueueResponse, Fault> {
-        let queue = Some(self.create(request).await?);
+        let queue = Some(self.create(call, request).await?);
         Ok(pb::CreateQueueResponse { queue })
     }
 
     pub(super) async fn update_queue(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::UpdateQueueRequest,
     ) -> Result<pb::UpdateQueueResponse, Fault> {
         let change = Change::Update(request.expected_revision);
-        let queue = self.define(&request.name, request.manager, request.settings, change);
+        let queue = self.define(
+            call,
+            &request.name,
+            request.manager,
+            request.settings,
+            change,
+        );
         let queue = Some(queue.await?);
         Ok(pb::UpdateQueueResponse { queue })
     }
@@ -333,9 +242,16 @@ impl QueueServer {
                 .extend(of_shard.map(|part| convert::partition(part, shard.0, age(part, now))));
         }
         partitions.sort_by_key(|part| part.partition);
+        let target = wire
+            .settings
+            .as_ref()
+            .map_or("", |it| &it.dead_letter_queue);
+        let is_suspended = !target.is_empty() && self.is_suspended(&queue.record, target).await?;
+        let maker = dead_letter_maker::of(&queue.record.definition).filter(|_| is_suspended);
         let mut found = pb::GetQueueResponse {
             queue: Some(wire),
             partitions,
+            suspended_dead_letter_maker: maker.map(|maker| maker.name),
             ..Default::default()
         };
         if request.with_dead_letters {
@@ -345,7 +261,7 @@ impl QueueServer {
             let feeding = topics::subscriptions(&router, |_, queue| *queue == name).await?;
             found.topics = feeding
                 .iter()
-                .map(|(topic, _)| topic.as_str().to_owned())
+                .map(|topic| topic.name.as_str().to_owned())
                 .collect();
         }
         Ok(found)

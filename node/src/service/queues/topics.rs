@@ -4,6 +4,7 @@
 
 pub mod entry;
 pub mod service;
+pub mod suspension;
 
 use lockstep_model::{
     Answer, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId,
@@ -41,25 +42,25 @@ pub async fn page(router: &Router, after: Option<Name>, limit: u32) -> Result<Pa
     Ok(page)
 }
 
-/// The pairs of a topic and a subscribed queue that are `wanted`, by topic.
+/// The topics with only their `wanted` subscriptions, if they have any. That is asked with a topic's and a queue's name.
 ///
 /// # Errors
 /// If the meta shard does not answer.
 pub async fn subscriptions(
     router: &Router,
     wanted: impl Fn(&Name, &Name) -> bool,
-) -> Result<Vec<(Name, Name)>, Fault> {
+) -> Result<Vec<Topic>, Fault> {
     let (mut found, mut after, mut more) = (Vec::new(), None, true);
     while more {
         let topics = page(router, after.take(), MAX_PAGE).await?;
         more = topics.more;
-        for topic in topics.rows {
-            let queues = topic
-                .subscriptions
-                .into_keys()
-                .filter(|queue| wanted(&topic.name, queue));
-            found.extend(queues.map(|queue| (topic.name.clone(), queue)));
-            after = Some(topic.name);
+        for mut topic in topics.rows {
+            let name = after.insert(topic.name.clone());
+            topic.subscriptions.retain(|queue, _| wanted(name, queue));
+            topic.makers.retain(|queue, _| wanted(name, queue));
+            if !topic.subscriptions.is_empty() {
+                found.push(topic);
+            }
         }
     }
     Ok(found)

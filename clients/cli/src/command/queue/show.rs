@@ -208,6 +208,12 @@ fn in_words(found: &QueueDescription, topics: &[String], colour: bool) -> String
     if !topics.is_empty() {
         text += &format!("\nfed by topics: {}", printable(&topics.join(", ")));
     }
+    if let Some(maker) = &found.suspended_dead_letter_maker {
+        text += &format!(
+            "\nits dead-letter queue is suspended, because {} has lost the right: whoever changes the queue adopts it",
+            printable(maker)
+        );
+    }
     if let Some(words) = elsewhere(found, "peek --dead") {
         text += &format!("\n{}", printable(&words));
     }

@@ -198,6 +198,8 @@ class QueueInfo:
     partitions: list[PartitionInfo]
     in_dead_letter_queue: int | None = None
     """How many of its messages wait in its dead-letter queue; None if it has none, or the number is unknown."""
+    suspended_dead_letter_maker: str | None = None
+    """Set while its dead letters stay here: the user who set its dead-letter queue, and has lost the right."""
 
     @property
     def dead_letters(self) -> int:
@@ -210,7 +212,8 @@ class QueueInfo:
         parts = found.partitions
         partitions = [PartitionInfo(part.partition, part.shard, Depth.of([part]), Totals.of([part])) for part in parts]
         moved = found.in_dead_letter_queue if found.HasField("in_dead_letter_queue") else None
-        return cls(QueueDefinition.from_wire(found.queue), Depth.of(parts), Totals.of(parts), partitions, moved)
+        maker = found.suspended_dead_letter_maker or None
+        return cls(QueueDefinition.from_wire(found.queue), Depth.of(parts), Totals.of(parts), partitions, moved, maker)
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ matches.
 
 import weakref
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 from lockstep.connection.nodes import Nodes
@@ -28,11 +28,21 @@ class TopicInfo:
     """By the queue's name: the headers that a message must have to get there."""
     manager: str
     """What alone may change it, such as a Kubernetes object; empty if anybody may."""
+    makers: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """By the queue's name: the user who subscribed it last, if that is known."""
+    suspended: frozenset[str] = frozenset()
+    """The queues that get no messages, because their makers lack the right to them or to the topic."""
 
     @classmethod
     def from_wire(cls, topic: Any) -> Self:
         """Convert a node's answer."""
-        return cls(topic.name, {one.queue: dict(one.filter) for one in topic.subscriptions}, topic.manager)
+        return cls(
+            topic.name,
+            {one.queue: dict(one.filter) for one in topic.subscriptions},
+            topic.manager,
+            {one.queue: one.maker for one in topic.subscriptions if one.maker},
+            frozenset(one.queue for one in topic.subscriptions if one.suspended),
+        )
 
 
 class Topic:

@@ -34,6 +34,7 @@ pub(super) fn listed(model: &Queues) -> Vec<pb::Topic> {
             .map(|(queue, filter)| pb::Subscription {
                 queue: reference::name(*queue),
                 filter: headers(*filter),
+                ..pb::Subscription::default()
             });
         pb::Topic {
             name: name(*at),

@@ -26,11 +26,18 @@ async fn a_topic_opens_no_queue_to_those_without_the_right() -> anyhow::Result<(
 
         as outsider queue describe billing | grep 'fed by topics: events'
         lockstepctl role add team --allow 'queue use ev*'
-        test -z "$(lockstepctl role add team --allow 'queue use e*' 2>&1 | grep remain)"
-        for change in 'user add billing' 'user rm outsider'; do
-            lockstepctl $change 2>&1 | grep 'remain.*events -> billing'
+        lockstepctl user add billing --role team --allow 'queue use billing'
+        test -z "$(lockstepctl role add team --allow 'queue use e*' 2>&1 | grep subscriptions)"
+        test -z "$(lockstepctl user rm outsider 2>&1 | grep subscriptions)"
+        lockstepctl topic describe events | grep 'billing .*billing .*active'
+        lockstepctl role add team --allow 'queue read e*' 2>&1 | grep 'suspended.*events -> billing'
+        lockstepctl topic describe events | grep 'billing .*billing .*suspended'
+        lockstepctl topic ls | grep 'billing (suspended)'
+        lockstepctl role add team --allow 'queue use e*'
+        for change in 'user add billing --role team' 'user rm billing'; do
+            lockstepctl $change 2>&1 | grep 'suspended.*events -> billing'
         done
-        lockstepctl role add team --allow 'queue read e*' 2>&1 | grep 'remain.*events -> billing' "#;
+        lockstepctl -o json topic subscribe events billing | jq -e '.subscriptions[0] | .maker == "admin" and .suspended == false'"#;
     let options = alone("test-topic-rights", Protection::Tls);
     with_cluster(options, READY_LIMIT * 2, async |cluster| {
         shell(cluster, SCRIPT).await.map(drop)

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::Session;
 use crate::{
-    auth::{Right, Service, Verb},
+    auth::{Right, Service, Urgency, Verb},
     frontend::redis::{
         commands::{self, arguments, open_positions},
         frames,
@@ -123,6 +123,7 @@ impl Session {
             blocked.right = Right::on_names(&access, verb, [&*self.selected.namespace]);
         }
         // The right may have been taken away during the wait.
+        self.leased(Urgency::Vital).await;
         self.may(name, writes)?;
         if blocked.kind == Kind::Stream
             && let Some(refusal) = Box::pin(self.fix_positions(blocked)).await?

@@ -7,7 +7,7 @@ use tonic::Code;
 
 use super::{Muting, Selected, Session, Tenant, Tracking, describe::REDIS_VERSION};
 use crate::{
-    auth::Caller,
+    auth::{Caller, Urgency},
     error::fault::Fault,
     frontend::redis::{
         clients::Profile,
@@ -76,6 +76,21 @@ impl Session {
             .identify(&self.remote, None, command)
             .await;
         self.adopt(caller.map_err(|fault| unknown(fault, |_| NO_AUTH))?)
+    }
+
+    /// See [`Caller::leased`]. A node that was paused waits so for its rights, instead of refusing the next command.
+    pub(in crate::frontend::redis) fn leased(
+        &self,
+        urgency: Urgency,
+    ) -> impl Future<Output = ()> + use<> {
+        let caller = self.caller();
+        let waiting = caller.filter(|it| it.check_lease(urgency).is_err());
+        let waiting = waiting.cloned();
+        async move {
+            if let Some(caller) = waiting {
+                caller.leased(urgency).await;
+            }
+        }
     }
 
     fn adopt(&mut self, caller: Caller) -> Result<(), Error> {

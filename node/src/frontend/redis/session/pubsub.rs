@@ -17,7 +17,7 @@ use lockstep_model::rule::What;
 
 use super::{Session, handshake::NO_AUTH, tracking};
 use crate::{
-    auth::{Access, Caller, Right, Service, Verb},
+    auth::{Access, Caller, Right, Service, Urgency, Verb},
     error::fault::Fault,
     frontend::redis::{
         batch::MAX_WAIT,
@@ -330,6 +330,9 @@ impl Session {
         };
         // Each subscriber gets its own copy, so they take turns with a large message.
         let next = mailbox.next_bytes();
+        if mailbox.waiting() > 0 && !self.is_closing {
+            self.leased(Urgency::Ordinary).await;
+        }
         if next > UNCHARGED_BYTES && !self.is_closing {
             let wanted = self.charge.bytes() + next;
             if self.charge.resize(wanted, MAX_WAIT).await.is_err() {
@@ -342,9 +345,12 @@ impl Session {
     /// Closes a mailbox whose messages the caller may not see any more.
     pub(super) fn check_right(&self, mailbox: &Mailbox) {
         let has_right = || {
-            self.scope(Verb::Read)
-                .allowed
-                .includes(mailbox.scope.allowed)
+            let caller = self.caller();
+            caller.is_none_or(|it| it.check_lease(Urgency::Ordinary).is_ok())
+                && self
+                    .scope(Verb::Read)
+                    .allowed
+                    .includes(mailbox.scope.allowed)
         };
         if mailbox.scope.tenant != self.tenant.id || (mailbox.waiting() > 0 && !has_right()) {
             mailbox.close(Closed::Revoked);

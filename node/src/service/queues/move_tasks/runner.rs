@@ -11,8 +11,7 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{
-    Answer, MetaAnswer, MetaQuery, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
-    ShardId,
+    Answer, MetaQuery, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply, ShardId,
     meta::{
         QueueRecord,
         move_tasks::{MoveOutcome, MoveStatus, MoveTask, MoveTaskChange},
@@ -31,11 +30,14 @@ use crate::{
     auth::{Authorizer, Service, Verb},
     cluster::router::{RouteError, Router},
     error::{fault::Fault, reason::Reason},
-    service::queues::{
-        content, convert,
-        definitions::{self, Queue},
-        propagate::{self, queue_reply},
-        sqs,
+    service::{
+        queues::{
+            content, convert,
+            definitions::{self, Queue},
+            propagate::{self, queue_reply},
+            sqs,
+        },
+        rights,
     },
 };
 
@@ -93,14 +95,6 @@ async fn run_one(router: &Router, authorizer: &Authorizer, task: &MoveTask) -> R
     let Some(record) = definitions::of_id(router, task.source).await? else {
         return Ok(());
     };
-    // A node that has just started may not know the task's user yet.
-    let known = authorizer.revision().unwrap_or_default();
-    let query = Query::Meta(MetaQuery::Accounts { known });
-    if let Answer::Meta(MetaAnswer::Accounts(Some(accounts))) =
-        router.query(ShardId::META, query).await?
-    {
-        authorizer.adopt(accounts);
-    }
     let source = &Queue::new(record, router.directory().settings.queue_shards());
     let run = Run {
         router,
@@ -286,7 +280,7 @@ impl Run<'_> {
             (None, None) => return Ok(Err(MoveOutcome::NoOrigin)),
             (None, Some(origin)) => {
                 if let Some(record) = definitions::of_id(self.router, origin.source.queue).await? {
-                    return Ok(self.authorize(record));
+                    return self.authorize(record).await;
                 }
                 // Another queue may have its name by now.
                 let shard = self.source.shard_of(partition.number);
@@ -300,19 +294,25 @@ impl Run<'_> {
             Some(name) => definitions::of_name(self.router, &name).await?,
             None => None,
         };
-        Ok(record.map_or(Err(MoveOutcome::NoDestination), |record| {
-            self.authorize(record)
-        }))
+        match record {
+            Some(record) => self.authorize(record).await,
+            None => Ok(Err(MoveOutcome::NoDestination)),
+        }
     }
 
-    fn authorize(&self, destination: QueueRecord) -> Result<QueueRecord, MoveOutcome> {
+    async fn authorize(
+        &self,
+        destination: QueueRecord,
+    ) -> Result<Result<QueueRecord, MoveOutcome>, Fault> {
         let may_use = |queue: &QueueRecord| {
             let user = &self.task.principals;
             self.authorizer
                 .allows(user, Service::Queue, Verb::Use, queue.name.as_str())
         };
-        let is_allowed = may_use(&self.source.record) && may_use(&destination);
-        is_allowed.then_some(destination).ok_or(MoveOutcome::Denied)
+        let is_allowed = || may_use(&self.source.record) && may_use(&destination);
+        rights::prepare(self.router, self.authorizer, is_allowed).await?;
+        let is_allowed = is_allowed();
+        Ok(is_allowed.then_some(destination).ok_or(MoveOutcome::Denied))
     }
 
     /// Returns how many of the messages are moving now.

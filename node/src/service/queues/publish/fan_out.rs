@@ -1,7 +1,8 @@
 //! Publishing to a topic: one ordinary publish for each subscription, with the same numbers and ids.
 //!
 //! Invariants: the subscriptions are read linearizably after the request has come, so none is missed that was confirmed
-//! before. A message is confirmed once all its queues have it. Nothing is remembered here: after a crash the producer
+//! before. A suspended one gets nothing, now or later.
+//! A message is confirmed once all its queues have it. Nothing is remembered here: after a crash the producer
 //! sends it again, and each queue recognizes what it has.
 
 use futures::{StreamExt as _, stream};
@@ -14,9 +15,14 @@ use tonic::Code;
 
 use super::{Producer, Publisher, check, failure, read};
 use crate::{
+    auth::Authorizer,
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    service::queues::{convert, definitions::Definitions, topics},
+    service::queues::{
+        convert,
+        definitions::Definitions,
+        topics::{self, suspension::Judge},
+    },
 };
 
 /// Subscriptions that one request writes to at a time: each has its own copy of up to a megabyte.
@@ -38,6 +44,7 @@ impl Publisher {
     pub async fn publish_to_topic(
         &self,
         router: &Router,
+        authorizer: &Authorizer,
         queues: &Definitions,
         request: pb::PublishToTopicRequest,
     ) -> Result<pb::PublishResponse, Fault> {
@@ -50,8 +57,11 @@ impl Publisher {
         };
         let mut results = screen(&all)?;
         let topic = topics::look_up(router, name).await?;
-        let shares = topic.subscriptions.into_iter();
-        let shares = shares.map(|(queue, filter)| (queue, matching(&all, &results, &filter)));
+        let judge = Judge::of(router, authorizer, std::slice::from_ref(&topic)).await?;
+        let shares = topic.subscriptions.iter();
+        let shares = shares
+            .filter(|(queue, _)| !judge.suspends(&topic, queue))
+            .map(|(queue, filter)| (queue.clone(), matching(&all, &results, filter)));
         let shares: Vec<_> = shares.filter(|(_, places)| !places.is_empty()).collect();
         let all = &all;
         let mut copies = stream::iter(shares)

@@ -1,6 +1,7 @@
 //! The operations on topics, and the rights that they need: those of a queue of the topic's name.
 //!
-//! Invariant: whoever changes a subscription needs the right to its queue too. So a publisher needs none.
+//! Invariant: whoever changes a subscription needs the right to its queue too. So a publisher needs none, and the
+//! subscription is [suspended](super::suspension) when its maker loses one of the two.
 
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use lockstep_proto::queue::v1 as pb;
 
 use super::service::TopicServer;
 use crate::{
+    auth::Authorizer,
     net::transport::MAX_PUBLISH_MESSAGE_BYTES,
     service::{context::EntryPoint, operation::operations},
 };
@@ -41,7 +43,7 @@ operations! {
 impl Topics {
     /// The topics at this way in.
     #[must_use]
-    pub fn new(entry: EntryPoint) -> Self {
-        Self(Arc::new(TopicServer::new(entry)))
+    pub fn new(entry: EntryPoint, authorizer: Authorizer) -> Self {
+        Self(Arc::new(TopicServer::new(entry, authorizer)))
     }
 }

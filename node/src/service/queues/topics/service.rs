@@ -2,7 +2,10 @@
 //!
 //! Invariant: what goes into the log is within every bound that the model checks when it decodes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    slice,
+};
 
 use lockstep_model::{
     meta::MAX_MANAGER_BYTES,
@@ -10,9 +13,9 @@ use lockstep_model::{
 };
 use lockstep_proto::queue::v1 as pb;
 
-use super::{change, look_up, page};
+use super::{change, look_up, page, suspension::Judge};
 use crate::{
-    auth::Call,
+    auth::{Authorizer, Call, Service},
     error::fault::Fault,
     service::{
         context::EntryPoint,
@@ -32,9 +35,10 @@ pub struct TopicServer {
 impl TopicServer {
     /// A server at this way in.
     #[must_use]
-    pub fn new(entry: EntryPoint) -> Self {
+    pub fn new(entry: EntryPoint, authorizer: Authorizer) -> Self {
         Self {
             entry,
+            authorizer,
             queues: Definitions::default(),
             publisher: Publisher::default(),
         }
@@ -72,18 +76,21 @@ impl TopicServer {
 
     pub(super) async fn put_topic(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::PutTopicRequest,
     ) -> Result<pb::PutTopicResponse, Fault> {
         let name = convert::name("name", &request.name)?;
         if request.subscriptions.len() > MAX_SUBSCRIPTIONS {
             return Err(TopicRefusal::TooManySubscriptions.into());
         }
-        let mut subscriptions = BTreeMap::new();
+        let (mut subscriptions, mut makers) = (BTreeMap::new(), BTreeMap::new());
         for (at, one) in request.subscriptions.into_iter().enumerate() {
             let field = |name| format!("subscriptions[{at}].{name}");
             let queue = convert::name(&field("queue"), &one.queue)?;
             let filter = filter(&field("filter"), one.filter)?;
+            let names = [name.as_str(), queue.as_str()];
+            let maker = call.access().maker(Service::Queue, names);
+            makers.extend(maker.map(|maker| (queue.clone(), maker)));
             if subscriptions.insert(queue, filter).is_some() {
                 let words = "is named twice: a queue has one filter for each topic";
                 return Err(Fault::invalid(field("queue"), words));
@@ -93,6 +100,7 @@ impl TopicServer {
             name,
             manager: manager(request.manager)?,
             subscriptions,
+            makers,
         };
         self.change(TopicChange::Put(topic)).await
     }
@@ -119,7 +127,9 @@ impl TopicServer {
     ) -> Result<pb::GetTopicResponse, Fault> {
         let name = convert::name("name", &request.name)?;
         let router = self.entry.router()?;
-        let topic = Some(wire(look_up(&router, name).await?));
+        let topic = look_up(&router, name).await?;
+        let judge = Judge::of(&router, &self.authorizer, slice::from_ref(&topic)).await?;
+        let topic = Some(wire(topic, &judge));
         Ok(pb::GetTopicResponse { topic })
     }
 
@@ -137,10 +147,11 @@ impl TopicServer {
         let range = ("", request.page_token.as_str(), limit);
         let page =
             readable::page(call.access(), range, |row: &Topic| row.name.as_str(), fetch).await?;
+        let judge = Judge::of(router, &self.authorizer, &page.rows).await?;
         let last = page.rows.last().filter(|_| page.more);
         Ok(pb::ListTopicsResponse {
             next_page_token: last.map_or_else(String::new, |last| last.name.to_string()),
-            topics: page.rows.into_iter().map(wire).collect(),
+            topics: page.rows.into_iter().map(|it| wire(it, &judge)).collect(),
         })
     }
 
@@ -149,10 +160,12 @@ impl TopicServer {
         call: &Call,
         request: pb::SubscribeRequest,
     ) -> Result<pb::SubscribeResponse, Fault> {
+        let names = [request.topic.as_str(), request.queue.as_str()];
         let subscribe = TopicChange::Subscribe {
             topic: convert::name("topic", &request.topic)?,
             queue: convert::name("queue", &request.queue)?,
             filter: filter("filter", request.filter)?,
+            maker: call.access().maker(Service::Queue, names),
         };
         self.audited(call, &request.topic, &request.queue, subscribe)
             .await
@@ -178,9 +191,9 @@ impl TopicServer {
     ) -> Result<pb::PublishResponse, Fault> {
         crate::service::queues::sqs::correct_sender(call.caller(), &mut request.messages);
         let router = self.entry.router()?;
-        let published = self
-            .publisher
-            .publish_to_topic(&router, &self.queues, request);
+        let published =
+            self.publisher
+                .publish_to_topic(&router, &self.authorizer, &self.queues, request);
         published.await
     }
 
@@ -210,11 +223,14 @@ fn manager(manager: String) -> Result<String, Fault> {
     Ok(manager)
 }
 
-fn wire(topic: Topic) -> pb::Topic {
-    let subscriptions = topic.subscriptions.into_iter();
+fn wire(topic: Topic, judge: &Judge<'_>) -> pb::Topic {
+    let maker = |queue| topic.makers.get(queue).map(|maker| maker.name.clone());
+    let subscriptions = topic.subscriptions.iter();
     let subscriptions = subscriptions.map(|(queue, filter)| pb::Subscription {
         queue: queue.to_string(),
         filter: filter.headers().clone().into_iter().collect(),
+        maker: maker(queue).unwrap_or_default(),
+        suspended: judge.suspends(&topic, queue),
     });
     pb::Topic {
         name: topic.name.to_string(),
