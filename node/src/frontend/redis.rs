@@ -23,6 +23,7 @@ mod reply_room;
 mod request;
 mod script;
 mod session;
+mod stalls;
 mod store;
 mod unblock;
 
@@ -52,8 +53,12 @@ pub async fn serve(
     // Shared by the connections that have not been sent away.
     let mut dismissal = None::<CancellationToken>;
     let crowd = Crowd::default();
+    let stalls = Arc::new(stalls::Stalls::new());
     loop {
+        stalls.tick();
+        let ticks = services.entry.router().ok().map(|it| it.ticks);
         let stream = tokio::select! {
+            () = ticks.unwrap_or_default().sleep(stalls::TICK) => continue,
             () = stop.cancelled() => break,
             // Earlier than `stop`, which cuts off the peers that running commands need.
             () = drain.begun() => break,
@@ -71,7 +76,7 @@ pub async fn serve(
         let client = clients.register(remote.address);
         let session = session::Session::new(Arc::clone(&services), remote, client);
         let dismissed = dismissal.get_or_insert_default().child_token();
-        let serving = connection::serve(stream, session, dismissed, running);
+        let serving = connection::serve(stream, session, Arc::clone(&stalls), dismissed, running);
         connections.spawn(crowd.run(Box::pin(serving)));
     }
     drop(acceptor);

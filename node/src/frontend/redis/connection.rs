@@ -5,10 +5,11 @@
 //! against its caller's limit and the node's pool. A connection that the node ends first gets the replies of all commands that
 //! have begun, and begins no others.
 
+mod abandoned;
 mod blocked;
 mod input;
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use tokio::{
@@ -23,6 +24,7 @@ use super::{
     reply::Error,
     request::{Limits, Parser},
     session::Session,
+    stalls::Stalls,
 };
 use crate::{
     auth::{Charge, Urgency},
@@ -70,6 +72,9 @@ struct Link {
     held: Option<Charge>,
     /// The input may be the rest of a large buffer.
     was_large: bool,
+    stalls: Arc<Stalls>,
+    /// When it last waited for the end of its input after a stall.
+    settled: Option<Instant>,
     stop: CancellationToken,
 }
 
@@ -77,6 +82,7 @@ struct Link {
 pub(super) async fn serve(
     mut stream: Connection,
     session: Session,
+    stalls: Arc<Stalls>,
     stop: CancellationToken,
     running: TaskTrackerToken,
 ) {
@@ -90,6 +96,8 @@ pub(super) async fn serve(
         session,
         held: None,
         was_large: false,
+        stalls,
+        settled: None,
         stop: stop.clone(),
     };
     let overdue = async {
@@ -206,8 +214,8 @@ impl Link {
         if self.session.has_work() {
             // Commands that have arrived run without a turn: only that frees their memory.
             self.session.charge.set(self.needed());
+            has_input |= Box::pin(self.advance_unless_abandoned()).await;
         }
-        self.session.advance().await;
         !has_input && self.session.takes_commands()
     }
 

@@ -38,6 +38,26 @@ pub(super) async fn receive_arrived(
     read.and_then(Result::ok).unwrap_or(0)
 }
 
+/// Returns when the input has ended or failed. Once it has `limit` bytes, it reads no more, and never returns. Cancel safe.
+pub(super) fn end_within(
+    reader: &mut ReadHalf<Connection>,
+    input: &mut BytesMut,
+    limit: usize,
+) -> impl Future<Output = ()> {
+    poll_fn(move |cx| {
+        while input.len() < limit {
+            let mut stack = [MaybeUninit::uninit(); 1 << 10];
+            let mut buffer = ReadBuf::uninit(&mut stack);
+            let read = ready!(Pin::new(&mut *reader).poll_read(cx, &mut buffer));
+            if read.is_err() || buffer.filled().is_empty() {
+                return Poll::Ready(());
+            }
+            input.extend_from_slice(buffer.filled());
+        }
+        Poll::Pending
+    })
+}
+
 fn poll_receive(
     reader: &mut ReadHalf<Connection>,
     input: &mut BytesMut,

@@ -1,0 +1,55 @@
+//! Drops the commands of a client that has given up. It may have written the same keys through another node since.
+//!
+//! The end of its input alone does not say that: a client may send commands and close at once, and expect them to run.
+//!
+//! Invariant: commands are dropped only if the input has ended, and they are late.
+
+use std::time::Duration;
+
+use futures::future::poll_immediate;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{Link, input::end_within};
+use crate::frontend::redis::stalls::BACKLOG;
+
+/// A batch that takes longer is late, as during a failover.
+const LATE: Duration = Duration::from_secs(1);
+/// How far behind the commands the end of the input is looked for. The pool has not been asked for this room.
+const LOOKAHEAD_BYTES: usize = 4 << 10;
+/// How long a connection waits for that end, once after a stall. The runtime reads a new socket before it has polled it,
+/// and so learns of the end only in its next turn.
+const SETTLING: Duration = Duration::from_millis(10);
+
+impl Link {
+    /// Does one piece of the session's work, or ends the connection. True if input was read meanwhile.
+    pub(super) async fn advance_unless_abandoned(&mut self) -> bool {
+        let (now, unread) = (Instant::now(), self.input.len());
+        let limit = unread + LOOKAHEAD_BYTES;
+        if self.stalls.is_recent(now) && self.has_input_ended(now, limit).await {
+            self.session.is_closing = true;
+            return false;
+        }
+        let (reader, input) = (&mut self.reader, &mut self.input);
+        let is_atomic = self.session.is_next_atomic();
+        let abandoned = async {
+            sleep_until(now + LATE).await;
+            end_within(reader, input, limit).await;
+        };
+        tokio::select! {
+            biased;
+            // A program that is dropped is not sent again, and leaves its queue.
+            () = abandoned, if is_atomic => self.session.is_closing = true,
+            () = self.session.advance() => {}
+        }
+        self.input.len() > unread
+    }
+
+    async fn has_input_ended(&mut self, now: Instant, limit: usize) -> bool {
+        let ended = end_within(&mut self.reader, &mut self.input, limit);
+        if self.settled.is_some_and(|at| now - at < BACKLOG) {
+            return poll_immediate(ended).await.is_some();
+        }
+        self.settled = Some(now);
+        timeout(SETTLING, ended).await.is_ok()
+    }
+}
