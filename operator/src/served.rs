@@ -22,8 +22,6 @@ pub struct Served {
     pub budget: BudgetVersion,
     /// Whether a budget has `unhealthyPodEvictionPolicy`, as from Kubernetes 1.27 on. Older ones refuse the field.
     pub evicts_unhealthy_pods: bool,
-    /// Whether a spread constraint has `nodeTaintsPolicy`, as from Kubernetes 1.26 on.
-    pub honors_taints: bool,
     /// Whether `PodMonitor` of the Prometheus operator is.
     pub pod_monitor: bool,
     /// Whether `SyncQueue` is. A definition that is missing stops only its own controller.
@@ -99,7 +97,6 @@ pub async fn ask_served(client: &Client) -> Result<Served, kube::Error> {
     let minor = minor(&client.apiserver_version().await?.git_version);
     Ok(Served {
         evicts_unhealthy_pods: minor.is_some_and(|minor| minor >= 27),
-        honors_taints: minor.is_some_and(|minor| minor >= 26),
         budget: if has("policy", "v1", "PodDisruptionBudget") {
             BudgetVersion::V1
         } else {

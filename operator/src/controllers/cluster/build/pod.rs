@@ -77,7 +77,7 @@ pub(super) fn template(
                 valid.limit_ranges.fit_node(resources, has_sidecars);
             }
         }
-        separation::enforce(pod, valid, served);
+        separation::enforce(pod, valid);
         if valid.has_tls() {
             keygen::add(pod);
         }

@@ -11,7 +11,7 @@ use k8s_openapi::{
 };
 
 use super::{EXTRA_LABEL, Valid, label_selector};
-use crate::{crd::v1alpha1::Separation, served::Served};
+use crate::crd::v1alpha1::Separation;
 
 const MACHINE: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -31,7 +31,7 @@ pub(super) fn constraints(valid: &Valid) -> Vec<TopologySpreadConstraint> {
 }
 
 /// Adds the rules that no setting may remove.
-pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, served: Served) {
+pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid) {
     // Zones are preferred by anti-affinity too. Added to a user's constraints, ours would make the scheduler ignore them
     // on machines without a zone.
     let preferred = &mut anti_affinity(pod).preferred_during_scheduling_ignored_during_execution;
@@ -55,11 +55,10 @@ pub(super) fn enforce(pod: &mut PodSpec, valid: &Valid, served: Served) {
         let replaced = constraints.iter().find(|it| is_replaced(it));
         let chosen = replaced.and_then(|it| it.node_taints_policy.clone());
         constraints.retain(|it| !is_replaced(it));
-        // Otherwise a zone with only tainted machines counts as empty, and no other zone may get a second pod.
-        let honor = served.honors_taints.then(|| "Honor".to_owned());
         constraints.push(TopologySpreadConstraint {
             min_domains: Some(MIN_ZONES),
-            node_taints_policy: chosen.or(honor),
+            // `Honor` is no default: it hides the pods on cordoned machines, which can block the drain of a whole pool.
+            node_taints_policy: chosen,
             ..over_zones(MANDATORY, valid)
         });
     }

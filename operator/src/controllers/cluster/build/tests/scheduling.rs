@@ -78,25 +78,21 @@ fn one_field_makes_separation_mandatory() {
 }
 
 #[test]
-fn zones_with_only_tainted_machines_do_not_count_where_kubernetes_knows_the_field() {
-    let policy = |honors_taints, given: Value| {
-        let served = Served {
-            honors_taints,
-            ..Served::default()
-        };
+fn the_rule_for_zones_keeps_the_users_policy_for_taints() {
+    let policy = |given: Value| {
+        let served = Served::default();
         let valid = valid(json!({"separation": "Zones", "topologySpreadConstraints": given}));
         let pod = json!(build::pod::template(&valid, None, served).unwrap());
         let constraints = pod["spec"]["topologySpreadConstraints"].as_array().unwrap();
         assert_eq!(constraints.len(), 1);
         constraints[0]["nodeTaintsPolicy"].clone()
     };
-    assert_eq!(policy(true, json!([])), "Honor");
-    assert_eq!(policy(false, json!([])), Value::Null);
+    assert_eq!(policy(json!([])), Value::Null);
     let own = json!([{
         "maxSkew": 2, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
-        "nodeTaintsPolicy": "Ignore",
+        "nodeTaintsPolicy": "Honor",
     }]);
-    assert_eq!(policy(true, own), "Ignore");
+    assert_eq!(policy(own), "Honor");
 }
 
 #[test]
