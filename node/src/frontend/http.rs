@@ -22,9 +22,13 @@ use axum::{
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use self::{console::Console, gateway::Calls};
+use self::{
+    console::Console,
+    gateway::{Calls, refusal::Refusal},
+};
 use crate::{
     auth::Authorizer,
+    error::{fault::Fault, reason::Reason},
     net::transport::{Acceptor, origin::Remote},
     service::{Services, context::EntryPoint},
     storage::{STORAGE_STOPPED, Storage},
@@ -82,6 +86,9 @@ pub async fn serve_waiting(
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let console = console::waiting(&reason);
+    // The gateway's clients take a 404 for final, and would not try another node.
+    let refusal = Refusal::from(Fault::unavailable(Reason::NotInCluster, &reason));
+    let refuse = move || async move { refusal.into_response() };
     let not_ready = move || {
         let words = format!("{reason}\n");
         async move { (StatusCode::SERVICE_UNAVAILABLE, words) }
@@ -89,7 +96,8 @@ pub async fn serve_waiting(
     let routes = Routes::new()
         .route("/healthz", get(async || "ok\n"))
         .route("/readyz", get(not_ready))
-        .merge(console);
+        .merge(console)
+        .fallback(refuse);
     answer(listener, routes, stop).await
 }
 

@@ -47,10 +47,21 @@ fn contents(dir: &Path) -> anyhow::Result<BTreeMap<PathBuf, (Vec<u8>, SystemTime
 async fn wait_for_words(cluster: &Cluster, at: usize, words: &str) -> anyhow::Result<()> {
     let what = format!("node {at} is not ready, because of {words:?}");
     let said = until(what, READY_LIMIT, || async {
-        let answer = cluster.http(at, "/readyz").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let says_so = answer.status == 503 && answer.body.contains(words);
-        says_so.then_some(()).ok_or(answer.body)
+        // A client of the gateway must hear that it should try another node.
+        for (path, words) in [
+            ("/readyz", words),
+            (
+                "/lockstep.session.v1.SessionService/KeepAlive",
+                "NOT_IN_CLUSTER",
+            ),
+        ] {
+            let answer = cluster.http(at, path).await;
+            let answer = answer.map_err(|error| error.to_string())?;
+            if answer.status != 503 || !answer.body.contains(words) {
+                return Err(format!("{path}: {} {}", answer.status, answer.body));
+            }
+        }
+        Ok(())
     });
     Ok(said.await?)
 }
