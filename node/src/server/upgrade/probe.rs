@@ -102,7 +102,7 @@ fn admit(request: &http::Request<Body>) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "this node runs release {}, which cannot serve together with an earlier one: start every node with that release",
+        "the cluster runs release {}, which cannot serve together with an earlier one: start every node with that release",
         crate::build_info::version()
     )))
 }
