@@ -187,7 +187,7 @@ def test_a_backup_keeps_quotas(tmp_path: Path) -> None:
         call("auth.v1.AuthService/PutQuota", tenant="shop", memoryBytes=5 * MIB, manager="SyncCluster")
         assert call("auth.v1.AuthService/DeleteQuota", tenant="shop")["reason"] == "MANAGED"
         old.ctl("backup", "save", backup)
-        assert json.loads(old.ctl("backup", "verify", backup, "-o", "json"))["format"] == 4
+        assert json.loads(old.ctl("backup", "verify", backup, "-o", "json"))["format"] == 5
     with running(tmp_path / "new", 1, SHARDS="1") as new, lockstep.connect(new.endpoints) as client:
         admin = client.admin()
         admin.put_quota("bank", memory_bytes=MIB)

@@ -66,7 +66,7 @@ def test_old_hashes_and_new_collections_survive(tmp_path: Path) -> None:
         assert contents(connect(cluster)) == expected
 
         cluster.ctl("backup", "save", str(tmp_path / "backup"))
-        assert json.loads(cluster.ctl("-o", "json", "backup", "verify", str(tmp_path / "backup")))["format"] == 4
+        assert json.loads(cluster.ctl("-o", "json", "backup", "verify", str(tmp_path / "backup")))["format"] == 5
         cluster.stop()
         (tmp_path / "restored").mkdir()
         restored = Cluster(tmp_path / "restored", 1, {"SHARDS": "1"}, front_ends=True)

@@ -5,7 +5,8 @@
 //! (RFC 1950): [`PART`] and a part of the backup, or [`CONTENT`] and a piece of what the cluster holds
 //! beside its locks; then 0 (u32), the number of records (u64), and the CRC-32 of everything before (u32).
 //! Format 1 has only parts, and no byte that says so. Only format 2 has such pieces: in format 3 the parts hold the
-//! contents. Format 4 adds quotas and streams to those, and is the only one that is written.
+//! contents. Format 4 adds quotas and streams to those. Format 5 adds the makers of subscriptions, and is the only one
+//! that is written.
 //!
 //! Invariant: the last record is handed out only if the checksum of the whole file matches. A damaged byte
 //! is detected wherever it is.
@@ -26,7 +27,7 @@ use self::replay::Content;
 /// How every backup begins.
 const MAGIC: [u8; 15] = *b"LOCKSTEP-BACKUP";
 /// The format that is written. All from 1 to this one are read.
-const FORMAT: u8 = 4;
+const FORMAT: u8 = 5;
 /// How a record begins.
 const PART: u8 = 0;
 const CONTENT: u8 = 1;

@@ -26,7 +26,7 @@ lockstepctl cache put sessions bob red --ttl 1h
 lockstepctl job run yearly --every 366d --once -- true
 lockstepctl semaphore resize pool --size 4321
 lockstepctl backup save all.backup
-lockstepctl -o json backup verify all.backup | jq -e '.format == 4 and .consistent'
+lockstepctl -o json backup verify all.backup | jq -e '.format == 5 and .consistent'
 "#;
 
 /// From a file and from standard input.

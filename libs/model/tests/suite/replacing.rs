@@ -158,7 +158,7 @@ fn backup_formats_get_no_new_piece() {
     assert_eq!(
         (FORMAT_VERSION, (0..=u8::MAX).filter(is_known).collect()),
         (6, [format_3, added_in_4].concat()),
-        "releases read these pieces as backup formats 3 and 4: a file with another needs a new number, in \
+        "releases read these pieces as backup formats 3 to 5: a file with another needs a new number, in \
          clients/cli/src/backup_file.rs"
     );
 }
