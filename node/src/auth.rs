@@ -216,7 +216,7 @@ impl Authorizer {
             {
                 return;
             }
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 

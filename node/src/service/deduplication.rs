@@ -72,7 +72,11 @@ async fn begin(router: &Router, request: NumberedRequest) -> Result<Option<Vec<u
                 .with("serial", request.id.serial)
         }),
         Reply::Refused(refusal) => Err(refusal.into()),
-        other => Err(unexpected(&other).into()),
+        other @ (Reply::Session(_)
+        | Reply::Lock(_)
+        | Reply::Meta(_)
+        | Reply::Queue(_)
+        | Reply::Cache(_)) => Err(unexpected(&other).into()),
     }
 }
 

@@ -359,7 +359,7 @@ impl Thread {
             | Reply::Session(SessionReply::Touched { .. })
             | Reply::Queue(_)
             | Reply::Cache(_)
-            | Reply::Meta(MetaReply::Joined { .. })
+            | Reply::Meta(MetaReply::Joined { .. } | MetaReply::Answered(_))
             | Reply::Session(SessionReply::Revoked { .. })
             | Reply::Meta(
                 MetaReply::Changed { .. } | MetaReply::Queue { .. } | MetaReply::Namespace { .. },

@@ -73,7 +73,10 @@ fn number_after(path: &str, prefix: &str) -> u32 {
 
 /// How code and comments name the releases and cluster versions that this build does not serve with.
 fn old_names() -> Vec<String> {
-    let least = number_after(READERS[0].0, "min: ClusterVersion::V");
+    let least = number_after(
+        "libs/model/src/types/cluster_version.rs",
+        "min: ClusterVersion::V",
+    );
     let versions = (1..least).flat_map(|number| {
         [
             format!("ClusterVersion::V{number}"),

@@ -34,7 +34,7 @@ impl Opener {
     /// None if it cannot be opened, its records being damaged: that must not keep the others from
     /// serving, and its shard goes on with the replicas on the other nodes.
     pub(super) async fn open(&self, shard: ShardId) -> Option<Arc<Replica>> {
-        match self.try_open(shard).await {
+        match Box::pin(self.try_open(shard)).await {
             Ok(replica) => {
                 metrics::get().replica_opened(shard);
                 self.router.closed.remove(shard);

@@ -103,7 +103,7 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
         storage: Arc::clone(storage),
         memory,
     };
-    let authorizer = crate::auth::Authorizer::open(None, config::AllowedHosts::default()).unwrap();
+    let authorizer = Authorizer::open(None, config::AllowedHosts::default()).unwrap();
     ReplicaHost::new(config, identity, &node, authorizer, stop)
 }
 

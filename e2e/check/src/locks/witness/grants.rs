@@ -67,7 +67,7 @@ impl Witness {
                 | Reply::Session(SessionReply::Revoked { .. })
                 | Reply::Queue(_)
                 | Reply::Cache(_)
-                | Reply::Meta(MetaReply::Joined { .. })
+                | Reply::Meta(MetaReply::Joined { .. } | MetaReply::Answered(_))
                 | Reply::Meta(
                     MetaReply::Changed { .. }
                     | MetaReply::Queue { .. }
