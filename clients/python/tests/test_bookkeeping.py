@@ -10,7 +10,7 @@ import pytest
 from lockstep import Published, RefusedError, UnknownOutcomeError
 from lockstep.cache import Caller
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import CACHE, cache, queue
+from lockstep.connection.wire import CACHE, SESSIONS, cache, queue
 from lockstep.locks.operations import Operations
 from lockstep.queues.leases import Leases
 from lockstep.queues.message import Message
@@ -149,4 +149,4 @@ async def test_a_limit_is_named_if_the_last_try_has_no_time_left(monkeypatch: py
     monkeypatch.setattr(nodes, "ask", ask)
     monkeypatch.setattr("lockstep.connection.clock.now", lambda: now)
     with pytest.raises(RefusedError, match="LIMIT_EXCEEDED"):
-        await nodes.call(Mock(), None)
+        await nodes.call(SESSIONS.OpenSession, None)
