@@ -18,7 +18,10 @@ const SECTION: u8 = 91;
 /// Bytes of tombstones without an answer that a shard keeps for their full time: about 9,000 short keys. Part of the rules
 /// of applying.
 pub const MAX_DELETION_BYTES: u64 = 1 << 20;
-/// What a tombstone counts towards that beside its name.
+/// Expired values leave tombstones only below so many bytes of them. A flood of short-lived keys would otherwise make
+/// tombstones faster than they are dropped. Part of the rules of applying.
+const MAX_EXPIRY_BYTES: u64 = MAX_DELETION_BYTES / 2;
+/// What a tombstone counts towards these beside its name.
 const FIXED_BYTES: u64 = 96;
 
 /// What a command leaves of a row that it removes.
@@ -111,12 +114,13 @@ impl Memory {
         }
     }
 
-    /// True if forgetting an expired value of this version would fail the watches of other keys. Only namespaces with
-    /// `one_shard` pay for that: Redis's databases have it, and no other client watches absent keys.
+    /// True if forgetting an expired value of this version would fail the watches of other keys, and there is room. Only
+    /// namespaces with `one_shard` pay for that: Redis's databases have it, and no other client watches absent keys.
     pub(super) fn needs_tombstone(&self, key: &CacheKey, written: Version) -> bool {
         let known = self.namespaces.get(&key.namespace());
         known.is_some_and(|known| known.definition.one_shard)
             && written > self.forgotten_deletion(key.namespace())
+            && self.index.tombstones.bytes < MAX_EXPIRY_BYTES
     }
 
     pub(crate) fn encode_forgotten_deletions(&self, out: &mut dyn Sink) {
