@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # what is not set here is set in .ci/record-data
 # The clusters that .ci/record-data makes of earlier releases' directories, and leaves in the states that an upgrade
 # may meet.
 

@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # what is not set here is set in old_clients.rs
 # Uses `$ctl`, the last release's lockstepctl, as old_clients.rs describes. No process of it is started again.
 set -eux -o pipefail
 # After SIGTERM, a client would go on trying to reach a cluster that is gone.
