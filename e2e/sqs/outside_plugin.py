@@ -38,9 +38,9 @@ sys.addaudithook(_guard)
 _create_client = botocore.session.Session.create_client
 _ACCESS = {
     "endpoint_url": _ENDPOINT.geturl(),
-    "aws_access_key_id": "dummy",
-    "aws_secret_access_key": "dummy",
-    "aws_session_token": os.environ["AWS_SESSION_TOKEN"],
+    "aws_access_key_id": os.environ["AWS_ACCESS_KEY_ID"],
+    "aws_secret_access_key": os.environ["AWS_SECRET_ACCESS_KEY"],
+    "aws_session_token": None,
 }
 
 
@@ -48,7 +48,7 @@ def _create_client_with_access(*arguments: Any, **options: Any) -> Any:
     return _create_client(*arguments, **options | _ACCESS)
 
 
-# The cases have `http://` and keys without a token written into them.
+# The cases have `http://` and keys of their own written into them.
 botocore.session.Session.create_client = _create_client_with_access
 connection.get_cert_path = lambda _: os.environ["AWS_CA_BUNDLE"]
 

@@ -1,6 +1,6 @@
 """Points AWS's SDKs at a cluster.
 
-Invariant: they get dummy keys and a loopback endpoint, and never look for the user's credentials or a metadata service.
+Invariant: they get a loopback endpoint and keys, and never look for the developer's credentials or a metadata service.
 """
 
 import contextlib
@@ -41,8 +41,9 @@ def client(address: str, *, scheme: str = "http", config: Config | None = None, 
 def connect(cluster: Deployment, user: User | None = None, node: int | None = None, **options: Any) -> Any:
     """Return a client of one node, or else of the common address. The default user is the administrator."""
     address = cluster.sqs_address if node is None else cluster.sqs_addresses[node]
-    token = (user or cluster.admin).token
-    return client(address, scheme="https", verify=str(cluster.ca), aws_session_token=token, **options)
+    user = user or cluster.admin
+    keys = {"aws_access_key_id": user.environment["AWS_ACCESS_KEY_ID"], "aws_secret_access_key": user.token}
+    return client(address, scheme="https", verify=str(cluster.ca), **keys | options)
 
 
 def counts(sqs: Any, queue: str) -> list[int]:

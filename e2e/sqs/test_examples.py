@@ -24,10 +24,11 @@ def test_celery(cluster: Deployment, tmp_path: Path) -> None:
 
 def test_a_client_beside_aws_needs_only_the_mounted_secret(cluster: Deployment, sqs: Any, tmp_path: Path) -> None:
     user = cluster.user("uploads", "queue use uploads")
-    environment = sdk.environment(user) | {"AWS_SESSION_TOKEN": "for-amazon"}
-    (tmp_path / "AWS_ENDPOINT_URL_SQS").write_text(environment.pop("AWS_ENDPOINT_URL_SQS"))
+    environment = sdk.environment(user)
+    for entry in ("AWS_ENDPOINT_URL_SQS", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
+        (tmp_path / entry).write_text(environment.pop(entry))
+    environment |= dict.fromkeys(("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"), "for-amazon")
     (tmp_path / "ca.crt").symlink_to(environment.pop("AWS_CA_BUNDLE"))
-    (tmp_path / "token").write_text(user.token)
     subprocess.run([sys.executable, EXAMPLES / "beside_aws.py", tmp_path], env=environment, check=True, timeout=LIMIT)
     assert sdk.counts(sqs, "uploads") == [1, 0, 0]
 

@@ -10,7 +10,7 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 from cluster import Cluster, program, until
-from deployment import Deployment
+from deployment import Deployment, access_key_id
 
 import sdk
 
@@ -96,7 +96,8 @@ def test_tls_rights_limits_and_audit_are_those_of_grpc(secure: Cluster, tmp_path
     ops = client(config=Config(client_cert=(str(tmp_path / "pki/ops/tls.crt"), str(tmp_path / "pki/ops/tls.key"))))
     orders, other = (ops.create_queue(QueueName=name)["QueueUrl"] for name in ("orders", "other"))
     assert orders.startswith("https://")
-    shop = client(aws_session_token=token)
+    keys = {"aws_access_key_id": access_key_id(token), "aws_secret_access_key": token}
+    shop = client(**keys)
     shop.send_message(QueueUrl=orders, MessageBody="x")
     received = client(aws_access_key_id=token).receive_message(
         QueueUrl=orders, WaitTimeSeconds=20, AttributeNames=["SenderId"]
@@ -110,6 +111,8 @@ def test_tls_rights_limits_and_audit_are_those_of_grpc(secure: Cluster, tmp_path
         ("AccessDenied", lambda: shop.purge_queue(QueueUrl=orders)),
         ("InvalidClientTokenId", client().list_queues),
         ("InvalidSecurity", sdk.client(secure.sqs_addresses[0], aws_session_token=token).list_queues),
+        ("InvalidSecurity", sdk.client(secure.sqs_addresses[0], **keys).list_queues),
+        ("SignatureDoesNotMatch", client(**keys | {"aws_secret_access_key": "wrong"}).list_queues),
     ]:
         with pytest.raises(ClientError, match=error):
             call()
@@ -119,4 +122,6 @@ def test_tls_rights_limits_and_audit_are_those_of_grpc(secure: Cluster, tmp_path
     until("changes and refusals are audited", lambda: "Purge" in (tmp_path / "audit").read_text())
     audit = (tmp_path / "audit").read_text()
     assert "DeclareQueue" in audit
+    assert "signature we calculated" in audit
     assert token not in audit
+    assert keys["aws_access_key_id"] not in audit

@@ -13,9 +13,8 @@ sqs = boto3.client(
     "sqs",
     endpoint_url=(secret / "AWS_ENDPOINT_URL_SQS").read_text(),
     verify=str(secret / "ca.crt"),
-    aws_session_token=(secret / "token").read_text(),
-    aws_access_key_id="unused",
-    aws_secret_access_key="unused",
+    aws_access_key_id=(secret / "AWS_ACCESS_KEY_ID").read_text(),
+    aws_secret_access_key=(secret / "AWS_SECRET_ACCESS_KEY").read_text(),
     region_name="us-east-1",
 )
 url = sqs.create_queue(QueueName="uploads")["QueueUrl"]

@@ -29,7 +29,6 @@ spec:
   secretTargetRef:
     - { parameter: awsAccessKeyID, name: keda, key: AWS_ACCESS_KEY_ID }
     - { parameter: awsSecretAccessKey, name: keda, key: AWS_SECRET_ACCESS_KEY }
-    - { parameter: awsSessionToken, name: keda, key: AWS_SESSION_TOKEN }
 ---
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject

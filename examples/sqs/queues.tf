@@ -13,7 +13,7 @@ variable "endpoint" {
 }
 
 provider "aws" {
-  # These look-ups would go to Amazon, with your token.
+  # These look-ups would go to Amazon, which does not know Lockstep's keys.
   skip_credentials_validation = true
   skip_requesting_account_id  = true
   skip_metadata_api_check     = true

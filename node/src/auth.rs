@@ -18,6 +18,7 @@ mod redaction;
 mod request_id;
 mod rights;
 mod rules;
+mod signer;
 mod tokens;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
@@ -27,6 +28,7 @@ use lockstep_model::accounts::Accounts;
 pub use lockstep_model::rule::{Service, Verb};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::signer::Signer;
 use self::{
     audit::Event,
     caller::Known,

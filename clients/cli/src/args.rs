@@ -207,7 +207,7 @@ pub(crate) enum Action {
         #[command(subcommand)]
         action: RoleAction,
     },
-    /// Create and revoke users' tokens
+    /// Create and revoke users' tokens, and print their access key ids for SQS
     Token {
         /// What to do with them
         #[command(subcommand)]

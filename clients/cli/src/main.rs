@@ -117,6 +117,9 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
                     ..
                 },
         } => command::token::print(&command::token::add_to_file(&user, &file)?, output)?,
+        Action::Token {
+            action: TokenAction::AccessKey,
+        } => command::token::print_access_key(config(&args).token_file.as_deref(), output)?,
         Action::Encryption {
             action: EncryptionAction::Keygen { file },
         } => command::encryption::keygen(&file, output)?,
@@ -134,14 +137,10 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
             node_program,
             encryption_key_file,
         } => {
-            return Err(command::recover::hand_over(
-                &data_dirs,
-                &lost,
-                yes,
-                encryption_key_file,
-                node_program,
-                output,
-            ));
+            let key = encryption_key_file;
+            let failure =
+                command::recover::hand_over(&data_dirs, &lost, yes, key, node_program, output);
+            return Err(failure);
         }
         Action::Lock { .. }
         | Action::Semaphore { .. }

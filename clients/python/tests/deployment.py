@@ -7,6 +7,8 @@ Invariant: a user has the rules that its test names, and no others.
 
 import argparse
 import contextlib
+import hashlib
+import hmac
 import http.client
 import ssl
 import subprocess
@@ -32,6 +34,15 @@ class User:
     token: str
     token_file: Path
     environment: dict[str, str]
+
+
+def access_key_id(token: str) -> str:
+    """What `lockstepctl token access-key` prints. Users store it, so this second implementation pins its format."""
+    digest = hashlib.sha256(token.encode()).digest()
+    counters = (count.to_bytes(4, "big") for count in range(len(token) // len(digest) + 1))
+    stream = b"".join(hmac.digest(digest, b"lockstep access key id" + counter, "sha256") for counter in counters)
+    encrypted = bytes(byte ^ stream[at] for at, byte in enumerate(token.encode()))
+    return f"LOCKSTEP{(digest[:8] + encrypted).hex().upper()}"
 
 
 class Deployment(Cluster):
@@ -88,9 +99,8 @@ class Deployment(Cluster):
             "LOCKSTEP_CA": str(self.ca),
             "LOCKSTEP_TOKEN_FILE": str(token_file),
             "AWS_ENDPOINT_URL_SQS": f"https://{self.sqs_address}",
-            "AWS_ACCESS_KEY_ID": "dummy",
-            "AWS_SECRET_ACCESS_KEY": "dummy",
-            "AWS_SESSION_TOKEN": token,
+            "AWS_ACCESS_KEY_ID": access_key_id(token),
+            "AWS_SECRET_ACCESS_KEY": token,
             "AWS_REGION": "us-east-1",
             "AWS_DEFAULT_REGION": "us-east-1",
             "AWS_EC2_METADATA_DISABLED": "true",

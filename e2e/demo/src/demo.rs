@@ -121,7 +121,7 @@ fn other_clients(NodeAddresses { redis, sqs, .. }: NodeAddresses) -> [String; 2]
             redis.port()
         ),
         format!(
-            r#"AWS_ACCESS_KEY_ID=admin AWS_SECRET_ACCESS_KEY=unused AWS_SESSION_TOKEN={token} aws --region us-east-1 --ca-bundle "$LOCKSTEP_CA" --endpoint-url https://{sqs} sqs create-queue --queue-name jobs"#
+            r#"AWS_ACCESS_KEY_ID=$(lockstepctl token access-key) AWS_SECRET_ACCESS_KEY={token} aws --region us-east-1 --ca-bundle "$LOCKSTEP_CA" --endpoint-url https://{sqs} sqs create-queue --queue-name jobs"#
         ),
     ]
 }

@@ -94,8 +94,8 @@ scenario_protocols() {
     cli open topic publish sales --file /etc/os-release
     check 'protocols: an SQS client receives what the topic got' grep --quiet '"Body":"PRETTY_NAME' <(
         curl --silent --noproxy '*' --cacert "$logs/app-ca.crt" --resolve "${sqs#https://}:$address" "$sqs" \
-            --aws-sigv4 "aws:amz:$(entry app AWS_REGION):sqs" --user "$(entry app AWS_ACCESS_KEY_ID):unused" \
-            --header "X-Amz-Security-Token: $(entry app AWS_SESSION_TOKEN)" --header 'X-Amz-Target: AmazonSQS.ReceiveMessage' \
+            --aws-sigv4 "aws:amz:$(entry app AWS_REGION):sqs" --user "$(entry app AWS_ACCESS_KEY_ID):$(entry app AWS_SECRET_ACCESS_KEY)" \
+            --header 'X-Amz-Target: AmazonSQS.ReceiveMessage' \
             --header 'Content-Type: application/x-amz-json-1.0' --data "{\"QueueUrl\":\"$sqs/000000000000/invoices\",\"WaitTimeSeconds\":10}")
     check 'protocols: the NetworkPolicy admits both ports' test "$(k get networkpolicy open --output json |
         jq '[.spec.ingress[].ports[]?.port | select(IN(6379, 9324, "redis", "sqs"))] | length')" = 2

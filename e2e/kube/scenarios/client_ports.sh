@@ -77,6 +77,7 @@ edge_serves() {
     address=$(k get service edge --output 'jsonpath={.spec.clusterIP}')
     [[ $(timeout 20 redis-cli --cacert "$logs/ca.crt" --no-auth-warning -u "${url%@*}@$address:${url##*:}" set k v) == OK ]] &&
         [[ $(curl --silent --max-time 20 --noproxy '*' --cacert "$logs/ca.crt" --resolve "${sqs#*://}:$address" "$sqs" \
-            --header "X-Amz-Security-Token: $(entry edge-app AWS_SESSION_TOKEN)" --header 'X-Amz-Target: AmazonSQS.CreateQueue' \
+            --aws-sigv4 aws:amz:us-east-1:sqs --user "$(entry edge-app AWS_ACCESS_KEY_ID):$(entry edge-app AWS_SECRET_ACCESS_KEY)" \
+            --header 'X-Amz-Target: AmazonSQS.CreateQueue' \
             --header 'Content-Type: application/x-amz-json-1.0' --data '{"QueueName":"jobs"}') == *"$sqs/"* ]]
 }

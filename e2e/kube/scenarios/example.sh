@@ -42,8 +42,8 @@ example_ports() {
         test "$(redis-cli --cacert "$ca" --no-auth-warning -u "${url%@*}@$address:${url##*:}" incr shipped)" = 2
     check 'example: an SQS client sends to its queue' grep --quiet '"MessageId"' <(
         curl --silent --noproxy '*' --cacert "$ca" --resolve "${sqs#https://}:$address" "$sqs" \
-            --aws-sigv4 "aws:amz:$(entry shop AWS_REGION):sqs" --user "$(entry shop AWS_ACCESS_KEY_ID):unused" \
-            --header "X-Amz-Security-Token: $(entry shop AWS_SESSION_TOKEN)" --header 'X-Amz-Target: AmazonSQS.SendMessage' \
+            --aws-sigv4 "aws:amz:$(entry shop AWS_REGION):sqs" --user "$(entry shop AWS_ACCESS_KEY_ID):$(entry shop AWS_SECRET_ACCESS_KEY)" \
+            --header 'X-Amz-Target: AmazonSQS.SendMessage' \
             --header 'Content-Type: application/x-amz-json-1.0' --data "{\"QueueUrl\":\"$sqs/000000000000/orders\",\"MessageBody\":\"43\"}")
 }
 

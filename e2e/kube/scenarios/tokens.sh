@@ -91,7 +91,8 @@ open_ports() {
     ! quietly curl_vault 7402 /lockstep.auth.v1.AuthService/WhoAmI --header "Authorization: Bearer $(entry "$1" token)" \
         --header 'Content-Type: application/json' --data '{}' || printf 'HTTP '
     ! quietly redis_as "$1" set k v || printf 'Redis '
-    ! quietly curl_vault 9324 / --header "X-Amz-Security-Token: $(entry "$1" AWS_SESSION_TOKEN)" \
+    ! quietly curl_vault 9324 / --aws-sigv4 aws:amz:us-east-1:sqs \
+        --user "$(entry "$1" AWS_ACCESS_KEY_ID):$(entry "$1" AWS_SECRET_ACCESS_KEY)" \
         --header 'X-Amz-Target: AmazonSQS.SendMessage' --data '{"QueueUrl":"orders","MessageBody":"x"}' || printf 'SQS '
 }
 

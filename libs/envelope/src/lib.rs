@@ -8,6 +8,7 @@
 //! used twice, even by a machine that was cloned, and GCM's bounds on a key (NIST SP 800-38D) are never reached. A value
 //! opens only in the context that it was sealed in.
 
+mod access_key;
 mod pages;
 
 use std::{
@@ -24,7 +25,10 @@ use ring::{
     rand::{SystemRandom, generate},
 };
 
-pub use self::pages::{PAGES_HEAD_BYTES, Pages};
+pub use self::{
+    access_key::AccessKeyId,
+    pages::{PAGES_HEAD_BYTES, Pages},
+};
 
 const ID_BYTES: usize = 8;
 const SALT_BYTES: usize = 24;

@@ -110,22 +110,33 @@ impl Gate {
             Some(token) => self.by_token(token, call).await,
             None => by_certificate(origin),
         };
-        if let Err(fault) = &found
-            && fault.code == Code::Unauthenticated
-        {
-            pace(&self.failures, "failed logins").inspect_err(|_| {
-                metrics::get().audit_dropped.inc();
-            })?;
-            self.audit.record(
-                call,
-                None,
-                &self.strangers,
-                Event::Unauthenticated {
-                    why: &fault.message,
-                },
-            );
+        found.map_err(|fault| self.note_refusal(call, fault))
+    }
+
+    /// Audits a failed login. Returns what its caller is told: the same, unless too many logins fail.
+    pub(super) fn note_refusal(&self, call: Call, fault: Fault) -> Fault {
+        if fault.code != Code::Unauthenticated {
+            return fault;
         }
-        found
+        if let Err(too_many) = pace(&self.failures, "failed logins") {
+            metrics::get().audit_dropped.inc();
+            return too_many;
+        }
+        let why = &fault.message;
+        let event = Event::Unauthenticated { why };
+        self.audit.record(call, None, &self.strangers, event);
+        fault
+    }
+
+    /// The refusal of a credential that this node does not find, which may be for lack of current users.
+    pub(super) fn unknown(&self, has_accounts: bool, words: &str) -> Fault {
+        if !has_accounts {
+            not_ready()
+        } else if self.lease.is_valid() {
+            Fault::unauthenticated(words)
+        } else {
+            ran_out()
+        }
     }
 
     async fn by_token(&self, token: &str, call: Call) -> Result<Identity, Fault> {
@@ -153,12 +164,9 @@ impl Gate {
             .await?
             {
                 Some(identity) => identity,
-                None if !has_accounts => return Err(not_ready()),
-                None if !self.lease.is_valid() => return Err(ran_out()),
                 None => {
-                    return Err(Fault::unauthenticated(
-                        "the token is not known here: it may be misspelt, or was revoked",
-                    ));
+                    let words = "the token is not known here: it may be misspelt, or was revoked";
+                    return Err(self.unknown(has_accounts, words));
                 }
             },
         };

@@ -2,8 +2,13 @@
 //!
 //! Invariant: the files need no quorum, so whoever can write them can always get in.
 
-use std::{collections::HashMap, io, path::Path};
+use std::{
+    collections::{BTreeSet, HashMap},
+    io,
+    path::Path,
+};
 
+use lockstep_envelope::AccessKeyId;
 use lockstep_model::{
     Timestamp,
     accounts::{Accounts, TokenHash},
@@ -63,13 +68,17 @@ pub(super) struct Rules {
     pub(super) accounts: Option<Accounts>,
     /// The user of each token in `accounts`; none if several have it.
     owners: HashMap<TokenHash, Option<Name>>,
+    /// Those of all tokens, in `tokens` and in `accounts`.
+    hashes: BTreeSet<TokenHash>,
 }
 
 impl Rules {
     pub(super) fn new(files: Files) -> Result<Self, AccessError> {
+        let (rights, tokens): (Rights, Tokens) = (files.rights.parse()?, files.tokens.parse()?);
         Ok(Self {
-            rights: files.rights.parse()?,
-            tokens: files.tokens.parse()?,
+            hashes: tokens.hashes().collect(),
+            rights,
+            tokens,
             files,
             accounts: None,
             owners: HashMap::new(),
@@ -86,7 +95,15 @@ impl Rules {
                     .or_insert_with(|| Some(name.clone()));
             }
         }
+        let stored = self.owners.keys().copied();
+        self.hashes = self.tokens.hashes().chain(stored).collect();
         self.accounts = accounts;
+    }
+
+    /// The token of an access key id, if somebody has it.
+    pub(super) fn token_of(&self, key: &AccessKeyId) -> Option<String> {
+        let mut candidates = self.hashes.range(key.hashes());
+        candidates.find_map(|hash| key.open(hash))
     }
 
     /// Whose a token is, and when it expires. One from a secret store does not begin with its user's name.

@@ -36,6 +36,10 @@ pub(super) fn are_equal(one: &TokenHash, other: &TokenHash) -> bool {
 }
 
 impl Tokens {
+    pub(super) fn hashes(&self) -> impl Iterator<Item = TokenHash> {
+        self.0.values().flatten().copied()
+    }
+
     /// Whether somebody has any token.
     pub(super) fn has_any(&self, name: &str) -> bool {
         self.0.contains_key(name)

@@ -1,7 +1,8 @@
 //! Amazon SQS, on the same queues as gRPC. Actions speak its JSON protocol; `query` and `xml` translate the older one.
 //!
 //! Invariants: every action goes through the queues' typed entry, with its rights, limits and audit. No body is read
-//! before its caller is known. What is not served is refused by name.
+//! before its caller has named a known credential, and none is decoded before the caller is proven. What is not served
+//! is refused by name.
 
 mod attributes;
 mod batch;
@@ -18,6 +19,7 @@ mod receive;
 mod request;
 mod send;
 mod settle;
+mod signature;
 mod tenant;
 #[cfg(test)]
 mod tests;
@@ -39,7 +41,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     error::{Error, Kind},
-    headers::{Credentials, Protocol},
+    headers::{Credential, Protocol},
     polls::Polls,
     request::{Action, Request},
 };
@@ -48,10 +50,13 @@ use super::{
     http::{gateway::host_check::HostCheck, unread},
 };
 use crate::{
-    auth::{Caller, LARGE_ANSWER_BYTES, answer_dropped, charged},
+    auth::{Caller, Charge, LARGE_ANSWER_BYTES, Signer, answer_dropped, charged},
     error::fault::Fault,
     net::transport::{Acceptor, origin::Remote},
-    process::memory::Buffers,
+    process::{
+        clock,
+        memory::{BufferCharge, Buffers},
+    },
     service::{
         Services,
         queues::{entry::Queues, sqs::is_fifo},
@@ -92,6 +97,13 @@ struct Exchange {
     protocol: Protocol,
     /// In the query protocol, it is known only after the body.
     action: Option<Action>,
+}
+
+/// A request of a proven caller, with what it counts against.
+struct Admitted {
+    caller: Caller,
+    body: Vec<u8>,
+    charges: (Option<Charge>, BufferCharge),
 }
 
 /// The JSON of a response.
@@ -168,24 +180,30 @@ impl Server {
         let protocol = exchange.protocol;
         exchange.action = headers::action(head)?;
         self.host_check.admit(head.headers.get(header::HOST))?;
-        let Credentials { token, region } = Credentials::of(head, &remote.origin);
+        let credential = Credential::of(head, &remote.origin);
         let authorizer = &self.services.authorizer;
-        if protocol == Protocol::Query && !(authorizer.authenticates() && token.is_some()) {
+        if protocol == Protocol::Query && !(authorizer.authenticates() && credential.is_some()) {
             headers::refuse_cross_site(&head.headers)?;
         }
         let method = exchange.action.map_or("SqsQuery", Action::name);
-        let caller = authorizer
-            .identify(remote, token.as_deref(), method)
-            .await?;
-        self.services.entry.admit_client(remote)?;
-        let length = body::needed_bytes(&body);
-        let _share = caller.hold_in_gateway(length.max(MIN_REQUEST_BYTES), SHARE_BYTES)?;
-        let mut room = buffered::admit(&self.buffers, length, MIN_REQUEST_BYTES).await?;
-        let body = buffered::arrive(&mut room, body::read(body)).await??;
-        room.set(
-            room.bytes()
-                .min(buffered::REQUEST_COPIES * body.len() + MIN_REQUEST_BYTES),
-        );
+        let (token, signer) = match &credential {
+            Some(Credential::Token(token)) => (Some(token.as_str()), None),
+            Some(Credential::AccessKey(key)) => {
+                (None, authorizer.signer(remote, key, method).await?)
+            }
+            None => (None, None),
+        };
+        let Admitted {
+            caller,
+            body,
+            charges: _charges,
+        } = match signer {
+            Some(signer) => {
+                self.admit_signed(remote, signer, method, head, body)
+                    .await?
+            }
+            None => self.admit(remote, token, method, body).await?,
+        };
         let request = match exchange.action {
             Some(action) => Request::decode(action, &body)?,
             None => query::decode(&head.uri, &body)?,
@@ -199,7 +217,7 @@ impl Server {
             cluster: self.cluster()?,
             head,
             remote,
-            region: &region,
+            region: &headers::region(head),
             protocol,
         };
         let mut reply = call.execute(request).await?;
@@ -213,6 +231,65 @@ impl Server {
         let share = caller.hold_in_gateway(reply.len().min(SHARE_BYTES), SHARE_BYTES);
         let reply = charged(reply.into(), share.map_err(|_| answer_dropped())?);
         Ok(buffered::answer(&self.buffers, remote, reply)?.into())
+    }
+
+    /// For a caller that shows a token or a certificate.
+    async fn admit(
+        &self,
+        remote: &Remote,
+        token: Option<&str>,
+        method: &'static str,
+        body: Body,
+    ) -> Result<Admitted, Error> {
+        let authorizer = &self.services.authorizer;
+        let caller = authorizer.identify(remote, token, method).await?;
+        self.services.entry.admit_client(remote)?;
+        let share = caller.hold_in_gateway(counted_bytes(&body), SHARE_BYTES)?;
+        let (body, room) = self.read(body).await?;
+        Ok(Admitted {
+            caller,
+            body,
+            charges: (share, room),
+        })
+    }
+
+    /// A signature covers the body, so the body comes before the proof.
+    async fn admit_signed(
+        &self,
+        remote: &Remote,
+        signer: Signer<'_>,
+        method: &'static str,
+        head: &Parts,
+        body: Body,
+    ) -> Result<Admitted, Error> {
+        self.services.entry.admit_client(remote)?;
+        let bytes = counted_bytes(&body);
+        let _unproven = signer.hold(bytes, SHARE_BYTES)?;
+        let (body, room) = self.read(body).await?;
+        let token = signer.token();
+        if let Err(error) = signature::verify(head, &body, token, clock::now()) {
+            signer.note_failure(&error.message)?;
+            return Err(error);
+        }
+        let authorizer = &self.services.authorizer;
+        let caller = authorizer.identify(remote, Some(token), method).await?;
+        let share = caller.hold_in_gateway(bytes, SHARE_BYTES)?;
+        Ok(Admitted {
+            caller,
+            body,
+            charges: (share, room),
+        })
+    }
+
+    async fn read(&self, body: Body) -> Result<(Vec<u8>, BufferCharge), Error> {
+        let length = body::needed_bytes(&body);
+        let mut room = buffered::admit(&self.buffers, length, MIN_REQUEST_BYTES).await?;
+        let body = buffered::arrive(&mut room, body::read(body)).await??;
+        room.set(
+            room.bytes()
+                .min(buffered::REQUEST_COPIES * body.len() + MIN_REQUEST_BYTES),
+        );
+        Ok((body, room))
     }
 
     fn cluster(&self) -> Result<ClusterId, Fault> {
@@ -246,6 +323,11 @@ impl Call<'_> {
             Request::CancelMessageMoveTask(it) => Box::pin(self.cancel_move_task(it)).await,
         }
     }
+}
+
+/// What a request counts against a share.
+fn counted_bytes(body: &Body) -> usize {
+    body::needed_bytes(body).max(MIN_REQUEST_BYTES)
 }
 
 fn reply(response: &impl Serialize) -> Reply {

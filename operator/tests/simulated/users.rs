@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
+use lockstep_envelope::AccessKeyId;
 use lockstep_operator::crd::v1alpha1::{SyncCache, SyncQueue, SyncUser};
 use lockstep_proto::auth::v1::{
     self as pb,
@@ -287,20 +288,47 @@ async fn a_secret_has_the_variables_of_the_protocols_that_are_on() {
     apply(&world, &client, "syncusers", "default", rights.clone()).await;
     let entries = |world: &Shared| world.lock().get("secrets", "web").unwrap()["data"].take();
     let (before, token) = (entries(&world), entry(&world, "web", "token"));
-    assert!(before.get("REDIS_URL").is_none() && before.get("AWS_SESSION_TOKEN").is_none());
+    assert!(before.get("REDIS_URL").is_none() && before.get("AWS_ACCESS_KEY_ID").is_none());
 
     let mut cluster = world.lock().get("syncclusters", "demo").unwrap();
     cluster["spec"]["protocols"] = json!({"sqs": true, "redis": true});
     world.lock().plant("syncclusters/demo", cluster);
     apply(&world, &client, "syncusers", "default", rights).await;
     let text = |name| String::from_utf8(entry(&world, "web", name)).unwrap();
-    assert_eq!(text("AWS_SESSION_TOKEN").as_bytes(), token);
+    assert_eq!(text("AWS_SECRET_ACCESS_KEY").as_bytes(), token);
+    let key = AccessKeyId::of(&text("token")).to_string();
+    assert_eq!(text("AWS_ACCESS_KEY_ID"), key);
+    assert!(entries(&world).get("AWS_SESSION_TOKEN").is_none());
     assert_eq!(
         text("AWS_ENDPOINT_URL_SQS"),
         "https://demo.default.svc:9324"
     );
     let url = format!("rediss://default:{}@demo.default.svc:6379", text("token"));
     assert_eq!(text("REDIS_URL"), url);
+    nodes.stop().await;
+}
+
+#[tokio::test]
+async fn a_session_token_from_before_the_upgrade_stays_until_it_is_rotated() {
+    let (world, client, nodes) = secured(202).await;
+    settle(&world, &client, "creation").await;
+    // Each step: the cluster version, the rotation, and whether the Secret then has a session token.
+    for (version, rotation, has_it) in [(5, 0, true), (5, 1, true), (6, 1, true), (6, 2, false)] {
+        let mut cluster = world.lock().get("syncclusters", "demo").unwrap();
+        cluster["spec"]["protocols"] = json!({"sqs": true});
+        cluster["status"]["clusterVersion"] = json!(version);
+        world.lock().plant("syncclusters/demo", cluster);
+        let spec = json!({"token": {"rotation": rotation}});
+        apply(&world, &client, "syncusers", "default", spec).await;
+        let data = world.lock().get("secrets", "web").unwrap()["data"].take();
+        let holds_token = |name: &str| data[name] == data["token"];
+        assert_eq!(
+            ["AWS_SESSION_TOKEN", "AWS_SECRET_ACCESS_KEY"].map(holds_token),
+            [has_it, !has_it],
+            "version {version}, rotation {rotation}"
+        );
+        assert_eq!(data.get("AWS_SESSION_TOKEN").is_some(), has_it);
+    }
     nodes.stop().await;
 }
 

@@ -73,6 +73,10 @@ pub(crate) enum TokenAction {
         #[arg(long, value_name = "FILE", conflicts_with = "ttl")]
         add_to: Option<PathBuf>,
     },
+    /// Print the AWS access key id of the token in --token-file, for SQS clients
+    ///
+    /// The id is no secret. Give the client the token as its secret access key. This needs no cluster.
+    AccessKey,
     /// Revoke a token
     Revoke {
         /// The user's name

@@ -11,6 +11,7 @@ use std::{
 };
 
 use lockstep_client::{Client, Token};
+use lockstep_envelope::AccessKeyId;
 use lockstep_model::text;
 
 use super::accounts::find_user;
@@ -18,6 +19,7 @@ use crate::{
     args::{Format, TokenAction},
     exit::Failure,
     output::Output,
+    text_file,
 };
 
 /// The file is the nodes' alone.
@@ -41,6 +43,8 @@ pub(crate) async fn act(
                 .await?;
             print(&token, output)
         }
+        // It needs no cluster, and was done before.
+        TokenAction::AccessKey => Ok(()),
         TokenAction::Revoke { user, id } => {
             // A mistyped id must not look like a revocation.
             if !find_user(client, &user)
@@ -60,10 +64,33 @@ pub(crate) async fn act(
 
 pub(crate) fn print(token: &Token, output: &Output) -> Result<(), Failure> {
     match output.format() {
-        Format::Json => {
-            output.json(&serde_json::json!({"id": token.hash().id(), "token": token.secret()}))
-        }
+        Format::Json => output.json(&serde_json::json!({
+            "id": token.hash().id(),
+            "token": token.secret(),
+            "access_key_id": AccessKeyId::of(token.secret()).to_string(),
+        })),
         Format::Table => output.write(&format!("{}\n", token.secret())),
+    }
+}
+
+/// Prints the access key id of the token in a file.
+pub(crate) fn print_access_key(file: Option<&Path>, output: &Output) -> Result<(), Failure> {
+    let file = file.ok_or_else(|| {
+        Failure::Usage("name the token's file with --token-file or LOCKSTEP_TOKEN_FILE".to_owned())
+    })?;
+    let text = text_file::read(file)
+        .map_err(|error| Failure::Other(format!("{} cannot be read: {error}", file.display())))?;
+    let token = text.trim();
+    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(Failure::Other(format!(
+            "{} must hold a token and nothing else, as `token new` prints it",
+            file.display()
+        )));
+    }
+    let key = AccessKeyId::of(token).to_string();
+    match output.format() {
+        Format::Json => output.json(&serde_json::json!({"access_key_id": key})),
+        Format::Table => output.write(&format!("{key}\n")),
     }
 }
 

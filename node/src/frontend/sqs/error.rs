@@ -64,6 +64,7 @@ kinds! {
     BatchEntryIdsNotDistinct = BAD_REQUEST as "AWS.SimpleQueueService.BatchEntryIdsNotDistinct",
     BatchRequestTooLong = BAD_REQUEST as "AWS.SimpleQueueService.BatchRequestTooLong",
     EmptyBatchRequest = BAD_REQUEST as "AWS.SimpleQueueService.EmptyBatchRequest",
+    IncompleteSignature = BAD_REQUEST,
     InternalError = INTERNAL_SERVER_ERROR,
     InvalidAction = BAD_REQUEST,
     InvalidAttributeName = BAD_REQUEST,
@@ -85,6 +86,7 @@ kinds! {
     ResourceNotFoundException = NOT_FOUND,
     SerializationException = BAD_REQUEST,
     ServiceUnavailable = SERVICE_UNAVAILABLE,
+    SignatureDoesNotMatch = FORBIDDEN,
     TooManyEntriesInBatchRequest = BAD_REQUEST as "AWS.SimpleQueueService.TooManyEntriesInBatchRequest",
     UnsupportedOperation = BAD_REQUEST as "AWS.SimpleQueueService.UnsupportedOperation",
 }

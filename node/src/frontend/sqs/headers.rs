@@ -1,9 +1,10 @@
 //! What a request's headers say: the action, who calls, and how the caller reaches this node.
 //!
-//! Invariant: the signature is not checked, because that would need the secret and nodes keep only hashes. The caller's
-//! proof is a bearer token or a certificate, as in gRPC.
+//! Invariant: a token that travels in the request is the caller's proof, whatever the signature is. An access key id
+//! proves nothing until its [signature](super::signature) is checked.
 
 use axum::http::{HeaderMap, Method, header, request::Parts, uri::Authority};
+use lockstep_envelope::AccessKeyId;
 
 use super::{
     ACCOUNT, Call,
@@ -22,7 +23,7 @@ const MAX_TRACE_BYTES: usize = 1 << 10;
 /// Longest host with its port, as DNS allows: a list has it a thousand times.
 const MAX_HOST_BYTES: usize = 260;
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let value = headers.get(name)?.to_str().ok();
     value.filter(|value| !value.is_empty())
 }
@@ -85,44 +86,60 @@ pub(super) fn refuse_cross_site(headers: &HeaderMap) -> Result<(), Error> {
     Ok(())
 }
 
-/// What is used of a request's signature, which is in its headers or in a presigned URL.
+/// How a request says who calls, beside its connection's certificate.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Credentials {
-    pub(super) token: Option<String>,
-    pub(super) region: String,
+pub(super) enum Credential {
+    /// The token itself.
+    Token(String),
+    /// Names the token that the request is signed with.
+    AccessKey(AccessKeyId),
 }
 
-impl Credentials {
-    /// The token is the session token. Without one it is the access key id, unless there is a client certificate: an SDK
-    /// always sends some key.
-    pub(super) fn of(head: &Parts, origin: &Origin) -> Self {
-        let headers = &head.headers;
-        let presigned = query::url_parameter(&head.uri, "X-Amz-Credential");
-        // Credential=KEY/DATE/REGION/sqs/aws4_request
-        let scope = text(headers, "authorization")
-            .and_then(|value| value.split_once("Credential="))
-            .and_then(|(_, rest)| rest.split([',', ' ']).next())
-            .or(presigned.as_deref());
-        let mut parts = scope.unwrap_or_default().rsplitn(5, '/');
-        let (region, key) = (parts.nth(2), parts.nth(1));
-        let key = key.filter(|_| !matches!(origin, Origin::Certified(_)));
-        let is_region = |region: &&str| {
-            (1..=MAX_REGION_BYTES).contains(&region.len())
-                && region
-                    .bytes()
-                    .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-        };
-        Self {
-            token: text(headers, "x-amz-security-token")
-                .map(str::to_owned)
-                .or_else(|| query::url_parameter(&head.uri, "X-Amz-Security-Token"))
-                .or_else(|| key.map(str::to_owned)),
-            region: region
-                .filter(is_region)
-                .unwrap_or(DEFAULT_REGION)
-                .to_owned(),
+impl Credential {
+    /// The session token comes first. An access key id that is not one of ours is taken for a token, unless there is a
+    /// client certificate: an SDK always sends some key.
+    pub(super) fn of(head: &Parts, origin: &Origin) -> Option<Self> {
+        let session_token = text(&head.headers, "x-amz-security-token")
+            .map(str::to_owned)
+            .or_else(|| query::url_parameter(&head.uri, "X-Amz-Security-Token"));
+        if let Some(token) = session_token {
+            return Some(Self::Token(token));
+        }
+        let credential = signature_field(head, "Credential")?;
+        let key = credential.rsplitn(5, '/').nth(4)?;
+        match AccessKeyId::parse(key) {
+            Some(key) => Some(Self::AccessKey(key)),
+            None if matches!(origin, Origin::Certified(_)) => None,
+            None => Some(Self::Token(key.to_owned())),
         }
     }
+}
+
+/// The header `Authorization`, if it has the signature. Otherwise that is in a presigned URL, or nowhere.
+pub(super) fn authorization(head: &Parts) -> Option<&str> {
+    text(&head.headers, "authorization").filter(|value| value.contains("Credential="))
+}
+
+/// `Signature`, `SignedHeaders`, or `Credential`, which is `KEY/DATE/REGION/sqs/aws4_request`.
+pub(super) fn signature_field(head: &Parts, name: &str) -> Option<String> {
+    let Some(header) = authorization(head) else {
+        return query::url_parameter(&head.uri, &format!("X-Amz-{name}"));
+    };
+    let mut fields = header.split([',', ' ']);
+    let value = fields.find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+    value.map(str::to_owned)
+}
+
+/// The region that the request is signed for.
+pub(super) fn region(head: &Parts) -> String {
+    let credential = signature_field(head, "Credential").unwrap_or_default();
+    let region = credential.rsplit('/').nth(2).filter(|region| {
+        (1..=MAX_REGION_BYTES).contains(&region.len())
+            && region
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    });
+    region.unwrap_or(DEFAULT_REGION).to_owned()
 }
 
 impl Call<'_> {

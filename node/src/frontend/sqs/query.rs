@@ -54,14 +54,14 @@ pub(super) fn url_parameter(uri: &Uri, name: &str) -> Option<String> {
     form_text(value).ok().filter(|value| !value.is_empty())
 }
 
-fn pairs(form: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub(super) fn pairs(form: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     form.split(|byte| *byte == b'&').filter_map(|pair| {
         let mut halves = pair.splitn(2, |byte| *byte == b'=');
         Some((halves.next()?, halves.next().unwrap_or_default()))
     })
 }
 
-fn form_text(encoded: &[u8]) -> Result<String, Error> {
+pub(super) fn form_text(encoded: &[u8]) -> Result<String, Error> {
     let unplus = |byte: &u8| if *byte == b'+' { b' ' } else { *byte };
     text(&encoded.iter().map(unplus).collect::<Vec<_>>())
 }

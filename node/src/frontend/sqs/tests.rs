@@ -7,7 +7,7 @@ use super::{
     attributes::Settings,
     error::Kind,
     handle,
-    headers::Credentials,
+    headers::{Credential, region},
     message,
     request::{Action, Outgoing, Request},
     send::Envelope,
@@ -176,15 +176,10 @@ fn the_session_token_goes_before_the_access_key() {
     let signed = "AWS4-HMAC-SHA256 Credential=k/ey/20260101/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0";
     head.headers
         .insert("authorization", signed.parse().unwrap());
-    let expected = |token: &str| Credentials {
-        token: Some(token.to_owned()),
-        region: "eu-west-1".to_owned(),
-    };
-    assert_eq!(Credentials::of(&head, &Origin::Anonymous), expected("k/ey"));
+    let expected = |token: &str| Some(Credential::Token(token.to_owned()));
+    assert_eq!(Credential::of(&head, &Origin::Anonymous), expected("k/ey"));
+    assert_eq!(region(&head), "eu-west-1");
     head.headers
         .insert("x-amz-security-token", "token".parse().unwrap());
-    assert_eq!(
-        Credentials::of(&head, &Origin::Anonymous),
-        expected("token")
-    );
+    assert_eq!(Credential::of(&head, &Origin::Anonymous), expected("token"));
 }

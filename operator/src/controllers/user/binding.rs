@@ -11,7 +11,11 @@ use kube::{
     api::{ObjectMeta, Patch, PatchParams},
 };
 use lockstep_authority::Pair;
-use lockstep_model::subject::{Role, Subject};
+use lockstep_envelope::AccessKeyId;
+use lockstep_model::{
+    ClusterVersion,
+    subject::{Role, Subject},
+};
 
 use super::{
     address::Address,
@@ -41,6 +45,8 @@ use crate::{
 const USER_ANNOTATION: &str = "lockstep.dev/user";
 /// The entry that names the cluster's Service if `host` does not.
 const SERVICE: &str = "service";
+/// The entry by which AWS's clients send the token itself, to whomever they call.
+const SESSION_TOKEN: &str = "AWS_SESSION_TOKEN";
 
 fn unusable(why: impl ToString) -> SecretError {
     SecretError::Unusable(why.to_string())
@@ -200,7 +206,10 @@ async fn entries(
     }
     files.extend(token.map(|token| (TOKEN, token.reveal().to_owned())));
     let protocols = scene.services.protocols.unwrap_or_default();
-    files.extend(variables(protocols, &address, &name, token));
+    files.extend(variables(protocols, &address, token));
+    if protocols.sqs {
+        files.extend(aws_credentials(scene, held, &name, token));
+    }
     let files = files
         .into_iter()
         .map(|(name, text)| (name.to_owned(), text));
@@ -211,10 +220,9 @@ async fn entries(
 fn variables(
     protocols: Protocols,
     address: &Address<'_>,
-    user: &str,
     token: Option<&Token>,
 ) -> Vec<(&'static str, String)> {
-    // Signatures are not checked, but the SDKs refuse to call without a key and a region.
+    // Any region will do, but the SDKs refuse to call without one.
     const REGION: &str = "us-east-1";
     let (host, http, redis) = (address.host, address.http_scheme(), address.redis_scheme());
     let mut variables = Vec::new();
@@ -224,12 +232,9 @@ fn variables(
                 "AWS_ENDPOINT_URL_SQS",
                 format!("{http}://{host}:{SQS_PORT}"),
             ),
-            ("AWS_ACCESS_KEY_ID", user.to_owned()),
-            ("AWS_SECRET_ACCESS_KEY", "unused".to_owned()),
             ("AWS_REGION", REGION.to_owned()),
             ("AWS_DEFAULT_REGION", REGION.to_owned()),
         ]);
-        variables.extend(token.map(|token| ("AWS_SESSION_TOKEN", token.reveal().to_owned())));
     }
     if protocols.redis {
         let login = token.map(|token| format!("default:{}@", token.percent_encoded()));
@@ -237,6 +242,36 @@ fn variables(
         variables.push(("REDIS_URL", format!("{redis}://{login}{host}:{REDIS_PORT}")));
     }
     variables
+}
+
+/// A key pair with which clients sign their requests. Without a token, placeholders: the SDKs need some key.
+fn aws_credentials(
+    scene: &Scene<'_, Definition>,
+    held: &Files,
+    user: &str,
+    token: Option<&Token>,
+) -> Vec<(&'static str, String)> {
+    let pair = |id: String, secret: &str| {
+        vec![
+            ("AWS_ACCESS_KEY_ID", id),
+            ("AWS_SECRET_ACCESS_KEY", secret.to_owned()),
+        ]
+    };
+    let mut entries = pair(user.to_owned(), "unused");
+    let Some(token) = token.map(Token::reveal) else {
+        return entries;
+    };
+    // Pods may name this entry, so it stays for as long as its token does.
+    let has_session_token = held.get(SESSION_TOKEN).is_some_and(|held| held == token);
+    // Nodes that still wait for their full stop check no signature.
+    let version = scene
+        .cluster
+        .and_then(|cluster| cluster.status.as_ref()?.cluster_version);
+    if has_session_token || version.is_some_and(|version| version < ClusterVersion::V6.0) {
+        entries.push((SESSION_TOKEN, token.to_owned()));
+        return entries;
+    }
+    pair(AccessKeyId::of(token).to_string(), token)
 }
 
 async fn certificate(
