@@ -16,7 +16,7 @@ readonly sharing_the_operator=(
     'roll services kill volume stop'
     'missing_secret scaled_by_hand sidecar denied_policy quota bad_image deleted_objects foreign foreign_objects'
     'tls issuer given to_tls manifests report recover protection platform'
-    'disaster remedies storage_class next_version'
+    'disaster remedies storage_class next_version older_volumes'
     'node_addresses autogrow full_disk protocols tokens client_ports'
 )
 # These stop, change or watch the operator, so each lane has its own, with `watchNamespaces`.

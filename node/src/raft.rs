@@ -13,6 +13,7 @@ pub mod runtime;
 pub mod snapshot_content;
 pub mod snapshot_pace;
 pub mod task_group;
+pub mod term_jump;
 pub mod together;
 pub mod types;
 pub mod wire;

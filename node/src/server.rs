@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     cluster::{
-        comparison, follow, formation::Lobby, health_monitor, leadership, placement, repair,
-        router::Router, tenants,
+        comparison, follow, formation::Lobby, health_monitor, leadership, older_copy::OlderCopy,
+        placement, repair, router::Router, tenants,
     },
     frontend::{
         grpc, http,
@@ -395,6 +395,12 @@ async fn start(
     // Before the replicas are opened: replaying their logs takes memory, and those that are open serve.
     let watching = share_memory(Arc::clone(node), stop.clone());
     components.spawn(component("the watch over memory", watching));
+    let check = OlderCopy::start(config, Arc::clone(&router), Arc::clone(storage)).await;
+    let checking = stop
+        .clone()
+        .run_until_cancelled_owned(Box::pin(check.run()));
+    let checking = async move { checking.await.unwrap_or_default() };
+    components.spawn(component("the check for an older copy", checking));
     host.open_all().await;
     components.spawn(component("the replica host", host.run()));
     maintain_storage(&mut components, config, storage, &router, stop);

@@ -67,7 +67,10 @@ pub use self::{
         record::Problem,
         records::ReadError,
     },
-    directory::version_file::VersionFileError,
+    directory::{
+        epoch_file::{EpochFile, FoundEpoch},
+        version_file::VersionFileError,
+    },
     drop_shard::{DropShardError, HeldClosed},
     history::History,
     log::{
@@ -141,6 +144,8 @@ pub(crate) struct Shared {
     claims: Claims,
     machines: Machines,
     shards: Arc<Shards>,
+    /// The data directory.
+    dir: PathBuf,
     /// Where table files are written before the database adopts them.
     scratch: PathBuf,
     marked: Marked,

@@ -411,6 +411,7 @@ fn member(node: &NodeStatus, answers: &[&GetStatusResponse], cluster: &str) -> M
         led: node.shards_led,
         held: node.shards_held,
         placed: node.shards_placed,
+        epoch: node.epoch,
     }
 }
 

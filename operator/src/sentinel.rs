@@ -34,6 +34,8 @@ const CONCURRENCY: usize = 64;
 /// A cluster that does not answer, or whose change was told, is asked half as often each time, up to so many times: every
 /// 40 s. So a reconcile that fails is not repeated sooner than it should be.
 const MOST_DOUBLINGS: u32 = 3;
+/// How long after a reconcile the members' new epochs cause another, which notes them. A busy node's rises every 5 s.
+const EPOCH_NOTING: Duration = Duration::from_secs(30);
 /// The digest of nobody's answer.
 const SILENT: u64 = 0;
 /// Clusters whose reconcile may be waiting: more are asked about again five seconds later.
@@ -48,6 +50,8 @@ pub struct Watched {
     doors: Vec<Door>,
     id: Option<ClusterId>,
     digest: u64,
+    epochs: Vec<u64>,
+    at: Instant,
 }
 
 impl Watched {
@@ -64,6 +68,8 @@ impl Watched {
             doors,
             id,
             digest: digest(members),
+            epochs: members.map(epochs).unwrap_or_default(),
+            at: Instant::now(),
         }
     }
 }
@@ -194,7 +200,13 @@ async fn hear(watched: Watched) -> Option<u64> {
     let id = watched.id.as_ref();
     let answers = members::ask(some, &watched.name, id).await;
     let heard = members::hear(answers, &watched.name, id, Electorate::default());
-    heard.members.map(|members| digest(Some(&members)))
+    let members = heard.members?;
+    let is_due = watched.at.elapsed() >= EPOCH_NOTING && epochs(&members) != watched.epochs;
+    Some(digest(Some(&members)) ^ u64::from(is_due))
+}
+
+fn epochs(members: &Members) -> Vec<u64> {
+    members.nodes.values().map(|member| member.epoch).collect()
 }
 
 /// What a reconcile would see: not who leads, and not how long logs are.
@@ -248,10 +260,8 @@ mod tests {
         sentinel.interval = SHORT;
         let cluster = ObjectRef::new("demo").within("default");
         let seen = |digest| Watched {
-            name: "demo".to_owned(),
-            doors: Vec::new(),
-            id: None,
             digest,
+            ..Watched::new("demo".to_owned(), Vec::new(), None, None)
         };
         sentinel.watch(cluster.clone(), seen(1));
         let rounds = Arc::new(AtomicU32::new(0));
@@ -290,10 +300,8 @@ mod tests {
         for at in 0..30 {
             let cluster = ObjectRef::new(&format!("c-{at}")).within("default");
             let watched = Watched {
-                name: format!("c-{at}"),
-                doors: Vec::new(),
-                id: None,
                 digest: 1,
+                ..Watched::new(format!("c-{at}"), Vec::new(), None, None)
             };
             sentinel.watch(cluster, watched);
         }

@@ -155,6 +155,22 @@ impl Node {
         self.directory += 1;
     }
 
+    /// Unless it runs: copies its directory the first time, and from then on puts that copy back.
+    pub fn go_back(&mut self) -> anyhow::Result<()> {
+        if self.running.is_some() {
+            return Ok(());
+        }
+        let old = PathBuf::from(format!("{}.old", self.host));
+        let (from, to) = if os::unsimulated(|| old.exists()) {
+            tracing::info!(host = %self.host, "put an older copy back");
+            self.directory += 1;
+            (old, self.data_dir())
+        } else {
+            (self.data_dir(), old)
+        };
+        Ok(os::unsimulated(|| crash_image::copy_files(&from, &to))?)
+    }
+
     /// Damages a few records on its disk, unless it runs.
     pub fn damage(&self) -> anyhow::Result<()> {
         if self.running.is_some() {

@@ -13,7 +13,10 @@ use std::{
 
 use crate::os::JournalWrite;
 
-/// Copies a directory without the `lost` writes.
+/// The file by which a node recognizes a copy of its directory.
+const EPOCH: &str = "epoch";
+
+/// Copies a directory without the `lost` writes, so that its node takes the copy for the original.
 pub fn take(from: &Path, to: &Path, lost: &[JournalWrite]) -> io::Result<()> {
     if !from.exists() {
         return Ok(());
@@ -23,6 +26,16 @@ pub fn take(from: &Path, to: &Path, lost: &[JournalWrite]) -> io::Result<()> {
         let file = File::options().write(true).open(&write.file)?;
         file.write_all_at(&vec![0; write.length], write.offset)?;
     }
+    copy_files(from, to)?;
+    if from.join(EPOCH).exists() {
+        fs::remove_file(to.join(EPOCH))?;
+        fs::hard_link(from.join(EPOCH), to.join(EPOCH))?;
+    }
+    Ok(())
+}
+
+/// Copies a directory as a backup of its files would.
+pub fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
     // A database without writes soon has nothing left to compact.
     loop {
         fs::create_dir(to)?;

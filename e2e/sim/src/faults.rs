@@ -298,6 +298,10 @@ impl<'a> Injector<'a> {
                     self.has_lost_disk = true;
                 }
             }
+            Fault::OldDisk => {
+                node.kill()?;
+                node.go_back()?;
+            }
             Fault::Freeze => node.process().into_iter().for_each(os::freeze),
             Fault::WrongClock => {
                 let (right, error) = (
@@ -370,7 +374,8 @@ impl<'a> Injector<'a> {
                 | Fault::Crash
                 | Fault::PowerLoss
                 | Fault::Damage
-                | Fault::LostDisk => {
+                | Fault::LostDisk
+                | Fault::OldDisk => {
                     if node.has_stopped() {
                         node.kill()?;
                     }

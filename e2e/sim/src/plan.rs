@@ -63,6 +63,7 @@ pub enum Fault {
     AllDisksSlow,
     Damage,
     LostDisk,
+    OldDisk,
 }
 
 impl Fault {
@@ -74,11 +75,12 @@ impl Fault {
         Self::AllDisksSlow,
         Self::Damage,
         Self::LostDisk,
+        Self::OldDisk,
     ];
     /// These slow down every node.
     pub const ALL_SLOW: &[Self] = &[Self::AllLinksSlow, Self::AllDisksSlow];
     /// These cost a node what it has stored.
-    pub const DESTRUCTIVE: &[Self] = &[Self::Damage, Self::LostDisk];
+    pub const DESTRUCTIVE: &[Self] = &[Self::Damage, Self::LostDisk, Self::OldDisk];
     /// These end a node's process, which may start again.
     pub const STOPPING: &[Self] = &[Self::Restart, Self::Crash, Self::PowerLoss];
     /// With one of these, a node may not count towards a majority.

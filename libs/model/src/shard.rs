@@ -13,6 +13,7 @@ pub mod query;
 mod replace;
 pub mod reply;
 mod restore;
+pub mod rollback;
 pub mod snapshot;
 mod tenants;
 mod view;
@@ -25,7 +26,7 @@ use crate::{
     locks::{Locks, reply::Kernel},
     meta::backup::{BackupId, Progress},
     queue::{self, Queues},
-    session::SessionCommand,
+    session::{SessionCommand, SessionRefusal},
     shard::{
         applied::Applied,
         command::{Batch, Command},
@@ -45,6 +46,8 @@ const CLOCK_SECTION: u8 = 1;
 const RESTORE_SECTION: u8 = 8;
 /// The tag of a restore's fence.
 const FENCE_SECTION: u8 = 100;
+/// The tag of the wait for the sessions from before a rollback.
+const ROLLBACK_SECTION: u8 = 200;
 
 /// The state of a data shard.
 #[derive(Clone, Debug)]
@@ -57,6 +60,8 @@ pub struct Shard {
     restore: Option<Progress>,
     /// The restore that is about to replace the shard's contents. Clients can store nothing meanwhile.
     fence: Option<BackupId>,
+    /// See [`rollback`].
+    awaits_old_sessions: bool,
 }
 
 /// How large a shard's state is.
@@ -94,6 +99,7 @@ impl Shard {
             clock: Clock::default(),
             restore: None,
             fence: None,
+            awaits_old_sessions: false,
         }
     }
 
@@ -149,6 +155,7 @@ impl Shard {
             clock,
             restore: _,
             fence: _,
+            awaits_old_sessions: _,
         } = self;
         match command {
             Command::Restore(command) => Outcome::Done(self.apply_restore(index, command)),
@@ -190,6 +197,9 @@ impl Shard {
     }
 
     fn apply_to_sessions(&mut self, command: SessionCommand) -> Reply {
+        if self.is_too_early(&command) {
+            return Reply::Refused(Refusal::Session(SessionRefusal::RolledBack));
+        }
         let Self { kernel, locks, .. } = self;
         if let Some(session) = kernel.ends(&command) {
             locks.session_ended(kernel, session);
@@ -226,6 +236,7 @@ impl Shard {
             clock,
             restore,
             fence,
+            awaits_old_sessions,
         } = self;
         Self {
             kernel: kernel.point(),
@@ -235,6 +246,7 @@ impl Shard {
             clock: *clock,
             restore: *restore,
             fence: *fence,
+            awaits_old_sessions: *awaits_old_sessions,
         }
     }
 
@@ -306,6 +318,7 @@ impl Shard {
             clock,
             restore,
             fence,
+            awaits_old_sessions,
         } = self;
         kernel.encode_into(scope, out);
         locks.encode_into(scope, out);
@@ -321,9 +334,11 @@ impl Shard {
         cache.encode_receipts(out);
         cache.encode_forgotten_deletions(out);
         cache.encode_archive(out);
+        cache.encode_flushing(out);
         sections::encode(FENCE_SECTION, fence, out);
         queues.encode_row_limits(out);
         queues.encode_attempts(out);
+        sections::encode(ROLLBACK_SECTION, awaits_old_sessions, out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -349,9 +364,11 @@ impl Shard {
         cache.decode_receipts(input)?;
         cache.decode_forgotten_deletions(input)?;
         cache.decode_archive(input)?;
+        cache.decode_flushing(input)?;
         let fence = sections::decode(FENCE_SECTION, input)?;
         queues.decode_row_limits(input)?;
         queues.decode_attempts(input)?;
+        let awaits_old_sessions = sections::decode(ROLLBACK_SECTION, input)?;
         Ok(Self {
             kernel,
             locks,
@@ -360,6 +377,7 @@ impl Shard {
             clock,
             restore,
             fence,
+            awaits_old_sessions,
         })
     }
 }

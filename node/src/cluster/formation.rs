@@ -230,6 +230,7 @@ impl Lobby {
             lock_shards: LockShardChoice::of(&self.config).preferred(),
             cluster_versions: Some(version::to_wire(version::supported())),
             cluster_version: 0,
+            epoch: 0,
         }
     }
 

@@ -1,178 +1,140 @@
-//! Collects from the other nodes what [`crate::replica::copy_check`] judges this node's directory by.
+//! Finds out whether this node's directory is an older copy, and brings its replicas back into their groups if it may be.
 //!
-//! Either side of an exchange learns from it, so it is enough that one of two nodes reaches the other. A node whose
-//! tables are old may know neither the address nor the id of its leader.
+//! [`crate::replica::copy_check`] has the state. The evidence is the directory's own [epoch](epochs), and the testimony of
+//! [peers] and of the [operator]. A suspect replica opens again after [readmission].
 //!
-//! Invariant: silence admits no peer. A node that was found to be an older copy remembers it.
+//! Invariant: a suspicion is on disk before the epoch that showed it is replaced, and before any replica is readmitted.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+mod epochs;
+mod operator;
+mod peers;
+mod readmission;
 
-use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use lockstep_model::{NodeId, ShardId, meta::NodeRecord};
-use lockstep_proto::raft::v2 as pb;
-use tokio::time::{Instant, timeout};
+use std::{sync::Arc, time::Duration};
 
-use super::{router::Router, status};
-use crate::{process::blocking::spawn_blocking, storage::Storage};
+use futures::future::join_all;
+use lockstep_model::ShardId;
+use tokio::time::sleep;
 
-/// How long the start waits for the other nodes before it opens the replicas.
-const START_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a later exchange may take.
-const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often an exchange is tried with a peer that is not admitted yet.
+use self::{epochs::Epochs, operator::OperatorFile};
+pub use self::{peers::answer, readmission::describe};
+use super::router::Router;
+use crate::{
+    process::{
+        blocking::spawn_blocking,
+        clock,
+        config::Config,
+        crash::{self, Fix},
+    },
+    replica::copy_check::Start,
+    storage::{FoundEpoch, Storage},
+};
+
+/// How soon a replica that is held back is tried again.
 const RETRY: Duration = Duration::from_millis(200);
-/// How often with the others, any of which may have restarted without being able to call this node.
+/// How often the epoch of a node that writes rises, and how often peers testify.
 const PERIOD: Duration = Duration::from_secs(5);
 
-/// The verdict is of one member: it binds neither a node that joins anew nor a recovered cluster.
-fn record_name(router: &Router) -> String {
-    let directory = router.directory();
-    format!("older-copy.{}.{}", directory.cluster, directory.me)
+/// The check of one process.
+pub struct OlderCopy {
+    router: Arc<Router>,
+    storage: Arc<Storage>,
+    epochs: Epochs,
+    operator: Option<OperatorFile>,
 }
 
-fn others(router: &Router) -> impl Iterator<Item = NodeRecord> + use<> {
-    let (nodes, me) = (router.directory().nodes(), router.directory().me);
-    nodes.into_iter().filter(move |record| record.node != me)
-}
-
-/// Begins the check, before any replica is opened. Says what is wrong and what to do, if that is known already.
-pub async fn start(router: &Router, storage: &Arc<Storage>) -> Option<String> {
-    let earlier = match storage.get_meta(&record_name(router)) {
-        Ok(why) => why.map(|why| String::from_utf8_lossy(&why).into_owned()),
-        Err(error) => Some(error.to_string()),
-    };
-    let (shards, reading): (Vec<_>, _) =
-        (router.directory().shards().collect(), Arc::clone(storage));
-    let ends = spawn_blocking(move || {
-        let read = |shard| Some((shard, reading.ends(shard).ok()?));
-        shards.into_iter().filter_map(read).collect()
-    });
-    let ends = ends.await.unwrap_or_default();
-    router.copy_check.start(ends, earlier.clone());
-    if earlier.is_some() {
-        return earlier;
-    }
-    join_all(others(router).map(|record| exchange(router, record, START_TIMEOUT))).await;
-    conclude(router, storage).await
-}
-
-/// Goes on with the check, and helps others with theirs. Returns only if this node is an older copy, with the verdict.
-pub async fn watch(router: &Router, storage: &Storage) -> String {
-    let mut ticks = router.ticks.every(RETRY);
-    let mut exchanges = FuturesUnordered::new();
-    // When each peer's last exchange ended; none while one runs.
-    let mut ended: BTreeMap<NodeId, Option<Instant>> = BTreeMap::new();
-    loop {
-        tokio::select! {
-            Some(node) = exchanges.next() => {
-                ended.insert(node, Some(Instant::now()));
-                continue;
-            }
-            _ = ticks.tick() => {}
-        }
-        if let Some(why) = conclude(router, storage).await {
-            return why;
-        }
-        for record in others(router) {
-            let last = ended.entry(record.node).or_insert(Some(Instant::now()));
-            let is_admitted = router.copy_check.admits(record.node.0).is_ok();
-            if last
-                .take_if(|last| !is_admitted || last.elapsed() > PERIOD)
-                .is_some()
-            {
-                exchanges.push(exchange(router, record, EXCHANGE_TIMEOUT));
-            }
-        }
-    }
-}
-
-/// Records the verdict, if there is one.
-async fn conclude(router: &Router, storage: &Storage) -> Option<String> {
-    let why = router.copy_check.verdict()?;
-    if let Err(error) = storage.put_meta(&record_name(router), why.as_bytes()).await {
-        tracing::error!(%error, "cannot record that the data directory is an older copy");
-    }
-    Some(why)
-}
-
-/// The callee's side of an exchange.
-#[must_use]
-pub fn answer(
-    router: &Router,
-    request: &pb::ExchangeAcknowledgedRequest,
-) -> pb::ExchangeAcknowledgedResponse {
-    let (peer, directory) = (request.node_id, router.directory());
-    let known = directory.node(NodeId(peer));
-    let name = known.map_or_else(|| format!("node {peer}"), |record| record.name);
-    router.copy_check.judge(peer, &name, &request.acknowledged);
-    pb::ExchangeAcknowledgedResponse {
-        acknowledged: heard(&status::local(router), directory.me.0, peer),
-    }
-}
-
-async fn exchange(router: &Router, record: NodeRecord, limit: Duration) -> NodeId {
-    if let Ok(Some(acknowledged)) = timeout(limit, ask(router, &record)).await {
-        router
-            .copy_check
-            .judge(record.node.0, &record.name, &acknowledged);
-    }
-    record.node
-}
-
-/// What a node has heard from this one, where it leads; none if it does not answer.
-async fn ask(router: &Router, record: &NodeRecord) -> Option<Vec<pb::Acknowledged>> {
-    let peer = router.peers().get(record.node, &record.peer_address).ok()?;
-    let me = router.directory().me.0;
-    let request = pb::ExchangeAcknowledgedRequest {
-        to: Some(router.peers().addressee(record.node, ShardId::META)),
-        node_id: me,
-        acknowledged: heard(&status::local(router), me, record.node.0),
-    };
-    let answer = peer.client().exchange_acknowledged(request).await.ok()?;
-    Some(answer.into_inner().acknowledged)
-}
-
-/// What a leader's replicas say of another node's.
-fn heard(replicas: &[pb::Replica], leader: u64, of: u64) -> Vec<pb::Acknowledged> {
-    let led = replicas.iter().filter(|replica| replica.leader == leader);
-    let heard = led.flat_map(|replica| {
-        let progress = replica.progress.iter();
-        // 0 stands for nothing too.
-        let progress = progress.filter(move |it| it.node_id == of && it.matched_index > 0);
-        progress.map(move |it| pb::Acknowledged {
-            shard: replica.shard,
-            term: replica.term,
-            index: it.matched_index,
-        })
-    });
-    heard.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_a_leader_has_heard_counts() {
-        let replica = |shard, leader| pb::Replica {
-            shard,
-            term: 4,
-            leader,
-            progress: [(2, 10), (3, 0)]
-                .map(|(node_id, matched_index)| pb::Progress {
-                    node_id,
-                    matched_index,
-                })
-                .to_vec(),
-            ..pb::Replica::default()
+impl OlderCopy {
+    /// Begins the check, before any replica is opened.
+    pub async fn start(config: &Config, router: Arc<Router>, storage: Arc<Storage>) -> Self {
+        let (file, evidence) = match storage.read_epoch().await {
+            Ok(FoundEpoch::Missing) => (None, None),
+            Ok(FoundEpoch::Original(file)) => (Some(file), None),
+            Ok(FoundEpoch::Copy(file)) => (Some(file), Some("its files are copies".to_owned())),
+            Err(error) => (None, Some(format!("its epoch cannot be read: {error}"))),
         };
-        let replicas = [replica(1, 1), replica(2, 3)];
-        let expected = pb::Acknowledged {
-            shard: 1,
-            term: 4,
-            index: 10,
+        let operator = OperatorFile::of(config);
+        let shards: Vec<ShardId> = router.directory().shards().collect();
+        let (reading, all) = (Arc::clone(&storage), shards.clone());
+        let ends = spawn_blocking(move || {
+            let read = |shard| Some((shard, reading.ends(shard).ok()?));
+            all.into_iter().filter_map(read).collect()
+        });
+        let awaits_operator = operator.is_some() && file.is_some();
+        let file = file.unwrap_or_default();
+        let written = Some(file.written).filter(|written| written.0 > 0);
+        let age = written.map_or(0, |written| clock::now().0.saturating_sub(written.0));
+        let epochs = Epochs::load(&router, &storage, file);
+        router.copy_check.start(Start {
+            ends: ends.await.unwrap_or_default(),
+            shards: shards.into_iter().collect(),
+            epoch: if crash::reverts(Fix::OlderCopies) {
+                u64::MAX
+            } else {
+                epochs.epoch()
+            },
+            age_seconds: age / 1_000,
+            seen_epochs: epochs.seen(),
+            suspect: epochs.suspects(),
+            awaits_operator,
+        });
+        if let Some(evidence) = evidence.filter(|_| !crash::reverts(Fix::OlderCopies)) {
+            router.copy_check.suspect(&evidence);
+        }
+        let mut check = Self {
+            router,
+            storage,
+            epochs,
+            operator,
         };
-        assert_eq!(heard(&replicas, 1, 2), [expected]);
-        assert_eq!(heard(&replicas, 1, 3), []);
+        check.hear_operator().await;
+        peers::hear_all(&check.router).await;
+        check
+    }
+
+    /// Goes on with the check, and helps others with theirs. Does not end.
+    pub async fn run(mut self) {
+        let router = Arc::clone(&self.router);
+        tokio::join!(peers::keep_hearing(&router), self.keep());
+    }
+
+    async fn keep(&mut self) {
+        let mut changes = self.router.copy_check.watch();
+        let mut ticks = self.router.ticks.every(PERIOD);
+        loop {
+            changes.mark_unchanged();
+            self.hear_operator().await;
+            let is_stored = self.epochs.store(&self.router, &self.storage).await;
+            let (router, storage) = (&*self.router, &*self.storage);
+            let directory = router.directory();
+            let is_here = |shard: &ShardId| directory.replicas(*shard).contains(&directory.me);
+            let is_held = |shard: &ShardId| router.copy_check.doubt(*shard).is_some();
+            let held: Vec<_> = directory.shards().filter(is_held).filter(is_here).collect();
+            let attempts = held.iter().filter(|_| is_stored);
+            join_all(attempts.map(|shard| readmission::attempt(router, storage, *shard))).await;
+            let mut tables = directory.watch_changes();
+            tables.mark_unchanged();
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = router.copy_check.epoch_seen.notified() => {}
+                // They may place a replica here that is held back.
+                _ = tables.changed() => {}
+                _ = ticks.tick() => self.epochs.tick(storage),
+                () = sleep(RETRY), if !held.is_empty() => {}
+            }
+        }
+    }
+
+    async fn hear_operator(&mut self) {
+        let Some(operator) = &mut self.operator else {
+            return;
+        };
+        let Some(testimony) = operator.news(self.router.directory()).await else {
+            return;
+        };
+        let check = &self.router.copy_check;
+        if self.epochs.move_to(testimony.volume) {
+            check.suspect("it is on another volume");
+        }
+        check.judge_by_operator(testimony.seen_epoch);
     }
 }

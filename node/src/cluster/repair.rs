@@ -30,7 +30,7 @@ use tonic::Status;
 use self::entries::Fetched;
 pub use self::{
     entries::serve_entry,
-    rebuild::{rebuild, serve_rebuild},
+    rebuild::{rebuild, serve_rebuild, vouched_reach},
 };
 use super::router::Router;
 use crate::{
@@ -285,7 +285,7 @@ fn peers_of(router: &Router, shard: ShardId) -> Vec<NodeId> {
     peers
 }
 
-fn client(router: &Router, node: NodeId) -> Result<PeerClient, Status> {
+pub(super) fn client(router: &Router, node: NodeId) -> Result<PeerClient, Status> {
     let record = router.directory().node(node);
     let record = record.ok_or_else(|| Status::unavailable(format!("node {node} is not known")))?;
     let peer = router.peers().get(node, &record.peer_address);

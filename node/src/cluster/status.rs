@@ -53,7 +53,8 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
                 .to_owned(),
         );
     }
-    let matters = |shard: ShardId| counts(shard) && !is_down_anyway(router, shard);
+    let is_held_back = |shard| router.copy_check.doubt(shard).is_some();
+    let matters = |shard| counts(shard) && (is_held_back(shard) || !is_down_anyway(router, shard));
     if let Some(closed) = router.closed.first(matters) {
         return Err(closed);
     }
@@ -213,6 +214,7 @@ struct NodeAnswer {
     disk_low: String,
     disk_free_bytes: u64,
     disk_total_bytes: u64,
+    epoch: u64,
     resources: Option<pb::NodeResources>,
     security: Option<pb::NodeSecurity>,
     /// None if it did not answer.
@@ -233,6 +235,7 @@ impl NodeAnswer {
             disk_low: String::new(),
             disk_free_bytes: 0,
             disk_total_bytes: 0,
+            epoch: 0,
             resources: None,
             security: None,
             supported: None,
@@ -280,6 +283,7 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
             disk_low: node.disk_low,
             disk_free_bytes: node.disk_free_bytes,
             disk_total_bytes: node.disk_total_bytes,
+            epoch: node.epoch,
             health: name_memory_users(node.health, node.resources.as_ref()),
             resources: node.resources,
             security: node.security,
@@ -323,6 +327,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             supported: Some(version::supported()),
             disk_free_bytes: own.space.free(),
             disk_total_bytes: own.space.total(),
+            epoch: router.copy_check.epoch(),
             disk_low: own.space.problem().unwrap_or_default(),
             replicas: Some(local(router)),
             placement: router.placement.present(),
@@ -348,6 +353,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
                 disk_low: probe.disk_low,
                 disk_free_bytes: probe.disk_free_bytes,
                 disk_total_bytes: probe.disk_total_bytes,
+                epoch: probe.epoch,
                 resources: probe.resources,
                 security: probe.security,
                 supported: Some(version::reported(probe.cluster_versions)),

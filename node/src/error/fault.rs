@@ -268,6 +268,9 @@ impl From<SessionRefusal> for Fault {
             SessionRefusal::Abandoned { .. } => {
                 Self::new(Code::Cancelled, Reason::Cancelled, words)
             }
+            SessionRefusal::RolledBack => {
+                Self::new(Code::Unavailable, Reason::NoLeader, words).retriable()
+            }
         }
     }
 }

@@ -71,6 +71,7 @@ impl PeerServer {
         let version = self.router().map(|router| router.directory().version());
         pb::ProbeResponse {
             removed,
+            epoch: self.router().map_or(0, |router| router.copy_check.epoch()),
             resources: self.entry.resources(),
             cluster_version: version.map_or(0, |version| version.0),
             ..self.lobby.probe(not_ready)
@@ -178,7 +179,7 @@ impl PeerService for PeerServer {
         let mut parts = request.into_inner();
         let head = snapshot_receive::head(&mut parts).await?;
         let replica = self.replica(head.to.clone())?;
-        self.admit(&sender, head.vote.as_ref())?;
+        self.admit(&sender, replica.shard, head.vote.as_ref())?;
         let node = self.context()?;
         snapshot_receive::fits(&head, node.memory.limit())?;
         let refusal = replica.refuses_snapshot(head.total_bytes);
@@ -227,6 +228,15 @@ impl PeerService for PeerServer {
         let pb::PrepareRebuildRequest { to, node_id } = request.into_inner();
         sender.is(node_id, self.router()?.directory())?;
         repair::serve_rebuild(self.replica(to)?, node_id).await
+    }
+
+    async fn describe_replica(
+        &self,
+        request: Request<pb::DescribeReplicaRequest>,
+    ) -> Result<Response<pb::DescribeReplicaResponse>, Status> {
+        let (shard, node) = (self.addressed(request.into_inner().to)?, self.context()?);
+        let described = older_copy::describe(&node.router, &node.storage, shard).await?;
+        Ok(Response::new(described))
     }
 
     async fn exchange_acknowledged(

@@ -85,6 +85,10 @@ pub struct Config {
     pub machine: String,
     /// The file with the machine's name, read if `machine` is empty.
     pub machine_file: Option<PathBuf>,
+    /// The file with the operator's testimony about the volume.
+    pub volume_file: Option<PathBuf>,
+    /// The pod that this testimony has to name.
+    pub pod_uid: String,
     /// Peer addresses to dial in place of advertised ones.
     pub dial: BTreeMap<String, String>,
     /// Data shards of a cluster that this node founds.
@@ -258,6 +262,11 @@ struct Checker {
     listeners: Vec<(&'static str, SocketAddr)>,
 }
 
+/// 0 stands for a setting that is off, or left to the node.
+fn unless_zero(number: u64) -> Option<u64> {
+    Some(number).filter(|number| *number != 0)
+}
+
 impl Checker {
     fn check(mut self, raw: Raw) -> Result<Config, ConfigError> {
         self.bounds(&raw);
@@ -295,6 +304,8 @@ impl Checker {
             zone_file: raw.zone_file,
             machine: raw.machine,
             machine_file: raw.machine_file,
+            volume_file: raw.volume_file,
+            pod_uid: raw.pod_uid,
             dial,
             shards: raw.shards,
             lock_shards: Some(raw.lock_shards).filter(|count| *count != 0),
@@ -304,16 +315,15 @@ impl Checker {
                 heartbeat: Duration::from_millis(raw.heartbeat_ms),
             },
             snapshot_entries: raw.snapshot_entries,
-            log_budget: Some(raw.log_budget_mib << 20).filter(|bytes| *bytes != 0),
-            memory: Some(raw.memory_mib << 20).filter(|bytes| *bytes != 0),
+            log_budget: unless_zero(raw.log_budget_mib << 20),
+            memory: unless_zero(raw.memory_mib << 20),
             // At most MAX_CACHE_MIB.
             cache_bytes: usize::try_from(raw.cache_capacity_mib << 20).unwrap_or(usize::MAX),
             cache_write_policy,
             queue_defaults,
             snapshot_bytes_per_second: raw.snapshot_mib_per_second << 20,
             scrub_bytes_per_second: raw.scrub_mib_per_second << 20,
-            replace_lost_after: Some(raw.replace_lost_after_seconds)
-                .filter(|seconds| *seconds != 0)
+            replace_lost_after: unless_zero(raw.replace_lost_after_seconds)
                 .map(Duration::from_secs),
             tls_dir: raw.tls_dir,
             tls_key_file: raw.tls_key_file,

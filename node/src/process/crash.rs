@@ -170,6 +170,8 @@ pub enum Fix {
     LateHeartbeats,
     /// A request for a vote stays in flight for seconds, and an election gets the time that its voters need.
     SlowElections,
+    /// The replicas of a directory that may be an older copy are held back.
+    OlderCopies,
 }
 
 /// True if a test asked for it. Never without debug assertions.
@@ -179,6 +181,7 @@ pub fn reverts(fix: Fix) -> bool {
     let name = match fix {
         Fix::LateHeartbeats => "late-heartbeats",
         Fix::SlowElections => "slow-elections",
+        Fix::OlderCopies => "older-copies",
     };
     let asked = || NAME.get_or_init(|| std::env::var("LOCKSTEP_REVERT").ok());
     cfg!(debug_assertions) && asked().as_deref() == Some(name)

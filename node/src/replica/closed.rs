@@ -1,7 +1,7 @@
 //! The replicas that should be open on this node and are not, with the reason.
 //!
 //! Invariant: while a replica is in this list its node is not ready, and says why, unless the replica is a learner,
-//! or the shard is down on the other nodes too.
+//! or the shard is down on the other nodes too and the replica is not held back as an older copy.
 
 use std::collections::BTreeMap;
 

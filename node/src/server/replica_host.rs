@@ -2,8 +2,8 @@
 //!
 //! Invariants: the tables that cause a replica to be opened or deleted are stored first. So a
 //! restart cannot bring the replica back empty under an old vote, and remains of a replica that the
-//! tables do not place here can be deleted. A Raft group is started only by its founders, once. From an
-//! older copy of the directory nothing is opened, and all is closed once it is known to be one.
+//! tables do not place here can be deleted. A Raft group is started only by its founders, once. A replica
+//! that may be an older copy stays closed until it is readmitted, and nothing is deleted meanwhile.
 
 mod opener;
 pub mod reaper;
@@ -13,10 +13,7 @@ use std::{
     collections::BTreeMap,
     io,
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -24,16 +21,16 @@ use futures::{StreamExt as _, stream};
 use lockstep_model::{NodeId, ShardId};
 use openraft::errors::{Fatal, InitializeError, RaftError};
 use parking_lot::Mutex;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use self::opener::Opener;
 use crate::{
     auth::Authorizer,
-    cluster::{clock_sync, older_copy, router::Router},
+    cluster::{clock_sync, router::Router},
     process::{blocking::spawn_blocking, config::Config},
     raft::types::PeerAddress,
-    replica::Replica,
+    replica::{Replica, copy_check::Doubt},
     service::{
         broker::Broker,
         cache::coherence::{Cache, home},
@@ -59,6 +56,13 @@ const BEGIN_ANYWAY: Duration = Duration::from_secs(5);
 /// Why a replica is closed until the repair has emptied it.
 const DIVERGED: &str = "its state differs from the majority's, so it is rebuilt from the leader's";
 
+/// Why one is closed in a new pod.
+const UNCONFIRMED: &str = "the operator has not said yet whether the pod's volume was restored from a snapshot, and no \
+    majority without this node has vouched for it: check that the operator runs";
+/// Why one is closed in a suspect directory.
+const SUSPECT: &str = "the data directory may be an older copy, and no majority without this node has vouched for it yet: \
+    start all nodes. If one is gone for good, run `lockstepctl recover`";
+
 /// Opens and closes replicas.
 pub struct ReplicaHost {
     opener: Arc<Opener>,
@@ -76,8 +80,6 @@ pub struct ReplicaHost {
     /// Shards of which something may be left on disk, and why it could not be deleted. At most one
     /// entry per shard.
     left_over: Mutex<BTreeMap<ShardId, String>>,
-    /// True if the directory is an older copy: then nothing is opened, nor deleted.
-    is_older: AtomicBool,
 }
 
 impl ReplicaHost {
@@ -113,17 +115,11 @@ impl ReplicaHost {
             tending: Mutex::default(),
             closed_at: Mutex::default(),
             left_over: Mutex::new(left_over),
-            is_older: AtomicBool::new(false),
         }
     }
 
-    /// Opens what is placed here, unless the directory is an older copy.
+    /// Opens what is placed here, and not held back.
     pub async fn open_all(&self) {
-        if let Some(why) = older_copy::start(&self.router, &self.storage).await {
-            self.withdraw(&why).await;
-            self.router.set_opened();
-            return;
-        }
         let opener = Arc::clone(&self.opener);
         self.open_each(move |shard| {
             let opener = Arc::clone(&opener);
@@ -132,18 +128,19 @@ impl ReplicaHost {
         .await;
     }
 
-    /// Closes all replicas for good, because the directory is an older copy.
-    async fn withdraw(&self, why: &str) {
-        tracing::error!("{why}");
-        self.is_older.store(true, Ordering::Relaxed);
-        for shard in self.placed() {
-            self.router.closed.add(shard, why.to_owned());
-        }
-        for replica in self.router.replicas() {
-            self.stop_tending(replica.shard);
-            self.router.remove(replica.shard);
-            replica.shut_down().await;
-        }
+    /// The replicas that are placed here and may be open. It notes why the others may not.
+    fn admitted(&self) -> Vec<ShardId> {
+        let mut placed = self.placed();
+        placed.retain(|shard| {
+            let why = match self.router.copy_check.doubt(*shard) {
+                None => return true,
+                Some(Doubt::Unconfirmed) => UNCONFIRMED,
+                Some(Doubt::Suspect) => SUSPECT,
+            };
+            self.router.closed.add(*shard, why.to_owned());
+            false
+        });
+        placed
     }
 
     /// Opens a few at a time, and admits requests to each as soon as it is open.
@@ -151,7 +148,7 @@ impl ReplicaHost {
     where
         O: Future<Output = Option<Arc<Replica>>> + Send + 'static,
     {
-        let opening = stream::iter(self.placed())
+        let opening = stream::iter(self.admitted())
             .map(|shard| tokio::spawn(open(shard)))
             .buffer_unordered(OPENED_AT_A_TIME);
         let mut opening = pin!(opening);
@@ -210,12 +207,7 @@ impl ReplicaHost {
     /// Follows the placement until cancelled.
     pub async fn run(mut self) {
         let mut changes = self.router.directory().watch_changes();
-        let (router, storage) = (Arc::clone(&self.router), Arc::clone(&self.storage));
-        // A task of its own, because opening a large replica must not hold the exchanges up.
-        let mut checking = JoinSet::new();
-        if !self.is_older.load(Ordering::Relaxed) {
-            checking.spawn(async move { older_copy::watch(&router, &storage).await });
-        }
+        let mut doubts = self.router.copy_check.watch();
         loop {
             changes.mark_unchanged();
             if self.store_tables().await {
@@ -224,10 +216,7 @@ impl ReplicaHost {
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 changed = changes.changed() => if changed.is_err() { return },
-                Some(found) = checking.join_next() => match found {
-                    Ok(why) => self.withdraw(&why).await,
-                    Err(_) => return,
-                },
+                _ = doubts.changed() => {}
                 () = sleep(PERIOD) => {}
             }
         }
@@ -252,14 +241,11 @@ impl ReplicaHost {
     }
 
     async fn reconcile(&self) {
-        if self.is_older.load(Ordering::Relaxed) {
-            return;
-        }
-        let placed = self.placed();
+        let (placed, admitted) = (self.placed(), self.admitted());
         for shard in self.router.closed.retain(&placed) {
             metrics::get().replica_opened(shard);
         }
-        for shard in &placed {
+        for shard in &admitted {
             if self.router.replica(*shard).is_none()
                 && !self.storage.has_diverged(*shard)
                 && !self.is_closing(*shard)
@@ -272,6 +258,10 @@ impl ReplicaHost {
         for replica in self.router.replicas() {
             if !placed.contains(&replica.shard) {
                 self.close(replica).await;
+            } else if !admitted.contains(&replica.shard) {
+                self.stop_tending(replica.shard);
+                self.router.remove(replica.shard);
+                replica.shut_down().await;
             } else if let Some(why) = replica.stopped() {
                 self.give_up(replica, &why).await;
             } else if self.storage.has_diverged(replica.shard) && !replica.leads() {
@@ -279,7 +269,9 @@ impl ReplicaHost {
                 self.give_up(replica, DIVERGED).await;
             }
         }
-        self.collect().await;
+        if admitted == placed {
+            self.collect().await;
+        }
     }
 
     /// Removes a replica that Raft has given up. It is reopened at the next check, because the

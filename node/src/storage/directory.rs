@@ -1,5 +1,6 @@
-//! The data directory itself: how it is created, who may read it, and which releases may open it.
+//! The data directory itself: how it is created, who may read it, which releases may open it, and whether it is a copy.
 
+pub(super) mod epoch_file;
 pub(super) mod format;
 pub(super) mod layout;
 pub(super) mod private;

@@ -22,7 +22,10 @@ use super::{
     log::{log_mark::LogMark, log_reader::ShardLog, reach_record, vote_record},
     snapshots::snapshot_store,
 };
-use crate::{process::blocking::spawn_blocking, raft::types::LogId};
+use crate::{
+    process::blocking::spawn_blocking,
+    raft::types::{LogId, Vote},
+};
 
 /// A shard's records could not be dropped.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +86,28 @@ impl Storage {
             .await?;
         self.shared.shards.emptied.lock().insert(shard);
         Ok(())
+    }
+
+    /// Binds a replica, durably, by promises that it may have forgotten: it votes as if its log ended at `reach`, and `vote`
+    /// replaces its own, which must not be greater. Its log stays.
+    ///
+    /// # Errors
+    /// If writing fails.
+    pub async fn bind(
+        &self,
+        held: HeldClosed,
+        reach: LogId,
+        vote: Option<Vote>,
+    ) -> Result<(), WriteFailed> {
+        let key = reach_record::key(held.shard);
+        let value = reach_record::encode(&key, &reach);
+        let mut ops = vec![Op::Put(Family::Vote, key.to_vec(), value)];
+        if let Some(vote) = vote {
+            let key = vote_record::key(held.shard);
+            let value = vote_record::encode(&key, &vote);
+            ops.push(Op::Put(Family::Vote, key.to_vec(), value));
+        }
+        self.shared.writer.write(ops, Durability::Synced).await
     }
 
     /// Deletes a shard's log and snapshot, durably. To be done only when its replica is no member of its

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     process::blocking::spawn_blocking,
+    raft::term_jump,
     raft::types::{Entry, Payload},
     storage::migration::first_entries::{self, Assembly},
 };
@@ -106,7 +107,14 @@ impl History {
                 Ok(vec![self.entry(index, is_whole)?])
             };
             let mut assembly = Assembly::default();
-            let apply = |machine: &mut Machine, entry: &Entry| apply(machine, &mut assembly, entry);
+            let mut last = base.survey.snapshot;
+            let apply = |machine: &mut Machine, entry: &Entry| {
+                let before = last.replace(entry.log_id);
+                if let Some(seconds) = term_jump::between(before, entry.log_id) {
+                    machine.resume_after_rollback(seconds);
+                }
+                apply(machine, &mut assembly, entry)
+            };
             match replay(&base.storage.shared.records, shard, start, apply, read) {
                 Ok(replayed) => return Ok(replayed),
                 Err(error) => failure = failure.or(Some(error)),

@@ -62,6 +62,7 @@ use crate::{
     },
     raft::{
         snapshot_content::SnapshotContent,
+        term_jump,
         types::{
             BatchBytes, Entry, EntryResponder, LogId, Payload, Snapshot, SnapshotMeta,
             StoredMembership, TypeConfig,
@@ -212,6 +213,8 @@ impl Storage {
 /// What an entry holds for the machine.
 struct Content {
     migrated: Option<Machine>,
+    /// If the entry is the first after a [jump of the term](term_jump): the age that this stands for.
+    rollback: Option<u64>,
     batch: Option<Batch>,
 }
 
@@ -234,14 +237,23 @@ impl Core {
             }
             Payload::Blank | Payload::Membership(_) => None,
         };
-        Ok(Content { migrated, batch })
+        let last = self.applied.lock().last;
+        Ok(Content {
+            migrated,
+            rollback: term_jump::between(last, log_id),
+            batch,
+        })
     }
 
     /// Applies the next entry, and calls `before_unlock` while the machine is still locked.
     fn apply(
         &self,
         entry: Entry,
-        Content { migrated, batch }: Content,
+        Content {
+            migrated,
+            rollback,
+            batch,
+        }: Content,
         recent: &mut RecentAcks,
         before_unlock: impl FnOnce(),
     ) -> (ModelApplied, Times) {
@@ -251,6 +263,8 @@ impl Core {
         if let Some(migrated) = migrated {
             *machine = migrated;
         }
+        // A leader's first entry has no batch.
+        let resumed = rollback.map(|seconds| machine.resume_after_rollback(seconds));
         let index = LogIndex(log_id.index);
         let is_marker = batch.as_ref().is_some_and(digest::is_marker);
         let applied = batch.map(|batch| {
@@ -260,7 +274,7 @@ impl Core {
             recent.confirm(&acks, &mut applied.outcomes);
             applied
         });
-        let applied = applied.unwrap_or_default();
+        let applied = applied.or(resumed).unwrap_or_default();
         let garbage = machine.take_garbage();
         if !garbage.is_empty()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()

@@ -231,6 +231,7 @@ impl Storage {
             claims: Claims::default(),
             machines: super::Machines::default(),
             shards,
+            dir: dir.to_owned(),
             scratch: layout.scratch,
             marked,
             inline: super::InlineAllowance::new(),

@@ -13,6 +13,7 @@ pub mod certificates;
 mod decide;
 pub mod dereference;
 mod early_releases;
+mod epochs;
 mod exposure;
 pub mod identity;
 pub(crate) mod keeper;
@@ -169,6 +170,10 @@ async fn steps(
     context.memory.note_sites(&this, sites);
     if let Some(other) = keeper::other(context, seen.keeper.as_deref()).await {
         return Ok(report_other(cluster, context, &other).await);
+    }
+    if let Err(error) = Box::pin(epochs::note(&context.client, cluster, &seen)).await {
+        // A pod that waits for it is not ready, so the cluster is soon looked at again.
+        tracing::warn!(%error, "cannot note the volumes' epochs");
     }
     if let Some(requeue) = Box::pin(adoption::advance(cluster, context, &seen)).await? {
         return Ok(requeue);

@@ -340,7 +340,14 @@ async fn no_snapshot_replaces_committed_entries_that_its_leader_lacks() -> anyho
         }
         cluster.kill(0).await?;
         cluster.kill(1).await?;
+        // The case that nobody can detect: the blocks go back, and nobody has heard a later epoch than they have.
+        let (epoch, aside) = (
+            cluster.data_dir(1)?.join("epoch"),
+            cluster.dir().join("epoch"),
+        );
+        std::fs::rename(&epoch, &aside)?;
         cluster.restore_image(1)?;
+        std::fs::rename(&aside, &epoch)?;
         cluster.spawn(1)?;
         cluster.restart(2).await?;
         let others = connect_to(cluster.endpoints().into_iter().skip(1)).await?;

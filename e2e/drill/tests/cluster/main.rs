@@ -27,6 +27,7 @@ mod lock_shards;
 mod missing_nodes;
 mod namespace_changes;
 mod near_cache;
+mod older_copies;
 mod panics;
 mod parts;
 mod pipelining;

@@ -20,7 +20,7 @@ const VICTIM: usize = 2;
 const BALLAST: usize = 8 << 20;
 
 /// A node does not go on without one of these: whoever supervises it starts it anew.
-const ENDING: [&str; 16] = [
+const ENDING: [&str; 17] = [
     "the storage",
     "the listener for peers",
     "the listener for clients",
@@ -30,6 +30,7 @@ const ENDING: [&str; 16] = [
     "the application of a log",
     "the watch over disk space",
     "the watch over memory",
+    "the check for an older copy",
     "the follower of the tables",
     "the search for deadlocks",
     "the timer of hold limits",

@@ -12,7 +12,6 @@ use lockstep_drill::{
 };
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
-    link::LinkMode,
     poll::until,
 };
 use tokio::process::Command;
@@ -110,76 +109,8 @@ async fn advance(cluster: &Cluster, asked: usize, entries: u64) -> anyhow::Resul
     Ok(())
 }
 
-/// Its replicas have forgotten what they acknowledged: with their votes, a leader could be elected that lacks it.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_older_copy_of_a_directory_is_not_used() -> anyhow::Result<()> {
-    const NODE: usize = 1;
-    with_cluster(ClusterOptions::new("test-older"), LIMIT, async |cluster| {
-        let data = cluster.dir().join(format!("node-{}", NODE + 1));
-        let older = cluster.dir().join("older");
-        cluster.terminate(NODE).await?;
-        copy(&data, &older).await?;
-        cluster.restart(NODE).await?;
-        let work = Work::start(cluster).await?;
-        advance(cluster, 0, 10).await?;
-        work.judge(cluster).await?;
-        cluster.kill(NODE).await?;
-        cluster.wipe(NODE)?;
-        copy(&older, &data).await?;
-        cluster.spawn(NODE)?;
-        says(cluster, NODE, "is an older copy").await?;
-        // Now nobody is there to tell it again.
-        cluster.kill_all().await?;
-        cluster.spawn(NODE)?;
-        says(cluster, NODE, "is an older copy").await
-    })
-    .await
-}
-
-/// Silence at its start must not pass for consent, and neither must a network that carries only the others' calls.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_older_copy_is_noticed_however_late_its_network_comes() -> anyhow::Result<()> {
-    const NODE: usize = 1;
-    let options = ClusterOptions::new("test-older-late")
-        .with_shards(2)
-        .with_links();
-    with_cluster(options, LIMIT, async |cluster| {
-        let (data, older) = (cluster.data_dir(NODE)?, cluster.dir().join("older"));
-        cluster.terminate(NODE).await?;
-        copy(&data, &older).await?;
-        cluster.restart(NODE).await?;
-        let work = Work::start(cluster).await?;
-        advance(cluster, 0, 10).await?;
-        work.judge(cluster).await?;
-        for dials in [true, false] {
-            cluster.kill(NODE).await?;
-            cluster.wipe(NODE)?;
-            copy(&older, &data).await?;
-            cluster.links()?.isolate(NODE);
-            cluster.spawn(NODE)?;
-            until("it has opened its replicas", STEP, || async {
-                let samples = cluster.metrics(NODE).await;
-                let samples = samples.map_err(|error| format!("{error:#}"))?;
-                let applied = samples.of_shard("lockstep_raft_applied_index", 2);
-                applied.ok_or_else(|| "not yet".to_owned())
-            })
-            .await?;
-            for other in [0, 2] {
-                let (from, to) = if dials { (NODE, other) } else { (other, NODE) };
-                cluster.links()?.set(from, to, LinkMode::Open);
-            }
-            says(cluster, NODE, "is an older copy").await?;
-            cluster
-                .wait_leaders("the others lead", |at| at != NODE)
-                .await?;
-        }
-        Ok(())
-    })
-    .await
-}
-
 /// Waits until a node gives these words as why it is not ready.
-async fn says(cluster: &Cluster, at: usize, words: &str) -> anyhow::Result<()> {
+pub(crate) async fn says(cluster: &Cluster, at: usize, words: &str) -> anyhow::Result<()> {
     let said = until(format!("the node says {words:?}"), STEP, || async {
         let answer = cluster.http(at, "/readyz").await;
         let answer = answer.map_err(|error| format!("{error:#}"))?;

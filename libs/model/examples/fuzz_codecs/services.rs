@@ -85,6 +85,9 @@ impl Services {
                 }
             }
             CacheCommand::ArchiveAnswers { keys } => *keys = vec![aim],
+            CacheCommand::BeginFlush { namespace, .. } | CacheCommand::EndFlush { namespace } => {
+                *namespace = aim.namespace();
+            }
             CacheCommand::Forget | CacheCommand::ForgetTraced | CacheCommand::ForgetDeletions => {}
         }
         Some(command.into())

@@ -19,8 +19,8 @@ use std::{
 use super::{
     content::Write,
     id::{
-        AgentId, BootTime, CacheKey, GrantNumber, LeaseNumber, RequestNumber, ReservationId, Term,
-        Version,
+        AgentId, BootTime, CacheKey, GrantNumber, LeaseNumber, NamespaceId, RequestNumber,
+        ReservationId, Term, Version,
     },
     lease::{Renewal, Timing},
     message::{LineToAgent, Mode, ToHome},
@@ -47,6 +47,8 @@ pub struct Home {
     reserving: BTreeMap<ReservationId, usize>,
     /// The keys that nobody used when they were reserved, ascending. They get an entry only if somebody asks for them.
     uncontended: BTreeMap<ReservationId, Vec<CacheKey>>,
+    /// See [`Self::pause_grants`].
+    paused: BTreeSet<NamespaceId>,
 }
 
 /// What happens to a home.
@@ -80,6 +82,8 @@ pub enum HomeEvent {
     Reserve(ReservationId, Vec<CacheKey>),
     /// The transaction of these keys is applied, or never will be. Also ends a reservation that still waits.
     Unreserve(ReservationId, Vec<CacheKey>),
+    /// Ends [`Home::pause_grants`].
+    ResumeGrants(NamespaceId),
     /// Time has passed: at least every [`super::lease::RENEWAL`].
     Tick,
 }
@@ -158,6 +162,7 @@ impl Home {
             last_grant: GrantNumber(0),
             reserving: BTreeMap::new(),
             uncontended: BTreeMap::new(),
+            paused: BTreeSet::new(),
         }
     }
 
@@ -170,6 +175,11 @@ impl Home {
     /// Sets [`Timing::patience`]: on a slow cluster, a willing agent needs longer to answer a recall.
     pub const fn set_patience(&mut self, patience: Millis) {
         self.agents.set_patience(patience);
+    }
+
+    /// Lets agents wait for the lines of a namespace, while reservations and expiries pass them. False if they do already.
+    pub fn pause_grants(&mut self, namespace: NamespaceId) -> bool {
+        self.paused.insert(namespace)
     }
 
     /// True while it listens to an agent under this lease. Once it does not, it never will again.
@@ -283,6 +293,10 @@ impl Home {
             }
             HomeEvent::Reserve(id, keys) => self.reserve(now, id, keys, &mut effects),
             HomeEvent::Unreserve(id, keys) => self.unreserve(now, id, &keys, &mut effects),
+            HomeEvent::ResumeGrants(namespace) => {
+                self.paused.remove(&namespace);
+                self.resume(now, &mut effects);
+            }
             HomeEvent::Tick => {
                 self.agents.tick(now, &mut effects);
                 self.sweep(now);
@@ -432,9 +446,17 @@ impl Home {
 
     /// Takes a key's operations as far as they go.
     fn go_on(&mut self, now: BootTime, key: &CacheKey, effects: &mut Vec<HomeEffect>) {
+        let may_grant = !self.paused.contains(&key.namespace());
         while !self.agents.is_waiting(now)
             && let Some(entry) = self.busy.get_mut(key)
-            && let Some(id) = entry.go_on(now, key, &self.agents, &mut self.last_grant, effects)
+            && let Some(id) = entry.go_on(
+                now,
+                key,
+                &self.agents,
+                may_grant,
+                &mut self.last_grant,
+                effects,
+            )
         {
             self.reserved_one(id, effects);
         }

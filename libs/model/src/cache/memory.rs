@@ -15,6 +15,7 @@ pub mod commit;
 mod define;
 pub mod definition;
 mod expire;
+mod flushing;
 pub(super) mod footprint;
 pub mod history;
 mod inline;
@@ -85,6 +86,8 @@ pub struct Memory {
     /// See [`Self::forgotten_deletion`].
     forgotten_deletions: BTreeMap<NamespaceId, Version>,
     archive: AnswerArchive,
+    /// See [`flushing`].
+    flushing: BTreeSet<NamespaceId>,
     index: Index,
     history: History,
     /// See [`Self::take_garbage`].
@@ -225,6 +228,12 @@ impl Memory {
                 self.transact(place, transaction, Vec::new(), bodies)?;
             }
             CacheCommand::Commit(commit) => self.commit(place, *commit, bodies)?,
+            CacheCommand::BeginFlush {
+                namespace,
+                slot,
+                sequence,
+            } => self.begin_flush(place.at, namespace, (slot, sequence))?,
+            CacheCommand::EndFlush { namespace } => self.end_flush(namespace),
         }
         Ok(CacheReply::Done)
     }

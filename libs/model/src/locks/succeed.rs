@@ -40,6 +40,12 @@ impl Locks {
         }
     }
 
+    /// Jumps over the tokens and revisions that were given after this state.
+    pub(crate) fn skip_ahead(&mut self, gap: u64) {
+        self.last_token.0 = self.last_token.0.saturating_add(gap);
+        self.revision.0 = self.revision.0.saturating_add(gap);
+    }
+
     /// Whether the shard may start above this token: because it already does, or is unused.
     fn may_begin_above(&self, kernel: &Kernel, token: FencingToken) -> bool {
         let unused = self.last_token == FencingToken(0) && kernel.is_unused();

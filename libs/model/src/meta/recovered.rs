@@ -32,6 +32,24 @@ pub enum RecoverError {
 }
 
 impl Meta {
+    /// Jumps over the ids and revisions that were given after this state. The placement keeps its revision: a node that knows a
+    /// later one would otherwise delete the replicas that it got since.
+    pub(crate) fn skip_ahead(&mut self, gap: u64) {
+        if let Some(founded) = &mut self.founded {
+            founded.queues = founded.queues.successor();
+            founded.namespaces = founded.namespaces.successor();
+            for revision in [
+                &mut founded.accounts.revision,
+                &mut founded.notifications.revision,
+            ] {
+                // Revision 0 stands for a table that was never changed.
+                if *revision > 0 {
+                    *revision = revision.saturating_add(gap);
+                }
+            }
+        }
+    }
+
     /// The tables of a new cluster with exactly these nodes, and these voters for each shard. Its version is at
     /// least `version`: other shards may have gone on in a newer one than this replica has heard of.
     ///

@@ -9,12 +9,12 @@
 
 use super::Queues;
 
-/// By how much numbers are raised, for those that were given later than what is known.
+/// By how much numbers are raised at least, for those that were given later than what is known.
 pub(super) const GAP: u64 = 1 << 40;
 
 impl Queues {
-    /// The queues of the shard that goes on after this one.
-    pub(crate) fn successor(&self) -> Self {
+    /// The queues of the shard that goes on after this one, with numbers that are raised by `gap`.
+    pub(crate) fn successor(&self, gap: u64) -> Self {
         let mut next = self.clone();
         let consumers: Vec<_> = next.consumers.iter().map(|(at, _)| *at).collect();
         for (partition, consumer) in consumers {
@@ -23,10 +23,10 @@ impl Queues {
         let partitions: Vec<_> = next.partitions.iter().map(|(id, _)| *id).collect();
         for id in partitions {
             let core = next.partition(id);
-            core.last_sequence.0 += GAP;
-            core.last_consumer.0 += GAP;
-            core.last_producer.0 += GAP;
-            core.last_move.0 += GAP;
+            core.last_sequence.0 += gap;
+            core.last_consumer.0 += gap;
+            core.last_producer.0 += gap;
+            core.last_move.0 += gap;
         }
         next.restore_retention();
         // There is nobody yet whom an effect could concern.

@@ -113,6 +113,11 @@ impl<R: Stored> Kernel<R> {
         }
     }
 
+    /// Jumps over the touches that were recorded after this state: other shards' floors may have reached them.
+    pub(crate) const fn skip_ahead(&mut self, gap: u64) {
+        self.last_touch.0 = self.last_touch.0.saturating_add(gap);
+    }
+
     /// Starts a batch at this time.
     pub(crate) fn begin(&mut self, at: ShardTime, wall: Timestamp) {
         self.now = self.now.max(at);

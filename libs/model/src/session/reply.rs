@@ -114,6 +114,11 @@ pub enum SessionRefusal {
         /// The serial of the operation.
         serial: u64,
     },
+    /// The shard was rolled back, and the lease of a session from before has not ended yet.
+    #[error(
+        "the nodes were put back on older copies of their directories, and wait for the leases of earlier sessions to end: try again"
+    )]
+    RolledBack,
 }
 
 tagged!(SessionReply, "session reply", {
@@ -132,4 +137,5 @@ tagged!(SessionRefusal, "session refusal", {
     7 => SerialReused { serial },
     8 => TooManyInFlight { limit },
     9 => Abandoned { serial },
+    10 => RolledBack,
 });

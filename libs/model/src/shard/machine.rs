@@ -8,7 +8,7 @@ use crate::{
     cache::{collection::Collection, id::CacheKey},
     collections::live_bodies::LiveBodies,
     meta::Meta,
-    shard::{Shard, applied::Applied, command::Batch},
+    shard::{Shard, applied::Applied, command::Batch, rollback},
     types::{
         body::{BodyRef, BodySource, NoBodies},
         id::{LogIndex, ShardTime},
@@ -46,6 +46,19 @@ impl Machine {
         match self {
             Self::Meta(_) => batch.commands.len(),
             Self::Data(shard) => shard.work(batch),
+        }
+    }
+
+    /// Goes on after a [`rollback`] to this state, which is about so many seconds old. The cache's versions follow Raft's
+    /// term, which the caller has raised.
+    pub fn resume_after_rollback(&mut self, seconds: u64) -> Applied {
+        let gap = rollback::gap(seconds);
+        match self {
+            Self::Meta(meta) => {
+                meta.skip_ahead(gap);
+                Applied::default()
+            }
+            Self::Data(shard) => shard.resume_after_rollback(gap),
         }
     }
 

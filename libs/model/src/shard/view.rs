@@ -198,11 +198,12 @@ impl Shard {
         Self {
             kernel: self.kernel.successor(),
             locks: self.locks.successor(above),
-            queues: self.queues.successor(),
+            queues: self.queues.successor(crate::locks::TOKEN_GAP),
             cache: self.cache.successor(),
             clock: self.clock,
             restore: self.restore,
             fence: None,
+            awaits_old_sessions: false,
         }
     }
 

@@ -8,7 +8,7 @@ use lockstep_model::{
         home::{Home, HomeEffect, HomeEvent, Proposal},
         id::{
             AgentId, BootTime, CacheKey, GrantNumber, LeaseNumber, NamespaceId, RequestNumber,
-            Term, Version,
+            ReservationId, Term, Version,
         },
         lease::{Renewal, Timing},
         message::{LineToHome, Mode, ToHome},
@@ -73,6 +73,34 @@ fn only_what_nobody_has_is_released() {
         "{effects:?}"
     );
     assert!(home.step(NOW, release()).is_empty());
+}
+
+/// A flush has to delete a key for which an agent waits, and the agent must not see that before the flush ends.
+#[test]
+fn reservations_pass_the_requests_of_agents_while_grants_are_paused() {
+    let (namespace, id) = (NamespaceId(1), ReservationId(1));
+    let key = CacheKey::new(namespace, b"key").unwrap();
+    let mut home = Home::new(Term(1), TIMING, NOW, BTreeSet::from([AGENT]));
+    home.step(NOW, HomeEvent::Confirmed(BootTime(1_000)));
+    renew(&mut home, LeaseNumber(1));
+    assert_eq!(
+        [(); 2].map(|()| home.pause_grants(namespace)),
+        [true, false]
+    );
+    let ask = LineToHome::Ask {
+        request: RequestNumber(1),
+        mode: Mode::Shared,
+        known: None,
+    };
+    assert_eq!(
+        hear(&mut home, LeaseNumber(1), ToHome::Line(key.clone(), ask)),
+        []
+    );
+    let effects = home.step(NOW, HomeEvent::Reserve(id, vec![key.clone()]));
+    assert!(matches!(effects[..], [HomeEffect::Reserved(..)]));
+    assert_eq!(home.step(NOW, HomeEvent::Unreserve(id, vec![key])), []);
+    let effects = home.step(NOW, HomeEvent::ResumeGrants(namespace));
+    assert!(matches!(effects[..], [HomeEffect::Grant(..)]));
 }
 
 /// A read without a line would miss what a `back-local` owner has acknowledged.

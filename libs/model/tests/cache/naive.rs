@@ -98,6 +98,8 @@ impl Naive {
             }
             // No history has them: see `tombstones.rs`.
             CacheCommand::ArchiveAnswers { .. }
+            | CacheCommand::BeginFlush { .. }
+            | CacheCommand::EndFlush { .. }
             | CacheCommand::ExpireTraced { .. }
             | CacheCommand::ForgetTraced => None,
             // Their namespaces have a Redis behind them: see `redis.rs`.

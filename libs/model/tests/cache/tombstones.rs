@@ -1,7 +1,8 @@
 //! What deleted keys leave behind, and when that goes.
 
 use lockstep_model::{
-    Batch, CacheCommand, LogIndex, Machine, Millis, Serial, ShardId, ShardTime, Timestamp,
+    Batch, CacheAnswer, CacheCommand, CacheQuery, LogIndex, Machine, Millis, Serial, ShardId,
+    ShardTime, Timestamp,
     body::Body,
     cache::{
         Memory,
@@ -10,6 +11,7 @@ use lockstep_model::{
         memory::{
             Definition, REPEAT_LIFE, WritePolicy,
             command::{MAX_FORGOTTEN, RowWrite, ValueWrite},
+            receipt::SlotId,
             tombstones::MAX_DELETION_BYTES,
             transact::{KeyStep, KeyWrite, Transaction},
         },
@@ -320,4 +322,26 @@ fn a_value_that_expires_or_is_evicted_leaves_a_tombstone_or_its_version() {
         shard.apply(CacheCommand::ForgetTraced);
         assert_eq!(left(&shard), (false, if stays { then } else { version }));
     }
+}
+
+#[test]
+fn a_flush_begins_once_and_lasts_until_no_value_is_left() {
+    let (mut shard, keys, namespace) = (Shard::new(), keys(2, 8), NAMESPACE);
+    let begin = CacheCommand::BeginFlush {
+        namespace,
+        slot: SlotId(7),
+        sequence: 1,
+    };
+    shard.transact(&keys, PUT);
+    shard.apply(begin.clone());
+    for key in keys {
+        shard.apply(CacheCommand::EndFlush { namespace });
+        shard.restart();
+        let count = shard.memory().query(&CacheQuery::Count { namespace });
+        assert_eq!(count, CacheAnswer::Flushing);
+        shard.transact(&[key], ValueWrite::Remove);
+    }
+    shard.apply(CacheCommand::EndFlush { namespace });
+    shard.apply(begin);
+    assert!(!shard.memory().is_flushing(namespace));
 }

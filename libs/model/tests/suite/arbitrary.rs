@@ -549,6 +549,7 @@ fn refusal() -> impl Strategy<Value = Refusal> {
             .prop_map(|(name, holds)| Refusal::Lock(LockRefusal::HeldAgain { name, holds })),
         text().prop_map(|name| Refusal::Lock(LockRefusal::UpgradePending { name })),
         number().prop_map(|serial| Refusal::Session(SessionRefusal::Abandoned { serial })),
+        Just(Refusal::Session(SessionRefusal::RolledBack)),
         (text(), token())
             .prop_map(|(name, token)| Refusal::Lock(LockRefusal::StaleToken { name, token })),
         (text(), mode())

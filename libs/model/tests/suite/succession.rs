@@ -4,11 +4,11 @@ use lockstep_model::{
     Command, FencingToken, LockCommand, LockRefusal, Machine, Millis, Refusal, Reply,
     SessionCommand, ShardId,
     locks::{LAST_START, TOKEN_GAP},
-    session::EndReason,
+    session::{EndReason, SessionRefusal},
     shard::Shard,
 };
 
-use crate::world::{A, THIS, World, X, open};
+use crate::world::{A, B, THIS, World, X, open};
 
 const ABOVE: FencingToken = FencingToken(1_000);
 
@@ -91,6 +91,40 @@ fn there_is_a_last_successor() {
 fn a_shard_of_another_id_stays_another() {
     let shard = Shard::new(ShardId(7)).successor(ABOVE);
     assert_eq!(shard.id(), ShardId(7));
+}
+
+/// The shard after a rollback to a state of this age, and a restart.
+fn rolled_back(world: &World, seconds: u64) -> World {
+    let mut machine = Machine::Data(world.shard.clone());
+    machine.resume_after_rollback(seconds);
+    let Ok(Machine::Data(shard)) = Machine::restore(&machine.snapshot()) else {
+        panic!("the shard cannot be read back");
+    };
+    World { shard, ..*world }
+}
+
+#[test]
+fn after_a_rollback_new_sessions_wait_for_the_old_ones_and_tokens_jump() {
+    let mut saved = unused();
+    saved.apply(open(A));
+    let mut last = saved.take(A, "a", X);
+    // The same state twice, a minute apart.
+    for seconds in [0, 60] {
+        let mut world = rolled_back(&saved, seconds);
+        let refused = Reply::Refused(Refusal::Session(SessionRefusal::RolledBack));
+        assert_eq!(world.reply(open(B)), refused);
+        world.apply(Command::Session(SessionCommand::End {
+            session: A,
+            reason: EndReason::Expired,
+        }));
+        world.apply(open(B));
+        let token = world.take(B, "a", X);
+        assert!(
+            token.0 > TOKEN_GAP && token.0 > last.0 + 1_000_000,
+            "{token}"
+        );
+        last = token;
+    }
 }
 
 fn snapshot(shard: &Shard) -> Vec<u8> {

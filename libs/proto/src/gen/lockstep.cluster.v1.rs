@@ -135,6 +135,10 @@ pub struct NodeStatus {
     /// Absent if it did not answer.
     #[prost(message, optional, tag = "18")]
     pub cluster_versions: ::core::option::Option<ClusterVersionRange>,
+    /// A counter in its data directory, which rises at each start and every few seconds in which the node writes. An older
+    /// copy of the directory has a lower one. 0 if it is not reachable.
+    #[prost(uint64, tag = "19")]
+    pub epoch: u64,
     /// Absent if it did not answer, and in WatchStatus: it changes all the time.
     #[prost(message, optional, tag = "110")]
     pub resources: ::core::option::Option<NodeResources>,

@@ -99,6 +99,23 @@ pub struct PrepareRebuildResponse {
     #[prost(message, optional, tag = "1")]
     pub reach: ::core::option::Option<LogId>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeReplicaRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeReplicaResponse {
+    /// The furthest end that its log has had. Absent if it has had none.
+    #[prost(message, optional, tag = "1")]
+    pub end: ::core::option::Option<LogId>,
+    /// Of its vote.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// Present if it may be an older copy: how old that was when the node started.
+    #[prost(uint64, optional, tag = "3")]
+    pub copy_age_seconds: ::core::option::Option<u64>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendRequest {
     #[prost(message, optional, tag = "1")]
@@ -335,6 +352,19 @@ pub struct Acknowledged {
     #[prost(uint64, tag = "3")]
     pub index: u64,
 }
+/// What one node remembers of another, and what it wants remembered of itself.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Testimony {
+    /// By the other.
+    #[prost(message, repeated, tag = "1")]
+    pub acknowledged: ::prost::alloc::vec::Vec<Acknowledged>,
+    /// The highest epoch that the other has told.
+    #[prost(uint64, tag = "2")]
+    pub seen_epoch: u64,
+    /// The sender's own. 0 until it has had the other's testimony.
+    #[prost(uint64, tag = "3")]
+    pub epoch: u64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExchangeAcknowledgedRequest {
     /// Its shard is the meta shard.
@@ -343,15 +373,13 @@ pub struct ExchangeAcknowledgedRequest {
     /// The caller.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
-    /// By the callee.
-    #[prost(message, repeated, tag = "3")]
-    pub acknowledged: ::prost::alloc::vec::Vec<Acknowledged>,
+    #[prost(message, optional, tag = "3")]
+    pub testimony: ::core::option::Option<Testimony>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExchangeAcknowledgedResponse {
-    /// By the caller.
-    #[prost(message, repeated, tag = "1")]
-    pub acknowledged: ::prost::alloc::vec::Vec<Acknowledged>,
+    #[prost(message, optional, tag = "1")]
+    pub testimony: ::core::option::Option<Testimony>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompareShardRequest {
@@ -630,9 +658,12 @@ pub struct AwaitCacheKeysRequest {
     /// Those that begin to wait, or ask to leave.
     #[prost(message, repeated, tag = "4")]
     pub waiting: ::prost::alloc::vec::Vec<CacheWaiter>,
-    /// The ids of those that wait no more.
+    /// The ids of those that wait no more, or were asked about and have lost their client.
     #[prost(uint64, repeated, tag = "5")]
     pub left: ::prost::alloc::vec::Vec<u64>,
+    /// The ids of those that were asked about, and whose client is still connected.
+    #[prost(uint64, repeated, tag = "13")]
+    pub connected: ::prost::alloc::vec::Vec<u64>,
     /// In the first message: the namespace's record, in the model's encoding.
     #[prost(bytes = "bytes", tag = "11")]
     pub record: ::prost::bytes::Bytes,
@@ -690,6 +721,9 @@ pub struct AwaitCacheKeysResponse {
     pub waiters: u64,
     #[prost(message, repeated, tag = "8")]
     pub served: ::prost::alloc::vec::Vec<CacheServedWaiter>,
+    /// The ids of the waiters that are about to take something. The home waits to hear each in `connected` or `left`.
+    #[prost(uint64, repeated, tag = "9")]
+    pub asked: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewCacheLeasesRequest {
@@ -1170,6 +1204,9 @@ pub struct ProbeResponse {
     /// The version of the callee's cluster; 0 if it has none, or is of a release from before cluster versions.
     #[prost(uint32, tag = "19")]
     pub cluster_version: u32,
+    /// Of its data directory.
+    #[prost(uint64, tag = "21")]
+    pub epoch: u64,
     #[prost(message, optional, tag = "110")]
     pub resources: ::core::option::Option<super::super::cluster::v1::NodeResources>,
 }
@@ -1881,7 +1918,7 @@ pub enum CacheLanguage {
     Read = 3,
     /// No code: it deletes its keys.
     Delete = 4,
-    /// It deletes a page of keys after the one in the code.
+    /// No code: it has the home delete all keys, and is answered before that has ended.
     Flush = 5,
     /// The code is a `lockstep.cache.v1.GetElementsRequest`.
     Elements = 10,
@@ -2371,8 +2408,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "ReadEntry"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a shard's leader whether the caller may delete its damaged replica, which it keeps closed meanwhile. The
-        /// leader then accepts that the replica's log begins anew.
+        /// Asks a shard's leader to prove that a majority has the log without the caller's replica, which is damaged or may be an
+        /// older copy. The caller keeps it closed meanwhile.
         pub async fn prepare_rebuild(
             &mut self,
             request: impl tonic::IntoRequest<super::PrepareRebuildRequest>,
@@ -2399,8 +2436,35 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Two nodes tell each other what the other has acknowledged to them as leaders. After its start, a node takes part in
-        /// Raft with another only when it has heard that.
+        /// Asks a voter what its replica has on disk, if no majority is left that could vouch for the caller's.
+        pub async fn describe_replica(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeReplicaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeReplicaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v2.PeerService/DescribeReplica",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v2.PeerService", "DescribeReplica"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Two nodes tell each other what they remember of the other. After its start, a node takes part in Raft with another
+        /// only when it has heard that.
         pub async fn exchange_acknowledged(
             &mut self,
             request: impl tonic::IntoRequest<super::ExchangeAcknowledgedRequest>,
@@ -3352,8 +3416,8 @@ pub mod peer_service_server {
             tonic::Response<super::ReadEntryResponse>,
             tonic::Status,
         >;
-        /// Asks a shard's leader whether the caller may delete its damaged replica, which it keeps closed meanwhile. The
-        /// leader then accepts that the replica's log begins anew.
+        /// Asks a shard's leader to prove that a majority has the log without the caller's replica, which is damaged or may be an
+        /// older copy. The caller keeps it closed meanwhile.
         async fn prepare_rebuild(
             &self,
             request: tonic::Request<super::PrepareRebuildRequest>,
@@ -3361,8 +3425,16 @@ pub mod peer_service_server {
             tonic::Response<super::PrepareRebuildResponse>,
             tonic::Status,
         >;
-        /// Two nodes tell each other what the other has acknowledged to them as leaders. After its start, a node takes part in
-        /// Raft with another only when it has heard that.
+        /// Asks a voter what its replica has on disk, if no majority is left that could vouch for the caller's.
+        async fn describe_replica(
+            &self,
+            request: tonic::Request<super::DescribeReplicaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeReplicaResponse>,
+            tonic::Status,
+        >;
+        /// Two nodes tell each other what they remember of the other. After its start, a node takes part in Raft with another
+        /// only when it has heard that.
         async fn exchange_acknowledged(
             &self,
             request: tonic::Request<super::ExchangeAcknowledgedRequest>,
@@ -4228,6 +4300,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PrepareRebuildSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v2.PeerService/DescribeReplica" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeReplicaSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::DescribeReplicaRequest>
+                    for DescribeReplicaSvc<T> {
+                        type Response = super::DescribeReplicaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeReplicaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::describe_replica(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeReplicaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

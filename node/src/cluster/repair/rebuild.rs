@@ -33,25 +33,34 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn rebuild(router: &Router, storage: &Storage, shard: ShardId) -> Result<(), Status> {
     let held = storage.hold_closed(shard);
     let held = held.map_err(|open| Status::failed_precondition(open.to_string()))?;
+    let reach = vouched_reach(router, shard).await.ok_or_else(|| {
+        Status::unavailable(
+            "the replica is kept as it is until the shard has a healthy leader and a majority without it. If it never \
+             will, stop all nodes and run `lockstepctl recover` with all their directories, damaged ones too: it takes each \
+             entry from a good copy",
+        )
+    })?;
+    let discarded = storage.discard(held, reach).await;
+    discarded.map_err(|error| Status::internal(error.to_string()))?;
+    tracing::warn!(%shard, %reach, "emptied a damaged replica: its leader sends it everything anew");
+    Ok(())
+}
+
+/// Has the leader prove that a majority has the log without this node's replica, which must be held closed. Returns the
+/// end of that log; none if nobody vouches.
+pub async fn vouched_reach(router: &Router, shard: ShardId) -> Option<LogId> {
     // A node does not hear who leads a shard whose replica is closed here.
     let peers = peers_of(router, shard).into_iter();
     let mut answers: FuturesUnordered<_> = peers.map(|node| ask(router, node, shard)).collect();
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(reach) => {
-                let discarded = storage.discard(held, reach).await;
-                discarded.map_err(|error| Status::internal(error.to_string()))?;
-                tracing::warn!(%shard, %reach, "emptied a damaged replica: its leader sends it everything anew");
-                return Ok(());
+            Ok(reach) => return Some(reach),
+            Err(status) => {
+                tracing::debug!(%shard, %status, "a peer does not vouch for the replica")
             }
-            Err(status) => tracing::debug!(%shard, %status, "a peer does not vouch for a rebuild"),
         }
     }
-    Err(Status::unavailable(
-        "the replica is kept as it is until the shard has a healthy leader and a majority without it. If it never \
-         will, stop all nodes and run `lockstepctl recover` with all their directories, damaged ones too: it takes each \
-         entry from a good copy",
-    ))
+    None
 }
 
 async fn ask(router: &Router, node: NodeId, shard: ShardId) -> Result<LogId, Status> {

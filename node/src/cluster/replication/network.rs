@@ -115,7 +115,8 @@ impl Link {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.peer()?.client();
         let asked = async {
-            let admitted = self.router.copy_check.admits(self.node.0);
+            let shard = ShardId(self.to.shard);
+            let admitted = self.router.copy_check.admits(self.node.0, shard);
             admitted.map_err(tonic::Status::unavailable)?;
             client
                 .vote(wire::vote_request(self.to.clone(), request, pre_vote))

@@ -27,10 +27,15 @@ impl PeerServer {
     }
 
     /// Refuses a leader or candidate that speaks for another node, or is not [admitted](crate::cluster::older_copy) yet.
-    pub(super) fn admit(&self, sender: &Sender, vote: Option<&pb::RaftVote>) -> Result<(), Status> {
+    pub(super) fn admit(
+        &self,
+        sender: &Sender,
+        shard: ShardId,
+        vote: Option<&pb::RaftVote>,
+    ) -> Result<(), Status> {
         let router = self.router()?;
         sender.votes(vote, router.directory())?;
-        let admitted = vote.map_or(Ok(()), |vote| router.copy_check.admits(vote.node_id));
+        let admitted = vote.map_or(Ok(()), |vote| router.copy_check.admits(vote.node_id, shard));
         admitted.map_err(Status::unavailable)
     }
 

@@ -23,7 +23,7 @@ pub(super) fn append(
 ) -> impl Future<Output = pb::AppendResponse> + use<> {
     let replica = server.replica(request.to.take()).and_then(|replica| {
         let leader = request.vote.unwrap_or_default().node_id;
-        let admitted = server.router()?.copy_check.admits(leader);
+        let admitted = server.router()?.copy_check.admits(leader, replica.shard);
         admitted.map(|()| replica).map_err(Status::unavailable)
     });
     let node = server.context().ok();

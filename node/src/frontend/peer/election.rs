@@ -19,7 +19,7 @@ pub(super) async fn vote(
     let sender = Sender::of(&request);
     let mut request = request.into_inner();
     let replica = server.replica(request.to.take())?;
-    server.admit(&sender, request.vote.as_ref())?;
+    server.admit(&sender, replica.shard, request.vote.as_ref())?;
     let pre_vote = request.pre_vote;
     let request = wire::to_vote_request(request).map_err(malformed)?;
     if let Some(withheld) = replica.eligibility.refuses(&request, BootTime::now()) {
@@ -57,7 +57,7 @@ pub(super) async fn take_over(
     let sender = Sender::of(&request);
     let mut request = request.into_inner();
     let replica = server.replica(request.to.take())?;
-    server.admit(&sender, request.from.as_ref())?;
+    server.admit(&sender, replica.shard, request.from.as_ref())?;
     let request = wire::to_transfer(request).map_err(malformed)?;
     let term = request.from_leader().leader_id.term;
     replica.handover.begins(term, BootTime::now());

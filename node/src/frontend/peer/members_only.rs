@@ -41,7 +41,8 @@ use crate::{
 /// What it takes to found or join a cluster, and to learn of one's own removal. They reveal the nodes, and no data.
 const OPEN: [&str; 4] = ["Probe", "Found", "Join", "Follow"];
 /// What a leader or candidate sends. They reveal no data.
-const RAFT: [&str; 9] = [
+const RAFT: [&str; 10] = [
+    "DescribeReplica",
     "ExchangeAcknowledged",
     "Vote",
     "Heartbeat",

@@ -87,6 +87,10 @@ keys! {
     machine["NAME"]: String = String::new();
     /// A file to read the machine from if none is given. It may be written after the start.
     machine_file["FILE"]: Option<PathBuf> = None;
+    /// Set by the operator: a file in which it says what it knows of the pod's volume.
+    volume_file["FILE"]: Option<PathBuf> = None;
+    /// Set by the operator: the unique id of the pod, which that file has to name.
+    pod_uid["UID"]: String = String::new();
     /// Dial ACTUAL for a peer that advertises ADVERTISED, comma-separated: for address translation
     /// and for putting links under test.
     #[serde(deserialize_with = "list")]

@@ -11,6 +11,7 @@ mod check;
 mod database;
 mod execution;
 mod flow;
+mod flush;
 mod language;
 mod pending;
 mod receipts;

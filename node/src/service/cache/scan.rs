@@ -16,7 +16,7 @@ use lockstep_model::{
     page::MAX_PAGE_BYTES,
 };
 use lockstep_proto::{cache::v1 as pb, raft::v2 as wire};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{convert, definitions, elements::wire_kind};
 use crate::{
@@ -34,6 +34,8 @@ const MAX_WAIT: Duration = Duration::from_millis(2_500);
 const BRIEF_WAIT: Duration = Duration::from_millis(250);
 /// How often a key is looked at again whose value was replaced while it was read.
 const MAX_TRIES: usize = 10;
+/// The first and the longest pause between two questions about a namespace that is being flushed.
+const FLUSH_PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
 
 /// Reads a page.
 ///
@@ -116,6 +118,23 @@ pub(super) fn shards(context: &NodeContext, record: &NamespaceRecord) -> Vec<Sha
     }
 }
 
+/// Asks a shard about the keys of a namespace, once that is not being flushed.
+pub(super) async fn query_keys(
+    context: &NodeContext,
+    shard: ShardId,
+    query: Query,
+) -> Result<Answer, Fault> {
+    let mut pause = FLUSH_PAUSES.0;
+    loop {
+        let answer = context.query(shard, query.clone()).await?;
+        if !matches!(answer, Answer::Cache(CacheAnswer::Flushing)) {
+            return Ok(answer);
+        }
+        sleep(pause).await;
+        pause = FLUSH_PAUSES.1.min(pause * 2);
+    }
+}
+
 pub(super) async fn read(
     context: &NodeContext,
     record: &NamespaceRecord,
@@ -125,7 +144,7 @@ pub(super) async fn read(
     let shards = shards(context, record).into_iter();
     let asked = shards.map(|shard| {
         let query = query.clone();
-        async move { (shard, context.query(shard, query).await) }
+        async move { (shard, query_keys(context, shard, query).await) }
     });
     let mut all: Vec<Row> = Vec::new();
     // Beyond the end of a shard's page, some of its keys are missing.

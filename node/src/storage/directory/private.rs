@@ -12,10 +12,11 @@ use std::{
 };
 
 /// What a node keeps in its directory, without extensions.
-const OWN: [&str; 9] = [
+const OWN: [&str; 10] = [
     "VERSION",
     "ballast",
     "db",
+    "epoch",
     "high-water",
     "journal",
     "keys",

@@ -1,4 +1,4 @@
-//! How far a replica has come that is not open: its vote, and how far its log reaches.
+//! How far a replica has come on disk: its vote, and how far its log reaches.
 //!
 //! Invariant: looking changes nothing, and takes no longer where the log is long.
 
@@ -21,6 +21,8 @@ pub struct Ends {
     pub vote: Option<Vote>,
     /// The highest index that its log or snapshot reaches, or that of an earlier replica did.
     pub reach: Option<u64>,
+    /// The last of those ends in Raft's order, which compares terms first.
+    pub end: Option<LogId>,
 }
 
 impl Storage {
@@ -54,6 +56,7 @@ impl Storage {
         Ok(Ends {
             vote,
             reach: all.into_iter().flatten().map(|id| id.index).max(),
+            end: all.into_iter().flatten().max(),
         })
     }
 }

@@ -32,14 +32,16 @@ impl MachineStore {
         let content = block_in_place_if(is_large, || core.content(&entry, &mut self.assembly))?;
         let batch = content.batch.as_ref();
         let work = batch.map_or(0, |batch| core.machine.read().work(batch));
-        let heavy_since = (is_large || work >= Machine::HEAVY_WORK).then(BootTime::now);
+        let is_rollback = content.rollback.is_some();
+        let is_heavy = is_large || is_rollback || work >= Machine::HEAVY_WORK;
+        let heavy_since = is_heavy.then(BootTime::now);
         let apply = || {
             let (applied, now) = core.apply(entry, content, recent_acks, || {
                 if let Some(since) = heavy_since {
                     sink.stalled(since);
                 }
             });
-            if is_migrated {
+            if is_migrated || is_rollback {
                 sink.restored(revision(&core.machine.read()));
             }
             let Applied {

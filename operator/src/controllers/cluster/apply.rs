@@ -36,6 +36,7 @@ use crate::{managed_fields, served::Served};
 
 pub use action::{ActionError, carry_out};
 pub use certificates::retain_authority;
+pub use placement::patch_metadata;
 use volumes::own_volumes;
 pub use volumes::retain_volumes;
 

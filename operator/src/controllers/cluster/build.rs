@@ -83,6 +83,10 @@ pub const CLUSTER_ID_ANNOTATION: &str = "lockstep.dev/cluster-id";
 pub const ZONE_ANNOTATION: &str = "lockstep.dev/zone";
 /// On a pod: the name of its machine, by which the nodes spread replicas.
 pub const MACHINE_ANNOTATION: &str = "lockstep.dev/machine";
+/// At a pod: its unique id, that of its claim, and the claim's [`EPOCH_ANNOTATION`] when the pod was new.
+pub const VOLUME_ANNOTATION: &str = "lockstep.dev/volume";
+/// At a claim: the cluster and node on it, and the highest epoch that the node has reported.
+pub const EPOCH_ANNOTATION: &str = "lockstep.dev/epoch";
 /// On a pod beyond `spec.nodes`. It is about to leave, so the scheduler does not count it when it spreads the others.
 pub const EXTRA_LABEL: &str = "lockstep.dev/extra";
 /// On a SyncCluster: see [`super::observed::Notes`].

@@ -231,6 +231,8 @@ pub struct Member {
     pub held: u32,
     /// Replicas that the placement gives it.
     pub placed: u32,
+    /// The epoch of its data directory; 0 if it has not told one.
+    pub epoch: u64,
 }
 
 /// What is to become of a member.

@@ -33,6 +33,7 @@ impl Node {
                 problems: problems.get(&node.node_id).cloned().unwrap_or_default(),
             }),
             avoids_leadership: false,
+            epoch: 1,
             cluster_versions: Some(cluster::ClusterVersionRange { min: 6, max: 7 }),
             shards_led: u32::try_from(led(node.node_id)).unwrap_or(u32::MAX),
             shards_held: u32::try_from(placement.shards.len()).unwrap_or(u32::MAX),

@@ -144,7 +144,7 @@ impl Fault {
 
     /// False if its node may repair it faster than it would report it.
     pub(super) const fn lasts(self) -> bool {
-        !matches!(self, Self::FlippedBits(_))
+        !matches!(self, Self::FlippedBits(_) | Self::OldImage(_))
     }
 
     /// True if its node must end up leading nothing.

@@ -190,12 +190,7 @@ impl Injection {
                 Fault::LowMemory(_) => cluster.occupy_memory(at, 0)?,
                 Fault::Cut(_) => cluster.links()?.heal(),
                 Fault::FlippedBits(_) => wait_repaired(cluster, at).await?,
-                Fault::OldImage(_) => {
-                    cluster.kill(at).await?;
-                    cluster.wipe(at)?;
-                    cluster.replace(at).await?;
-                    cluster.restart(at).await?;
-                }
+                Fault::OldImage(_) => cluster.wait_ready(at).await?,
             }
         }
         Ok(())

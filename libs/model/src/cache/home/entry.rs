@@ -1,7 +1,8 @@
 //! One key in the home's directory: its holders, and the operation in hand.
 //!
-//! Invariants: one operation at a time, claims first and then in the order in which they were asked for; a holder whose
-//! lease is over holds nothing; and nobody is granted the line while a write of it is proposed, or while it is reserved.
+//! Invariants: one operation at a time, claims first and then in the order in which they were asked for, unless grants are
+//! paused; a holder whose lease is over holds nothing; and nobody is granted the line while a write of it is proposed, or
+//! while it is reserved.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -303,6 +304,7 @@ impl DirectoryEntry {
         now: BootTime,
         key: &CacheKey,
         agents: &Agents,
+        may_grant: bool,
         last_grant: &mut GrantNumber,
         effects: &mut Vec<HomeEffect>,
     ) -> Option<ReservationId> {
@@ -323,7 +325,9 @@ impl DirectoryEntry {
             } => is_leased(agent, *lease) && now < *until,
             Request::Expire(_) | Request::Release(_) | Request::Reserve(_) => true,
         });
-        let request = self.requests.front().copied()?;
+        let mut waiting = self.requests.iter().copied().enumerate();
+        let (at, request) =
+            waiting.find(|(_, it)| may_grant || !matches!(it, Request::Ask { .. }))?;
         let is_reserved = !self.reserved.is_empty() && !matches!(request, Request::Reserve(_));
         if self.work.is_some() || is_reserved {
             return None;
@@ -331,7 +335,7 @@ impl DirectoryEntry {
         if !self.clear(now, key, request, effects) || self.writing.is_some() {
             return None;
         }
-        self.requests.pop_front();
+        self.requests.remove(at);
         if let Request::Reserve(id) = request {
             self.reserved.push(id);
             return Some(id);

@@ -103,9 +103,16 @@ impl Memory {
         (values, after)
     }
 
+    /// False if a backup gets none of its keys. A flush that has begun is sure to end, so it counts as done.
+    fn is_exported(&self, namespace: NamespaceId) -> bool {
+        self.namespaces.contains_key(&namespace) && !self.is_flushing(namespace)
+    }
+
     /// The next key that has a row or an unsaved change.
     fn key_after(&self, namespace: NamespaceId, after: Option<&CacheKey>) -> Option<CacheKey> {
-        self.namespaces.get(&namespace)?;
+        if !self.is_exported(namespace) {
+            return None;
+        }
         let first = CacheKey::from_prefix(namespace, &[]);
         let from = after.map_or(Bound::Included(&first), Bound::Excluded);
         let row = self.rows.after(namespace, after).next();

@@ -5,7 +5,9 @@
 
 mod codec;
 
-use super::{commit::Commit, definition::Definition, redis::Redis, transact::Transaction};
+use super::{
+    commit::Commit, definition::Definition, receipt::SlotId, redis::Redis, transact::Transaction,
+};
 use crate::{
     cache::{
         content::{Answers, Write},
@@ -128,6 +130,21 @@ pub enum CacheCommand {
         /// At most [`MAX_FORGOTTEN`].
         keys: Vec<CacheKey>,
     },
+    /// All keys of a namespace are to be deleted: see [`super::Memory::is_flushing`]. It stores a receipt with an empty
+    /// reply, and is refused if its program has run before.
+    BeginFlush {
+        /// The namespace.
+        namespace: NamespaceId,
+        /// Of its program.
+        slot: SlotId,
+        /// Of its program.
+        sequence: u64,
+    },
+    /// They are deleted. Nothing happens if the namespace has a value.
+    EndFlush {
+        /// The namespace.
+        namespace: NamespaceId,
+    },
 }
 
 /// What was read from the Redis behind a key.
@@ -190,6 +207,8 @@ properties!(CacheCommand, {
     Commit(commit)         => false, false,     None, commit.weight();
     ForgetDeletions        => false, true,      None, 0;
     ArchiveAnswers { keys } => false, true,      None, keys.iter().map(|key| key.name().len() + KEY_BYTES).sum::<usize>();
+    BeginFlush { .. }      => false, false,     None, 0;
+    EndFlush { .. }        => false, true,      None, 0;
 });
 
 impl CacheCommand {
@@ -221,6 +240,8 @@ impl CacheCommand {
             | Self::ForgetTraced
             | Self::ForgetDeletions
             | Self::ArchiveAnswers { .. }
+            | Self::BeginFlush { .. }
+            | Self::EndFlush { .. }
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. } => None,
@@ -246,6 +267,8 @@ impl CacheCommand {
             | Self::ForgetTraced
             | Self::ForgetDeletions
             | Self::ArchiveAnswers { .. }
+            | Self::BeginFlush { .. }
+            | Self::EndFlush { .. }
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. }

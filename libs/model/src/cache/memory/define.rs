@@ -50,6 +50,7 @@ impl Memory {
         self.index.evicting.remove(&namespace);
         self.history.forget(namespace);
         self.forgotten_deletions.remove(&namespace);
+        self.flushing.remove(&namespace);
         self.drop_buckets_of(namespace);
         if self.has_left(namespace) {
             self.sweep_at_once(namespace);

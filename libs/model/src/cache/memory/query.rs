@@ -77,6 +77,8 @@ pub enum CacheAnswer {
     Namespace(Option<NamespaceView>),
     /// The keys of a namespace.
     Count(KeyCount),
+    /// In place of a count or a page of keys: the namespace [is being flushed](super::Memory::is_flushing). Ask again.
+    Flushing,
     /// A page of namespaces.
     Namespaces(Vec<NamespaceView>),
     /// One key.

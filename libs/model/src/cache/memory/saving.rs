@@ -158,6 +158,12 @@ impl Memory {
         }
     }
 
+    /// Jumps over the changes that Redis got after this state, and has it get this state again.
+    pub(crate) fn skip_ahead(&mut self, gap: u64) {
+        self.last_change.0 = self.last_change.0.saturating_add(gap);
+        self.change_all();
+    }
+
     /// Redis may lack all that was written here. What was only read from there is not the cluster's to write.
     pub(super) fn change_all(&mut self) {
         let rows = self.rows.iter();

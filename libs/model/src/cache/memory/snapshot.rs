@@ -41,6 +41,7 @@ impl Memory {
             receipts: _,
             forgotten_deletions: _,
             archive: _,
+            flushing: _,
             index: _,
             history: _,
             garbage: _,
@@ -105,6 +106,7 @@ impl Memory {
             receipts: self.receipts.freeze(),
             forgotten_deletions: self.forgotten_deletions.clone(),
             archive: self.archive.freeze(),
+            flushing: self.flushing.clone(),
             ..Self::default()
         }
     }

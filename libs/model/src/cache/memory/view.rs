@@ -42,6 +42,11 @@ impl Memory {
                 let known = self.namespaces.get(namespace);
                 CacheAnswer::Namespace(known.map(|known| self.view_namespace(*namespace, known)))
             }
+            CacheQuery::Count { namespace } | CacheQuery::Scan { namespace, .. }
+                if self.is_flushing(*namespace) =>
+            {
+                CacheAnswer::Flushing
+            }
             CacheQuery::Count { namespace } => CacheAnswer::Count(self.count(*namespace, now)),
             CacheQuery::List { after, limit } => {
                 let known = self.namespaces.range_from(Bound::Excluded(after));

@@ -20,6 +20,7 @@ use lockstep_model::{
             command::{Load, RowWrite, ValueWrite},
             commit::{CollectionWrite, Commit, Origin},
             query::KeyView,
+            receipt::SlotId,
             redis::{Password, Redis, Text},
             transact::{KeyStep, KeyWrite, Transaction},
         },
@@ -242,6 +243,14 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
             (key(), version(), version())
                 .prop_map(|(key, version, then)| CacheCommand::ExpireTraced { key, version, then }),
             Just(CacheCommand::ForgetDeletions),
+            (namespace(), number(), number()).prop_map(|(namespace, slot, sequence)| {
+                CacheCommand::BeginFlush {
+                    namespace,
+                    slot: SlotId(slot),
+                    sequence,
+                }
+            }),
+            namespace().prop_map(|namespace| CacheCommand::EndFlush { namespace }),
             vec(key(), 0..3).prop_map(|keys| CacheCommand::ArchiveAnswers { keys })
         ],
         transaction.prop_map(CacheCommand::Transact),

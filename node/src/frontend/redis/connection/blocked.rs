@@ -70,6 +70,7 @@ impl Link {
                     let is_flooded = self.input.len() > MAX_AHEAD_BYTES || !self.may_keep_buffers();
                     self.session.is_closing = read? == 0 || is_flooded;
                 }
+                // After the read: it tells the home that the client is connected.
                 () = blocked.woken() => break,
                 () = self.session.subscriptions.ready() => {
                     self.session.take_pushes().await;

@@ -107,7 +107,7 @@ impl Session {
         let Some(waiter) = &blocked.waiter else {
             return false;
         };
-        match waiter.leave(CALL_TIMEOUT).await {
+        match waiter.leave(CALL_TIMEOUT, !self.is_closing).await {
             Ending::Served(reply) => self.replies.extend_from_slice(&reply),
             Ending::Unknown if blocked.call.command.writes() => self.answer(Err(UNKNOWN)),
             Ending::Woken | Ending::Unknown => return false,

@@ -119,7 +119,7 @@ impl Session {
         let Ok(Some(database)) = self.readable(&self.tenant.namespace(number)).await else {
             return Ok(String::new());
         };
-        let count = database.count().await?;
+        let count = database.count_at_once().await?;
         let (expires, mean) = (count.expiring, count.mean_ttl.0);
         Ok(match count.keys {
             0 => String::new(),

@@ -37,7 +37,7 @@ use crate::service::{
 
 /// How often a home checks that a stream is still of use. The cost does not depend on the number of sleeping waiters.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
-/// A node that is silent for so long may be frozen or cut off, and its clients are to take no more elements.
+/// A node that is silent for so long may be frozen or cut off. Its waiters are forgotten, so that no push waits for it.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// Most waiters in one notice.
 const MAX_WOKEN: usize = 4_096;
@@ -139,7 +139,8 @@ impl Served {
     fn update(&self, report: Report, now: Instant) {
         let named = report.waiting.into_iter();
         let named = named.filter_map(|waiter| decode(self.namespace, waiter, now));
-        self.blocked.update(&report.left, named.collect());
+        self.blocked
+            .update(&report.left, &report.connected, named.collect());
     }
 
     /// Never returns.
@@ -147,6 +148,7 @@ impl Served {
         let namespace = Arc::new(Namespace::new(record));
         loop {
             let keys = self.blocked.next_due().await;
+            self.home.flushed(self.namespace).await;
             if !unblock(&self.context, (self.home.shard(), &namespace), keys.clone()).await {
                 self.blocked.wake(&keys);
             }
@@ -160,6 +162,7 @@ fn gather(first: Signal, signals: &mut mpsc::UnboundedReceiver<Signal>) -> Optio
     let more = std::iter::from_fn(|| signals.try_recv().ok());
     for signal in std::iter::once(first).chain(more).take(MAX_WOKEN) {
         match signal {
+            Signal::Asked(id) => notice.asked.push(id),
             Signal::Woken(id) => notice.woken.push(id),
             Signal::Served(id, reply) => {
                 bytes += reply.as_ref().map_or(0, Bytes::len);

@@ -8,6 +8,7 @@ mod archiving;
 mod blocked;
 mod departures;
 mod expiry;
+mod flushing;
 mod leases;
 mod limits;
 mod listeners;
@@ -91,7 +92,7 @@ pub struct ShardHome {
     /// The latest time at which a home on this node may have granted a lease that no voter reports: when the replica opened,
     /// or its last home was replaced. A restore does that without an election.
     replaced: Mutex<BootTime>,
-    /// Notified when a home begins, or admits an agent.
+    /// Notified when a home begins, admits an agent, or ends a flush.
     changed: Notify,
     /// True while commands to forget are proposed.
     forgets: AtomicBool,
@@ -250,6 +251,7 @@ impl ShardHome {
                 self.tend_savers(term);
                 self.tend_limits();
                 self.tend_archive(term);
+                self.tend_flushes();
             }
             (Some(_), _) => self.begin().await,
             (None, Some(_)) => {
@@ -280,7 +282,8 @@ impl ShardHome {
             Machine::Meta(_) => return,
         };
         let home = Home::new(term, self.timing, now(), admitted);
-        *self.home.lock() = Some(home);
+        let flushing = self.flushing();
+        self.start_flushes(self.home.lock().insert(home), flushing);
         self.limits.reset(Some(term));
         self.dismiss_departed(term);
         self.changed.notify_waiters();

@@ -90,7 +90,7 @@ pub enum Language {
     Read,
     /// There is no code: it deletes its keys.
     Delete,
-    /// It deletes a page of keys after the one in its code, and replies with the last, or with nothing at the end.
+    /// There is no code: it has the home delete all keys, and is answered before that has ended.
     Flush,
     /// The code is a `GetElementsRequest`.
     Elements,

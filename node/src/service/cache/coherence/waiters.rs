@@ -1,6 +1,7 @@
 //! This node's clients that wait for a key to get elements, and what their home has yet to hear of them.
 //!
-//! Invariant: the home runs a waiter's command for it. The waiter gets one outcome, and the home then forgets it.
+//! Invariant: the home runs a waiter's command for it. The waiter gets one outcome, and the home then forgets it. Only the
+//! task of a client's connection tells the home that the client is connected, because only that sees the socket.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -46,6 +47,8 @@ struct State {
     members: HashMap<u64, Member>,
     /// Those that have begun to wait, or have left, since the last message.
     unreported: BTreeSet<u64>,
+    /// Those that the home has asked about, each with true if its client is connected.
+    answers: Vec<(u64, bool)>,
     /// The slots of commands that have their outcome, each with its last sequence number. There are as many as have ever
     /// waited at once. A slot whose command may still run is never used again.
     free_slots: Vec<(u64, u64)>,
@@ -83,6 +86,8 @@ struct Member {
     /// To any stream.
     was_reported: bool,
     is_leaving: bool,
+    /// The home waits to hear whether its client is connected.
+    is_asked: bool,
     is_woken: bool,
     /// Set if its command has run.
     served: Option<Ending>,
@@ -154,6 +159,7 @@ impl Waiters {
             is_reported: false,
             was_reported: false,
             is_leaving: false,
+            is_asked: false,
             is_woken: false,
             served: None,
             wake: Arc::clone(&waiter.wake),
@@ -177,13 +183,20 @@ impl Waiters {
     }
 }
 
+impl State {
+    fn has_news(&self) -> bool {
+        !self.unreported.is_empty() || !self.answers.is_empty()
+    }
+}
+
 impl Group {
     /// A new stream begins, whose home knows nobody.
     pub fn restart(&self) {
         let state = &mut *self.state.lock();
         state.unreported.clear();
+        state.answers.clear();
         for (id, member) in &mut state.members {
-            member.is_reported = false;
+            (member.is_reported, member.is_asked) = (false, false);
             if !member.is_woken {
                 state.unreported.insert(*id);
             }
@@ -192,11 +205,17 @@ impl Group {
 
     /// The next message for the home, once there is something to say.
     pub async fn next_report(&self) -> wire::AwaitCacheKeysRequest {
-        while self.state.lock().unreported.is_empty() {
+        while !self.state.lock().has_news() {
             self.changed.notified().await;
         }
         let (mut report, mut bytes) = (wire::AwaitCacheKeysRequest::default(), 0);
         let mut state = self.state.lock();
+        for (id, is_connected) in std::mem::take(&mut state.answers) {
+            match is_connected {
+                true => report.connected.push(id),
+                false => report.left.push(id),
+            }
+        }
         while bytes < MAX_MESSAGE_BYTES
             && let Some(id) = state.unreported.pop_first()
         {
@@ -218,7 +237,7 @@ impl Group {
         report
     }
 
-    /// The home has woken some, and served others.
+    /// The home asks about some, and has woken or served others.
     pub fn hear(&self, notice: wire::AwaitCacheKeysResponse) {
         let woken = notice.woken.into_iter().map(|id| (id, None));
         let served = notice.served.into_iter();
@@ -229,6 +248,15 @@ impl Group {
             )
         });
         let state = &mut *self.state.lock();
+        for id in notice.asked {
+            if let Some(member) = state.members.get_mut(&id) {
+                member.is_asked = true;
+                member.wake.notify_one();
+            } else {
+                state.answers.push((id, false));
+                self.changed.notify_one();
+            }
+        }
         for (id, served) in served.chain(woken) {
             // One that leaves just when it is served is answered twice.
             if let Some(member) = state.members.get_mut(&id).filter(|it| !it.is_woken) {
@@ -241,15 +269,32 @@ impl Group {
 }
 
 impl Waiter {
-    /// Returns when its command has its outcome. Cancel safe.
+    /// Returns when its command has its outcome. Each poll vouches for its client, so look at the socket first. Cancel safe.
     pub async fn woken(&self) {
-        self.wake.notified().await;
+        while !self.answer(true) {
+            self.wake.notified().await;
+        }
+    }
+
+    /// Tells the home whether the client is connected, if that has asked. True if the command has its outcome.
+    fn answer(&self, is_connected: bool) -> bool {
+        let state = &mut *self.group.state.lock();
+        let Some(member) = state.members.get_mut(&self.id) else {
+            return false;
+        };
+        if std::mem::take(&mut member.is_asked) {
+            state.answers.push((self.id, is_connected));
+            self.group.changed.notify_one();
+        }
+        member.is_woken
     }
 
     /// Ends the wait of a command. Only the home can tell whether that has run, so this waits for it, up to `patience`.
-    pub async fn leave(&self, patience: Duration) -> Ending {
+    /// A client that `is_connected` may still be served meanwhile.
+    pub async fn leave(&self, patience: Duration, is_connected: bool) -> Ending {
         let ended = async {
             loop {
+                self.answer(is_connected);
                 if let Some(ending) = self.try_leave() {
                     return ending;
                 }

@@ -36,6 +36,7 @@ use crate::{
         cache::{
             blocking,
             coherence::{
+                agent::CallError,
                 namespaces::Namespace,
                 programs::Language,
                 waiters::{Waiter, Wanted},
@@ -404,17 +405,34 @@ impl Database {
         Ok(Page { keys, next })
     }
 
-    /// How many keys have a value, those that have just expired among them.
+    /// How many keys have a value, those that have just expired among them. It waits for the end of a flush.
     ///
     /// # Errors
     /// If a shard does not answer.
     pub async fn count(&self) -> Result<KeyCount, Fault> {
+        self.count_by(|shard, query| scan::query_keys(&self.context, shard, query))
+            .await
+    }
+
+    /// The same for monitoring, which must not wait: a database counts as empty while it is being flushed.
+    ///
+    /// # Errors
+    /// If a shard does not answer.
+    pub async fn count_at_once(&self) -> Result<KeyCount, Fault> {
+        self.count_by(|shard, query| async move { Ok(self.context.query(shard, query).await?) })
+            .await
+    }
+
+    async fn count_by<F: Future<Output = Result<Answer, Fault>>>(
+        &self,
+        ask: impl Fn(ShardId, Query) -> F,
+    ) -> Result<KeyCount, Fault> {
         self.require(Verb::Read)?;
         let record = &self.namespace.record;
         let namespace = record.namespace;
         let query = Query::Cache(CacheQuery::Count { namespace });
         let shards = scan::shards(&self.context, record).into_iter();
-        let answers = shards.map(|shard| self.context.query(shard, query.clone()));
+        let answers: Vec<F> = shards.map(|shard| ask(shard, query.clone())).collect();
         let mut total = KeyCount::default();
         for answer in try_join_all(answers).await? {
             if let Answer::Cache(CacheAnswer::Count(count)) = answer {
@@ -424,21 +442,21 @@ impl Database {
         Ok(total)
     }
 
-    /// Deletes all keys, a page at a time.
+    /// Deletes all keys: atomically, if the namespace has `one_shard`.
     ///
     /// # Errors
-    /// If a shard does not answer. Some keys may be deleted then.
+    /// If a shard does not answer. With `UNKNOWN_OUTCOME`, the flush may go on. Without `one_shard`, some keys may be deleted.
     pub(in crate::service::cache) async fn flush(&self) -> Result<(), Fault> {
-        if !self.namespace.record.definition.one_shard {
+        let Some(shard) = self.shard else {
             return self.delete_scanned().await;
-        }
-        let mut after = Vec::new();
-        loop {
-            let code = (Language::Flush, after.into(), false);
-            after = submit(&self.context, &self.namespace, code, Vec::new()).await?;
-            if after.is_empty() {
-                return Ok(());
-            }
+        };
+        let code = (Language::Flush, Bytes::new(), false);
+        submit(&self.context, &self.namespace, code, Vec::new()).await?;
+        let namespace = self.namespace.record.namespace;
+        let query = Query::Cache(CacheQuery::Count { namespace });
+        match scan::query_keys(&self.context, shard, query).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(CallError::Unknown(shard).into()),
         }
     }
 

@@ -186,6 +186,16 @@ impl Held {
         self.invalidation = invalidation;
     }
 
+    pub(super) fn claims(&self) -> &[Claim] {
+        &self.claims
+    }
+
+    /// The batch is not committed. Its waiters keep their places, and its jobs are returned to run again.
+    pub(super) fn undo(self) -> impl Iterator<Item = Job> {
+        self.claims.into_iter().for_each(Claim::put_back);
+        self.ran.into_iter().map(|ran| ran.job)
+    }
+
     pub(super) const fn has_messages(&self) -> bool {
         !self.messages.is_empty()
     }

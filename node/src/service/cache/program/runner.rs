@@ -106,7 +106,8 @@ impl Runner {
         }
     }
 
-    /// Runs jobs, and proposes their transaction; they are answered later. Returns those that did not fit.
+    /// Runs jobs, and proposes their transaction; they are answered later. Returns those that did not fit, or
+    /// all if a waiter that they have served cannot get its reply.
     pub(super) async fn run(
         &self,
         context: &Arc<NodeContext>,
@@ -150,6 +151,9 @@ impl Runner {
         let Some((batch, view)) = ran else {
             return jobs;
         };
+        if !home.confirm_clients(batch.held.claims()).await {
+            return batch.held.undo().chain(jobs).collect();
+        }
         turn.leave_out(jobs.len());
         let is_large = batch.bytes > MAX_BATCH_BYTES || batch.execution.has_many_keys();
         let finished = block_in_place_if(is_large, || view.finish(crc32fast::hash));
@@ -169,8 +173,13 @@ impl Runner {
         tenant: Option<&str>,
     ) -> Result<(Batch, View), Failure> {
         let (home, namespace) = (reservation.home(), self.namespace);
-        let definition = home.memory(|memory| memory.definition(namespace).cloned());
-        let definition = definition.ok_or(Failure::NotDone)?.map_err(refused)?;
+        let definition = home.memory(|memory| {
+            (!memory.is_flushing(namespace)).then(|| memory.definition(namespace).cloned())
+        });
+        let definition = definition
+            .flatten()
+            .ok_or(Failure::NotDone)?
+            .map_err(refused)?;
         let source = Arc::new(Source {
             home: Arc::clone(home),
             namespace,
@@ -242,7 +251,7 @@ impl Runner {
         if commit.work() >= Machine::HEAVY_WORK {
             block_in_place(|| commit.attach_results(&mut finished.written));
         }
-        let Ok(proposed) = reservation.propose(commit, finished.values) else {
+        let Ok(proposed) = reservation.propose(commit.into_command(), finished.values) else {
             return batch.held.answer(Some(&Failure::NotDone));
         };
         let number = self.pending.lock().add(finished.written);
@@ -269,7 +278,7 @@ impl Runner {
 }
 
 /// None if the transaction is applied.
-fn failure_of(proposed: Result<Reply, RequestError>) -> Option<Failure> {
+pub(super) fn failure_of(proposed: Result<Reply, RequestError>) -> Option<Failure> {
     match proposed {
         Ok(Reply::Cache(_)) => None,
         Ok(Reply::Refused(Refusal::Cache(refusal))) => Some(refused(refusal)),

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{check::checked, remote, runner::Runner, window::Window};
+use super::{check::checked, flush, remote, runner::Runner, window::Window};
 use crate::{
     error::{fault::Fault, reason::Reason},
     service::{
@@ -186,6 +186,12 @@ async fn serve_queue(
         }
         let turn = window.start(batch.len());
         match context.cache.homes.get(shard).filter(|it| it.is_serving()) {
+            Some(home) if batch.iter().any(is_flush) => {
+                for job in batch {
+                    let outcome = Box::pin(flush::begin(&home, &job.task)).await;
+                    job.answer(outcome);
+                }
+            }
             Some(home) => {
                 let left = runner.run(&context, &home, batch, turn).await;
                 for job in left.into_iter().rev() {
@@ -197,7 +203,11 @@ async fn serve_queue(
     }
 }
 
-/// As many of the first jobs as one transaction has room for.
+fn is_flush(job: &Job) -> bool {
+    job.task.language == Language::Flush
+}
+
+/// As many of the first jobs as one transaction has room for. Flushes share no batch with other programs.
 fn next_batch(waiting: &mut VecDeque<Job>) -> VecDeque<Job> {
     let (mut batch, mut keys, mut bytes) = (VecDeque::new(), 0, 0);
     let now = Instant::now();
@@ -207,7 +217,9 @@ fn next_batch(waiting: &mut VecDeque<Job>) -> VecDeque<Job> {
             continue;
         }
         keys += job.task.keys.len();
-        if !batch.is_empty() && (keys > MAX_BATCH_KEYS || bytes > MAX_BATCH_BYTES) {
+        let is_full = keys > MAX_BATCH_KEYS || bytes > MAX_BATCH_BYTES;
+        let first = batch.front();
+        if first.is_some_and(|first| is_full || is_flush(first) != is_flush(&job)) {
             waiting.push_front(job);
             break;
         }

@@ -30,7 +30,7 @@ pub(super) async fn note(
     for (ordinal, pod) in &seen.observed.pods {
         if let Some(metadata) = marks(valid, seen, *ordinal, &pod.uid) {
             let name = format!("{}-{ordinal}", valid.name);
-            let patched = Box::pin(patch(&pods, &name, metadata)).await;
+            let patched = Box::pin(patch_metadata(&pods, &name, metadata)).await;
             patched.map_err(refused("zone of a pod"))?;
         }
     }
@@ -44,7 +44,7 @@ pub(super) async fn note(
         "resourceVersion": seen.cluster_version,
         "annotations": {PLACEMENT_ANNOTATION: notes},
     });
-    let patched = Box::pin(patch(&clusters, &valid.name, metadata)).await;
+    let patched = Box::pin(patch_metadata(&clusters, &valid.name, metadata)).await;
     patched.map_err(refused("annotation of the SyncCluster"))
 }
 
@@ -69,7 +69,11 @@ fn marks(valid: &Valid, seen: &Dereferenced, ordinal: Ordinal, uid: &str) -> Opt
     (!is_marked).then(|| json!({"uid": uid, "annotations": annotations, "labels": labels}))
 }
 
-async fn patch<K>(api: &Api<K>, name: &str, metadata: Value) -> kube::Result<()>
+/// Merges metadata into an object, unless that has gone or changed.
+///
+/// # Errors
+/// If the API server refuses.
+pub async fn patch_metadata<K>(api: &Api<K>, name: &str, metadata: Value) -> kube::Result<()>
 where
     K: Clone + std::fmt::Debug + DeserializeOwned,
 {

@@ -14,9 +14,9 @@ use k8s_openapi::{
 };
 
 use super::{
-    BuildError, CONTAINER, IMAGE_ANNOTATION, MACHINE_ANNOTATION, VOLUME, Valid, ZONE_ANNOTATION,
-    allowed_hosts, defaults, encryption, external_host, keygen, labels, non_empty, oidc, overlay,
-    pod_host, separation, tls,
+    BuildError, CONTAINER, IMAGE_ANNOTATION, MACHINE_ANNOTATION, VOLUME, VOLUME_ANNOTATION, Valid,
+    ZONE_ANNOTATION, allowed_hosts, defaults, encryption, external_host, keygen, labels, non_empty,
+    oidc, overlay, pod_host, separation, tls,
 };
 use crate::{
     controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
@@ -39,6 +39,8 @@ const ZONE_MOUNT: &str = "/etc/lockstep-zone";
 const ZONE_FILE: &str = "zone";
 /// The same with the machine's name.
 const MACHINE_FILE: &str = "machine";
+/// The same with what the operator knows of the volume.
+const VOLUME_FILE: &str = "volume";
 /// How long a node may take to hand its leads over and stop, in seconds.
 const GRACE_SECONDS: i64 = 60;
 /// How long a node may take to open its data, in probes of 2 s: ten minutes, after which it hangs.
@@ -210,6 +212,7 @@ fn zone_volume() -> Volume {
     let items = vec![
         file(ZONE_FILE, ZONE_ANNOTATION),
         file(MACHINE_FILE, MACHINE_ANNOTATION),
+        file(VOLUME_FILE, VOLUME_ANNOTATION),
     ];
     Volume {
         name: ZONE_VOLUME.to_owned(),
@@ -272,22 +275,6 @@ pub(crate) fn has_second_seed(pod: &PodSpec) -> bool {
 }
 
 fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
-    let field = |name: &str, path: &str| EnvVar {
-        name: name.to_owned(),
-        value_from: Some(EnvVarSource {
-            field_ref: Some(ObjectFieldSelector {
-                api_version: Some("v1".to_owned()),
-                field_path: path.to_owned(),
-            }),
-            ..EnvVarSource::default()
-        }),
-        value: None,
-    };
-    let value = |name: &str, value: String| EnvVar {
-        name: name.to_owned(),
-        value: Some(value),
-        value_from: None,
-    };
     let host = pod_host(valid, "$(LOCKSTEP_NAME)");
     let public = external_host(valid, "$(LOCKSTEP_NAME)").unwrap_or_else(|| host.clone());
     let any = if served.is_ipv6 { "[::]" } else { "0.0.0.0" };
@@ -334,7 +321,39 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
     environment.extend(oidc::environment(valid));
     environment.extend(defaults::environment(valid));
     environment.extend(allowed_hosts::environment(valid));
-    let machine_file = format!("{ZONE_MOUNT}/{MACHINE_FILE}");
-    environment.push(value("LOCKSTEP_MACHINE_FILE", machine_file));
+    environment.extend(annotation_environment());
     environment
+}
+
+/// Where a node reads what the operator notes at its pod.
+fn annotation_environment() -> [EnvVar; 3] {
+    let path = |file| format!("{ZONE_MOUNT}/{file}");
+    [
+        value("LOCKSTEP_MACHINE_FILE", path(MACHINE_FILE)),
+        value("LOCKSTEP_VOLUME_FILE", path(VOLUME_FILE)),
+        field("LOCKSTEP_POD_UID", "metadata.uid"),
+    ]
+}
+
+fn value(name: &str, value: String) -> EnvVar {
+    EnvVar {
+        name: name.to_owned(),
+        value: Some(value),
+        value_from: None,
+    }
+}
+
+/// A variable with a field of the pod.
+fn field(name: &str, path: &str) -> EnvVar {
+    EnvVar {
+        name: name.to_owned(),
+        value_from: Some(EnvVarSource {
+            field_ref: Some(ObjectFieldSelector {
+                api_version: Some("v1".to_owned()),
+                field_path: path.to_owned(),
+            }),
+            ..EnvVarSource::default()
+        }),
+        value: None,
+    }
 }

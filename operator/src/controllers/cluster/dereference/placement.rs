@@ -13,7 +13,10 @@ use kube::{Api, Client, ResourceExt as _, api::ListParams, core::PartialObjectMe
 
 use crate::{
     controllers::cluster::{
-        build::{EXTRA_LABEL, MACHINE_ANNOTATION, PLACEMENT_ANNOTATION, ZONE_ANNOTATION},
+        build::{
+            EXTRA_LABEL, MACHINE_ANNOTATION, PLACEMENT_ANNOTATION, VOLUME_ANNOTATION,
+            ZONE_ANNOTATION,
+        },
         machines::{self, Unzoned, ZONE_LABEL},
         observed::{Level, Notes, Ordinal, Placement, Site},
         tolerance::shortfall,
@@ -40,6 +43,9 @@ pub(super) async fn read(
     for (ordinal, pod) in pods {
         if pod.labels().contains_key(EXTRA_LABEL) {
             placement.extra.insert(*ordinal);
+        }
+        if let Some(told) = pod.annotations().get(VOLUME_ANNOTATION) {
+            placement.told_volumes.insert(*ordinal, told.clone());
         }
         let Some(machine) = pod.spec.as_ref().and_then(|spec| spec.node_name.clone()) else {
             continue;

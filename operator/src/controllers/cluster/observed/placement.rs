@@ -15,6 +15,8 @@ pub struct Placement {
     pub sites: BTreeMap<Ordinal, Site>,
     /// The pods whose annotation names their machine.
     pub told: BTreeSet<Ordinal>,
+    /// What each pod was told about its volume.
+    pub told_volumes: BTreeMap<Ordinal, String>,
     /// The pods that are labelled as extra ones.
     pub extra: BTreeSet<Ordinal>,
     /// The machines that would accept a pod, if they have the resources. Read only while pods are crowded.

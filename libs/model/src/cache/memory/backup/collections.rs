@@ -56,7 +56,7 @@ impl Memory {
         from: Option<(CacheKey, usize)>,
     ) -> (Vec<SavedPart>, Option<(CacheKey, usize)>) {
         let (first, mut rank) = from.unwrap_or_else(|| (CacheKey::from_prefix(namespace, &[]), 0));
-        let is_there = self.namespaces.contains_key(&namespace);
+        let is_there = self.is_exported(namespace);
         let rows = self.rows.range(namespace, Bound::Included(first.name()));
         let rows = rows.take_while(|_| is_there);
         let (mut parts, mut bytes, mut count) = (Vec::new(), 0, 0);

@@ -29,6 +29,8 @@ tagged!(CacheCommand, "cache command", {
     101 => ArchiveAnswers { keys: count_within("number of keys", 0..=MAX_FORGOTTEN) },
     102 => ExpireTraced { key, version, then },
     103 => ForgetTraced,
+    104 => BeginFlush { namespace, slot, sequence },
+    105 => EndFlush { namespace },
 });
 
 fn boxed<T: Decode>(input: &mut Reader<'_>) -> Result<Box<T>, DecodeError> {

@@ -34,6 +34,7 @@ tagged!(CacheAnswer, "cache answer", {
     6 => Changes { now, changes },
     42 => Patched(view, patches),
     43 => Count(count),
+    44 => Flushing,
 });
 
 tagged!(Changes, "changes of the cache", {

@@ -4,11 +4,13 @@
 //! replies are stored and released with its commit.
 //!
 //! Invariants: a waiter is here once, however many streams have named it. It is woken only if it has surely taken nothing.
+//! What it takes is committed only if its node has confirmed, after the command has run, that its client is connected.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     ops::Bound,
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -17,14 +19,16 @@ use lockstep_model::cache::{
     memory::receipt::{ProgramId, ProgramStatus, SlotId},
 };
 use tokio::{
-    sync::{Notify, mpsc},
-    time::Instant,
+    sync::{Notify, mpsc, oneshot},
+    time::{Instant, timeout_at},
 };
 
 use super::ShardHome;
 
 /// Most keys that one program looks at for their waiters.
 const MAX_DUE_KEYS: usize = 1_024;
+/// How long a node may take to confirm its clients. The namespace's programs wait meanwhile, once for a node that hangs.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The slot and the sequence number of a waiter's command.
 type Ticket = (SlotId, u64);
@@ -49,9 +53,11 @@ pub struct Blocked {
     pub is_leaving: bool,
 }
 
-/// What a stream has to tell its node. Each waiter gets at most one.
+/// What a stream has to tell its node. All but the first end the wait.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Signal {
+    /// It is about to take something, if its client is still connected.
+    Asked(u64),
     /// It is forgotten, and has taken nothing.
     Woken(u64),
     /// Its command has run. The reply may not be stored any more.
@@ -73,6 +79,8 @@ struct Waiter {
     blocked: Blocked,
     stream: u64,
     is_claimed: bool,
+    /// Set while its stream is asked about its client. Dropping it says that the client is gone.
+    confirmation: Option<oneshot::Sender<()>>,
 }
 
 struct Stream {
@@ -136,6 +144,35 @@ impl BlockedTable {
         }
     }
 
+    /// As [`Self::dismiss`], for one whose client cannot be reached any more.
+    fn disconnect(&mut self, ticket: Ticket) {
+        if let Some(waiter) = self.waiters.get_mut(&ticket) {
+            waiter.confirmation = None;
+        }
+        self.dismiss(ticket);
+    }
+
+    /// Asks a waiter's node about its client. Returns the number of its stream, and the answer; none if the stream has ended.
+    fn ask(&mut self, ticket: Ticket) -> Option<(u64, oneshot::Receiver<()>)> {
+        let waiter = self.waiters.get_mut(&ticket)?;
+        let stream = self.streams.get(&waiter.stream)?;
+        stream.signals.send(Signal::Asked(waiter.blocked.id)).ok()?;
+        let (confirmation, answer) = oneshot::channel();
+        waiter.confirmation = Some(confirmation);
+        Some((waiter.stream, answer))
+    }
+
+    fn confirm(&mut self, ticket: Ticket) {
+        let waiter = self.waiters.get_mut(&ticket);
+        if let Some(confirmation) = waiter.and_then(|it| it.confirmation.take()) {
+            let _late = confirmation.send(());
+        }
+    }
+
+    fn ticket(&self, number: u64, id: u64) -> Option<Ticket> {
+        self.streams.get(&number)?.tickets.get(&id).copied()
+    }
+
     /// `status` is asked only about a waiter that is not here, for which no commit can be under way.
     fn add(&mut self, number: u64, blocked: Blocked, status: impl FnOnce() -> ProgramStatus) {
         let (ticket, id) = ((blocked.program.slot, blocked.program.sequence), blocked.id);
@@ -157,12 +194,16 @@ impl BlockedTable {
             stream.has_due.notify_one();
         }
         if let Some(waiter) = self.waiters.get_mut(&ticket) {
+            if waiter.stream != number {
+                waiter.confirmation = None;
+            }
             (waiter.stream, waiter.blocked.is_leaving) = (number, is_leaving);
         } else {
             let waiter = Waiter {
                 blocked,
                 stream: number,
                 is_claimed: false,
+                confirmation: None,
             };
             self.waiters.insert(ticket, waiter);
             match status() {
@@ -232,7 +273,7 @@ impl BlockedTable {
     fn close(&mut self, number: u64) {
         let streams = self.streams.remove(&number).into_iter();
         for ticket in streams.flat_map(|it| it.tickets.into_values()) {
-            self.dismiss(ticket);
+            self.disconnect(ticket);
         }
     }
 }
@@ -361,6 +402,36 @@ impl ShardHome {
         })
     }
 
+    /// Asks the nodes whether the clients that have taken something are still connected, all at once. If one is not, or its
+    /// node does not answer, the run has to be undone. All waiters of such a node are woken: it may be only slow, and then
+    /// they try by themselves.
+    pub async fn confirm_clients(&self, claims: &[Claim]) -> bool {
+        let takers = claims.iter().filter(|claim| claim.receipt().is_some());
+        let tickets: Vec<Ticket> = takers.filter_map(|claim| claim.ticket).collect();
+        if tickets.is_empty() {
+            return true;
+        }
+        let asked: Vec<_> = {
+            let mut table = self.blocked.lock();
+            tickets.iter().filter_map(|it| table.ask(*it)).collect()
+        };
+        let deadline = Instant::now() + self.router.health.allow(CONFIRM_TIMEOUT, 2);
+        let (mut confirmed, mut silent) = (0, BTreeSet::new());
+        // It waits for all, so that no answer is left over for the next question.
+        for (stream, answer) in asked {
+            match timeout_at(deadline, answer).await {
+                Ok(answer) => confirmed += usize::from(answer.is_ok()),
+                Err(_) => {
+                    silent.insert(stream);
+                }
+            }
+        }
+        for stream in silent {
+            self.blocked.lock().dismiss_all(stream);
+        }
+        confirmed == tickets.len()
+    }
+
     /// A key has changed, and no program has served its waiters.
     pub fn mark_due(&self, key: &CacheKey) {
         let mut table = self.blocked.lock();
@@ -383,13 +454,18 @@ impl BlockedStream {
         !self.home.leads(self.term)
     }
 
-    /// Some waiters have gone, and others wait or want to leave. The home must have begun, so that it has all receipts.
-    pub fn update(&self, left: &[u64], named: Vec<Blocked>) {
+    /// Some waiters have gone, some are confirmed, and others wait or want to leave. The home must have begun, so that it
+    /// has all receipts.
+    pub fn update(&self, left: &[u64], connected: &[u64], named: Vec<Blocked>) {
         let mut table = self.home.blocked.lock();
         for id in left {
-            let stream = table.streams.get(&self.number);
-            if let Some(ticket) = stream.and_then(|it| it.tickets.get(id).copied()) {
-                table.dismiss(ticket);
+            if let Some(ticket) = table.ticket(self.number, *id) {
+                table.disconnect(ticket);
+            }
+        }
+        for id in connected {
+            if let Some(ticket) = table.ticket(self.number, *id) {
+                table.confirm(ticket);
             }
         }
         for blocked in named {
@@ -445,9 +521,8 @@ impl Drop for BlockedStream {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use lockstep_model::cache::id::CacheValue;
+    use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
 
@@ -511,6 +586,45 @@ mod tests {
             };
             assert_eq!(signals.try_recv(), Ok(expected));
             assert!(table.waiters.is_empty() && table.queues.is_empty());
+        }
+    }
+
+    #[test]
+    fn only_the_stream_that_was_asked_confirms_a_client() {
+        type Event = fn(&mut BlockedTable, u64, Ticket);
+        let events: [(Event, _); 5] = [
+            (|table, _, ticket| table.confirm(ticket), Ok(())),
+            (
+                |table, _, ticket| table.disconnect(ticket),
+                Err(TryRecvError::Closed),
+            ),
+            (
+                |table, stream, _| table.close(stream),
+                Err(TryRecvError::Closed),
+            ),
+            (
+                |table, _, ticket| {
+                    let (new, _, _signals) = table.open(NAMESPACE);
+                    table.add(new, blocked(1, "a", false), || ProgramStatus::New);
+                    table.confirm(ticket);
+                },
+                Err(TryRecvError::Closed),
+            ),
+            // A client whose timeout has passed still takes its reply.
+            (
+                |table, stream, _| table.add(stream, blocked(1, "a", true), || ProgramStatus::New),
+                Err(TryRecvError::Empty),
+            ),
+        ];
+        for (event, expected) in events {
+            let mut table = BlockedTable::default();
+            let (stream, _, mut signals) = table.open(NAMESPACE);
+            table.add(stream, blocked(1, "a", false), || ProgramStatus::New);
+            let (ticket, _) = claim(&mut table, None).unwrap();
+            let (_, mut answer) = table.ask(ticket).unwrap();
+            assert_eq!(signals.try_recv(), Ok(Signal::Asked(1)));
+            event(&mut table, stream, ticket);
+            assert_eq!(answer.try_recv(), expected);
         }
     }
 

@@ -110,6 +110,22 @@ impl ShardHome {
         }
     }
 
+    /// All keys of a namespace are deleted. As in Redis, that has no notifications. Returns once the nodes have told
+    /// the clients that track it.
+    pub(super) async fn announce_flush(&self, namespace: NamespaceId) {
+        if !self.broker.has_listeners() {
+            return;
+        }
+        let Some(database) = self.database(namespace).await else {
+            return self.broker.invalidate_all().await;
+        };
+        let all = database.and_then(|it| self.broker.invalidation(it, std::iter::empty()));
+        if let Some(all) = all {
+            let broadcast = self.broker.broadcast(vec![all]).await;
+            let _needs_no_majority = self.broker.confirm(broadcast).await;
+        }
+    }
+
     async fn tell_listeners(&self, key: &CacheKey, notification: Option<Notification>) {
         let database = match self.database(key.namespace()).await {
             Some(Some(database)) => database,

@@ -10,6 +10,7 @@
 //! - `back-local` acknowledges earlier, and an agent may go by a newer or an older policy than the shard. So the directory
 //!   decides whether a key may be dirty, not the policy. Only a `one_shard` namespace can never be `back-local`.
 //! - An expired value is not reported as absent: its deletion has to be committed first.
+//! - Nothing is read during a flush, which takes effect only at its end.
 //!
 //! Invariant: whatever cannot be answered at once and for sure is declined, and its reader takes a line or runs a program.
 
@@ -84,7 +85,7 @@ impl ShardHome {
         confirmed: Option<Term>,
         read: impl Fn(RowRef<'_>, ShardTime) -> Option<T>,
     ) -> Option<(Vec<T>, ShardTime)> {
-        let (found, time, evicts) = self.read_leased(confirmed, |memory, time| {
+        let (found, time, evicts) = self.read_leased(namespace, confirmed, |memory, time| {
             memory
                 .definition(namespace)
                 .ok()
@@ -121,7 +122,7 @@ impl ShardHome {
                 home.may_be_dirty(now(), key),
             )
         };
-        let (found, evicts) = self.read_leased(confirmed, |memory, time| {
+        let (found, evicts) = self.read_leased(namespace, confirmed, |memory, time| {
             let definition = memory.definition(namespace).ok()?;
             if definition.redis.is_some() || (may_be_dirty && !definition.one_shard) {
                 return None;
@@ -153,7 +154,7 @@ impl ShardHome {
         limit: usize,
         confirmed: Option<Term>,
     ) -> Option<(Vec<(CacheKey, Kind)>, bool)> {
-        self.read_leased(confirmed, |memory, time| {
+        self.read_leased(namespace, confirmed, |memory, time| {
             memory.definition(namespace).ok()?;
             let (mut keys, mut bytes) = (Vec::with_capacity(limit), 0);
             let rows = memory.scan(namespace, prefix, after);
@@ -176,11 +177,15 @@ impl ShardHome {
 
     fn read_leased<T>(
         &self,
+        namespace: NamespaceId,
         confirmed: Option<Term>,
         read: impl FnOnce(&Memory, ShardTime) -> Option<T>,
     ) -> Option<T> {
         let (term, time) = (self.term()?, self.replica.time.now());
-        let found = self.memory_unless_heavy(|memory| read(memory, time))??;
+        let found = self.memory_unless_heavy(|memory| match memory.is_flushing(namespace) {
+            true => None,
+            false => read(memory, time),
+        })??;
         let is_confirmed = confirmed == Some(term) || self.replica.leads();
         (is_confirmed && self.led_term() == Some(term)).then_some(found)
     }

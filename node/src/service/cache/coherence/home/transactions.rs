@@ -18,7 +18,6 @@ use lockstep_model::{
     cache::{
         home::HomeEvent,
         id::{CacheKey, CacheValue, ReservationId, Term, Version},
-        memory::commit::Commit,
     },
 };
 use parking_lot::Mutex;
@@ -150,15 +149,14 @@ impl Reservation {
     /// If it has none, and so is never applied.
     pub fn propose(
         &self,
-        commit: Commit,
+        command: CacheCommand,
         values: Vec<CacheValue>,
     ) -> Result<Enqueued, RequestError> {
         let Some(proposer) = self.home.proposer(self.term) else {
             return Err(RequestError::NotLeader { leader: None });
         };
         let bodies = values.into_iter().map(Bytes::from_owner).collect();
-        let command = commit.into_command().into();
-        proposer.enqueue_with(command, bodies)
+        proposer.enqueue_with(command.into(), bodies)
     }
 
     /// Returns when a transaction whose outcome is unknown cannot be applied under this home any more.

@@ -192,6 +192,7 @@ impl World {
                     led: u32::try_from(led).unwrap(),
                     held: self.placed(*id),
                     placed: self.placed(*id),
+                    epoch: 0,
                 },
             )
         });
