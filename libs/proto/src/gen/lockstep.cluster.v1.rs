@@ -350,7 +350,8 @@ pub struct BackupRequest {
     /// keys, and Redis credentials.
     #[prost(bool, tag = "1")]
     pub with_contents: bool,
-    /// The caller encrypts what it gets. Otherwise contents that require encryption are refused.
+    /// The caller encrypts what it gets. Otherwise contents that require encryption are refused, and Redis credentials are
+    /// left out; without `with_contents`, the call is refused while there are any.
     #[prost(bool, tag = "2")]
     pub encrypted: bool,
 }
