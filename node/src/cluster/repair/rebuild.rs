@@ -56,7 +56,7 @@ pub async fn vouched_reach(router: &Router, shard: ShardId) -> Option<LogId> {
         match answer {
             Ok(reach) => return Some(reach),
             Err(status) => {
-                tracing::debug!(%shard, %status, "a peer does not vouch for the replica")
+                tracing::debug!(%shard, %status, "a peer does not vouch for the replica");
             }
         }
     }

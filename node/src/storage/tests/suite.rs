@@ -227,7 +227,7 @@ async fn openrafts_suite_passes_and_touches_no_other_shard() {
         neighbours: Mutex::default(),
     };
     builder.fill(ShardId(1)).await;
-    Suite::test_store(&builder).await.unwrap();
+    Box::pin(Suite::test_store(&builder)).await.unwrap();
 
     let neighbours = builder.neighbours.into_inner();
     assert!(
