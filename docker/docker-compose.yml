@@ -67,6 +67,8 @@ services:
       LOCKSTEP_CONFIG: /run/secrets/settings
       LOCKSTEP_TLS_DIR: /pki/nodes
       LOCKSTEP_AUTH_DIR: /pki/nodes
+      # Scaling up gives a container the name and the certificate of one that was removed.
+      LOCKSTEP_MAY_REJOIN: "true"
       # Counts only where an override turns authentication off.
       LOCKSTEP_ALLOWED_HOSTS: "${LOCKSTEP_ALLOWED_HOSTS:-host.docker.internal},node.${LOCKSTEP_NETWORK:-distributed_net}"
       LOCKSTEP_SHARDS: ${LOCKSTEP_SHARDS:-8}

@@ -186,7 +186,12 @@ fn start_upgraded(
     stop: &CancellationToken,
 ) {
     let (router, authorizer) = (&node.router, &security.authorizer);
-    let describing = describe_self(config.clone(), identity, Arc::clone(router));
+    let describing = describe_self(
+        config.clone(),
+        identity,
+        Arc::clone(router),
+        security.tls.clone(),
+    );
     let describing = Box::pin(stop.clone().run_until_cancelled_owned(describing));
     let describing = async move { describing.await.unwrap_or_default() };
     components.spawn(component("the description of this node", describing));

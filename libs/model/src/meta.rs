@@ -5,6 +5,7 @@
 
 pub mod accounts;
 pub mod backup;
+pub mod certificates;
 mod change;
 mod codec;
 pub mod command;
@@ -40,6 +41,7 @@ pub use recovered::RecoverError;
 pub use register::{ENDED, MAX_MANAGER_BYTES};
 pub use reply::{MetaRefusal, MetaReply};
 
+use certificates::{CertificateReport, Certificates, Fingerprint};
 use move_tasks::{MoveTaskChange, MoveTasks};
 use namespaces::NamespaceTable;
 use notifications::{NotificationChange, Notifications};
@@ -104,6 +106,7 @@ struct Founded {
     quotas: Quotas,
     notifications: Notifications,
     requests: Requests,
+    certificates: Certificates,
 }
 
 impl Meta {
@@ -183,12 +186,20 @@ impl Meta {
             MetaQuery::Declared => {
                 MetaAnswer::Declared(shown.map(|it| it.declared.clone()).unwrap_or_default())
             }
+            MetaQuery::RemovedNode { fingerprint } => self.removed_node(*fingerprint),
             MetaQuery::Quotas => MetaAnswer::Quotas(self.quotas()),
             MetaQuery::Notifications => MetaAnswer::Notifications(self.notifications()),
             MetaQuery::Names { queues, namespaces } => {
                 MetaAnswer::Names(self.names(queues, namespaces))
             }
         }
+    }
+
+    fn removed_node(&self, fingerprint: Fingerprint) -> MetaAnswer {
+        MetaAnswer::RemovedNode(self.founded.as_ref().and_then(|founded| {
+            let node = founded.certificates.node_of(fingerprint)?;
+            (!founded.nodes.contains_key(&node)).then_some(node)
+        }))
     }
 
     fn quotas(&self) -> Quotas {
@@ -305,6 +316,7 @@ impl Meta {
             } => self.change(|founded| founded.set_replicas(shard, voters, learners, as_of)),
             MetaCommand::SetLayout(layout) => self.change(|it| Ok(it.set_layout(layout))),
             MetaCommand::SetMachine { node, machine } => self.set_machine(node, machine),
+            MetaCommand::ReportCertificate(report) => self.report_certificate(&report),
             MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
             MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
             MetaCommand::MoveTasks(change) => self.change(|it| Ok(it.change_move_tasks(change))),
@@ -323,9 +335,7 @@ impl Meta {
                 closed_by,
                 is_empty,
             } => self.change_queues(|queues| queues.conclude(queue, closed_by, is_empty)),
-            MetaCommand::QueueTold { queue, revision } => {
-                self.change_queues(|queues| Ok(queues.told(queue, revision)))
-            }
+            MetaCommand::QueueTold { queue, revision } => self.queue_told(queue, revision),
             MetaCommand::DefineNamespace {
                 name,
                 manager,
@@ -377,6 +387,14 @@ impl Meta {
 
     fn set_machine(&mut self, node: NodeId, machine: String) -> Reply {
         self.change(|founded| founded.set_machine(node, machine))
+    }
+
+    fn report_certificate(&mut self, report: &CertificateReport) -> Reply {
+        self.change(|founded| founded.report_certificate(report))
+    }
+
+    fn queue_told(&mut self, queue: QueueId, revision: u64) -> Reply {
+        self.change_queues(|queues| Ok(queues.told(queue, revision)))
     }
 
     fn delete_queue(&mut self, queue: QueueId, manager: &str) -> Reply {
@@ -479,6 +497,7 @@ impl Founded {
             quotas: Quotas::default(),
             notifications: Notifications::default(),
             requests: Requests::default(),
+            certificates: Certificates::default(),
         };
         founded.check()?;
         Ok(founded)

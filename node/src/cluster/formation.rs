@@ -343,7 +343,7 @@ impl Lobby {
                         return self.activate(identity.clone()).await;
                     }
                     None if answer.active => {
-                        if let Some(identity) = self.ask_to_join(address, client).await? {
+                        if let Some(identity) = self.ask_to_join(address).await? {
                             return Ok(identity);
                         }
                     }
@@ -406,9 +406,9 @@ impl Lobby {
                 (address, client, self.ask(client, round).await)
             });
             let answers = futures::future::join_all(answers).await;
-            for (address, client, answer) in &answers {
+            for (address, _, answer) in &answers {
                 if answer.as_ref().is_some_and(|answer| answer.active)
-                    && let Some(identity) = self.ask_to_join(address, client).await?
+                    && let Some(identity) = self.ask_to_join(address).await?
                 {
                     return Ok(Gathered::Joined(identity));
                 }

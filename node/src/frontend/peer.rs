@@ -510,6 +510,9 @@ impl PeerService for PeerServer {
         let remote = Remote::of(request.extensions());
         let request = request.into_inner();
         remote.origin.is_node(Some(&request.name))?;
+        if let Some(fingerprint) = remote.fingerprint {
+            joining::check_certificate(&router, fingerprint).await?;
+        }
         let (name, address) = (request.name.clone(), request.peer_address.clone());
         let joined = joining::admit(&router, self.lobby.storage(), request).await?;
         self.authorizer.record_join(&remote, &name, &address);

@@ -127,6 +127,8 @@ pub struct Config {
     pub insecure: bool,
     /// Whether plain text is still spoken beside TLS.
     pub tls_mode: TlsMode,
+    /// The node's certificate may join the cluster again after the node was removed.
+    pub may_rejoin: bool,
     /// The keys of the data directory; none: it is not encrypted.
     pub encryption_key_file: Option<PathBuf>,
     /// More host names that a node without authentication answers to.
@@ -262,6 +264,13 @@ struct Checker {
     listeners: Vec<(&'static str, SocketAddr)>,
 }
 
+const fn timing(raw: &Raw) -> Timing {
+    Timing {
+        election_timeout: Duration::from_millis(raw.election_timeout_ms),
+        heartbeat: Duration::from_millis(raw.heartbeat_ms),
+    }
+}
+
 /// 0 stands for a setting that is off, or left to the node.
 fn unless_zero(number: u64) -> Option<u64> {
     Some(number).filter(|number| *number != 0)
@@ -273,6 +282,7 @@ impl Checker {
         let (auth, tls_mode) = (self.auth(&raw), self.tls(&raw));
         let queue_defaults = self.queue_defaults(&raw);
         let cache_write_policy = self.write_policy(&raw.cache_write_policy);
+        let timing = timing(&raw);
         let client_listen = self.listen("client_listen", &raw.client_listen);
         let peer_listen = self.listen("peer_listen", &raw.peer_listen);
         let http_listen = self.listen("http_listen", &raw.http_listen);
@@ -310,10 +320,7 @@ impl Checker {
             shards: raw.shards,
             lock_shards: Some(raw.lock_shards).filter(|count| *count != 0),
             replication_factor: raw.replication_factor,
-            timing: Timing {
-                election_timeout: Duration::from_millis(raw.election_timeout_ms),
-                heartbeat: Duration::from_millis(raw.heartbeat_ms),
-            },
+            timing,
             snapshot_entries: raw.snapshot_entries,
             log_budget: unless_zero(raw.log_budget_mib << 20),
             memory: unless_zero(raw.memory_mib << 20),
@@ -330,6 +337,7 @@ impl Checker {
             auth,
             insecure: raw.insecure,
             tls_mode,
+            may_rejoin: raw.may_rejoin,
             allowed_hosts,
             encryption_key_file: raw.encryption_key_file,
             declare_needs_admin: raw.declare_needs_admin,

@@ -1,19 +1,19 @@
 //! What a node says of itself, and of what keeps it from being heard.
 //!
-//! Invariant: it is repeated until the meta shard has it; nothing else waits for it. Only the zone and the machine
-//! can change while a node runs: on Kubernetes they may be written into the node's files after the start.
+//! Invariant: it is repeated until the meta shard has it; nothing else waits for it. Only the certificate, the zone and the
+//! machine can change while a node runs: on Kubernetes the last two may be written into the node's files after the start.
 
 use std::{future::pending, io, path::Path, sync::Arc, time::Duration};
 
 use lockstep_model::{
     Command, MetaCommand, ShardId,
-    meta::{MAX_MACHINE_BYTES, MAX_ZONE_BYTES, NodeRecord},
+    meta::{MAX_MACHINE_BYTES, MAX_ZONE_BYTES, NodeRecord, certificates::CertificateReport},
 };
 use tokio::time::sleep;
 
 use crate::{
     cluster::{neighbours, router::Router},
-    net::request::Request,
+    net::{request::Request, transport::tls::Tls},
     process::{config::Config, text_file},
     storage::identity::{Identity, founding_command},
     telemetry::throttle::Throttle,
@@ -29,8 +29,32 @@ static UNREADABLE: Throttle = Throttle::new();
 
 /// Writes the founding plan into the meta shard if that is not done yet, then keeps this node's record up to date.
 /// Does not end by itself.
-pub(super) async fn describe_self(config: Config, identity: Identity, router: Arc<Router>) {
+pub(super) async fn describe_self(
+    config: Config,
+    identity: Identity,
+    router: Arc<Router>,
+    tls: Tls,
+) {
     tell(&router, founding_command(&identity.plan)).await;
+    let reporting = report_certificates(&router, &tls, config.may_rejoin);
+    tokio::join!(describe(&config, &identity, &router), reporting);
+}
+
+/// Tells each certificate that the node takes up, so that none can join once the node was removed.
+async fn report_certificates(router: &Arc<Router>, tls: &Tls, may_rejoin: bool) {
+    let mut told = None;
+    while let Some(fingerprint) = tls.next_fingerprint(told).await {
+        let report = MetaCommand::ReportCertificate(CertificateReport {
+            node: router.directory().me,
+            fingerprint,
+            may_rejoin,
+        });
+        tell(router, Command::Meta(report)).await;
+        told = Some(fingerprint);
+    }
+}
+
+async fn describe(config: &Config, identity: &Identity, router: &Arc<Router>) {
     let mut told = None;
     let mut told_machine = String::new();
     loop {
@@ -45,7 +69,7 @@ pub(super) async fn describe_self(config: Config, identity: Identity, router: Ar
                 zone: zone.clone(),
                 version: crate::build_info::version().to_owned(),
             };
-            tell(&router, Command::Meta(MetaCommand::DescribeNode { node })).await;
+            tell(router, Command::Meta(MetaCommand::DescribeNode { node })).await;
             told = Some(zone);
         }
         let file = config.machine_file.as_deref();
@@ -56,7 +80,7 @@ pub(super) async fn describe_self(config: Config, identity: Identity, router: Ar
             told_machine.clone_from(&machine);
             let node = identity.node;
             tell(
-                &router,
+                router,
                 Command::Meta(MetaCommand::SetMachine { node, machine }),
             )
             .await;

@@ -67,8 +67,8 @@ pub enum OpenError {
     },
     /// Damage that concerns all shards, so that nothing can be trusted.
     #[error(
-        "the database in {path} is damaged: {source}. Nothing was changed. Have the node removed from \
-         the cluster, empty its data directory, and start it again: it then joins as a new node \
+        "the database in {path} is damaged: {source}. Nothing was changed. Empty the node's \
+         data directory, and start it again: it then joins as a new node \
          and fetches everything from its peers"
     )]
     Damaged {
@@ -81,7 +81,7 @@ pub enum OpenError {
     #[error(
         "the journal in {path} ends at write group {found}, but {acknowledged} was acknowledged: it was \
          cut off or damaged. A node that has forgotten its votes must not vote \
-         again: have it removed from the cluster, empty its data directory, and start it again: it \
+         again: empty its data directory, and start it again: it \
          then joins as a new node and fetches everything from its peers"
     )]
     LostWrites {

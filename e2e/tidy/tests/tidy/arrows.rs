@@ -38,6 +38,7 @@ const MODEL: Crate = Crate {
             "meta/quotas",
             "meta/record",
             "meta/requests",
+            "meta/certificates",
         ],
         &["locks/record", "locks/deadlock", "meta/reply"],
         &["locks/reply", "meta/register"],

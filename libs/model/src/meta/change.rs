@@ -3,7 +3,7 @@
 //! Invariants: a node id is never reused; a node is in the registry as long as it may hold
 //! anything; repeated and refused changes change nothing.
 
-use super::{Founded, Lifecycle, MAX_NODES, NodeRecord, record::check_machine};
+use super::{CertificateReport, Founded, Lifecycle, MAX_NODES, NodeRecord, record::check_machine};
 use crate::{
     codec::DecodeError,
     meta::reply::{MetaRefusal, MetaReply, Refusal, Reply},
@@ -37,6 +37,19 @@ impl Founded {
         // The snapshot of an older version has no place for it.
         if self.version >= ClusterVersion::V5 {
             self.machines.insert(node, machine);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// The revision stays, because only joins read certificates.
+    pub(super) fn report_certificate(
+        &mut self,
+        report: &CertificateReport,
+    ) -> Result<Reply, Refusal> {
+        self.lifecycle(report.node)?;
+        // The snapshot of this version has no sections.
+        if self.version != ClusterVersion::V2 {
+            self.certificates.apply(report);
         }
         Ok(Reply::Done)
     }

@@ -23,6 +23,7 @@ const MACHINES_SECTION: u8 = 52;
 const QUOTAS_SECTION: u8 = 60;
 const NOTIFICATIONS_SECTION: u8 = 65;
 const REQUESTS_SECTION: u8 = 70;
+const CERTIFICATES_SECTION: u8 = 75;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -82,6 +83,7 @@ impl Encode for Founded {
         sections::encode(QUOTAS_SECTION, &self.quotas, out);
         sections::encode(NOTIFICATIONS_SECTION, &self.notifications, out);
         sections::encode(REQUESTS_SECTION, &self.requests, out);
+        sections::encode(CERTIFICATES_SECTION, &self.certificates, out);
     }
 }
 
@@ -111,6 +113,7 @@ impl Founded {
             quotas: sections::decode(QUOTAS_SECTION, input)?,
             notifications: sections::decode(NOTIFICATIONS_SECTION, input)?,
             requests: sections::decode(REQUESTS_SECTION, input)?,
+            certificates: sections::decode(CERTIFICATES_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

@@ -4,7 +4,10 @@
 
 mod codec;
 
-use super::record::{Layout, Lifecycle, NodeRecord, Placement, Settings};
+use super::{
+    certificates::CertificateReport,
+    record::{Layout, Lifecycle, NodeRecord, Placement, Settings},
+};
 use crate::{
     cache::{
         self,
@@ -107,6 +110,8 @@ pub enum MetaCommand {
         /// The machine's name, 1..=[`MAX_MACHINE_BYTES`](super::MAX_MACHINE_BYTES) bytes.
         machine: String,
     },
+    /// A node reports which certificate it shows.
+    ReportCertificate(CertificateReport),
     /// Changes users or roles. A nearly full disk must not prevent a revocation, so it never counts as growth.
     Accounts(AccountChange),
     /// Changes topics or their subscriptions.
@@ -221,6 +226,7 @@ properties!(MetaCommand, {
     SetReplicas { .. }                 => false, true,      None, WEIGHT;
     SetLayout(_)                       => false, true,      None, WEIGHT;
     SetMachine { .. }                  => false, true,      None, WEIGHT;
+    ReportCertificate(_)               => false, true,      None, WEIGHT;
     Accounts(_)                        => false, true,      None, WEIGHT;
     Topics(change)                     => change.grows(), true,      None, WEIGHT;
     MoveTasks(_)                       => false, true,      None, WEIGHT;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    certificates::Fingerprint,
     declared::Declared,
     move_tasks::MoveTask,
     namespaces::{NamespaceRecord, UntoldNamespace},
@@ -114,6 +115,11 @@ pub enum MetaQuery {
     Quotas,
     /// The keyspace notifications of Redis databases.
     Notifications,
+    /// The node that has reported a certificate last, if it was removed.
+    RemovedNode {
+        /// Of the certificate.
+        fingerprint: Fingerprint,
+    },
     /// The names of queues and namespaces, of which data shards know only the ids.
     Names {
         /// At most [`MAX_NAMES`].
@@ -156,6 +162,8 @@ pub enum MetaAnswer {
     Quotas(Quotas),
     /// See [`MetaQuery::Notifications`].
     Notifications(Notifications),
+    /// See [`MetaQuery::RemovedNode`].
+    RemovedNode(Option<NodeId>),
     /// See [`MetaQuery::Names`].
     Names(Names),
 }
@@ -226,6 +234,7 @@ tagged!(MetaQuery, "meta query", {
         namespaces: count_within("number of namespaces", 0..=MAX_NAMES),
     },
     165 => Notifications,
+    175 => RemovedNode { fingerprint },
 });
 
 impl Encode for MetaAnswer {
@@ -248,6 +257,7 @@ impl Encode for MetaAnswer {
             Self::Quotas(quotas) => put(out, 140, &[quotas]),
             Self::Names(names) => put(out, 141, &[names]),
             Self::Notifications(table) => put(out, 165, &[table]),
+            Self::RemovedNode(node) => put(out, 175, &[node]),
             Self::Topic(topic) => put(out, 100, &[topic]),
             Self::Topics(page) => put(out, 101, &[page]),
         }
@@ -273,6 +283,7 @@ impl Decode for MetaAnswer {
             140 => Self::Quotas(Decode::decode_from(input)?),
             141 => Self::Names(Decode::decode_from(input)?),
             165 => Self::Notifications(Decode::decode_from(input)?),
+            175 => Self::RemovedNode(Decode::decode_from(input)?),
             10 => {
                 let version = Decode::decode_from(input)?;
                 let Tables(view) = Decode::decode_from(input)?;

@@ -71,6 +71,9 @@ impl Meta {
         let nonces = old.nonces.iter().filter(|(node, _)| survives(node));
         let mut machines = old.machines.clone();
         machines.retain(|node, _| survives(node));
+        // Nobody has removed the other members, so they may join again.
+        let mut certificates = old.certificates.clone();
+        certificates.retain(|node| survives(node) || !old.nodes.contains_key(node));
         let founded = Founded {
             cluster,
             settings: old.settings,
@@ -101,6 +104,7 @@ impl Meta {
             quotas: old.quotas.clone(),
             notifications: old.notifications.clone(),
             requests: old.requests.clone(),
+            certificates,
         };
         founded.check()?;
         Ok(Self {

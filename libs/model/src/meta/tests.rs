@@ -522,6 +522,7 @@ fn the_tables_of_survivors_name_nobody_else() {
     ));
 }
 
+mod certificates;
 mod namespaces;
 mod notifications;
 mod queues;

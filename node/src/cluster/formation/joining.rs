@@ -2,11 +2,11 @@
 //!
 //! Invariant: a node gets one id, however often it asks, because it stores a random number before
 //! the first request and identifies itself by that. A name or an address in use by another living
-//! node is refused.
+//! node is refused, and so is the certificate of a removed node.
 
 use lockstep_model::{
-    Answer, Command, MetaAnswer, MetaCommand, MetaReply, NodeId, Reply, ShardId,
-    meta::{ClusterView, NodeRecord},
+    Answer, Command, MetaAnswer, MetaCommand, MetaQuery, MetaReply, NodeId, Query, Reply, ShardId,
+    meta::{ClusterView, NodeRecord, certificates::Fingerprint},
 };
 use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use super::{ANSWER, FormationError, Lobby};
 use crate::{
     cluster::router::{Router, unexpected},
     error::{fault::Fault, reason::Reason},
-    net::peer::PeerClient,
+    net::peer,
     process::version,
     storage::{
         Storage,
@@ -43,7 +43,6 @@ impl Lobby {
     pub(super) async fn ask_to_join(
         &self,
         address: &str,
-        client: &PeerClient,
     ) -> Result<Option<Identity>, FormationError> {
         let request = pb::JoinRequest {
             nonce: self.nonce().await?,
@@ -55,9 +54,11 @@ impl Lobby {
             version: crate::build_info::version().to_owned(),
             cluster_versions: Some(version::to_wire(version::supported())),
         };
+        // A connection shows the certificate that it was opened with, which may have been replaced since.
+        let mut client = peer::client(address, &self.dialer)?;
         // Longer than the member looks for the meta shard's leader.
         let patience = ANSWER * 10;
-        let given = match timeout(patience, client.clone().join(request)).await {
+        let given = match timeout(patience, client.join(request)).await {
             Ok(Ok(given)) => given.into_inner(),
             Ok(Err(status)) => {
                 self.wait_for(0, format!("{address} to let it join: {}", status.message()));
@@ -97,6 +98,29 @@ impl Lobby {
             .put_meta(NONCE, &u64::to_be_bytes(nonce))
             .await?;
         Ok(nonce)
+    }
+}
+
+/// Checks the certificate of a node that asks to join.
+///
+/// # Errors
+/// If it is that of a removed node, or the meta shard has no leader.
+pub async fn check_certificate(router: &Router, fingerprint: Fingerprint) -> Result<(), Status> {
+    let query = Query::Meta(MetaQuery::RemovedNode { fingerprint });
+    match router
+        .query(ShardId::META, query)
+        .await
+        .map_err(Fault::from)?
+    {
+        Answer::Meta(MetaAnswer::RemovedNode(None)) => Ok(()),
+        Answer::Meta(MetaAnswer::RemovedNode(Some(node))) => {
+            Err(Status::permission_denied(format!(
+                "this certificate belongs to node {node}, which was removed from the cluster: to add the node again, give it a new certificate"
+            )))
+        }
+        _ => Err(Status::internal(
+            "the meta shard has answered another question",
+        )),
     }
 }
 
@@ -180,10 +204,7 @@ pub async fn admit(
 /// If it has no leader, or no cluster was founded.
 pub async fn tables(router: &Router) -> Result<ClusterView, Fault> {
     match router
-        .query(
-            ShardId::META,
-            lockstep_model::Query::Meta(lockstep_model::MetaQuery::Cluster),
-        )
+        .query(ShardId::META, Query::Meta(MetaQuery::Cluster))
         .await?
     {
         Answer::Meta(MetaAnswer::Cluster(Some(view))) => Ok(view),

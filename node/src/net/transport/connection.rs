@@ -16,6 +16,7 @@ use std::{
 };
 
 use futures::task::AtomicWaker;
+use lockstep_model::meta::certificates::Fingerprint;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -243,6 +244,7 @@ impl Connection {
             _open: open,
             remote: Remote {
                 origin,
+                fingerprint: None,
                 address: Some(from),
                 budget: Arc::default(),
                 window: Arc::new(Window::new(Arc::clone(&slot.room.unread))),
@@ -252,6 +254,12 @@ impl Connection {
             slot,
             member: None,
         }
+    }
+
+    /// The other end has shown this certificate, if any.
+    pub(super) const fn with_certificate(mut self, fingerprint: Option<Fingerprint>) -> Self {
+        self.remote.fingerprint = fingerprint;
+        self
     }
 
     /// From now on its input, and the end of that, wake its task through a crowd.

@@ -91,11 +91,8 @@ async fn shake_hands(
     let (_, session) = stream.get_ref();
     let shown = session.peer_certificates().map(<[_]>::to_vec);
     let origin = Origin::of(shown.as_deref(), &credentials.subject.realm);
+    let fingerprint = shown.as_deref().and_then(super::tls::fingerprint_of);
     let stream = tls.watch_over(stream, shown, Shown::ByCaller, credentials);
-    Ok(Connection::new(
-        Wire::Tls(Box::new(stream)),
-        origin,
-        from,
-        slot,
-    ))
+    let connection = Connection::new(Wire::Tls(Box::new(stream)), origin, from, slot);
+    Ok(connection.with_certificate(fingerprint))
 }

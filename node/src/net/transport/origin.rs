@@ -4,7 +4,10 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use lockstep_model::subject::{Realm, Role, Subject};
+use lockstep_model::{
+    meta::certificates::Fingerprint,
+    subject::{Realm, Role, Subject},
+};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::Semaphore;
 use tonic::Status;
@@ -17,6 +20,8 @@ use crate::error::fault::Fault;
 pub struct Remote {
     /// Who it is.
     pub origin: Origin,
+    /// Of the certificate that it has shown.
+    pub fingerprint: Option<Fingerprint>,
     /// Where it is, for the audit log.
     pub address: Option<SocketAddr>,
     /// What it has left for streams inside of its streams.
@@ -80,6 +85,7 @@ impl Remote {
     pub fn of(extensions: &http::Extensions) -> Self {
         extensions.get().cloned().unwrap_or_else(|| Self {
             origin: Origin::Anonymous,
+            fingerprint: None,
             budget: Arc::default(),
             window: Arc::default(),
             address: None,

@@ -22,8 +22,10 @@ use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use lockstep_authority::Certificate;
 use lockstep_model::{
     Timestamp,
+    meta::certificates::Fingerprint,
     subject::{Realm, Subject},
 };
+use ring::digest::{SHA256, digest};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::{net::TcpStream, sync::watch, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
@@ -131,6 +133,12 @@ fn certified_key(file: &Path, certificate: &[u8]) -> Result<Vec<u8>, TlsError> {
         .ok_or(TlsError::Uncertified)
 }
 
+/// That of a chain's first certificate.
+pub(super) fn fingerprint_of(chain: &[CertificateDer<'_>]) -> Option<Fingerprint> {
+    let sum = digest(&SHA256, chain.first()?);
+    sum.as_ref().try_into().ok().map(Fingerprint)
+}
+
 /// How the connections of this node are secured. Cheap to clone; clones follow the directory together.
 #[derive(Clone)]
 pub struct Tls(Option<Arc<Source>>);
@@ -216,6 +224,13 @@ impl Tls {
             Certificate::read(&String::from_utf8_lossy(&now.files.certificate))?.expires()?;
         let millis = expires.duration_since(UNIX_EPOCH).ok()?.as_millis();
         Some((now.subject.clone(), Timestamp(u64::try_from(millis).ok()?)))
+    }
+
+    /// That of the node's certificate, once it is another than the `known` one. None without TLS.
+    pub async fn next_fingerprint(&self, known: Option<Fingerprint>) -> Option<Fingerprint> {
+        let mut credentials = self.0.as_ref()?.now.subscribe();
+        let changed = credentials.wait_for(|now| now.fingerprint() != known);
+        changed.await.ok()?.fingerprint()
     }
 
     /// What new connections use; none without TLS.

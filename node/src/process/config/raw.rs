@@ -174,6 +174,8 @@ keys! {
     limit_sessions["N"]: u32 = 20_000;
     /// Size of one caller's unanswered requests [default: 256]
     limit_mib_in_flight["MIB"]: u32 = 256;
+    /// Let this node's certificate join the cluster again after the node was removed [default: false]
+    may_rejoin["BOOL"]: bool = false;
     /// Encrypt the data directory with the first key in this file.
     encryption_key_file["FILE"]: Option<PathBuf> = None;
     /// Demand the right `admin` of a caller that creates a queue or a namespace by `declare`, by SQS's CreateQueue, or by

@@ -176,11 +176,11 @@ impl RecordId {
                  node has a good copy, restore a backup"
             }
             Self::Table { .. } | Self::Journal => {
-                "The node replaces the file by itself. If it does not, have it removed from the cluster, empty its \
+                "The node replaces the file by itself. If it does not, stop it, empty its \
                  data directory, and start it again"
             }
             Self::Vote { .. } | Self::Meta { .. } | Self::Manifest => {
-                "No peer has a copy of this. Have the node removed from the cluster, empty its data directory, and \
+                "No peer has a copy of this. Stop the node, empty its data directory, and \
                  start it again: it then joins as a new node and fetches everything from its peers"
             }
         }

@@ -13,6 +13,7 @@ use tonic::{
 };
 
 use super::{STEP, shell};
+use crate::restart::says;
 
 /// Calls the first node's peer port with the certificate of the fourth.
 fn fourth(cluster: &Cluster) -> anyhow::Result<PeerServiceClient<Channel>> {
@@ -100,6 +101,50 @@ async fn a_certificate_counts_from_joining_to_removal() -> anyhow::Result<()> {
         )
         .await?;
         cluster.wait_ready(1).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_node_joins_only_with_a_new_certificate() -> anyhow::Result<()> {
+    const REFUSAL: &str = "which was removed from the cluster";
+    const ISSUE: &str = "
+        lockstepctl certs issue pki --node node-4
+        cp pki/node-4/tls.crt pki/nodes/node-4.crt
+        cp pki/node-4/tls.key pki/nodes/node-4.key";
+    async fn remove_fourth(cluster: &mut Cluster) -> anyhow::Result<()> {
+        cluster.wait_converged().await?;
+        cluster.drain(3).await?;
+        cluster.wait_empty(3).await?;
+        cluster.terminate(3).await?;
+        cluster.remove(3).await.map(drop)
+    }
+    let options = ClusterOptions {
+        nodes: 4,
+        ..ClusterOptions::new("test-removed")
+    };
+    let options = options.with_shards(1).with_protection(Protection::Tls);
+    with_cluster(options, READY_LIMIT * 5, async |cluster| {
+        cluster.restart(3).await?;
+        // A node that has lost its disk keeps its certificate.
+        cluster.kill(3).await?;
+        cluster.wipe(3)?;
+        cluster.restart(3).await?;
+
+        remove_fourth(cluster).await?;
+        cluster.spawn(3)?;
+        says(cluster, 3, REFUSAL).await?;
+        cluster.kill(3).await?;
+        cluster.wipe(3)?;
+        cluster.set_env(3, "LOCKSTEP_MAY_REJOIN", "true")?;
+        cluster.spawn(3)?;
+        says(cluster, 3, REFUSAL).await?;
+        shell(cluster, ISSUE).await?;
+        cluster.wait_ready(3).await?;
+
+        // It has reported the new certificate with that setting.
+        remove_fourth(cluster).await?;
+        cluster.restart(3).await
     })
     .await
 }

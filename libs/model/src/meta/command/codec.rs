@@ -46,6 +46,7 @@ tagged!(MetaCommand, "meta command", {
     170 => BeginRequest { id, acked_below },
     171 => ForRequest { id, command: decode_step },
     172 => FinishRequest { id, answer },
+    175 => ReportCertificate(report),
 });
 
 /// Any other command, so that damaged input cannot nest them without end.

@@ -5,7 +5,10 @@
 
 use std::sync::Arc;
 
-use lockstep_model::subject::{Realm, Role, Subject, SubjectError};
+use lockstep_model::{
+    meta::certificates::Fingerprint,
+    subject::{Realm, Role, Subject, SubjectError},
+};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     client::Resumption,
@@ -25,6 +28,7 @@ use rustls::{
 use super::{
     Files,
     client_ports::{CertificateResolver, ClientPortsCertificate},
+    fingerprint_of,
     proof::{Proof, Shown},
     subject_of,
     verify::NodeVerifier,
@@ -127,6 +131,10 @@ pub(in crate::net::transport) struct Credentials {
 }
 
 impl Credentials {
+    pub(super) fn fingerprint(&self) -> Option<Fingerprint> {
+        fingerprint_of(&self.chain)
+    }
+
     /// Of the node with this name, if one is given.
     pub(super) fn new(files: Files, name: Option<&str>) -> Result<Self, Unusable> {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(&files.certificate)

@@ -265,6 +265,7 @@ pub(super) fn mount(valid: &Valid) -> Option<VolumeMount> {
 /// Where the node finds its certificate and its key, and who may do what.
 pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
     let has_tls = valid.has_tls();
+    let is_given = valid.tls.iter().any(|tls| tls.secret_prefix.is_some());
     let is_mesh = valid.stage == Stage::Require && valid.client_ports().encrypted_by_mesh;
     let variables = [
         variable("LOCKSTEP_TLS_DIR", has_tls.then_some(TLS_MOUNT)),
@@ -281,6 +282,8 @@ pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
             "LOCKSTEP_AUTH_DIR",
             valid.authenticates().then_some(TLS_MOUNT),
         ),
+        // The operator cannot replace the certificate of a pod that goes and comes back.
+        variable("LOCKSTEP_MAY_REJOIN", is_given.then_some("true")),
         // A new cluster lacks TLS or authentication only if its spec turns them off.
         variable(
             "LOCKSTEP_INSECURE",
