@@ -56,7 +56,7 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
     let is_held_back = |shard| router.copy_check.doubt(shard).is_some();
     let matters = |shard| counts(shard) && (is_held_back(shard) || !is_down_anyway(router, shard));
     if let Some(closed) = router.closed.first(matters) {
-        return Err(closed);
+        return Err(format!("{closed}{}", unheard(router)));
     }
     let mut stopped = replicas.iter().filter_map(|replica| {
         let why = replica.stopped()?;

@@ -1193,6 +1193,10 @@ fn strip(object: &mut Value) {
             ] {
                 fields.remove(name);
             }
+            // It begins with unique ids, so only its presence is compared.
+            if let Some(told) = fields.get_mut("lockstep.dev/volume") {
+                *told = json!(true);
+            }
             fields.values_mut().for_each(strip);
         }
         Value::Array(items) => items.iter_mut().for_each(strip),
