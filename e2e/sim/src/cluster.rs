@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     crash_image, damage,
     os::{self, HostId, ProcessId},
+    outages,
     plan::{LockShards, Plan},
     report,
 };
@@ -123,6 +124,7 @@ impl Node {
         if self.running.is_some() {
             return;
         }
+        outages::end(self.host);
         let config = Config {
             data_dir: self.data_dir(),
             ..self.config.clone()
@@ -150,6 +152,20 @@ impl Node {
         });
     }
 
+    pub fn freeze(&self) {
+        if let Some(process) = self.process() {
+            os::freeze(process);
+            outages::begin(self.host);
+        }
+    }
+
+    pub fn thaw(&self) {
+        if let Some(process) = self.process() {
+            outages::end(self.host);
+            os::thaw(process);
+        }
+    }
+
     /// Its next process finds an empty directory.
     pub fn replace_disk(&mut self) {
         self.directory += 1;
@@ -163,6 +179,7 @@ impl Node {
         let old = PathBuf::from(format!("{}.old", self.host));
         let (from, to) = if os::unsimulated(|| old.exists()) {
             tracing::info!(host = %self.host, "put an older copy back");
+            report::expect_older_copy();
             self.directory += 1;
             (old, self.data_dir())
         } else {
@@ -208,6 +225,7 @@ impl Node {
             return Ok(());
         };
         let unsynced = os::kill(running.process);
+        outages::begin(self.host);
         let has_power = os::configure(self.host, |host| host.has_power);
         let kept = if has_power {
             unsynced.len()

@@ -302,7 +302,7 @@ impl<'a> Injector<'a> {
                 node.kill()?;
                 node.go_back()?;
             }
-            Fault::Freeze => node.process().into_iter().for_each(os::freeze),
+            Fault::Freeze => node.freeze(),
             Fault::WrongClock => {
                 let (right, error) = (
                     Host::HEALTHY.unix_time,
@@ -318,6 +318,7 @@ impl<'a> Injector<'a> {
             }
             Fault::Cut
             | Fault::SlowLink
+            | Fault::LateRequests
             | Fault::AllLinksSlow
             | Fault::SlowDisk
             | Fault::StalledDisk
@@ -384,8 +385,10 @@ impl<'a> Injector<'a> {
                     }
                     node.start(self.plan.worker_threads);
                 }
-                Fault::Freeze => node.process().into_iter().for_each(os::thaw),
-                Fault::Cut | Fault::SlowLink | Fault::AllLinksSlow => self.update_links(),
+                Fault::Freeze => node.thaw(),
+                Fault::Cut | Fault::SlowLink | Fault::AllLinksSlow | Fault::LateRequests => {
+                    self.update_links()
+                }
                 Fault::WrongClock => {
                     os::configure(host, |it| it.unix_time = Host::HEALTHY.unix_time)
                 }

@@ -1,13 +1,16 @@
 //! The clients of a run, each kind with its checker.
 
+mod abandoned_writes;
 mod backlog;
 mod backup;
+mod blocked_clients;
 mod calls;
 mod counters;
 mod drills;
 mod expiry;
 mod hold_limits;
 mod jobs;
+mod late_deletions;
 mod probes;
 mod recreation;
 mod resizing;
@@ -63,6 +66,9 @@ pub async fn start(kind: LoadKind, plan: &Plan) -> anyhow::Result<Box<dyn Load>>
         LoadKind::HoldLimits => Box::new(Turns::start(plan, hold_limits::LimitedHolds)),
         LoadKind::Resizing => Box::new(Turns::start(plan, resizing::ResizedSemaphores)),
         LoadKind::Backup => Box::new(backup::Backups::start(plan).await?),
+        LoadKind::LateDeletions => Box::new(late_deletions::LateDeletions::start(plan).await?),
+        LoadKind::AbandonedWrites => Box::new(abandoned_writes::AbandonedWrites::start(plan)),
+        LoadKind::BlockedClients => Box::new(blocked_clients::BlockedClients::start(plan)),
     })
 }
 
@@ -80,7 +86,10 @@ pub fn client_latency(kind: LoadKind) -> Duration {
         | LoadKind::Jobs
         | LoadKind::HoldLimits
         | LoadKind::Resizing
-        | LoadKind::Backup => Duration::ZERO,
+        | LoadKind::Backup
+        | LoadKind::LateDeletions
+        | LoadKind::AbandonedWrites
+        | LoadKind::BlockedClients => Duration::ZERO,
     }
 }
 

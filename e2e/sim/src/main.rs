@@ -12,6 +12,7 @@ mod faults;
 mod leases;
 mod loads;
 mod os;
+mod outages;
 mod plan;
 mod random;
 mod report;

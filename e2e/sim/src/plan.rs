@@ -35,11 +35,22 @@ pub enum LoadKind {
     HoldLimits,
     Resizing,
     Backup,
+    LateDeletions,
+    AbandonedWrites,
+    BlockedClients,
 }
 
 impl LoadKind {
     /// These are drawn by [`add_rare`].
-    const RARE: &[Self] = &[Self::Jobs, Self::HoldLimits, Self::Resizing, Self::Backup];
+    const RARE: &[Self] = &[
+        Self::Jobs,
+        Self::HoldLimits,
+        Self::Resizing,
+        Self::Backup,
+        Self::LateDeletions,
+        Self::AbandonedWrites,
+        Self::BlockedClients,
+    ];
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -64,6 +75,7 @@ pub enum Fault {
     Damage,
     LostDisk,
     OldDisk,
+    LateRequests,
 }
 
 impl Fault {
@@ -76,6 +88,7 @@ impl Fault {
         Self::Damage,
         Self::LostDisk,
         Self::OldDisk,
+        Self::LateRequests,
     ];
     /// These slow down every node.
     pub const ALL_SLOW: &[Self] = &[Self::AllLinksSlow, Self::AllDisksSlow];

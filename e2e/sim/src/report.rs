@@ -24,7 +24,8 @@ use crate::{
     os::{self, HostId},
 };
 
-/// The module that warns when a follower lacks entries that it has acknowledged. Only a move or a rebuild may cause that.
+/// The module that warns when a follower lacks entries that it has acknowledged. Only a move, a rebuild or an older copy may
+/// cause that.
 const LOG_REVERSION: &str = "openraft::progress::entry::update";
 /// The module that reports a move, and its words.
 const MOVE: (&str, &str) = ("lockstep_node::server::replica_host", "has moved away");
@@ -46,6 +47,14 @@ static DAMAGED: OnceLock<HostId> = OnceLock::new();
 /// From now on this host may report damage, and rebuild its replicas. A run has one such host.
 pub fn expect_damage(host: HostId) {
     assert_eq!(*DAMAGED.get_or_init(|| host), host);
+}
+
+/// True once a node was put back on an older copy of its directory.
+static HAS_GONE_BACK: AtomicBool = AtomicBool::new(false);
+
+/// From now on a follower may lack entries that it has acknowledged.
+pub fn expect_older_copy() {
+    HAS_GONE_BACK.store(true, Ordering::Relaxed);
 }
 
 fn is_about_injected_damage(line: &str) -> bool {
@@ -111,6 +120,7 @@ impl Logger {
             Level::WARN => {
                 metadata.target() == LOG_REVERSION
                     && !self.has_moved.load(Ordering::Relaxed)
+                    && !HAS_GONE_BACK.load(Ordering::Relaxed)
                     && DAMAGED.get().is_none()
             }
             _ => false,

@@ -172,6 +172,12 @@ pub enum Fix {
     SlowElections,
     /// The replicas of a directory that may be an older copy are held back.
     OlderCopies,
+    /// A late copy of an administrative change does nothing.
+    LateChanges,
+    /// The late commands of a Redis client that has gone are dropped.
+    AbandonedCommands,
+    /// A waiter's node confirms its client before anything is taken for it.
+    WaiterConfirmation,
 }
 
 /// True if a test asked for it. Never without debug assertions.
@@ -182,6 +188,9 @@ pub fn reverts(fix: Fix) -> bool {
         Fix::LateHeartbeats => "late-heartbeats",
         Fix::SlowElections => "slow-elections",
         Fix::OlderCopies => "older-copies",
+        Fix::LateChanges => "late-changes",
+        Fix::AbandonedCommands => "abandoned-commands",
+        Fix::WaiterConfirmation => "waiter-confirmation",
     };
     let asked = || NAME.get_or_init(|| std::env::var("LOCKSTEP_REVERT").ok());
     cfg!(debug_assertions) && asked().as_deref() == Some(name)

@@ -17,6 +17,7 @@ use crate::{
     auth::NumberedRequest,
     cluster::router::{RouteError, Router, for_request, unexpected},
     error::{fault::Fault, reason::Reason},
+    process::crash::{self, Fix},
 };
 
 /// Runs the body of a unary operation, unless its request is numbered and over.
@@ -25,7 +26,7 @@ pub(super) fn once<'a, R: Message + Default + 'static>(
     request: Option<NumberedRequest>,
     body: BoxFuture<'a, Result<R, Fault>>,
 ) -> BoxFuture<'a, Result<R, Fault>> {
-    let Some(request) = request else {
+    let Some(request) = request.filter(|_| !crash::reverts(Fix::LateChanges)) else {
         return body;
     };
     Box::pin(async move {

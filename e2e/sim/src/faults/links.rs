@@ -15,7 +15,7 @@ use crate::{
 /// Half of the longest round trip with which a cluster must serve.
 const TOLERABLE: Duration = Duration::from_millis(300);
 
-/// Some or all of a node's links, in one direction or both; or all links between nodes.
+/// Some or all of a node's links, in one direction or both; all links between nodes; or that from the clients.
 pub(super) fn draw(
     fault: Fault,
     host: HostId,
@@ -36,6 +36,10 @@ pub(super) fn draw(
         Fault::AllLinksSlow => {
             let all = hosts(nodes).flat_map(|from| hosts(nodes).map(move |to| (from, to, slow)));
             return all.filter(|(from, to, _)| from != to).collect();
+        }
+        Fault::LateRequests => {
+            let late = Link::Up(rng.random_range(2 * SECOND..6 * SECOND));
+            return vec![(HostId::CLIENTS, host, late)];
         }
         _ => return Vec::new(),
     };

@@ -14,10 +14,12 @@ use lockstep_proto::{
     },
     session::v1::{self as session, session_service_client::SessionServiceClient},
 };
+use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
 use tonic::{Status, transport::Channel};
 
 use crate::{
     admin::{Admin, connect},
+    cluster::REDIS_PORT,
     os::HostId,
 };
 
@@ -176,6 +178,15 @@ pub async fn put(node: &Channel, namespace: &str, key: &str) -> anyhow::Result<(
     let mut cache = CacheServiceClient::new(node.clone());
     cache.put(request).await?;
     Ok(())
+}
+
+/// A connection whose commands have no timeout. Dropping it closes its socket.
+pub async fn connect_redis(host: HostId) -> anyhow::Result<MultiplexedConnection> {
+    let client = redis::Client::open((host.ip().to_string(), REDIS_PORT))?;
+    let config = AsyncConnectionConfig::new().set_response_timeout(None);
+    Ok(client
+        .get_multiplexed_async_connection_with_config(&config)
+        .await?)
 }
 
 /// All messages of a queue, partition by partition.

@@ -10,7 +10,10 @@ use futures::future::poll_immediate;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Link, input::end_within};
-use crate::frontend::redis::stalls::BACKLOG;
+use crate::{
+    frontend::redis::stalls::BACKLOG,
+    process::crash::{self, Fix},
+};
 
 /// A batch that takes longer is late, as during a failover.
 const LATE: Duration = Duration::from_secs(1);
@@ -23,6 +26,10 @@ const SETTLING: Duration = Duration::from_millis(10);
 impl Link {
     /// Does one piece of the session's work, or ends the connection. True if input was read meanwhile.
     pub(super) async fn advance_unless_abandoned(&mut self) -> bool {
+        if crash::reverts(Fix::AbandonedCommands) {
+            self.session.advance().await;
+            return false;
+        }
         let (now, unread) = (Instant::now(), self.input.len());
         let limit = unread + LOOKAHEAD_BYTES;
         if self.stalls.is_recent(now) && self.has_input_ended(now, limit).await {

@@ -24,6 +24,7 @@ use tokio::{
 };
 
 use super::ShardHome;
+use crate::process::crash::{self, Fix};
 
 /// Most keys that one program looks at for their waiters.
 const MAX_DUE_KEYS: usize = 1_024;
@@ -408,7 +409,7 @@ impl ShardHome {
     pub async fn confirm_clients(&self, claims: &[Claim]) -> bool {
         let takers = claims.iter().filter(|claim| claim.receipt().is_some());
         let tickets: Vec<Ticket> = takers.filter_map(|claim| claim.ticket).collect();
-        if tickets.is_empty() {
+        if tickets.is_empty() || crash::reverts(Fix::WaiterConfirmation) {
             return true;
         }
         let asked: Vec<_> = {
