@@ -171,21 +171,27 @@ impl Node {
         self.directory += 1;
     }
 
-    /// Unless it runs: copies its directory the first time, and from then on puts that copy back.
+    /// Kills it, and copies its directory.
+    pub fn save_directory(&mut self) -> anyhow::Result<()> {
+        self.kill()?;
+        let (directory, copy) = (self.data_dir(), self.saved_dir());
+        Ok(os::unsimulated(|| {
+            crash_image::copy_files(&directory, &copy)
+        })?)
+    }
+
+    /// Kills it, and puts that copy back.
     pub fn go_back(&mut self) -> anyhow::Result<()> {
-        if self.running.is_some() {
-            return Ok(());
-        }
-        let old = PathBuf::from(format!("{}.old", self.host));
-        let (from, to) = if os::unsimulated(|| old.exists()) {
-            tracing::info!(host = %self.host, "put an older copy back");
-            report::expect_older_copy();
-            self.directory += 1;
-            (old, self.data_dir())
-        } else {
-            (self.data_dir(), old)
-        };
-        Ok(os::unsimulated(|| crash_image::copy_files(&from, &to))?)
+        self.kill()?;
+        tracing::info!(host = %self.host, "putting an older copy back");
+        report::expect_older_copy();
+        self.directory += 1;
+        let (copy, directory) = (self.saved_dir(), self.data_dir());
+        Ok(os::unsimulated(|| std::fs::rename(copy, directory))?)
+    }
+
+    fn saved_dir(&self) -> PathBuf {
+        format!("{}.saved", self.host).into()
     }
 
     /// Damages a few records on its disk, unless it runs.

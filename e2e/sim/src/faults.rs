@@ -263,6 +263,10 @@ impl<'a> Injector<'a> {
         };
         tracing::info!("injecting {active}");
         self.break_node(fault, host)?;
+        // Another node misses what this one is going to forget.
+        if let (Fault::OldDisk, Some(until)) = (fault, until) {
+            self.isolate(self.founder_after(host), until);
+        }
         if !matches!(
             fault,
             Fault::Handover | Fault::Scale | Fault::Reset | Fault::SlowTask
@@ -272,6 +276,24 @@ impl<'a> Injector<'a> {
             self.update_disks();
         }
         Ok(())
+    }
+
+    fn founder_after(&self, host: HostId) -> HostId {
+        HostId(host.0 % self.plan.founders + 1)
+    }
+
+    /// Cuts a node off from all others.
+    fn isolate(&mut self, host: HostId, until: Instant) {
+        let active = ActiveFault {
+            fault: Fault::Cut,
+            host,
+            until: Some(until),
+            links: links::isolation(host, self.plan.nodes),
+            disks: Vec::new(),
+        };
+        tracing::info!("injecting {active}");
+        self.active.push(active);
+        self.update_links();
     }
 
     /// Does all of a fault but its changes to links and syncs.
@@ -299,8 +321,8 @@ impl<'a> Injector<'a> {
                 }
             }
             Fault::OldDisk => {
-                node.kill()?;
-                node.go_back()?;
+                node.save_directory()?;
+                node.start(self.plan.worker_threads);
             }
             Fault::Freeze => node.freeze(),
             Fault::WrongClock => {
@@ -375,8 +397,7 @@ impl<'a> Injector<'a> {
                 | Fault::Crash
                 | Fault::PowerLoss
                 | Fault::Damage
-                | Fault::LostDisk
-                | Fault::OldDisk => {
+                | Fault::LostDisk => {
                     if node.has_stopped() {
                         node.kill()?;
                     }
@@ -384,6 +405,13 @@ impl<'a> Injector<'a> {
                         node.damage()?;
                     }
                     node.start(self.plan.worker_threads);
+                }
+                Fault::OldDisk => {
+                    node.go_back()?;
+                    node.start(self.plan.worker_threads);
+                    // So it meets the node that lags before the one that remembers.
+                    let witness = self.founder_after(self.founder_after(host));
+                    self.isolate(witness, Instant::now() + LONGEST / 2);
                 }
                 Fault::Freeze => node.thaw(),
                 Fault::Cut | Fault::SlowLink | Fault::AllLinksSlow | Fault::LateRequests => {

@@ -158,6 +158,41 @@ fn dropped_requests_for_votes_are_found_on_slow_disks() {
     needs_fix("all-disks-slow,crash", "slow-elections");
 }
 
+/// Some seed finds this if the fix is taken out, and passes with it.
+fn is_found_without(fix: &str, flags: &str, finding: &str) {
+    let campaign = format!("--seed=1 --count=60 --seconds=600 {flags}");
+    let reverted = simulate(&campaign, &[("LOCKSTEP_REVERT", fix)]);
+    let found = reverted.after("violation: ");
+    assert!(found.contains(finding), "{}", reverted.text);
+    let replay = reverted.after("ARGS='").trim_end_matches('\'');
+    let fixed = simulate(replay, &[]);
+    assert_eq!(fixed.code, Some(0), "{}", fixed.text);
+}
+
+#[test]
+fn the_election_of_a_lagging_node_by_an_older_copy_is_found() {
+    let flags = "--loads=backlog --faults=old-disk --fault-seconds=12";
+    is_found_without("older-copies", flags, "the leader lacks entries");
+}
+
+#[test]
+fn a_late_deletion_is_found() {
+    let flags = "--loads=late-deletions --faults=late-requests --fault-seconds=15";
+    is_found_without("late-changes", flags, "a late deletion has taken");
+}
+
+#[test]
+fn an_abandoned_write_is_found() {
+    let flags = "--loads=abandoned-writes --faults=freeze";
+    is_found_without("abandoned-commands", flags, "the abandoned write");
+}
+
+#[test]
+fn a_job_for_a_stopped_node_is_found() {
+    let flags = "--loads=blocked-clients --faults=freeze,power-loss --fault-seconds=15";
+    is_found_without("waiter-confirmation", flags, "which had stopped");
+}
+
 #[test]
 fn damage_is_found_and_backups_are_restored() {
     // The seed builds no snapshots, so a restart reads every log entry.

@@ -59,3 +59,10 @@ pub(super) fn draw(
     };
     others.into_iter().flat_map(both).flatten().collect()
 }
+
+/// All links between a node and the others, cut in both directions.
+pub(super) fn isolation(host: HostId, nodes: usize) -> Vec<(HostId, HostId, Link)> {
+    let peers = hosts(nodes).filter(|peer| *peer != host);
+    let both = |peer| [(host, peer, Link::Cut), (peer, host, Link::Cut)];
+    peers.flat_map(both).collect()
+}

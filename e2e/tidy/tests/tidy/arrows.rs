@@ -281,7 +281,7 @@ const SIM: Crate = Crate {
     layers: &[
         &["random"],
         &["os"],
-        &["leases"],
+        &["leases", "outages"],
         &["crash_image", "damage", "plan", "report"],
         &["campaign", "cluster"],
         &["admin"],
