@@ -106,7 +106,9 @@ impl OlderCopy {
             let is_stored = self.epochs.store(&self.router, &self.storage).await;
             let (router, storage) = (&*self.router, &*self.storage);
             let directory = router.directory();
-            let is_here = |shard: &ShardId| directory.replicas(*shard).contains(&directory.me);
+            let is_here = |shard: &ShardId| {
+                directory.replicas(*shard).contains(&directory.me) || directory.is_learner(*shard)
+            };
             let is_held = |shard: &ShardId| router.copy_check.doubt(*shard).is_some();
             let held: Vec<_> = directory.shards().filter(is_held).filter(is_here).collect();
             let attempts = held.iter().filter(|_| is_stored);

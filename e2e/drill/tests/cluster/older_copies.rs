@@ -234,6 +234,27 @@ async fn directories_that_move_one_by_one_keep_sessions_and_tokens() -> anyhow::
     .await
 }
 
+/// The shard that it lacks is still held back when it becomes a learner there.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_went_back_takes_new_replicas() -> anyhow::Result<()> {
+    let options = ClusterOptions {
+        nodes: 4,
+        ..options("older-learner")
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        cluster.restart(3).await?;
+        cluster.wait_converged().await?;
+        save(cluster, 3, Restore::Files)?;
+        cluster.kill(3).await?;
+        put_back(cluster, 3, Restore::Files)?;
+        cluster.restart(3).await?;
+        cluster.drain(0).await?;
+        cluster.wait_empty(0).await?;
+        Ok(())
+    })
+    .await
+}
+
 /// Twice from the same copies: the second time has to jump over the first as well.
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_and_versions_jump_when_all_nodes_go_back() -> anyhow::Result<()> {
