@@ -18,8 +18,12 @@ const CALL_LIMIT: Duration = Duration::from_secs(30);
 const DIVERGED: &str = "replicas have diverged";
 /// What openraft logs when a follower lacks entries that it has acknowledged.
 const REVERTED: &str = "follower log is reverted";
-/// What a node logs when it empties a replica on purpose.
-const EMPTIED: [&str; 2] = ["has moved away", "emptied a damaged replica"];
+/// What a node logs when it empties a replica on purpose, or finds that its directory has gone back.
+const EXPLAINED: [&str; 3] = [
+    "has moved away",
+    "emptied a damaged replica",
+    "may be an older copy: ",
+];
 
 impl Cluster {
     /// Compares the replicas of a healed cluster, if a node runs.
@@ -38,7 +42,7 @@ impl Cluster {
         let who_said =
             |words| (0..self.size()).find(|at| self.said(*at, words).is_ok_and(|lines| lines > 0));
         if let Some(at) = who_said(REVERTED)
-            && EMPTIED.into_iter().all(|words| who_said(words).is_none())
+            && EXPLAINED.into_iter().all(|words| who_said(words).is_none())
         {
             return Err(format!("{} has logged that a {REVERTED}", node_name(at)));
         }
