@@ -15,17 +15,17 @@ use tonic::{
 use super::{STEP, shell};
 use crate::restart::says;
 
-/// Calls the first node's peer port with the certificate of the fourth.
-fn fourth(cluster: &Cluster) -> anyhow::Result<PeerServiceClient<Channel>> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", cluster.peer_endpoint(0)?))?;
+/// Calls a node's peer port with the certificate of the fourth.
+fn fourth(cluster: &Cluster, at: usize) -> anyhow::Result<PeerServiceClient<Channel>> {
+    let endpoint = Endpoint::from_shared(format!("http://{}", cluster.peer_endpoint(at)?))?;
     let stem = cluster.dir().join("pki/nodes/node-4");
     Ok(PeerServiceClient::new(channel_as(&endpoint, &stem)))
 }
 
 /// Waits until reading a shard and asking for a vote end so. Neither names an addressee, so `InvalidArgument` means
 /// that the call was let in.
-async fn answers(cluster: &Cluster, read: Code, vote: Code) -> anyhow::Result<()> {
-    let peer = fourth(cluster)?;
+async fn answers(cluster: &Cluster, at: usize, read: Code, vote: Code) -> anyhow::Result<()> {
+    let peer = fourth(cluster, at)?;
     until(format!("{read:?} and {vote:?}"), STEP, || async {
         let found = [
             peer.clone()
@@ -55,21 +55,21 @@ async fn a_certificate_counts_from_joining_to_removal() -> anyhow::Result<()> {
     };
     let options = options.with_shards(1).with_protection(Protection::Tls);
     with_cluster(options, READY_LIMIT * 5, async |cluster| {
-        answers(cluster, Code::PermissionDenied, Code::PermissionDenied).await?;
+        answers(cluster, 0, Code::PermissionDenied, Code::PermissionDenied).await?;
 
         // The first node misses the joining, and then has nobody to ask.
         cluster.kill(0).await?;
         cluster.restart(3).await?;
         cluster.kill_all().await?;
         cluster.spawn(0)?;
-        answers(cluster, Code::Unavailable, Code::InvalidArgument).await?;
+        answers(cluster, 0, Code::Unavailable, Code::InvalidArgument).await?;
         for at in 1..4 {
             cluster.spawn(at)?;
         }
         cluster.wait_all_ready().await?;
-        answers(cluster, Code::InvalidArgument, Code::InvalidArgument).await?;
+        answers(cluster, 0, Code::InvalidArgument, Code::InvalidArgument).await?;
 
-        let following = fourth(cluster)?
+        let following = fourth(cluster, 0)?
             .follow(pb::FollowRequest::default())
             .await?;
         let mut stream = following.into_inner();
@@ -81,7 +81,7 @@ async fn a_certificate_counts_from_joining_to_removal() -> anyhow::Result<()> {
             tokio::time::timeout(STEP, ended).await.is_ok(),
             "a stream outlives the removal"
         );
-        answers(cluster, Code::PermissionDenied, Code::PermissionDenied).await?;
+        answers(cluster, 0, Code::PermissionDenied, Code::PermissionDenied).await?;
         shell(cluster, AUDITED).await?;
 
         // A member that comes back under another name is still one. It must know the meta shard's leader, to tell it.
@@ -117,7 +117,12 @@ async fn a_removed_node_joins_only_with_a_new_certificate() -> anyhow::Result<()
         cluster.drain(3).await?;
         cluster.wait_empty(3).await?;
         cluster.terminate(3).await?;
-        cluster.remove(3).await.map(drop)
+        cluster.remove(3).await?;
+        // It empties its directory only if the node that it asks at its start has heard of the removal.
+        for at in 0..3 {
+            answers(cluster, at, Code::PermissionDenied, Code::PermissionDenied).await?;
+        }
+        Ok(())
     }
     let options = ClusterOptions {
         nodes: 4,
