@@ -135,6 +135,14 @@ async fn a_removed_node_joins_only_with_a_new_certificate() -> anyhow::Result<()
         cluster.kill(3).await?;
         cluster.wipe(3)?;
         cluster.restart(3).await?;
+        // The name is a member's for as long as the lost node is one.
+        until("the lost node is removed", STEP, || async {
+            match cluster.status(0).await.map(|status| status.nodes.len()) {
+                Ok(4) => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await?;
 
         remove_fourth(cluster).await?;
         cluster.spawn(3)?;
