@@ -106,11 +106,7 @@ def test_keys_that_do_not_fit_are_listed_and_the_others_copied(it: Setup) -> Non
     it.source("SET", "late", 1, "EX", 10**13)
     it.source("PFADD", "visitors", "ada")
     it.source("PFCOUNT", "visitors")
-    it.source("HSET", "fields", "a", 1)
     expected = {"stream", "huge", "", "wide", "late"}
-    # Since Redis 7.4.
-    if it.source("HEXPIRE", "fields", TTL, "FIELDS", 1, "a") == [1]:
-        expected.add("fields")
     report = it.run("--into", "redis-2", code=65)
     assert {row["key"] for row in report["not_copied"]} == expected
     it.source("DEL", *expected)
@@ -118,6 +114,20 @@ def test_keys_that_do_not_fit_are_listed_and_the_others_copied(it: Setup) -> Non
     it.assert_same()
     count, add = ("PFCOUNT", "visitors"), ("PFADD", "visitors", "ada", "bob")
     assert it.target.pipeline([count, add, count]) == [1, 1, 2]
+
+
+def test_fields_keep_their_ttls(it: Setup) -> None:
+    fill(it.source, LARGE)
+    wanted = {"hash": [""], "large:hash": [f"field-{at}" for at in range(1, LARGE)]}
+    for key, fields in wanted.items():
+        if str(it.source("HEXPIRE", key, TTL // 2, "FIELDS", len(fields), *fields)).startswith("-ERR unknown"):
+            pytest.skip("it needs Redis 7.4 or later: set LOCKSTEP_REDIS")
+    it.run()
+    it.assert_same()
+    for key, fields in wanted.items():
+        ttls = it.target("HTTL", key, "FIELDS", len(fields), *fields)
+        assert TTL // 2 - 300 < min(ttls) <= max(ttls) <= TTL // 2
+    assert it.target("HTTL", "large:hash", "FIELDS", 1, "field-0") == [-1]
 
 
 def test_a_user_who_may_only_read_logs_in_over_tls_and_no_password_is_shown(it: Setup, tmp_path: Path) -> None:

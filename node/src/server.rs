@@ -44,7 +44,7 @@ use crate::{
         Services,
         accounts::following,
         broker::{self, Broker},
-        cache::{coherence::Cache, renewal, uplink},
+        cache::{coherence::Cache, field_sweep, renewal, uplink},
         context::{EntryPoint, NodeContext},
         locks::{chase, hold_timer},
         propagate::keep_telling,
@@ -430,6 +430,8 @@ async fn start(
     components.spawn(component("the spreading of namespaces", telling));
     let linking = uplink::keep(Arc::clone(node), stop.clone());
     components.spawn(component("the cache's agent", linking));
+    let sweeping = field_sweep::run(Arc::clone(node), stop.clone());
+    components.spawn(component("the sweep of expired fields", sweeping));
     let driving = placement::drive(router, config.replace_lost_after, stop.clone());
     components.spawn(component("the driver of the placement", driving));
     components

@@ -5,6 +5,7 @@
 //!
 //! Each request allocates and copies a future as large as its largest branch, so rare branches are boxed.
 
+mod names;
 mod request_scope;
 mod tries;
 

@@ -9,7 +9,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -18,7 +18,10 @@ use lockstep_model::{ClockCommand, Millis, ShardTime};
 use parking_lot::Mutex;
 
 use super::shard_clock::ShardClock;
-use crate::process::boot_time::BootTime;
+use crate::process::{boot_time::BootTime, clock};
+
+/// Two clocks that are read in whole milliseconds, one after the other, seem to move against each other by so many.
+const JITTER_MS: u64 = 2;
 
 /// See the module.
 pub struct ExpiryClock {
@@ -26,6 +29,8 @@ pub struct ExpiryClock {
     /// None until the clock is known to be started.
     anchor: Mutex<Option<Anchor>>,
     is_synced: AtomicBool,
+    /// By how many milliseconds this node's wall clock is ahead; it wraps around.
+    unix_offset: AtomicU64,
 }
 
 /// What the time was, and when.
@@ -50,6 +55,7 @@ impl ExpiryClock {
             shard,
             anchor: Mutex::new(None),
             is_synced: AtomicBool::new(false),
+            unix_offset: AtomicU64::new(0),
         }
     }
 
@@ -59,6 +65,22 @@ impl ExpiryClock {
         let anchor = *self.anchor.lock();
         let counted = anchor.map(|anchor| anchor.count(BootTime::now()));
         self.shard.now().max(counted.unwrap_or_default())
+    }
+
+    /// A time as Unix milliseconds. The answer stays the same until one of the clocks really moves, so a client reads
+    /// back the deadline that it has set.
+    #[must_use]
+    pub fn unix_ms(&self, time: ShardTime) -> u64 {
+        let is_near = |one: u64, other: u64| one.abs_diff(other) <= JITTER_MS;
+        let (before, unix, after) = (self.now().0, clock::now().0, self.now().0);
+        let offset = unix.wrapping_sub(after);
+        let kept = self.unix_offset.load(Ordering::Relaxed);
+        // A thread that was interrupted between the readings has measured nothing.
+        if is_near(kept, offset) || (kept != 0 && before != after) {
+            return time.0.wrapping_add(kept);
+        }
+        self.unix_offset.store(offset, Ordering::Relaxed);
+        time.0.wrapping_add(offset)
     }
 
     /// How long until it reaches this time.

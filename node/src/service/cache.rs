@@ -19,6 +19,7 @@ pub mod direct;
 mod elements;
 pub mod entry;
 pub mod execute;
+pub mod field_sweep;
 mod forward;
 pub mod here;
 mod import;

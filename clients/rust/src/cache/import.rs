@@ -41,6 +41,7 @@ pub struct ImportedKey {
     /// The key then takes the place of this one.
     pub rename_to: Option<Bytes>,
     stream: Option<Vec<StreamItem>>,
+    field_ttls: Vec<(Bytes, Duration)>,
 }
 
 impl ImportedKey {
@@ -54,6 +55,7 @@ impl ImportedKey {
             append_to: None,
             rename_to: None,
             stream: None,
+            field_ttls: Vec::new(),
         }
     }
 
@@ -64,6 +66,16 @@ impl ImportedKey {
             stream: Some(items),
             ..Self::new(key, ImportedValue::String(Bytes::new()), ttl)
         }
+    }
+
+    /// Gives fields of a hash their TTLs, and changes nothing else. Each counts as an element. `None` without any.
+    #[must_use]
+    pub fn field_ttls(key: Bytes, field_ttls: Vec<(Bytes, Duration)>) -> Option<Self> {
+        let hash = ImportedValue::Collection(CollectionKind::Hash, Vec::new());
+        (!field_ttls.is_empty()).then(|| Self {
+            field_ttls,
+            ..Self::new(key, hash, None)
+        })
     }
 
     fn into_wire(self) -> wire::ImportedKey {
@@ -80,7 +92,15 @@ impl ImportedKey {
         let items = self.stream.into_iter().flatten();
         // At least 1, because 0 means for ever.
         let millis = |ttl: Duration| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
+        let field_ttls = self
+            .field_ttls
+            .into_iter()
+            .map(|(field, ttl)| wire::FieldTtl {
+                field,
+                ttl_ms: millis(ttl),
+            });
         wire::ImportedKey {
+            field_ttls: field_ttls.collect(),
             key: self.key,
             kind: kind.into(),
             value,

@@ -4,6 +4,7 @@
 
 mod codec;
 mod edit;
+mod field_ttls;
 pub(super) mod flat_hash;
 mod form;
 mod leaf;
@@ -45,6 +46,8 @@ struct Trees {
     /// In the order of their ranks. The tag is a sorted set's score, nothing in a list or a stream, and else the name's hash.
     elements: Tree,
     lookup: Lookup,
+    /// See [`field_ttls`].
+    ttls: Option<Collection>,
 }
 
 /// How a name is found.
@@ -116,7 +119,7 @@ impl Collection {
     #[must_use]
     pub fn counted_bytes(&self) -> u64 {
         match self.kind() == Kind::Hash {
-            true => flat_hash::length(self) as u64,
+            true => flat_hash::length(self) as u64 + self.ttls().map_or(0, Self::bytes),
             false => self.bytes(),
         }
     }
@@ -125,7 +128,8 @@ impl Collection {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let trees = if self.kind() == Kind::SortedSet { 2 } else { 1 };
-        (FIXED_BYTES + trees * (self.0.bytes() + self.len() * RECORD_BYTES)) as u64
+        let own = FIXED_BYTES + trees * (self.0.bytes() + self.len() * RECORD_BYTES);
+        own as u64 + self.ttls().map_or(0, Self::bytes)
     }
 
     /// The element with this name.
@@ -216,6 +220,7 @@ impl Collection {
                     Lookup::Index(index) => Lookup::Index(Box::new(index.deep_clone())),
                     plain @ (Lookup::Linear | Lookup::Sorted) => plain.clone(),
                 },
+                ttls: trees.ttls.as_ref().map(Self::deep_clone),
             })),
         })
     }
@@ -320,7 +325,7 @@ fn from_index(record: Record<'_>) -> Record<'_> {
 
 impl PartialEq for Collection {
     fn eq(&self, other: &Self) -> bool {
-        self.kind() == other.kind() && self.iter().eq(other.iter())
+        self.kind() == other.kind() && self.iter().eq(other.iter()) && self.ttls() == other.ttls()
     }
 }
 
@@ -332,6 +337,7 @@ impl Hash for Collection {
         for Element { name, value, score } in self.iter() {
             (name, value, score.to_bits()).hash(state);
         }
+        self.ttls().hash(state);
     }
 }
 

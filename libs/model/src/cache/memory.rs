@@ -114,6 +114,8 @@ struct Index {
     usage: BTreeMap<NamespaceId, Usage>,
     /// How many values have a TTL, and the sum of the times at which these end. Never of none.
     ttls: BTreeMap<NamespaceId, (u64, u128)>,
+    /// The hashes whose fields have TTLs, by the first end of one.
+    field_ttls: BTreeSet<(ShardTime, CacheKey)>,
     /// See [`Memory::patch_bytes`].
     patch_bytes: u64,
     /// Namespaces that have a Redis behind them.

@@ -15,7 +15,7 @@ mod undo;
 
 use std::collections::BTreeSet;
 
-pub use changes::KeyChange;
+pub use changes::{Expired, KeyChange};
 pub use keyspace::Keyspace;
 pub use need::Need;
 pub use round::{Finished, Found, Value};
@@ -182,8 +182,8 @@ struct Slot {
     first_bytes: u64,
     /// The last program that has declared it.
     declared_by: u64,
-    /// True if the value that the view began with had expired.
-    had_expired: bool,
+    /// What had expired of the value that the view began with.
+    expired: Option<Expired>,
     state: State,
 }
 
@@ -253,6 +253,12 @@ impl View {
     #[must_use]
     pub const fn namespace(&self) -> NamespaceId {
         self.namespace
+    }
+
+    /// The time by which values expire. It stands still while programs run.
+    #[must_use]
+    pub const fn now(&self) -> ShardTime {
+        self.now
     }
 
     /// The Unix time in milliseconds. It stands still while programs run.

@@ -413,7 +413,7 @@ pub struct ImportKeysRequest {
     /// More than one key needs a namespace with `one_shard`.
     #[prost(string, tag = "1")]
     pub namespace: ::prost::alloc::string::String,
-    /// 1 to 1,000, with at most 10,000 elements and stream items in all.
+    /// 1 to 1,000, with at most 10,000 elements, stream items and TTLs of fields in all.
     #[prost(message, repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<ImportedKey>,
 }
@@ -443,6 +443,17 @@ pub struct ImportedKey {
     /// Of a stream, instead of `elements`.
     #[prost(message, repeated, tag = "23")]
     pub stream_items: ::prost::alloc::vec::Vec<StreamItem>,
+    /// Of a hash, instead of everything else: the key keeps what it holds, and those of these fields that it has get a TTL.
+    #[prost(message, repeated, tag = "24")]
+    pub field_ttls: ::prost::alloc::vec::Vec<FieldTtl>,
+}
+/// FieldTtl is the time that a field of a hash has left.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FieldTtl {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub field: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub ttl_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ImportKeysResponse {

@@ -8,6 +8,7 @@ mod bitfield;
 mod bits;
 mod elements;
 mod expiry;
+mod field_ttls;
 mod hashes;
 mod hyperloglog;
 mod key_spec;
@@ -208,6 +209,7 @@ pub(super) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     let others = [
         LEADER_ROWS,
         algebra::ROWS,
+        field_ttls::ROWS,
         hashes::ROWS,
         lists::ROWS,
         pops::ROWS,

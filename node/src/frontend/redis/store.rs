@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    Millis,
+    Millis, ShardTime,
     cache::{
         collection::{Collection, Edit, stream::StreamEdit},
         id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, MAX_VALUE_BYTES},
@@ -185,6 +185,14 @@ impl<'a> Store<'a> {
             Source::View(view) => view.unix_ms(),
         };
         i64::try_from(now).unwrap_or(i64::MAX)
+    }
+
+    /// The time by which fields expire. A command on one cached key sees none.
+    pub(super) fn now(&self) -> ShardTime {
+        match &self.source {
+            Source::Hit(_) => ShardTime::default(),
+            Source::View(view) => view.now(),
+        }
     }
 
     /// Each run of a program draws the same numbers.

@@ -13,7 +13,7 @@ use lockstep_model::{
         collection::Edit,
         id::{CacheKey, Kind},
         operation::Ttl,
-        view::{View, WriteError},
+        view::{MAX_LONG_TTL, View, WriteError},
     },
 };
 use lockstep_proto::cache::v1 as pb;
@@ -33,7 +33,8 @@ pub(super) async fn import_keys(
     context: &Arc<NodeContext>,
     request: pb::ImportKeysRequest,
 ) -> Result<pb::ImportKeysResponse, Fault> {
-    let count = |it: &pb::ImportedKey| it.elements.len() + it.stream_items.len();
+    let count =
+        |it: &pb::ImportedKey| it.elements.len() + it.stream_items.len() + it.field_ttls.len();
     let elements: usize = request.keys.iter().map(count).sum();
     if !(1..=MAX_KEYS).contains(&request.keys.len()) || elements > MAX_ELEMENTS {
         let words = format!("must be 1 to {MAX_KEYS}, with at most {MAX_ELEMENTS} elements in all");
@@ -86,6 +87,12 @@ fn checked_kind(imported: &pb::ImportedKey) -> Result<Kind, Fault> {
     if kind != Kind::Bytes && !imported.value.is_empty() {
         return Err(Fault::invalid("value", "must be empty in a collection"));
     }
+    let has_content = !imported.elements.is_empty() || !imported.rename_to.is_empty();
+    if !imported.field_ttls.is_empty() && (kind != Kind::Hash || has_content || imported.ttl_ms > 0)
+    {
+        let words = "must be of a hash, without elements, rename_to or ttl_ms";
+        return Err(Fault::invalid("field_ttls", words));
+    }
     for element in &imported.elements {
         if kind != Kind::Hash && !element.field.is_empty() {
             return Err(Fault::invalid("field", "must be empty except in a hash"));
@@ -112,6 +119,11 @@ pub(super) fn run(code: Bytes, view: &mut View) -> Result<Vec<u8>, Fault> {
     }
     response.committed = true;
     for imported in &request.keys {
+        if !imported.field_ttls.is_empty() {
+            let version = set_field_ttls(view, imported).map_err(refused)?;
+            response.versions.push(version);
+            continue;
+        }
         write(view, imported, checked_kind(imported)?).map_err(refused)?;
         for item in &imported.stream_items {
             stream::add(view, &imported.key, item)?;
@@ -156,6 +168,17 @@ fn write(view: &mut View, imported: &pb::ImportedKey, kind: Kind) -> Result<(), 
         view.edit(key, kind, edit)?;
     }
     Ok(())
+}
+
+fn set_field_ttls(view: &mut View, imported: &pb::ImportedKey) -> Result<pb::Version, WriteError> {
+    for pb::FieldTtl { field, ttl_ms } in &imported.field_ttls {
+        if Millis(*ttl_ms) > MAX_LONG_TTL {
+            return Err(WriteError::TtlTooLong { max: MAX_LONG_TTL });
+        }
+        let (name, at) = (field, Some(view.now().plus(Millis(*ttl_ms))));
+        view.edit(&imported.key, Kind::Hash, Edit::Expire { name, at })?;
+    }
+    Ok(convert::version(view.version(&imported.key)?))
 }
 
 /// Gives a key that is written its name and its TTL.

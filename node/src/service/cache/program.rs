@@ -15,11 +15,11 @@ mod flush;
 mod language;
 mod pending;
 mod receipts;
+mod refresh;
 mod remote;
 mod runner;
 mod source;
 mod submit;
-mod unblock;
 mod window;
 
 pub use lockstep_model::cache::{
@@ -32,7 +32,7 @@ pub use self::{
     language::without_value,
     remote::serve,
 };
-pub(super) use self::{submit::submit, unblock::unblock};
+pub(super) use self::{refresh::refresh, submit::submit};
 pub use super::coherence::{
     events::Events,
     programs::{Interpreter, Thread},

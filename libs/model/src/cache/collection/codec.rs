@@ -74,6 +74,8 @@ impl Encode for Edit<'_> {
             Self::Replace { rank, name } => put(out, 6, &[rank, &Blob(name)]),
             Self::RemoveRange { start, end } => put(out, 7, &[start, end]),
             Self::RemoveEqual { name, count } => put(out, 8, &[&Blob(name), count]),
+            Self::Expire { name, at } => put(out, 40, &[&Blob(name), at]),
+            Self::RemoveExpired { count } => put(out, 41, &[count]),
             Self::Stream(edit) => edit.encode_into(out),
         }
     }
@@ -130,6 +132,13 @@ impl<'a> Parser<'a> {
                 name: self.blob()?,
                 count: self.number()?,
             },
+            40 => Edit::Expire {
+                name: self.blob()?,
+                at: self.number()?,
+            },
+            41 => Edit::RemoveExpired {
+                count: self.number()?,
+            },
             tag => Edit::Stream(self.stream_edit(tag)?),
         })
     }
@@ -155,10 +164,17 @@ impl Decode for Edits {
 
 fields!(Size { len, bytes });
 
+/// The bits of the byte after a collection's kind.
+const IS_LINEAR: u8 = 1;
+/// The TTLs of its fields follow its elements.
+const HAS_TTLS: u8 = 2;
+
 impl Encode for Collection {
     fn encode_into(&self, out: &mut dyn Sink) {
         let kind = self.kind();
-        (kind, self.0.is_linear()).encode_into(out);
+        kind.encode_into(out);
+        let lookup = if self.0.is_linear() { IS_LINEAR } else { 0 };
+        out.push(lookup | self.ttls().map_or(0, |_| HAS_TTLS));
         put_count(out, self.len());
         for record in self.0.iter() {
             Blob(record.name).encode_into(out);
@@ -167,6 +183,9 @@ impl Encode for Collection {
                 Kind::SortedSet => out.extend_from_slice(&record.tag.to_le_bytes()),
                 Kind::Bytes | Kind::Set | Kind::List => {}
             }
+        }
+        if let Some(ttls) = self.ttls() {
+            ttls.encode_into(out);
         }
     }
 }
@@ -180,8 +199,25 @@ const fn require(holds: bool, what: &'static str) -> Result<(), DecodeError> {
 
 impl Decode for Collection {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (kind, is_linear) = <(Kind, bool)>::decode_from(input)?;
-        let len = input.count()?;
+        let (kind, flags) = (Kind::decode_from(input)?, input.byte()?);
+        let has_ttls = kind == Kind::Hash && flags & HAS_TTLS != 0;
+        let mut collection = Self::take(input, kind, flags - u8::from(has_ttls) * HAS_TTLS)?;
+        if has_ttls {
+            let (kind, flags) = (Kind::decode_from(input)?, input.byte()?);
+            let ttls = Self::take(input, kind, flags)?;
+            let are_own = ttls.iter().all(|it| collection.get(it.name).is_some());
+            require(kind == Kind::SortedSet && are_own, "the TTLs of fields")?;
+            collection.0.trees_mut().ttls = Some(ttls);
+        }
+        Ok(collection)
+    }
+}
+
+impl Collection {
+    /// Reads the elements.
+    fn take(input: &mut Reader<'_>, kind: Kind, flags: u8) -> Result<Self, DecodeError> {
+        require(flags <= IS_LINEAR, "a collection's form")?;
+        let (is_linear, len) = (flags == IS_LINEAR, input.count()?);
         let is_possible = match kind {
             Kind::Bytes => false,
             Kind::List | Kind::Stream => is_linear,
@@ -192,6 +228,7 @@ impl Decode for Collection {
             kind,
             elements: take_elements(input, kind, len)?,
             lookup: Lookup::Linear,
+            ttls: None,
         };
         match (kind, is_linear) {
             (_, true) => {}

@@ -11,7 +11,7 @@ use super::{
     stream::StreamEdit,
     tree::{Builder, Tree},
 };
-use crate::cache::id::Kind;
+use crate::{cache::id::Kind, types::id::ShardTime};
 
 /// Looking one record up costs about as much as passing over so many.
 pub(super) const LOOKUP_COST: usize = 16;
@@ -19,7 +19,7 @@ pub(super) const LOOKUP_COST: usize = 16;
 /// One change of a collection.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Edit<'a> {
-    /// Sets a field of a hash. A restore also sets the records of a stream with it.
+    /// Sets a field of a hash, without a TTL. A restore also sets the records of a stream with it.
     Put {
         /// The field.
         name: &'a [u8],
@@ -71,6 +71,18 @@ pub enum Edit<'a> {
         /// At most so many from the front; if negative, from the back; all if zero.
         count: i64,
     },
+    /// Sets or removes the TTL of a hash's field.
+    Expire {
+        /// The field.
+        name: &'a [u8],
+        /// When it expires.
+        at: Option<ShardTime>,
+    },
+    /// Removes the fields of a hash that expire first.
+    RemoveExpired {
+        /// How many.
+        count: usize,
+    },
     /// Changes a stream.
     Stream(StreamEdit<'a>),
 }
@@ -87,7 +99,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// The length of the longest name or value that it stores; none if it only removes.
+    /// The length of the longest name or value that it stores; none if it only removes, or changes a TTL.
     pub(crate) fn longest_stored(&self) -> Option<usize> {
         match self {
             Self::Put { name, value } => Some(name.len().max(value.len())),
@@ -95,7 +107,11 @@ impl<'a> Edit<'a> {
             | Self::Score { name, .. }
             | Self::Insert { name, .. }
             | Self::Replace { name, .. } => Some(name.len()),
-            Self::Remove { .. } | Self::RemoveRange { .. } | Self::RemoveEqual { .. } => None,
+            Self::Remove { .. }
+            | Self::RemoveRange { .. }
+            | Self::RemoveEqual { .. }
+            | Self::Expire { .. }
+            | Self::RemoveExpired { .. } => None,
             Self::Stream(edit) => edit.longest_stored(),
         }
     }
@@ -115,7 +131,10 @@ impl Collection {
             (Kind::Hash, Edit::Put { name, value }) => {
                 let (place, tag) = (self.place(name), name_tag(name));
                 self.put(place, Record { tag, name, value });
+                self.set_expiry(name, None);
             }
+            (Kind::Hash, Edit::Expire { name, at }) => self.set_expiry(name, at)?,
+            (Kind::Hash, Edit::RemoveExpired { count }) => self.remove_expired(count)?,
             (Kind::Set, Edit::Add { name }) => {
                 self.put(Err(self.place(name).err()?), record(name_tag(name), name));
             }
@@ -124,6 +143,7 @@ impl Collection {
             }
             (Kind::Hash | Kind::Set | Kind::SortedSet, Edit::Remove { name }) => {
                 let rank = self.rank(name)?;
+                self.set_expiry(name, None);
                 self.remove(rank..rank + 1);
             }
             (Kind::List, Edit::Insert { rank, name }) => self.put(Err(rank), record(0, name)),
@@ -166,6 +186,7 @@ impl Collection {
             kind,
             elements: elements.finish(),
             lookup: Lookup::Linear,
+            ttls: None,
         };
         trees.build_lookup();
         let is_valid = trees.is_valid();
@@ -181,6 +202,7 @@ impl Collection {
             kind: trees.kind,
             elements: trees.elements.clone(),
             lookup: Lookup::Linear,
+            ttls: trees.ttls.as_ref().map(Self::share_elements),
         })))
     }
 

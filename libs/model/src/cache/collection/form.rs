@@ -119,6 +119,7 @@ impl Form {
             kind,
             elements: Tree::of_leaf(Leaf::of(records, self.bytes())),
             lookup: Lookup::Linear,
+            ttls: None,
         }
     }
 }

@@ -192,7 +192,8 @@ impl Collection {
     /// How many bytes it has after [`Self::compact`]; none if it stays a tree.
     pub(in crate::cache) fn packed_len(&self) -> Option<usize> {
         let (len, bytes) = (self.len(), self.0.bytes());
-        (self.0.is_linear() && fit(len, bytes)).then(|| packed_len(self.kind(), len, bytes))
+        let is_plain = self.0.is_linear() && self.ttls().is_none();
+        (is_plain && fit(len, bytes)).then(|| packed_len(self.kind(), len, bytes))
     }
 
     /// What a row ends with to hold it; none if it is a tree.

@@ -175,6 +175,8 @@ impl Garbage {
 fn most_removed(edit: Edit<'_>, len: usize) -> usize {
     if let Edit::RemoveRange { start, end } = edit {
         (start..end.min(len)).len()
+    } else if let Edit::RemoveExpired { count } = edit {
+        count.min(len)
     } else if let Edit::Stream(edit @ (StreamEdit::Trim { .. } | StreamEdit::RemoveGroup { .. })) =
         edit
     {

@@ -25,6 +25,13 @@ impl Memory {
         rows.map(|(namespace, row)| (row.key(namespace), row.version))
     }
 
+    /// The hashes that have a field which has expired by a time, the earliest first.
+    pub fn with_expired_fields(&self, now: ShardTime) -> impl Iterator<Item = &CacheKey> {
+        let all = self.index.field_ttls.iter();
+        all.take_while(move |(at, _)| *at <= now)
+            .map(|(_, key)| key)
+    }
+
     /// When a key's value is too old, and its version; none if it has no TTL.
     #[must_use]
     pub fn expiry(&self, key: &CacheKey) -> Option<(ShardTime, Version)> {

@@ -11,6 +11,8 @@ const ROW_BYTES: u64 = 88;
 const TTL_BYTES: u64 = 4;
 /// Bytes that a row needs to refer to a collection's trees.
 const COLLECTION_BYTES: u64 = 64;
+/// Bytes of a hash's entry in the index of fields' TTLs, with a name of the usual length.
+const FIELD_INDEX_BYTES: u64 = 112;
 /// Bytes of the answers beside a value, and of their entry in the index.
 const ANSWERS_BYTES: u64 = 300;
 /// The same for an answer that is packed into its row, beside the index's copy of the name. A long name is shared.
@@ -40,7 +42,8 @@ pub(in crate::cache) fn of_bytes(length: u64) -> u64 {
 
 pub(in crate::cache) fn of_collection(collection: &Collection) -> u64 {
     let packed = collection.packed_len();
-    packed.map_or_else(|| COLLECTION_BYTES + collection.bytes(), |len| len as u64)
+    let own = packed.map_or_else(|| COLLECTION_BYTES + collection.bytes(), |len| len as u64);
+    own + collection.ttls().map_or(0, |_| FIELD_INDEX_BYTES)
 }
 
 /// Of a row whose value takes so many bytes.

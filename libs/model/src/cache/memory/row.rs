@@ -135,10 +135,11 @@ impl Row {
         let remembered = self.remembered.as_deref().map(|it| (it, self.version));
         let value_bytes = self.value.as_ref().map(Stored::bytes);
         let indexed = Indexed::new(name, self.expires, remembered, (value_bytes, memory));
-        if let Some(Stored::Patched(_, patches)) = &self.value {
-            return indexed.with_patches(patches.bytes());
+        match &self.value {
+            Some(Stored::Patched(_, patches)) => indexed.with_patches(patches.bytes()),
+            Some(Stored::Collection(collection, _)) => indexed.with_fields(collection),
+            Some(Stored::Bytes(_) | Stored::FlatHash(_)) | None => indexed,
         }
-        indexed
     }
 
     /// Keeps more answers, and all of them longer.
@@ -176,6 +177,8 @@ pub(super) struct Indexed {
     remembered_until: Option<ShardTime>,
     value_bytes: Option<u64>,
     expires: Option<ShardTime>,
+    /// When the first of its fields expires.
+    field_expires: Option<ShardTime>,
     footprint: Footprint,
     patch_bytes: u64,
 }
@@ -198,6 +201,7 @@ impl Indexed {
             remembered_until: remembered.map(|(it, _)| it.until),
             value_bytes,
             expires,
+            field_expires: None,
             footprint: Footprint {
                 rows,
                 order: value_bytes.map_or(0, |_| footprint::in_order(name)),
@@ -210,6 +214,11 @@ impl Indexed {
     const fn with_patches(mut self, bytes: u64) -> Self {
         self.footprint.rows += bytes;
         self.patch_bytes = bytes;
+        self
+    }
+
+    fn with_fields(mut self, collection: &Collection) -> Self {
+        self.field_expires = collection.first_expiry();
         self
     }
 
@@ -277,6 +286,13 @@ impl Index {
         self.patch_bytes = self.patch_bytes - old.patch_bytes + new.patch_bytes;
         if old.expires != new.expires {
             self.move_ttl(key.namespace(), old.expires, new.expires);
+        }
+        if old.field_expires != new.field_expires {
+            if let Some(at) = old.field_expires {
+                self.field_ttls.remove(&(at, key.clone()));
+            }
+            self.field_ttls
+                .extend(new.field_expires.map(|at| (at, key.clone())));
         }
         if old.value_bytes == new.value_bytes {
             return;
@@ -375,12 +391,17 @@ impl RowRef<'_> {
             return Indexed::of_tombstone(self.name, tombstone.has_answer());
         }
         let in_log = self.body.map(|it| footprint::of_bytes(it.length.into()));
-        let memory = in_log.or_else(|| self.collection().as_ref().map(footprint::of_collection));
+        let collection = self.collection();
+        let memory = in_log.or_else(|| collection.as_ref().map(footprint::of_collection));
         let value = (self.value_bytes(), memory.unwrap_or(0));
         let remembered = self.remembered();
         let remembered = remembered.as_deref().map(|it| (it, self.version));
         let patch_bytes = self.patches().map_or(0, |it| it.bytes());
-        Indexed::new(self.name, self.expires, remembered, value).with_patches(patch_bytes)
+        let indexed = Indexed::new(self.name, self.expires, remembered, value);
+        match collection {
+            Some(collection) => indexed.with_fields(&collection),
+            None => indexed.with_patches(patch_bytes),
+        }
     }
 
     /// Appends what a [`Row`] is decoded from.

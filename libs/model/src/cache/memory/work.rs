@@ -74,11 +74,13 @@ impl CollectionWrite {
         let each = self.edits.iter().take(MAX_COUNTED).map(|edit| match edit {
             Edit::RemoveRange { start, end } => end.saturating_sub(start),
             Edit::RemoveEqual { .. } => usize::MAX,
+            Edit::RemoveExpired { count } => count,
             Edit::Stream(edit) => edit.work(),
             Edit::Put { .. }
             | Edit::Add { .. }
             | Edit::Score { .. }
             | Edit::Remove { .. }
+            | Edit::Expire { .. }
             | Edit::Insert { .. }
             | Edit::Replace { .. } => 1,
         });

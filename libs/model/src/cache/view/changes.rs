@@ -2,7 +2,7 @@
 //!
 //! Invariant: a write that is undone is not listed.
 
-use super::View;
+use super::{Slot, View};
 use crate::cache::id::CacheKey;
 
 /// Consecutive writes of one key.
@@ -14,6 +14,17 @@ pub struct KeyChange {
     pub had_value: bool,
     /// True if it has one now.
     pub has_value: bool,
+}
+
+/// What a view has found expired in a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expired {
+    /// Its value.
+    Value,
+    /// Fields of its hash, but not all.
+    SomeFields,
+    /// All of them.
+    AllFields,
 }
 
 #[derive(Debug, Default)]
@@ -72,15 +83,15 @@ impl View {
         changes.collect()
     }
 
-    /// The reserved keys whose values had expired when the view got them, each once. The transaction deletes those values.
-    pub fn take_expired(&mut self) -> Vec<CacheKey> {
+    /// The reserved keys in which something had expired when the view got them, each once. The transaction deletes that.
+    pub fn take_expired(&mut self) -> Vec<(CacheKey, Expired)> {
         let start = std::mem::replace(&mut self.changes.checked_slots, self.reserved);
         let slots = self.slots.get(start..self.reserved);
         let slots = slots
             .filter(|_| self.changes.is_enabled)
             .unwrap_or_default();
-        let expired = slots.iter().filter(|slot| slot.had_expired);
-        expired.map(|slot| slot.key.clone()).collect()
+        let expired = |slot: &Slot| slot.expired.map(|what| (slot.key.clone(), what));
+        slots.iter().filter_map(expired).collect()
     }
 }
 

@@ -134,7 +134,7 @@ impl View {
         let stores = edit.longest_stored().is_some();
         self.cost.written += logged;
         self.cost.stores |= stores;
-        self.cost.removes_first |= !self.cost.stores;
+        self.cost.removes_first |= !self.cost.stores && count != Some(0);
         let kept = (!collection.is_empty()).then_some((Value::Collection(collection), lineage));
         let (value, lineage) = kept.unzip();
         self.write(at, value, expires, Change::Value)?.lineage = lineage;

@@ -22,6 +22,8 @@ pub(super) struct Lineage {
     pub(super) bytes: usize,
     /// True for a hash that is stored as one value if it fits into one. No edit is logged then.
     pub(super) prefers_value: bool,
+    /// So many fields of the origin had expired. They go before the first edit, and no undo brings them back.
+    pub(super) expired: usize,
     last: Option<usize>,
 }
 
@@ -31,6 +33,7 @@ impl Lineage {
             origin,
             bytes: 0,
             prefers_value: false,
+            expired: 0,
             last: None,
         }
     }
@@ -74,6 +77,11 @@ impl Journal {
         let links = iter::successors(link(lineage.last), |it| link(it.previous));
         let edits = links.filter_map(|link| self.buffer.get(link.bytes.clone()));
         let mut edits: Vec<&[u8]> = edits.collect();
+        let mut first = Vec::new();
+        if let count @ 1.. = lineage.expired {
+            Edit::RemoveExpired { count }.encode_into(&mut first);
+            edits.push(&first);
+        }
         edits.reverse();
         Edits(edits.concat())
     }

@@ -1,18 +1,18 @@
 //! What the runner does with a view: it fills it, runs one program after the other, and takes the transaction.
 //!
-//! Invariant: a value that has expired is deleted by the transaction, so nobody finds it after a program has missed it.
+//! Invariant: a value or a field that has expired is deleted by the transaction, so nobody finds it after a program has missed it.
 
 use std::collections::BTreeSet;
 
 use super::{
     Change, Cost, Savepoint, Slot, State, View,
-    changes::ChangeLog,
+    changes::{ChangeLog, Expired},
     index::SlotIndex,
     journal::{Journal, Lineage},
 };
 use crate::{
     cache::{
-        collection::{Collection, flat_hash},
+        collection::{Collection, Edit, flat_hash},
         id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
         memory::{
             Definition,
@@ -70,6 +70,15 @@ pub struct Finished {
 impl Found {
     pub(super) fn is_over(&self, now: ShardTime) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
+    }
+
+    /// How many fields of its hash have expired by a time.
+    #[must_use]
+    pub fn expired_fields(&self, now: ShardTime) -> usize {
+        match &self.value {
+            Some(Value::Collection(collection)) => collection.count_expired(now),
+            Some(Value::Loaded(_) | Value::Stored(..) | Value::Patched(..)) | None => 0,
+        }
     }
 }
 
@@ -183,26 +192,35 @@ impl View {
         }
         let at = self.slots.len();
         let expected = found.value.as_ref().map(|_| found.version);
-        let (mut change, mut lineage) = (Change::None, None);
-        let had_expired = found.is_over(self.now);
-        if had_expired {
-            (found, change) = (Found::default(), Change::Value);
+        let (mut lineage, mut first_bytes) = (None, 0);
+        let count = found.expired_fields(self.now);
+        let mut expired = found.is_over(self.now).then_some(Expired::Value);
+        if let (None, Some(Value::Collection(collection))) = (expired, &mut found.value) {
+            if count == collection.len() {
+                expired = Some(Expired::AllFields);
+            } else {
+                first_bytes = collection.bytes();
+                lineage.insert(Lineage::new(Origin::Key(at))).expired = count;
+                let removed = collection.apply(Edit::RemoveExpired { count });
+                expired = removed.map(|_| Expired::SomeFields);
+            }
+        }
+        if matches!(expired, Some(Expired::Value | Expired::AllFields)) {
+            found = Found::default();
+        }
+        if expired.is_some() {
             found.version = Version {
                 sequence: 1,
                 ..self.version
             };
-        } else if let Some(Value::Collection(_)) = &found.value {
-            lineage = Some(Lineage::new(Origin::Key(at)));
         }
+        let change = expired.map_or(Change::None, |_| Change::Value);
         self.slots.push(Slot {
             key,
             expected,
-            first_bytes: match &found.value {
-                Some(Value::Collection(collection)) => collection.bytes(),
-                Some(Value::Loaded(_) | Value::Stored(..) | Value::Patched(..)) | None => 0,
-            },
+            first_bytes,
             declared_by: 0,
-            had_expired,
+            expired,
             state: State {
                 found,
                 change,
@@ -321,7 +339,7 @@ impl View {
     pub(super) fn stays_on_disk(&self, state: &State, hash: &Collection) -> bool {
         let max_bytes = flat_hash::MAX_HASH_BYTES.min(self.max_value_bytes);
         let prefers_value = state.lineage.is_some_and(|it| it.prefers_value);
-        prefers_value && flat_hash::length(hash) <= max_bytes
+        prefers_value && hash.ttls().is_none() && flat_hash::length(hash) <= max_bytes
     }
 
     /// All programs have run.

@@ -45,7 +45,10 @@ impl Naive {
             }
             Edit::Insert { rank, name } => all.insert(rank.min(len), (name.to_vec(), vec![], 0.0)),
             Edit::Replace { rank, name } if rank < len => all[rank].0 = name.to_vec(),
-            Edit::Replace { .. } | Edit::Stream(_) => {}
+            Edit::Replace { .. }
+            | Edit::Expire { .. }
+            | Edit::RemoveExpired { .. }
+            | Edit::Stream(_) => {}
             Edit::RemoveRange { start, end } => drop(all.drain(start.min(len)..end.min(len))),
             Edit::RemoveEqual { name, count } => {
                 for _ in 0..count.abs() {

@@ -32,13 +32,19 @@ pub(super) fn fill(view: &mut View, key: &[u8], kind: Kind, count: usize) {
 
 pub(super) struct Shard {
     pub(super) machine: Machine,
+    /// The time of its views.
+    pub(super) now: ShardTime,
     index: u64,
 }
 
 impl Shard {
     pub(super) fn new() -> Self {
         let machine = Machine::new_data(ShardId(1));
-        let mut shard = Self { machine, index: 0 };
+        let mut shard = Self {
+            machine,
+            now: ShardTime(0),
+            index: 0,
+        };
         shard.apply(CacheCommand::Set {
             namespace: NAMESPACE,
             revision: 1,
@@ -88,7 +94,7 @@ impl Shard {
         let memory = self.memory();
         let found = keys.iter().map(|key| (key.clone(), memory.found(key)));
         let definition = memory.definition(NAMESPACE).unwrap();
-        let mut view = View::new(NAMESPACE, definition, found, self.base(), ShardTime(0), 0);
+        let mut view = View::new(NAMESPACE, definition, found, self.base(), self.now, 0);
         view.begin(keys);
         view
     }

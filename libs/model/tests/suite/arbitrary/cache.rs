@@ -138,7 +138,7 @@ fn transaction(value: impl Strategy<Value = ValueWrite>) -> impl Strategy<Value 
 
 fn commit() -> impl Strategy<Value = CacheCommand> {
     let edits = vec(
-        (0..11_usize, 0..3_usize, vec(0..2_u8, 0..2), any::<f64>()),
+        (0..13_usize, 0..3_usize, vec(0..2_u8, 0..2), any::<f64>()),
         0..8,
     );
     let write =
@@ -158,6 +158,11 @@ fn commit() -> impl Strategy<Value = CacheCommand> {
                         end: 2,
                     },
                     Edit::RemoveEqual { name, count: -1 },
+                    Edit::Expire {
+                        name,
+                        at: rank.checked_sub(1).map(|at| ShardTime(at as u64)),
+                    },
+                    Edit::RemoveExpired { count: rank },
                     Edit::Stream(StreamEdit::Add { id, fields: name }),
                     Edit::Stream(StreamEdit::Trim { count: rank }),
                     Edit::Stream(StreamEdit::SetGroup {

@@ -49,13 +49,19 @@ impl Unit {
     }
 
     /// The milliseconds from now until `time`.
-    fn left(self, time: i64, now: i64, command: &str) -> Result<i64, Error> {
+    pub(super) fn left(self, time: i64, now: i64, command: &str) -> Result<i64, Error> {
         let deadline = time
             .checked_mul(self.millis())
             .and_then(|ms| ms.checked_add(self.origin(now)));
         Ok(deadline
             .ok_or_else(|| invalid(command))?
             .saturating_sub(now))
+    }
+
+    /// The end of a field's TTL, of which so much is left.
+    pub(super) fn rounded_up(self, left: Millis, now: i64) -> i64 {
+        let ms = signed(left).saturating_add(now - self.origin(now));
+        ms.saturating_add(self.millis() - 1) / self.millis()
     }
 
     /// The TTL that an option of `SET` asks for; none if its deadline has passed.
@@ -68,7 +74,7 @@ impl Unit {
     }
 }
 
-fn invalid(command: &str) -> Error {
+pub(super) fn invalid(command: &str) -> Error {
     Error::new(format_args!("invalid expire time in '{command}' command"))
 }
 

@@ -39,7 +39,7 @@ pub(super) const ROWS: &[Row] = &[
     ("hvals", 2, First, Read(|store, args| list(store, args, |field| Reply::copy(field.value)))),
 ];
 
-fn value(field: Option<Element<'_>>) -> Reply {
+pub(super) fn value(field: Option<Element<'_>>) -> Reply {
     field.map_or(Reply::Nil, |field| Reply::copy(field.value))
 }
 
@@ -73,7 +73,7 @@ fn hincrby(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let old = old.ok_or(Error::fixed("ERR hash value is not an integer"))?;
     let new = old.checked_add(by).ok_or(Error::OVERFLOW)?;
     let value = &new.to_string().into_bytes();
-    store.edit(key, Hash, Edit::Put { name, value })?;
+    overwrite(store, key, name, value)?;
     Ok(Reply::Integer(new))
 }
 
@@ -87,8 +87,23 @@ fn hincrbyfloat(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let old = old.ok_or(Error::fixed("ERR hash value is not a float"))?;
     let new = old.plus(by)?;
     let value = new.as_bytes();
-    store.edit(key, Hash, Edit::Put { name, value })?;
+    overwrite(store, key, name, value)?;
     Ok(Reply::bulk(new))
+}
+
+/// Sets a field, which keeps its TTL.
+pub(super) fn overwrite(
+    store: &mut Store<'_>,
+    key: &[u8],
+    name: &[u8],
+    value: &[u8],
+) -> Result<(), Error> {
+    let at = store.collection(key, Hash)?.field_expiry(name);
+    store.edit(key, Hash, Edit::Put { name, value })?;
+    if at.is_some() {
+        store.edit(key, Hash, Edit::Expire { name, at })?;
+    }
+    Ok(())
 }
 
 /// A missing field counts as zero.

@@ -18,12 +18,8 @@ const FAMILIES: &[(&str, &str)] = &[
         "Lockstep has no geospatial indexes; keep geohashes in a sorted set",
     ),
     (
-        "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
-        "Lockstep has no TTLs for fields; give the key a TTL, or use a key for each field",
-    ),
-    (
         "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
-         arring arscan arseek arset delex digest hgetdel increx msetex vadd vcard vdim vemb vgetattr vinfo vismember \
+         arring arscan arseek arset delex digest increx msetex vadd vcard vdim vemb vgetattr vinfo vismember \
          vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack",
         "Lockstep serves the commands of Redis 7.0, and this one is newer",
     ),

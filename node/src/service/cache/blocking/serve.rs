@@ -30,7 +30,7 @@ use crate::service::{
             home::{Blocked, BlockedStream, ShardHome, Signal},
             namespaces::Namespace,
         },
-        program::unblock,
+        program::refresh,
     },
     context::NodeContext,
 };
@@ -149,7 +149,7 @@ impl Served {
         loop {
             let keys = self.blocked.next_due().await;
             self.home.flushed(self.namespace).await;
-            if !unblock(&self.context, (self.home.shard(), &namespace), keys.clone()).await {
+            if !refresh(&self.context, (self.home.shard(), &namespace), keys.clone()).await {
                 self.blocked.wake(&keys);
             }
         }

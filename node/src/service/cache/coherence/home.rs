@@ -77,6 +77,7 @@ pub struct Homes {
     timing: Timing,
     homes: RwLock<BTreeMap<ShardId, Arc<ShardHome>>>,
     departures: Arc<Departures>,
+    fields_expired: Arc<Notify>,
 }
 
 /// See the module. It is there while the replica is, and has a home while that leads.
@@ -100,6 +101,8 @@ pub struct ShardHome {
     archives: AtomicBool,
     /// True while expired values are swept.
     sweeps: AtomicBool,
+    /// See [`Homes::fields_expired`].
+    fields_expired: Arc<Notify>,
     /// Deletions of expired values that the home has not yet heard the end of.
     expiring: TaskTracker,
     /// What serves namespaces that have a Redis behind them.
@@ -122,7 +125,13 @@ impl Homes {
             timing,
             homes: RwLock::default(),
             departures: Arc::default(),
+            fields_expired: Arc::default(),
         }
+    }
+
+    /// Returns when a home has found an expired field of a hash. For one caller.
+    pub async fn fields_expired(&self) {
+        self.fields_expired.notified().await;
     }
 
     /// The home of a shard with a replica here.
@@ -175,6 +184,7 @@ pub async fn run(
         forgets: AtomicBool::new(false),
         archives: AtomicBool::new(false),
         sweeps: AtomicBool::new(false),
+        fields_expired: Arc::clone(&homes.fields_expired),
         expiring: TaskTracker::new(),
         savers: Savers::default(),
         directory: Arc::clone(router.directory()),

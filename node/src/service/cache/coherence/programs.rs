@@ -96,8 +96,8 @@ pub enum Language {
     Elements,
     /// The code is an `ImportKeysRequest`.
     Import,
-    /// There is no code: it serves the clients that wait for its keys. Only the home's own node submits it.
-    Unblock,
+    /// There is no code: it deletes what has expired in its keys, and serves their waiters. Only the home's own node submits it.
+    Refresh,
 }
 
 impl Language {

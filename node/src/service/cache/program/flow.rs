@@ -11,7 +11,7 @@ use lockstep_model::{
     ShardId,
     cache::{
         id::CacheKey,
-        view::{Found, View},
+        view::{Expired, Found, View},
     },
 };
 use lockstep_proto::raft::v2::{self as pb, broker_event::Event};
@@ -140,10 +140,18 @@ impl Held {
 
     /// Takes note of the values that the view has found expired, before the events of the program that has just run.
     pub(super) fn expire(&mut self, home: &ShardHome, events: &Events, view: &mut View) {
-        for key in view.take_expired() {
+        for (key, expired) in view.take_expired() {
             home.mark_due(&key);
-            if let Some(notifier) = events.notifier {
-                let messages = notifier.messages(b'x', "expired", key.name());
+            let Some(notifier) = events.notifier else {
+                continue;
+            };
+            let named: &[_] = match expired {
+                Expired::Value => &[(b'x', "expired")],
+                Expired::SomeFields => &[(b'h', "hexpired")],
+                Expired::AllFields => &[(b'h', "hexpired"), (b'g', "del")],
+            };
+            for (class, event) in named {
+                let messages = notifier.messages(*class, event, key.name());
                 self.messages.extend(messages.map(|it| notifier.encode(it)));
             }
         }

@@ -41,7 +41,7 @@ pub(super) fn interpret(
                 None => Some(Err(Failure::NotDone)),
             };
         }
-        Language::Unblock => Ok(Vec::new()),
+        Language::Refresh => Ok(Vec::new()),
         Language::Transact => transaction::run(&task.namespace.record, task.code.clone(), view)
             .map_err(Failure::Refused),
         Language::Elements => elements::run(task.code.clone(), view).map_err(Failure::Refused),
@@ -71,7 +71,7 @@ pub(super) fn interpret(
         notify(task.language, view, events);
     }
     if let Some(interpreter) = interpreter.filter(|_| outcome.is_ok() && events.has_waiters()) {
-        let keys = match task.language == Language::Unblock {
+        let keys = match task.language == Language::Refresh {
             true => task.keys.clone(),
             false => view.changes_since(0).into_iter().map(|it| it.key).collect(),
         };

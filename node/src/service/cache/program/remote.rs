@@ -116,7 +116,7 @@ fn encode(task: &Task) -> wire::CacheProgram {
         Language::Flush => wire::CacheLanguage::Flush,
         Language::Elements => wire::CacheLanguage::Elements,
         Language::Import => wire::CacheLanguage::Import,
-        Language::Unblock => wire::CacheLanguage::Unspecified,
+        Language::Refresh => wire::CacheLanguage::Unspecified,
     };
     let keys = task.keys.iter();
     let left = task.deadline.saturating_duration_since(Instant::now());

@@ -38,7 +38,6 @@ use crate::{
     net::request::RequestError,
     process::{
         blocking::{block_in_place, block_in_place_if, poll_blocking},
-        clock,
         long_lock::LongMutex,
         memory::{MemoryReservation, MemoryUser, QuotaUse, Shortage},
     },
@@ -189,10 +188,11 @@ impl Runner {
             run: Mutex::default(),
             loaded: Mutex::new((0, broker.buffers().load_charge())),
         });
-        let mut view = block_in_place_if(reservation.keys().len() >= Machine::HEAVY_WORK, || {
-            let found = source.find_all(reservation.keys());
-            let (base, now) = (reservation.base, reservation.time());
-            View::new(namespace, &definition, found, base, now, clock::now().0)
+        let (keys, base, now) = (reservation.keys(), reservation.base, reservation.time());
+        let found = block_in_place_if(keys.len() >= Machine::HEAVY_WORK, || source.find_all(keys));
+        let work: usize = found.iter().map(|(_, it)| 1 + it.expired_fields(now)).sum();
+        let mut view = block_in_place_if(work >= Machine::HEAVY_WORK, || {
+            View::new(namespace, &definition, found, base, now, home.unix_ms(now))
         });
         view.set_keyspace(Box::new(SharedSource(Arc::clone(&source))));
         if home.saves_memory() {

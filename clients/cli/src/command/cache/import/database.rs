@@ -139,7 +139,9 @@ impl DatabaseImport<'_, '_> {
         }
         // Read last, because it may have been renewed meanwhile.
         let ttl = self.source.ttl(&key.name).await?;
-        self.target.finish(&key.name, ttl).await
+        self.target.finish(&key.name, ttl).await?;
+        let hashes = vec![(&key.name, &first.field_ttls)];
+        self.target.set_field_ttls(hashes).await
     }
 
     /// Entries that are added meanwhile are left out, and make it no less complete.

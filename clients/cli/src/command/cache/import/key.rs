@@ -15,7 +15,7 @@ pub(super) const BATCH_WEIGHT: usize = 1 << 20;
 /// Keeps a batch below the 10,000 elements of a request.
 pub(super) const ELEMENT_WEIGHT: usize = 256;
 /// Keeps a batch below the 1,000 keys of a request.
-const KEY_WEIGHT: usize = 1_100;
+pub(super) const KEY_WEIGHT: usize = 1_100;
 
 #[derive(Debug)]
 pub(super) enum KeyError {
@@ -131,7 +131,11 @@ pub(super) struct Content {
     pub(super) name: Bytes,
     pub(super) value: Value,
     pub(super) ttl: Ttl,
+    pub(super) field_ttls: FieldTtls,
 }
+
+/// The fields of a hash that have a TTL.
+pub(super) type FieldTtls = Vec<(Bytes, Ttl)>;
 
 impl Content {
     pub(super) fn weight(&self) -> usize {

@@ -4,7 +4,7 @@
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use lockstep_model::cache::id::MAX_VALUE_BYTES;
 
 use super::{
     decode,
-    key::{Content, KeyError, KeyInfo, KeyKind, Ttl, Value},
+    key::{Content, FieldTtls, KeyError, KeyInfo, KeyKind, Ttl, Value},
     resp::{Pipeline, Reply},
     server::Server,
     stream,
@@ -167,13 +167,25 @@ impl Source {
                 }
                 Ok(_) | Err(_) => &mut read,
             };
-            list.push((
-                name.clone(),
-                value.and_then(|value| ttl.map(|ttl| Content { name, value, ttl })),
-            ));
+            let content = |value| {
+                Ok(Content {
+                    name: name.clone(),
+                    value,
+                    ttl: ttl?,
+                    field_ttls: Vec::new(),
+                })
+            };
+            list.push((name.clone(), value.and_then(content)));
         }
+        let read_at = Instant::now();
         for ((name, content), reply) in hashes.into_iter().zip(self.server.send(&checks).await?) {
-            read.push((name, self.check_field_ttls(&reply).and(content)));
+            let with_ttls = content.and_then(|mut content| {
+                if let Value::Collection(_, fields) = &content.value {
+                    content.field_ttls = self.field_ttls(fields, reply, read_at)?;
+                }
+                Ok(content)
+            });
+            read.push((name, with_ttls));
         }
         Ok(read)
     }
@@ -183,19 +195,26 @@ impl Source {
         decode::ttl(self.server.call(&[b"PTTL", name]).await?, read_at)
     }
 
-    /// Without its TTL, a field would stay for ever.
-    fn check_field_ttls(&mut self, reply: &Reply) -> Result<(), KeyError> {
-        if matches!(reply, Reply::Error(error) if error.starts_with("ERR unknown command")) {
+    /// From the reply to [`ask_field_ttls`]. A field that has gone since it was read has no time left.
+    fn field_ttls(
+        &mut self,
+        fields: &[Element],
+        reply: Reply,
+        read_at: Instant,
+    ) -> Result<FieldTtls, KeyError> {
+        if matches!(&reply, Reply::Error(error) if error.starts_with("ERR unknown command")) {
             self.has_field_ttls = false;
+            return Ok(Vec::new());
         }
-        if let Reply::Array(ttls) = reply
-            && ttls.iter().any(|ttl| matches!(ttl, Reply::Integer(0..)))
-        {
-            return Err(KeyError::not_copied(
-                "Lockstep has no TTLs on the fields of a hash: remove them with HPERSIST",
-            ));
+        let mut ttls = Vec::new();
+        for (element, reply) in fields.iter().zip(decode::array(reply)?) {
+            let then = match decode::ttl(reply, read_at) {
+                Err(KeyError::Vanished) => Some(Duration::ZERO),
+                ttl => ttl?.then,
+            };
+            ttls.extend(then.map(|_| (element.field.clone(), Ttl { read_at, then })));
         }
-        Ok(())
+        Ok(ttls)
     }
 }
 
@@ -216,6 +235,7 @@ pub(super) struct Pages<'a> {
     pub(super) count: usize,
     /// Of these elements. Their order counts only in a list.
     pub(super) checksum: u64,
+    pub(super) field_ttls: FieldTtls,
 }
 
 impl<'a> Pages<'a> {
@@ -226,6 +246,7 @@ impl<'a> Pages<'a> {
             cursor: Some(Bytes::from_static(b"0")),
             count: 0,
             checksum: 0,
+            field_ttls: Vec::new(),
         }
     }
 
@@ -245,8 +266,10 @@ impl<'a> Pages<'a> {
         if self.kind == CollectionKind::Hash && source.has_field_ttls && !elements.is_empty() {
             let mut check = Pipeline::default();
             ask_field_ttls(&mut check, &self.key.name, &elements);
+            let read_at = Instant::now();
             let reply = source.server.send(&check).await?.pop().unwrap_or_default();
-            source.check_field_ttls(&reply)?;
+            self.field_ttls
+                .extend(source.field_ttls(&elements, reply, read_at)?);
         }
         for element in &elements {
             let index = (self.kind == CollectionKind::List).then_some(self.count);

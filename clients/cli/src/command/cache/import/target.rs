@@ -1,6 +1,7 @@
 //! Writing keys into a namespace.
 //!
-//! Invariant: a key goes from its old content to all of its new one in one step.
+//! Invariant: a key goes from its old content to all of its new one in one step. The TTLs of its fields follow: a field
+//! that expired between two pieces would look like another writer.
 
 use std::time::Duration;
 
@@ -9,7 +10,9 @@ use lockstep_client::{Cache, CacheVersion, ImportedKey, Reason, RequestError};
 use ring::digest::{SHA256, digest};
 use tokio::time::timeout;
 
-use super::key::{BATCH_WEIGHT, Content, KeyError, Ttl, Value};
+use super::key::{
+    BATCH_WEIGHT, Content, ELEMENT_WEIGHT, FieldTtls, KEY_WEIGHT, KeyError, Ttl, Value, batches,
+};
 use crate::exit::Failure;
 
 /// How long a temporary key outlives its last piece. That covers a second pass over the largest collection.
@@ -47,12 +50,38 @@ impl Target {
             && only.weight() > BATCH_WEIGHT
         {
             self.append(&only.name, only.value.clone()).await?;
-            return self.finish(&only.name, only.ttl).await;
+            self.finish(&only.name, only.ttl).await?;
+        } else {
+            let keys = batch
+                .iter()
+                .map(|it| it.value.clone().into_key(it.name.clone(), it.ttl.left()));
+            self.write(keys.collect()).await?;
         }
-        let keys = batch
-            .iter()
-            .map(|it| it.value.clone().into_key(it.name.clone(), it.ttl.left()));
-        self.write(keys.collect()).await.map(drop)
+        let hashes = batch.iter().map(|it| (&it.name, &it.field_ttls));
+        self.set_field_ttls(hashes.collect()).await
+    }
+
+    pub(super) async fn set_field_ttls(
+        &self,
+        hashes: Vec<(&Bytes, &FieldTtls)>,
+    ) -> Result<(), KeyError> {
+        let weight = |(field, _): &&(Bytes, Ttl)| ELEMENT_WEIGHT + field.len();
+        let mut pieces = Vec::new();
+        for (name, ttls) in hashes {
+            let of_key = batches(ttls.iter().collect(), weight).into_iter();
+            pieces.extend(of_key.map(|piece| (name, piece)));
+        }
+        let total = |(name, piece): &(&Bytes, Vec<_>)| {
+            KEY_WEIGHT + name.len() + piece.iter().map(weight).sum::<usize>()
+        };
+        for batch in batches(pieces, total) {
+            let keys = batch.into_iter().filter_map(|(name, piece)| {
+                let left = |(field, ttl): &(Bytes, Ttl)| Some((field.clone(), ttl.left()?));
+                ImportedKey::field_ttls(name.clone(), piece.into_iter().filter_map(left).collect())
+            });
+            self.write(keys.collect()).await?;
+        }
+        Ok(())
     }
 
     /// Adds elements to what [`Self::finish`] will put in the place of a key.

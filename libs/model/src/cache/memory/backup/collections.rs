@@ -1,13 +1,14 @@
 //! Collections in a backup: cut into parts, because one may be far larger than a log entry.
 //!
-//! Invariant: a part is loaded only onto all those before it, so no restored collection has a gap.
+//! Invariant: a part is loaded only onto all those before it, so no restored collection has a gap. The TTLs of a hash's
+//! fields come in parts after all its elements, so that no field expires while more are appended.
 
 use std::ops::Bound;
 
 use super::MAX_KEYS;
 use crate::{
     cache::{
-        collection::{Edit, Edits},
+        collection::{Collection, Edit, Edits},
         id::{CacheKey, Kind, NamespaceId, Version},
         memory::{
             Memory, Place,
@@ -32,9 +33,9 @@ pub struct SavedPart {
     pub kind: Kind,
     /// When it expires.
     pub expires: Option<ShardTime>,
-    /// How many elements earlier parts have.
+    /// How many edits earlier parts have.
     pub offset: usize,
-    /// They append its elements.
+    /// They append its elements, or else all set TTLs of fields.
     pub edits: Edits,
 }
 
@@ -65,10 +66,16 @@ impl Memory {
             if seen == MAX_KEYS || is_full(bytes, count) {
                 return (parts, Some((row.key(namespace), 0)));
             }
-            if let Some(collection) = row.collection() {
+            let collection = row.collection();
+            while let Some(collection) = &collection
+                && rank < collection.len() + collection.ttls().map_or(0, Collection::len)
+            {
+                if is_full(bytes, count) {
+                    return (parts, Some((row.key(namespace), rank)));
+                }
                 let (kind, offset, mut edits) = (collection.kind(), rank, Edits::default());
-                for element in collection.range(offset..collection.len()) {
-                    edits.push(Edit::append(kind, rank, element));
+                for edit in part_from(collection, offset) {
+                    edits.push(edit);
                     (rank, count) = (rank + 1, count + 1);
                     if is_full(bytes + edits.bytes(), count) {
                         break;
@@ -83,9 +90,6 @@ impl Memory {
                     offset,
                     edits,
                 });
-                if rank < collection.len() {
-                    return (parts, Some((row.key(namespace), rank)));
-                }
             }
             rank = 0;
         }
@@ -108,6 +112,10 @@ impl Memory {
     ) {
         self.history.reach(place.index);
         for part in parts {
+            if let Some(Edit::Expire { .. }) = part.edits.iter().next() {
+                self.import_field_ttls(place, &part, &convert);
+                continue;
+            }
             let held = self.rows.get(&part.key).and_then(|row| row.collection());
             // Only its length is kept: the edits would have to copy a collection that is still shared.
             let held = held.map(|collection| collection.len());
@@ -126,6 +134,40 @@ impl Memory {
                     remembered: None,
                 };
             });
+        }
+    }
+
+    /// Fields of earlier parts may have expired meanwhile, so the key keeps the version that it has.
+    fn import_field_ttls(
+        &mut self,
+        place: Place,
+        part: &SavedPart,
+        convert: impl Fn(ShardTime) -> ShardTime,
+    ) {
+        let mut edits = Edits::default();
+        for edit in part.edits.iter() {
+            if let Edit::Expire { name, at } = edit {
+                let at = at.map(&convert);
+                edits.push(Edit::Expire { name, at });
+            }
+        }
+        self.update_row(&part.key, &NoBodies, |row, garbage| {
+            let hash = row.value.take_if(|it| matches!(it, Stored::Collection(..)));
+            if let Some(hash) = hash.and_then(Stored::into_collection) {
+                row.value = garbage.edit(place, Some(hash), part.kind, &edits);
+            }
+        });
+    }
+}
+
+/// The edits that a part may have which begins at this offset.
+fn part_from(collection: &Collection, offset: usize) -> Box<dyn Iterator<Item = Edit<'_>> + '_> {
+    let (kind, len) = (collection.kind(), collection.len());
+    match offset.checked_sub(len) {
+        Some(skipped) => Box::new(collection.ttl_edits(skipped)),
+        None => {
+            let elements = (offset..).zip(collection.range(offset..len));
+            Box::new(elements.map(move |(rank, element)| Edit::append(kind, rank, element)))
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use lockstep_model::{
-    CacheCommand, Millis, Reply,
+    CacheCommand, Millis, Reply, ShardTime,
     cache::{
         Memory,
         home::HomeEvent,
@@ -49,6 +49,9 @@ impl ShardHome {
                 home.sweeps.store(false, Ordering::Release);
             });
         }
+        if !self.keys_with_expired_fields(1).is_empty() {
+            self.fields_expired.notify_one();
+        }
         let forgets = self.is_due_to_forget() || self.excess_deletion_bytes() > 0;
         if forgets && !self.forgets.swap(true, Ordering::AcqRel) {
             let home = Arc::clone(self);
@@ -61,6 +64,28 @@ impl ShardHome {
                 home.forgets.store(false, Ordering::Release);
             });
         }
+    }
+
+    /// The first hashes that have an expired field. None unless the home is here.
+    #[must_use]
+    pub fn keys_with_expired_fields(&self, limit: usize) -> Vec<CacheKey> {
+        let now = self.replica.time.now();
+        let due = |memory: &Memory| {
+            memory
+                .with_expired_fields(now)
+                .take(limit)
+                .cloned()
+                .collect()
+        };
+        self.term()
+            .and_then(|_| self.memory(due))
+            .unwrap_or_default()
+    }
+
+    /// The Unix time in milliseconds that a time of the expiry clock stands for.
+    #[must_use]
+    pub fn unix_ms(&self, time: ShardTime) -> u64 {
+        self.replica.time.unix_ms(time)
     }
 
     fn has_expired_for(&self, span: Millis) -> bool {

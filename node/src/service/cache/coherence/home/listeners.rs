@@ -6,7 +6,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    Answer, MetaAnswer, MetaQuery, Millis, Query, ShardId,
+    Millis,
     cache::{
         home::Proposal,
         id::{CacheKey, NamespaceId},
@@ -168,21 +168,7 @@ impl ShardHome {
     }
 
     async fn look_up_database(&self, namespace: NamespaceId) -> Result<Option<DatabaseId>, ()> {
-        let query = Query::Meta(MetaQuery::Names {
-            queues: Vec::new(),
-            namespaces: vec![namespace],
-        });
-        // A name never changes, so a replica that has it is right.
-        let local = self.router.replica(ShardId::META);
-        let local = local.map(|replica| replica.machine.read().query(&query));
-        let names = match local {
-            Some(Answer::Meta(MetaAnswer::Names(names))) if !names.namespaces.is_empty() => names,
-            Some(_) | None => match self.router.query(ShardId::META, query).await {
-                Ok(Answer::Meta(MetaAnswer::Names(names))) => names,
-                Ok(_) | Err(_) => return Err(()),
-            },
-        };
-        let name = names.namespaces.first();
-        Ok(name.and_then(|(_, name)| DatabaseId::of_namespace(name.as_str())))
+        let name = self.router.namespace_name(namespace).await.map_err(drop)?;
+        Ok(name.and_then(|name| DatabaseId::of_namespace(name.as_str())))
     }
 }

@@ -9,7 +9,7 @@
 //!   for [`ShardHome::confirm`], and passes its result as `confirmed`.
 //! - `back-local` acknowledges earlier, and an agent may go by a newer or an older policy than the shard. So the directory
 //!   decides whether a key may be dirty, not the policy. Only a `one_shard` namespace can never be `back-local`.
-//! - An expired value is not reported as absent: its deletion has to be committed first.
+//! - An expired value or field is not reported as absent: its deletion has to be committed first.
 //! - Nothing is read during a flush, which takes effect only at its end.
 //!
 //! Invariant: whatever cannot be answered at once and for sure is declined, and its reader takes a line or runs a program.
@@ -28,7 +28,7 @@ use lockstep_model::{
 };
 
 use super::ShardHome;
-use crate::{process::clock, service::cache::coherence::now};
+use crate::service::cache::coherence::now;
 
 /// Bytes of keys after which a page ends: many pages share a message.
 const MAX_PAGE_BYTES: usize = 256 << 10;
@@ -62,7 +62,8 @@ impl ShardHome {
         confirmed: Option<Term>,
     ) -> Option<View> {
         let (found, time) = self.read_rows(namespace, names, confirmed, |row, time| {
-            (ttl(row, time) != Some(Millis(0))).then(|| row.found())
+            let found = (ttl(row, time) != Some(Millis(0))).then(|| row.found());
+            found.filter(|found| found.expired_fields(time) == 0)
         })?;
         let keys = names
             .iter()
@@ -71,7 +72,14 @@ impl ShardHome {
         // Only writes depend on the definition and the version.
         let (definition, base) = (Definition::default(), Version::NONE);
         let slots = keys.iter().cloned().zip(found);
-        let mut view = View::new(namespace, &definition, slots, base, time, clock::now().0);
+        let mut view = View::new(
+            namespace,
+            &definition,
+            slots,
+            base,
+            time,
+            self.unix_ms(time),
+        );
         view.set_seed(rand::random());
         view.begin(&keys);
         Some(view)

@@ -1,5 +1,5 @@
-//! Shows keys to the clients that wait for them, when no other program does: because a client has just begun to wait, or a
-//! key has expired or was written through its line.
+//! Does for keys what any program on them would, when none comes: deletes what has expired, and serves the clients that
+//! wait. A client may just have begun to wait, or a key may have expired or been written through its line.
 //!
 //! Invariant: it goes through the namespace's queue, so it sees all programs before it.
 
@@ -19,8 +19,8 @@ use crate::service::{
     context::NodeContext,
 };
 
-/// Serves the waiters of keys whose home is here. The keys are ascending and distinct. False if that has failed.
-pub(in crate::service::cache) async fn unblock(
+/// Refreshes keys whose home is here. They are ascending and distinct. False if that has failed.
+pub(in crate::service::cache) async fn refresh(
     context: &Arc<NodeContext>,
     (shard, namespace): (ShardId, &Arc<Namespace>),
     keys: Vec<CacheKey>,
@@ -29,7 +29,7 @@ pub(in crate::service::cache) async fn unblock(
         id: None,
         is_repeat: false,
         namespace: Arc::clone(namespace),
-        language: Language::Unblock,
+        language: Language::Refresh,
         keys,
         code: Bytes::new(),
         may_block: false,
