@@ -55,6 +55,8 @@ func (g *gateway) send(ctx context.Context, a *attempt, c call, message any) err
 	}
 	if c.requestID != "" {
 		request.Header.Set("Lockstep-Request-Id", c.requestID)
+		end, _ := ctx.Deadline()
+		request.Header.Set("Lockstep-Deadline", g.clock.deadline(time.Until(end)))
 	}
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
@@ -73,7 +75,9 @@ func (g *gateway) send(ctx context.Context, a *attempt, c call, message any) err
 	if response.StatusCode == http.StatusOK {
 		return nil
 	}
-	return refusalOf(response, a.body)
+	refusal := refusalOf(response, a.body)
+	g.clock.hear(refusal.Metadata["clock"])
+	return refusal
 }
 
 func (a *attempt) decode(url string, answer any) error {

@@ -28,6 +28,7 @@ type gateway struct {
 	longPoll time.Duration
 	outage   outageLog
 	ids      *requestIDs
+	clock    clusterClock
 	// wasAccepted says that a request has succeeded, so the credentials were right once.
 	wasAccepted atomic.Bool
 

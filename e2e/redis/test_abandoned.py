@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from cluster import Cluster
+from relay import Relay
 
 from wire import Wire, encode
 
@@ -67,3 +68,40 @@ def test_a_command_is_not_sent_to_the_next_leader_once_its_client_has_gone(nodes
         assert [patient("INCR", "n"), gone.read(), patient("GET", "state")] == [1, None, b"new"]
     finally:
         nodes.kill(home)
+
+
+class RelayedCluster(Cluster):
+    """Each node reaches each other one through a relay of its own."""
+
+    def __init__(self, directory: Path) -> None:
+        self.relays: dict[tuple[int, int], Relay] = {}
+        super().__init__(directory, 3, {"SHARDS": "1"}, front_ends=True)
+
+    def _settings_of(self, at: int) -> dict[str, str]:
+        peers = dict(enumerate(f"127.0.0.1:{port}" for port in self._ports[3:6]))
+        for to in peers.keys() - {to for source, to in self.relays if source == at}:
+            self.relays[at, to] = Relay(peers[to])
+        dial = ",".join(f"{peer}={self.relays[at, to].address}" for to, peer in peers.items())
+        return super()._settings_of(at) | {"DIAL": dial}
+
+
+@pytest.mark.parametrize("late", ["SET state pending", "FLUSHDB"])
+def test_a_command_that_is_delayed_on_its_way_to_the_leader_does_nothing(tmp_path: Path, late: str) -> None:
+    cluster = RelayedCluster(tmp_path)
+    try:
+        home = leader(cluster)
+        follower = (home + 1) % 3
+        gone, patient = (Wire(cluster.redis_addresses[follower]) for _ in range(2))
+        assert gone("SET", "state", "new") == patient("SET", "n", 0) == "+OK"
+        link = cluster.relays[follower, home]
+        link.delay = TIMEOUT + 1
+        gone.socket.sendall(encode(*late.split()))
+        patient.socket.sendall(encode("INCR", "n"))
+        give_up(gone)
+        assert Wire(cluster.redis_addresses[home])("SET", "state", "paid") == "+OK"
+        link.drain()
+        assert [gone.read(), patient.read(), patient("GET", "state")] == [None, 1, b"paid"]
+    finally:
+        cluster.stop()
+        for relay in cluster.relays.values():
+            relay.close()

@@ -289,6 +289,7 @@ impl Authorizer {
         let token = header.map(|header| bearer(header.to_str().unwrap_or_default()));
         let mut caller = self.identify(remote, token, method).await?;
         caller.request_id = headers.get(request_id::HEADER).cloned();
+        caller.deadline = request_id::deadline(headers)?;
         Ok(caller)
     }
 

@@ -1,15 +1,16 @@
 """A copy of an administrative change that arrives late does not undo what came after it."""
 
 import asyncio
+import subprocess
 from typing import Any
 
 import grpc
 import pytest
 from cluster import Cluster
-from proxy import DENIED, LOST, Proxy
+from proxy import DENIED, LOST, NO_LEADER, Proxy
 
-from lockstep import RefusedError
-from lockstep.connection.wire import QUEUES, TOPICS, Method
+from lockstep import LockstepError, RefusedError, Transaction
+from lockstep.connection.wire import CACHE, QUEUES, TOPICS, Method
 
 
 def copy_of(proxy: Proxy, method: Method) -> tuple[str, bytes, Any]:
@@ -80,3 +81,47 @@ async def test_an_id_that_another_request_has_used_is_refused(node: Cluster, pro
         other = TOPICS.CreateTopic.request(name=f"{name}-other").SerializeToString()
         with pytest.raises(grpc.aio.AioRpcError, match="belongs to another request"):
             await deliver(node, path, other, metadata)
+
+
+@pytest.mark.parametrize("caller", ["python", "lockstepctl"])
+async def test_a_deletion_that_has_timed_out_spares_what_another_client_publishes(
+    node: Cluster, proxy: Proxy, name: str, caller: str
+) -> None:
+    async with proxy.connect(request_timeout=1) as first, proxy.connect() as second:
+        queue = second.queue(name)
+        await queue.create(partitions=1)
+        proxy.rules["DeleteQueue"] = lambda _: NO_LEADER
+        if caller == "python":
+            with pytest.raises(LockstepError):
+                await first.queue(name).delete()
+        else:
+            ctl = Cluster.ctl.__get__(type("Proxied", (), {"endpoints": (proxy.address,)}))
+            with pytest.raises(subprocess.CalledProcessError):
+                await asyncio.to_thread(ctl, "--only-endpoints", "queue", "rm", name)
+        await (await queue.producer()).publish("job")
+        request = QUEUES.DeleteQueue.request(name=name).SerializeToString()
+        with pytest.raises(grpc.aio.AioRpcError, match="after its deadline"):
+            await deliver(node, QUEUES.DeleteQueue.path, request, tuple(proxy.metadata["DeleteQueue"].items()))
+        assert (await queue.depth()).ready == 1
+
+
+async def test_a_transaction_that_has_timed_out_does_not_overwrite_a_later_put(
+    node: Cluster, proxy: Proxy, name: str
+) -> None:
+    async with proxy.connect(request_timeout=1) as first, proxy.connect() as second:
+        cache = second.cache(name)
+        await cache.create(one_shard=True)
+        proxy.delays["Transact"] = 60
+        with pytest.raises(LockstepError):
+            await first.cache(name).transact(Transaction().put("state", "pending"))
+        await cache.put("state", "paid")
+        with pytest.raises(grpc.aio.AioRpcError, match="after its deadline"):
+            await deliver(node, *copy_of(proxy, CACHE.Transact))
+        assert await cache.get("state") == b"paid"
+
+
+async def test_a_client_that_knows_no_clock_of_the_cluster_is_told_one(proxy: Proxy, name: str) -> None:
+    async with proxy.connect() as client:
+        client._nodes._clock.hear("0:0")
+        await client.topic(name).create()
+        assert proxy.calls["CreateTopic"] == 2

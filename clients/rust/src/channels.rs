@@ -29,6 +29,7 @@ use tonic::{
 use crate::{
     address::Address,
     config::{ClientConfig, MAX_ANSWER_BYTES, MAX_RETRY_PAUSE, PING_INTERVAL, PING_TIMEOUT},
+    deadline::ClusterClock,
     error::{Reason, ServerError},
     outage::OutageLog,
     security::{Bearer, Security, SecurityError},
@@ -45,12 +46,16 @@ pub(crate) type Way = InterceptedService<Channel, CallMetadata>;
 pub struct CallMetadata {
     bearer: Bearer,
     request_id: Option<MetadataValue<Ascii>>,
+    deadline: Option<MetadataValue<Ascii>>,
 }
 
 impl Interceptor for CallMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(id) = self.request_id.clone() {
             request.metadata_mut().insert("lockstep-request-id", id);
+        }
+        if let Some(deadline) = self.deadline.clone() {
+            request.metadata_mut().insert("lockstep-deadline", deadline);
         }
         self.bearer.call(request)
     }
@@ -85,6 +90,7 @@ services!(
 /// The connections of a client, opened when first used.
 #[derive(Debug)]
 pub(crate) struct Channels {
+    pub(crate) clock: ClusterClock,
     connect_timeout: std::time::Duration,
     security: Option<Security>,
     bearer: Bearer,
@@ -97,6 +103,7 @@ impl Channels {
     /// If the files that prove who is who are not what they should be.
     pub(crate) fn new(config: &ClientConfig) -> Result<Self, SecurityError> {
         Ok(Self {
+            clock: ClusterClock::default(),
             connect_timeout: config.connect_timeout,
             security: Security::of(config)?,
             bearer: Bearer::of(config)?,
@@ -109,6 +116,9 @@ impl Channels {
     /// while.
     pub(crate) fn error(&self, status: &Status) -> ServerError {
         let mut error = ServerError::from_status(status);
+        if let Some(reading) = error.metadata.get("clock") {
+            self.clock.hear(reading);
+        }
         if error.reason == Reason::Unauthenticated && self.bearer.awaits_renewal(Instant::now()) {
             error.retry_after = Some(MAX_RETRY_PAUSE);
         }
@@ -122,32 +132,32 @@ impl Channels {
 
     /// The lock service of a node.
     pub(crate) fn locks(&self, address: &Address) -> LockServiceClient<Way> {
-        Service::over(self.way(address, None))
+        Service::over(self.way(address))
     }
 
     /// The session service of a node.
     pub(crate) fn sessions(&self, address: &Address) -> SessionServiceClient<Way> {
-        Service::over(self.way(address, None))
+        Service::over(self.way(address))
     }
 
     /// The queue service of a node.
     pub(crate) fn queues(&self, address: &Address) -> QueueServiceClient<Way> {
-        Service::over(self.way(address, None))
+        Service::over(self.way(address))
     }
 
     /// The topic service of a node.
     pub(crate) fn topics(&self, address: &Address) -> TopicServiceClient<Way> {
-        Service::over(self.way(address, None))
+        Service::over(self.way(address))
     }
 
     /// The cache service of a node.
     pub(crate) fn caches(&self, address: &Address) -> CacheServiceClient<Way> {
-        Service::over(self.way(address, None))
+        Service::over(self.way(address))
     }
 
     /// The cluster service of a node.
     pub(crate) fn cluster(&self, address: &Address) -> ClusterServiceClient<Way> {
-        Service::over(self.way(address, None))
+        Service::over(self.way(address))
     }
 
     /// Closes connections to all other nodes. Streams in use keep theirs.
@@ -157,10 +167,23 @@ impl Channels {
             .retain(|address, _| addresses.contains(address));
     }
 
-    /// The way to a node, for calls with this `lockstep-request-id`.
-    pub(crate) fn way(&self, address: &Address, request_id: Option<MetadataValue<Ascii>>) -> Way {
-        let bearer = self.bearer.clone();
-        InterceptedService::new(self.channel(address), CallMetadata { bearer, request_id })
+    fn way(&self, address: &Address) -> Way {
+        self.way_with(address, None, None)
+    }
+
+    /// The way to a node, for a change that has so much time left, and perhaps a `lockstep-request-id`.
+    pub(crate) fn way_with(
+        &self,
+        address: &Address,
+        left: Option<std::time::Duration>,
+        request_id: Option<MetadataValue<Ascii>>,
+    ) -> Way {
+        let metadata = CallMetadata {
+            bearer: self.bearer.clone(),
+            request_id,
+            deadline: left.and_then(|left| self.clock.deadline(left)),
+        };
+        InterceptedService::new(self.channel(address), metadata)
     }
 
     fn channel(&self, address: &Address) -> Channel {

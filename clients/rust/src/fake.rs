@@ -179,6 +179,7 @@ impl FakeCluster {
             .filter_map(|listener| listener.local_addr().ok())
             .collect();
         let placement = WatchPlacementResponse {
+            clock: String::new(),
             cluster_id: "0123456789abcdef0123456789abcdef".to_owned(),
             nodes: (1..)
                 .zip(&addresses)

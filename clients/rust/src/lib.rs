@@ -58,6 +58,7 @@ mod channels;
 mod client;
 mod cluster;
 pub mod config;
+mod deadline;
 mod error;
 #[cfg(feature = "fake")]
 #[doc(hidden)]

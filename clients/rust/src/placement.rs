@@ -204,6 +204,7 @@ mod tests {
 
     fn news(ring_version: u32) -> WatchPlacementResponse {
         WatchPlacementResponse {
+            clock: String::new(),
             cluster_id: String::new(),
             nodes: (1..=3)
                 .map(|node_id| NodeEndpoint {

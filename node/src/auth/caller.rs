@@ -44,6 +44,8 @@ pub struct Caller {
     is_audited: bool,
     /// The header by which it has numbered its request.
     pub(super) request_id: Option<HeaderValue>,
+    /// When it gives its request up.
+    pub deadline: Option<crate::net::peer::clocks::ClockReading>,
 }
 
 /// A caller that has proven who it is.
@@ -135,6 +137,7 @@ impl Caller {
             address: remote.address,
             is_audited: false,
             request_id: None,
+            deadline: None,
         }
     }
 

@@ -1,14 +1,26 @@
-//! The header by which a client numbers its administrative requests: `lockstep-request-id: CLIENT/SERIAL/ACKED_BELOW`.
+//! The headers that make a late copy of a request harmless: `lockstep-request-id: CLIENT/SERIAL/ACKED_BELOW`, by which a
+//! client numbers its administrative requests, and `lockstep-deadline: CLOCK:MILLIS`.
 //!
-//! Invariant: the same header names different requests for different users.
+//! Invariant: the same id names different requests for different users.
 
-use http::HeaderValue;
+use http::{HeaderMap, HeaderValue};
 use lockstep_model::meta::requests::RequestId;
 use ring::digest::{Context, SHA256};
 
-use crate::error::fault::Fault;
+use crate::{error::fault::Fault, net::peer::clocks::ClockReading};
 
 pub(super) const HEADER: &str = "lockstep-request-id";
+const DEADLINE: &str = "lockstep-deadline";
+
+/// When the client gives up, if it says so.
+pub(super) fn deadline(headers: &HeaderMap) -> Result<Option<ClockReading>, Fault> {
+    let parse = |header: &HeaderValue| {
+        let words = "must be CLOCK:MILLIS, counted on from a node's clock: send 0:0 to be told one";
+        let parsed = header.to_str().ok().and_then(|text| text.parse().ok());
+        parsed.ok_or_else(|| Fault::invalid(DEADLINE, words))
+    };
+    headers.get(DEADLINE).map(parse).transpose()
+}
 
 /// A request whose copies are recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

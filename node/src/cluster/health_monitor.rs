@@ -209,6 +209,15 @@ impl Monitor {
     }
 }
 
+/// This node's answer to a peer's probe.
+#[must_use]
+pub fn answer(router: &Router) -> pb::GetHealthResponse {
+    pb::GetHealthResponse {
+        clock: Some(router.peers().clocks.now().into()),
+        ..router.health.report().into()
+    }
+}
+
 async fn probe_peer(router: Arc<Router>, record: NodeRecord, limit: Duration) {
     let Ok(peer) = router.peers().get(record.node, &record.peer_address) else {
         return;
@@ -219,6 +228,9 @@ async fn probe_peer(router: Arc<Router>, record: NodeRecord, limit: Duration) {
     else {
         return peer.liveness.set_round_trip(Duration::ZERO);
     };
+    if let Some(reading) = answer.get_ref().clock {
+        router.peers().clocks.hear(record.node, reading.into());
+    }
     let report = answer.into_inner().into();
     peer.liveness.set_round_trip(asked.elapsed());
     router.health.answered(record.node, report, asked.elapsed());

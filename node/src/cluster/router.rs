@@ -7,6 +7,7 @@
 
 mod names;
 mod request_scope;
+mod transit;
 mod tries;
 
 use std::{
@@ -180,6 +181,9 @@ impl Router {
             let mut hint = None;
             let mut tries = Tries::new(shard, request);
             loop {
+                if request_scope::time_left() == Some(Duration::ZERO) {
+                    return Err(tries.late());
+                }
                 let error = match self.attempt(shard, request, hint.take()).await {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
@@ -249,8 +253,10 @@ impl Router {
             .watch_leader(shard)
             .ok_or(RequestError::NotLeader { leader: None })?;
         let replaced = replaced(follow, leader);
+        let bytes = request.change_bytes();
+        let deadline = bytes.and_then(|bytes| self.transit_deadline(leader, bytes));
         tokio::select! {
-            answer = peer.execute.call(shard, request) => answer,
+            answer = peer.execute.call(shard, request, deadline) => answer,
             // The one that was asked has been deposed; its answer may never come.
             _ = replaced => Err(RequestError::UnknownOutcome),
         }

@@ -26,7 +26,7 @@ use crate::{
     cluster::{
         clock_sync, comparison, follow,
         formation::{Lobby, joining},
-        older_copy, repair,
+        health_monitor, older_copy, repair,
         replication::{kept_entries, snapshot_receive},
         router::Router,
         shard_state, status, tenants,
@@ -344,7 +344,7 @@ impl PeerService for PeerServer {
         request: Request<pb::ExecuteInCacheRequest>,
     ) -> Result<Response<pb::ExecuteInCacheResponse>, Status> {
         let request = request.into_inner();
-        self.addressed(request.to)?;
+        self.addressed_in_time(request.to, request.deadline)?;
         let execute = request.execute.unwrap_or_default();
         let waited = Millis(request.waited_ms);
         let executed = Some(through::serve(&self.context()?, execute, waited).await?);
@@ -356,7 +356,7 @@ impl PeerService for PeerServer {
         request: Request<pb::RunCacheProgramsRequest>,
     ) -> Result<Response<pb::RunCacheProgramsResponse>, Status> {
         let mut request = request.into_inner();
-        self.addressed(request.to.take())?;
+        self.addressed_in_time(request.to.take(), request.deadline)?;
         let served = crate::service::cache::program::serve(&self.context()?, request).await?;
         Ok(Response::new(served))
     }
@@ -481,7 +481,7 @@ impl PeerService for PeerServer {
         request: Request<pb::GetHealthRequest>,
     ) -> Result<Response<pb::GetHealthResponse>, Status> {
         self.addressed(request.into_inner().to)?;
-        Ok(Response::new(self.router()?.health.report().into()))
+        Ok(Response::new(health_monitor::answer(&*self.router()?)))
     }
 
     async fn get_tenant_memory(

@@ -22,6 +22,7 @@ use crate::{
     raft::snapshot_pace::Pace,
 };
 
+pub mod clocks;
 pub mod execute;
 pub mod heartbeat;
 pub mod liveness;
@@ -37,6 +38,8 @@ pub type PeerClient = PeerServiceClient<Channel>;
 
 /// All peers.
 pub struct Peers {
+    /// Theirs, and this node's.
+    pub clocks: clocks::Clocks,
     directory: Arc<Directory>,
     dialer: Dialer,
     links: Mutex<HashMap<NodeId, Arc<Peer>>>,
@@ -96,6 +99,7 @@ impl Peers {
         stop: CancellationToken,
     ) -> Self {
         Self {
+            clocks: clocks::Clocks::new(),
             directory,
             dialer,
             links: Mutex::new(HashMap::new()),

@@ -34,6 +34,18 @@ pub enum Request {
     AwaitEnd(SessionId),
 }
 
+impl Request {
+    /// The bytes of a change's bodies; none if it changes nothing.
+    #[must_use]
+    pub fn change_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Command(_) => Some(0),
+            Self::Store { bodies, .. } => Some(bodies.iter().map(Bytes::len).sum()),
+            Self::Query(_) | Self::Body(_) | Self::KeepAlive(_) | Self::AwaitEnd(_) => None,
+        }
+    }
+}
+
 /// The answer.
 #[derive(Clone, Debug)]
 pub enum Response {

@@ -1,11 +1,12 @@
-//! Keeps the late copies of an administrative request from undoing what came after it.
+//! Keeps the late copies of a request from undoing what came after it.
 //!
-//! The meta shard knows [which requests are over](lockstep_model::meta::requests). It is asked before the request's body
-//! runs, checks again with each command that the body sends it, and gets the answer before the client does.
+//! Any request may name a deadline. Of administrative ones, the meta shard also knows [which are over](lockstep_model::meta::requests).
+//! It is asked before the request's body runs, checks again with each command that the body sends it, and gets the answer
+//! before the client does.
 //!
-//! Invariant: a copy that arrives after its request was answered, or after its client's next one has begun, does nothing.
+//! Invariant: a copy does nothing after its deadline, after its request was answered, or after its client's next one has begun.
 
-use futures::future::BoxFuture;
+use futures::future::{self, BoxFuture};
 use lockstep_model::{
     MetaCommand, MetaReply, Reply, ShardId,
     meta::requests::{KeptAnswer, MAX_ANSWER_BYTES},
@@ -14,42 +15,73 @@ use prost::Message;
 
 use super::context::EntryPoint;
 use crate::{
-    auth::NumberedRequest,
+    auth::{Call, NumberedRequest},
     cluster::router::{RouteError, Router, for_request, unexpected},
     error::{fault::Fault, reason::Reason},
-    process::crash::{self, Fix},
+    net::peer::clocks::ClockReading,
+    process::{
+        boot_time::BootTime,
+        crash::{self, Fix},
+    },
 };
 
-/// Runs the body of a unary operation, unless its request is numbered and over.
+/// The key under which a refusal tells this node's time.
+const CLOCK: &str = "clock";
+
+/// Runs the body of a unary operation, unless its deadline has passed, or its request is numbered and over.
 pub(super) fn once<'a, R: Message + Default + 'static>(
     entry: &'a EntryPoint,
-    request: Option<NumberedRequest>,
+    call: &Call,
     body: BoxFuture<'a, Result<R, Fault>>,
 ) -> BoxFuture<'a, Result<R, Fault>> {
-    let Some(request) = request.filter(|_| !crash::reverts(Fix::LateChanges)) else {
+    if crash::reverts(Fix::LateChanges) {
         return body;
+    }
+    let deadline = call.caller().deadline.map(|it| local_deadline(entry, it));
+    let (request, deadline) = match (call.numbered(), deadline.transpose()) {
+        (_, Err(late)) => return Box::pin(future::err(late)),
+        (None, Ok(_)) => return body,
+        (Some(request), Ok(deadline)) => (request, deadline),
     };
     Box::pin(async move {
         let body = Box::pin(async { Ok(body.await?.encode_to_vec()) });
-        let response = run(entry, request, body).await?;
+        let response = run(entry, request, deadline, body).await?;
         R::decode(response.as_slice()).map_err(|_| reused(request))
     })
+}
+
+fn local_deadline(entry: &EntryPoint, deadline: ClockReading) -> Result<BootTime, Fault> {
+    let (router, now) = (entry.router()?, BootTime::now());
+    let clocks = &router.peers().clocks;
+    let left = clocks.until(deadline).ok_or_else(|| {
+        let words =
+            "the request has arrived after its deadline, and nothing was done: send it again";
+        Fault::unavailable(Reason::Overloaded, words).with(CLOCK, clocks.now())
+    })?;
+    Ok(now + left)
 }
 
 async fn run(
     entry: &EntryPoint,
     request: NumberedRequest,
+    deadline: Option<BootTime>,
     body: BoxFuture<'_, Result<Vec<u8>, Fault>>,
 ) -> Result<Vec<u8>, Fault> {
     let router = entry.router()?;
     if let Some(response) = begin(&router, request).await? {
         return Ok(response);
     }
-    match for_request(request.id, body).await {
+    match for_request(request.id, deadline, body).await {
         Ok(response) => finish(&router, request, &response).await.map(|()| response),
         // Another copy may have been quicker.
         Err(over) if over.reason == Reason::SerialForgotten => {
             begin(&router, request).await?.ok_or(over)
+        }
+        // Some steps may be done. A client that gets this has set its deadline too early.
+        Err(_) if deadline.is_some_and(|it| it <= BootTime::now()) => {
+            let shard = ShardId::META;
+            let unknown = Fault::from(RouteError::UnknownOutcome { shard });
+            Err(unknown.with(CLOCK, router.peers().clocks.now()))
         }
         Err(fault) => Err(fault),
     }

@@ -230,7 +230,7 @@ macro_rules! operations {
     (@body unary $body:ident) => {
         |server, call, input| {
             let body = Box::pin(server.$body(call, input));
-            $crate::service::deduplication::once(&server.entry, call.numbered(), body)
+            $crate::service::deduplication::once(&server.entry, call, body)
         }
     };
     (@body client_stream $body:ident) => { |server, call, input| Box::pin(server.$body(call, input)) };

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use lockstep_model::cache::id::Version;
 use lockstep_proto::cache::v1::{
-    self as wire, condition::Condition, operation::Operation as Work,
-    operation_result::Result as Answer,
+    self as wire, cache_service_client::CacheServiceClient, condition::Condition,
+    operation::Operation as Work, operation_result::Result as Answer,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     cache_pipe::odd_answer,
+    channels::Service as _,
     client::Effect,
     error::{RequestError, cache::CacheError, may_have_run},
     placement::Key,
@@ -209,8 +210,9 @@ impl Transaction {
             &Key::Any,
             Effect::None,
             |address| {
-                let (mut service, request) =
-                    (client.channels().caches(&address), self.request.clone());
+                let left = deadline.saturating_duration_since(Instant::now());
+                let way = client.channels().way_with(&address, Some(left), None);
+                let (mut service, request) = (CacheServiceClient::over(way), self.request.clone());
                 async move {
                     if Instant::now() >= deadline {
                         let last = full.lock().take();

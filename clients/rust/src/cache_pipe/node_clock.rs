@@ -6,11 +6,7 @@
 
 use std::time::Duration;
 
-use crate::lease_time::LeaseTime;
-
-/// By how much of the time since the node's last answer the two may differ: one part of so many, ten times what quartz
-/// does. An operation after hours of silence may be refused as too late; it is then sent again by a clock that is right.
-const DRIFT: u32 = 1_000;
+use crate::{deadline::DRIFT, lease_time::LeaseTime};
 
 /// See the module. It counts from when the stream was opened there.
 #[derive(Clone, Copy, Debug)]

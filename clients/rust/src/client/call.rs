@@ -74,9 +74,11 @@ impl Client {
     ) -> Result<T, RequestError> {
         let id = (effect != Effect::None).then(|| self.inner.request_ids.next());
         let (method, request, id) = (&method, &request, id.as_ref());
+        let began = Instant::now();
         let response = self.call_for(limit, key, effect, |address| async move {
+            let left = id.map(|_| limit.saturating_sub(began.elapsed()));
             let id = id.and_then(RequestId::header);
-            let mut service = S::over(self.channels().way(&address, id));
+            let mut service = S::over(self.channels().way_with(&address, left, id));
             method(&mut service, request.clone()).await
         });
         Ok(response.await?.into_inner())

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use super::{Client, Effect};
@@ -25,9 +26,10 @@ impl Client {
         request: R,
     ) -> Result<Option<T>, RequestError> {
         let (method, request, in_doubt) = (&method, &request, &AtomicUsize::new(0));
-        let id = &self.inner.request_ids.next();
+        let (id, began) = (&self.inner.request_ids.next(), Instant::now());
         let response = self.call_for(limit, &Key::Any, Effect::Change, |address| async move {
-            let mut service = S::over(self.channels().way(&address, id.header()));
+            let left = Some(limit.saturating_sub(began.elapsed()));
+            let mut service = S::over(self.channels().way_with(&address, left, id.header()));
             // Counted first, because an attempt that times out is dropped.
             in_doubt.fetch_add(1, Relaxed);
             let result = method(&mut service, request.clone()).await;

@@ -245,6 +245,7 @@ impl Task {
     }
 
     fn learn(&self, address: &Address, news: &WatchPlacementResponse) {
+        self.channels.clock.hear(&news.clock);
         let endpoints = self.endpoints.borrow().clone();
         let mut next = self.placement.borrow().learnt(news, &endpoints);
         if self.only_endpoints {

@@ -141,7 +141,7 @@ const CLIENT: Crate = Crate {
             "status",
             "trace",
         ],
-        &["backoff", "outage", "security", "locks/view"],
+        &["backoff", "deadline", "outage", "security", "locks/view"],
         &["locks/deadlock", "error"],
         &["channels"],
         &["backup", "placement", "trunk"],

@@ -325,6 +325,9 @@ pub struct WatchPlacementResponse {
     /// Locks and sessions live in data shards 1 to this number. 0 means all.
     #[prost(uint32, tag = "5")]
     pub lock_shards: u32,
+    /// The node's time as `CLOCK:MILLIS`, from which a client counts on for the header `lockstep-deadline`.
+    #[prost(string, tag = "6")]
+    pub clock: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeEndpoint {

@@ -72,6 +72,14 @@ pub struct Addressee {
     #[prost(uint32, tag = "3")]
     pub shard: u32,
 }
+/// ClockReading is a time on the monotonic clock of one run of one node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClockReading {
+    #[prost(fixed64, tag = "1")]
+    pub clock: u64,
+    #[prost(uint64, tag = "2")]
+    pub millis: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadEntryRequest {
     #[prost(message, optional, tag = "1")]
@@ -850,6 +858,9 @@ pub struct ExecuteInCacheRequest {
     /// How long ago the clients sent it, at least, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub waited_ms: u64,
+    /// On the callee's clock. After it, the callee does nothing, and says ABORTED.
+    #[prost(message, optional, tag = "4")]
+    pub deadline: ::core::option::Option<ClockReading>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteInCacheResponse {
@@ -868,6 +879,9 @@ pub struct RunCacheProgramsRequest {
     /// The bytes of large replies that the sender has room for, beside each program's own credit.
     #[prost(uint64, tag = "4")]
     pub reply_credit: u64,
+    /// On the callee's clock. After it, the callee does nothing, and says ABORTED.
+    #[prost(message, optional, tag = "5")]
+    pub deadline: ::core::option::Option<ClockReading>,
 }
 /// ReadCacheKeysRequest has the reads that waited together. Each but the first gets one response, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1049,6 +1063,9 @@ pub struct ExecuteRequest {
     /// Set in the first message of a stream.
     #[prost(message, optional, tag = "6")]
     pub to: ::core::option::Option<Addressee>,
+    /// Of a command, on the callee's clock. After it, the callee does nothing, and says NOT_LEADER.
+    #[prost(message, optional, tag = "11")]
+    pub deadline: ::core::option::Option<ClockReading>,
     #[prost(oneof = "execute_request::Request", tags = "3, 4, 5, 7, 9")]
     pub request: ::core::option::Option<execute_request::Request>,
 }
@@ -1454,6 +1471,9 @@ pub struct GetHealthResponse {
     /// How long the last answer of each peer took, by node id. Silent peers are left out.
     #[prost(map = "uint64, uint64", tag = "10")]
     pub round_trips_ms: ::std::collections::HashMap<u64, u64>,
+    /// Its time.
+    #[prost(message, optional, tag = "11")]
+    pub clock: ::core::option::Option<ClockReading>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Replica {

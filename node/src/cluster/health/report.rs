@@ -65,6 +65,7 @@ impl From<Report> for pb::GetHealthResponse {
                 .iter()
                 .map(|(node, time)| (node.0, millis(*time)))
                 .collect(),
+            clock: None,
         }
     }
 }

@@ -67,6 +67,10 @@ async fn answer(router: Arc<Router>, message: pb::ExecuteRequest) -> pb::Execute
     use pb::execute_response::Response as Wire;
     let id = message.id;
     let result = match decode(message.request, message.bodies, &message.queue) {
+        // The caller then tries again, if its client still waits.
+        Ok(_) if router.peers().clocks.is_late(message.deadline) => {
+            Err(RequestError::NotLeader { leader: None })
+        }
         Ok(request) => match router.replica(ShardId(message.shard)) {
             Some(replica) => replica.execute(request).await,
             None => Err(RequestError::NotLeader { leader: None }),

@@ -33,6 +33,7 @@ const MAX_PENDING: usize = 262_144;
 struct Call {
     shard: ShardId,
     request: Request,
+    deadline: Option<pb::ClockReading>,
     answer: oneshot::Sender<Result<Response, RequestError>>,
 }
 
@@ -69,15 +70,21 @@ impl Lane {
         self.calls.is_closed()
     }
 
-    /// Sends a request and waits for its answer, for as long as it takes.
+    /// Sends a request and waits for its answer, for as long as it takes. The peer begins it only before the deadline.
     ///
     /// # Errors
     /// As the peer says, or if the stream is lost.
-    pub async fn call(&self, shard: ShardId, request: Request) -> Result<Response, RequestError> {
+    pub async fn call(
+        &self,
+        shard: ShardId,
+        request: Request,
+        deadline: Option<pb::ClockReading>,
+    ) -> Result<Response, RequestError> {
         let (answer, answered) = oneshot::channel();
         match self.calls.try_send(Call {
             shard,
             request,
+            deadline,
             answer,
         }) {
             Ok(()) => answered.await.unwrap_or(Err(RequestError::UnknownOutcome)),
@@ -229,6 +236,7 @@ fn encode(id: u64, call: &Call) -> pb::ExecuteRequest {
         bodies,
         queue,
         to: None,
+        deadline: call.deadline,
     }
 }
 
@@ -311,6 +319,7 @@ mod tests {
             let call = Call {
                 shard,
                 request,
+                deadline: None,
                 answer,
             };
             (call, answered)

@@ -19,7 +19,6 @@ use crate::{
     auth::{Authorizer, Call},
     cluster::{comparison, router::Router, status},
     error::fault::Fault,
-    net::directory::Directory,
     service::{accounts::following, context::EntryPoint},
 };
 
@@ -267,7 +266,7 @@ async fn watch(
     let mut changes = router.directory().watch_changes();
     loop {
         changes.mark_unchanged();
-        let mut placement = placement(router.directory());
+        let mut placement = placement(&router);
         let serves = router.health.serves().is_ok();
         if !serves {
             // Refusing would keep clients from connecting, and so from asking for the status.
@@ -289,8 +288,10 @@ async fn watch(
     }
 }
 
-fn placement(directory: &Directory) -> pb::WatchPlacementResponse {
+fn placement(router: &Router) -> pb::WatchPlacementResponse {
+    let directory = router.directory();
     pb::WatchPlacementResponse {
+        clock: router.peers().clocks.now().to_string(),
         cluster_id: directory.cluster.to_string(),
         nodes: directory
             .nodes()

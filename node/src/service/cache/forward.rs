@@ -50,7 +50,7 @@ pub(super) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
         biased;
         answer = send(client, peers.addressee(home, ShardId::META)) => match answer {
             Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if never_connected(&status) => Err(Failure::NotDone),
+            Err(status) if status.code() == Code::Aborted || never_connected(&status) => { Err(Failure::NotDone) }
             Err(_) => Err(Failure::Unknown),
         },
         () = replaced => Err(Failure::Unknown),

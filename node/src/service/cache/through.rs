@@ -15,6 +15,7 @@ use lockstep_proto::{
     cache::v1::{self as pb, operation_result::Result as Outcome},
     raft::v2 as wire,
 };
+use prost::Message;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -123,11 +124,14 @@ impl<'a> Request<'a> {
             operations: operations.iter().map(|(_, (it, _))| it.clone()).collect(),
         });
         let (waited_ms, deadline) = (now().since(self.sent).0, self.retry.deadline);
+        let bytes = execute.as_ref().map_or(0, Message::encoded_len);
+        let arrival = self.context.router.transit_deadline(home.1, bytes);
         let answer = forward::call(self.context, home, deadline, |mut client, to| async move {
             let request = wire::ExecuteInCacheRequest {
                 to: Some(to),
                 execute,
                 waited_ms,
+                deadline: arrival,
             };
             client.execute_in_cache(request).await
         });

@@ -17,6 +17,7 @@ from lockstep.connection import backoff, clock
 from lockstep.connection.attempts import Attempt, Attempts
 from lockstep.connection.call import ATTEMPTS_PER_ROUND, Call, CallOptions
 from lockstep.connection.channels import Channels
+from lockstep.connection.deadline import ClusterClock
 from lockstep.connection.outage import Outage
 from lockstep.connection.request_ids import RequestIds
 from lockstep.connection.ring import VERSION, Ring
@@ -67,6 +68,7 @@ class Nodes:
         self._channels = channels
         self._only_endpoints = only_endpoints
         self._request_ids = RequestIds()
+        self._clock = ClusterClock()
         self._order: list[str] = []
         self._leaders: dict[int, str] = {}
         self._suspected: dict[str, float] = {}
@@ -194,6 +196,8 @@ class Nodes:
         on_send()
         try:
             metadata = self._channels.metadata() + method.metadata
+            if not method.only_reads:
+                metadata += self._clock.metadata(deadline)
             answer = await call(request, timeout=deadline - clock.now(), metadata=metadata)
         except self._channels.grpc.aio.AioRpcError as error:
             refused = self._refusal(address, error)
@@ -275,6 +279,7 @@ class Nodes:
 
     def _refusal(self, address: str, error: Any) -> RefusedError:
         refused = refusal_of_call(error)
+        self._clock.hear(refused.metadata.get("clock", ""))
         if refused.reason == "UNAUTHENTICATED" and self._channels.has_token_file and self.outage.token_refused():
             refused = refusal_of_call(error, TokenLapseError)
         if refused.is_transient:
@@ -313,6 +318,7 @@ class Nodes:
             raise ConnectionError from None
 
     def _learn(self, news: Any) -> None:
+        self._clock.hear(news.clock)
         # A node without a majority answers this too, and serves nothing else.
         if not self._contact.done() or any(shard.leader for shard in news.shards):
             self.outage.served()

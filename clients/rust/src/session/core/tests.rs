@@ -422,6 +422,7 @@ fn the_end_of_the_session_ends_everything() {
 /// Two nodes, one of which leads all shards; 0 for none.
 fn led_by(leader: u64) -> Arc<Placement> {
     let news = WatchPlacementResponse {
+        clock: String::new(),
         cluster_id: String::new(),
         nodes: (1..=2)
             .map(|node_id| NodeEndpoint {

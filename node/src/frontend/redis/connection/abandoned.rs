@@ -37,7 +37,6 @@ impl Link {
             return false;
         }
         let (reader, input) = (&mut self.reader, &mut self.input);
-        let is_atomic = self.session.is_next_atomic();
         let abandoned = async {
             sleep_until(now + LATE).await;
             end_within(reader, input, limit).await;
@@ -45,7 +44,7 @@ impl Link {
         tokio::select! {
             biased;
             // A program that is dropped is not sent again, and leaves its queue.
-            () = abandoned, if is_atomic => self.session.is_closing = true,
+            () = abandoned => self.session.is_closing = true,
             () = self.session.advance() => {}
         }
         self.input.len() > unread

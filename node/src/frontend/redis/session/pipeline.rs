@@ -64,11 +64,6 @@ impl Session {
         !self.batch.is_empty() || self.deferred.is_some()
     }
 
-    /// True if the next [`Self::advance`] leaves no command half done when it is cancelled.
-    pub(in crate::frontend::redis) const fn is_next_atomic(&self) -> bool {
-        !self.batch.is_empty() || matches!(self.deferred, Some((Deferred::Transaction(_), _)))
-    }
-
     /// Runs a part of the batch, or else what waits behind it. Replies are written between two calls.
     pub(in crate::frontend::redis) async fn advance(&mut self) {
         if !self.batch.is_empty() {

@@ -81,6 +81,8 @@ async fn send(
         .credit
         .grant(context.broker.buffers());
     let reply_credit = credit.bytes as u64;
+    let bytes = jobs.iter().map(|job| job.task.weight()).sum();
+    let arrival = context.router.transit_deadline(home.1, bytes);
     // A program that begins just in time still has to commit.
     let deadline = latest.deadline + forward::GRACE;
     let answer = forward::call(context, home, deadline, |mut client, to| async move {
@@ -89,6 +91,7 @@ async fn send(
             namespace,
             programs,
             reply_credit,
+            deadline: arrival,
         };
         client.run_cache_programs(request).await
     });
