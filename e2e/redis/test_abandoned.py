@@ -31,9 +31,9 @@ def leader(cluster: Cluster) -> int:
     return int(name.removeprefix("node-")) - 1
 
 
-def give_up(*wires: Wire) -> None:
+def give_up(*wires: Wire, after: float = TIMEOUT) -> None:
     """Only one direction is closed, so that the test sees when the node is done with a connection."""
-    time.sleep(TIMEOUT)
+    time.sleep(after)
     for wire in wires:
         wire.socket.shutdown(socket.SHUT_WR)
 
@@ -94,10 +94,11 @@ def test_a_command_that_is_delayed_on_its_way_to_the_leader_does_nothing(tmp_pat
         gone, patient = (Wire(cluster.redis_addresses[follower]) for _ in range(2))
         assert gone("SET", "state", "new") == patient("SET", "n", 0) == "+OK"
         link = cluster.relays[follower, home]
-        link.delay = TIMEOUT + 1
+        # Any longer, and the nodes would close the connection for its late pings.
+        link.delay = 1.9
         gone.socket.sendall(encode(*late.split()))
         patient.socket.sendall(encode("INCR", "n"))
-        give_up(gone)
+        give_up(gone, after=1.1)
         assert Wire(cluster.redis_addresses[home])("SET", "state", "paid") == "+OK"
         link.drain()
         assert [gone.read(), patient.read(), patient("GET", "state")] == [None, 1, b"paid"]

@@ -26,7 +26,7 @@ def test_a_field_keeps_its_ttl_until_it_is_overwritten(wires: list[Wire]) -> Non
 def test_no_node_shows_a_field_that_another_has_missed(wires: list[Wire]) -> None:
     for at, wire in enumerate(wires):
         wire("HSET", "h", "stays", 1)
-        wire("HSETEX", "h", "PX", 50, "FIELDS", 1, "goes", 1)
+        assert wire("HSETEX", "h", "PX", 50, "FIELDS", 1, "goes", 1) == 1
         until("it expires", lambda wire=wire: wire("HEXISTS", "h", "goes") == 0)
         assert wires[at - 1].pipeline([("HGETALL", "h"), ("HLEN", "h")]) == [[b"stays", b"1"], 1]
 

@@ -117,7 +117,7 @@ async def test_a_transaction_that_has_timed_out_does_not_overwrite_a_later_put(
         await cache.put("state", "paid")
         with pytest.raises(grpc.aio.AioRpcError, match="after its deadline"):
             await deliver(node, *copy_of(proxy, CACHE.Transact))
-        assert await cache.get("state") == b"paid"
+        assert (await cache.get("state")).value == b"paid"
 
 
 async def test_a_client_that_knows_no_clock_of_the_cluster_is_told_one(proxy: Proxy, name: str) -> None:
