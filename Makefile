@@ -82,6 +82,8 @@ E2E_DRILLS := $(DRILLS_core) $(DRILLS_more)
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers
 WITH_REDIS := LOCKSTEP_REDIS="$$(e2e/bench/peer redis '$(PEERS)')"
+# The Redis whose replies those of the Redis port are compared with.
+WITH_REFERENCE := LOCKSTEP_REDIS_8="$$(e2e/bench/redis8 '$(PEERS)' 8.8)"
 WITH_PROMETHEUS := LOCKSTEP_PROMETHEUS="$$(e2e/bench/peer prometheus '$(PEERS)')"
 
 # How many nodes `make compose-scale` leaves.
@@ -125,7 +127,7 @@ run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: th
 # One call, so that everything is announced before anything is installed.
 .PHONY: test-tools test-programs test-all test-rest test-model
 test-tools:
-	@.ci/setup.sh build nextest python node go chromium faults test-packages
+	@.ci/setup.sh build nextest python node go chromium faults micromamba test-packages
 
 # Everything is compiled before the first test starts, so that no compiler competes with a cluster.
 test-programs: rocksdb
@@ -144,10 +146,10 @@ endif
 test-all test-rest: test-tools python-client node-modules typescript-example port-clients azurite test-programs
 
 test-all: ## Run all test suites; installs Go, Chromium and more, and some tests need root
-	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
+	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES)
 
 test-rest: ## Run the suites and tests of `test-all` that `test` leaves out
-	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES) --rest
+	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES) --rest
 
 test-model: setup ## Test the model with all of its random cases
 	cargo test --profile $(PROFILE) --locked --package lockstep-model $(ARGS)
@@ -229,13 +231,13 @@ port-clients: python-environment
 	npm --prefix e2e/redis install --no-package-lock --ignore-scripts --no-audit --no-fund
 
 test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's own suites (ARGS="own django redis-py tcl tcl:type/list")
-	@.ci/setup.sh python node tcl
+	@.ci/setup.sh python node tcl micromamba
 	@e2e/redis/prepare '$(CARGO_TARGET_DIR)/redis-clients'
-	@$(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' \
+	@$(WITH_REDIS) $(WITH_REFERENCE) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' \
 		'$(CARGO_TARGET_DIR)/redis-clients/venv/bin/python' e2e/redis/run.py '$(CARGO_TARGET_DIR)/redis-clients' $(ARGS)
 
 REDIS_PROGRAMS := $(CARGO_TARGET_DIR)/redis-programs
-WITH_REDIS_PROGRAMS := $(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' REDIS_PROGRAMS='$(REDIS_PROGRAMS)' \
+WITH_REDIS_PROGRAMS := $(WITH_REFERENCE) LOCKSTEP_BIN='$(BIN)' REDIS_PROGRAMS='$(REDIS_PROGRAMS)' \
 	PATH="$(REDIS_PROGRAMS)/bookworm/usr/bin:$(REDIS_PROGRAMS)/traefik/bin:$$PATH" \
 	PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(REDIS_PROGRAMS)/venv/bin/python'
 .PHONY: redis-programs e2e-redis-programs e2e-redis-jobs e2e-redis-reconnects
@@ -243,7 +245,7 @@ redis-programs: build
 	@.ci/setup.sh python node redis-programs micromamba
 	e2e/redis/programs/prepare '$(REDIS_PROGRAMS)'
 
-e2e-redis-programs: redis-programs ## Run well-known Python, Node.js, Ruby and PHP programs on the Redis port (ARGS="sidekiq bull")
+e2e-redis-programs: redis-programs ## Run well-known Python, Node.js, Ruby, PHP and Java programs on the Redis port (ARGS="sidekiq bull")
 	@$(WITH_REDIS_PROGRAMS) e2e/redis/programs/uses.py $(ARGS)
 
 e2e-redis-jobs: redis-programs ## Have Sidekiq, Celery, BullMQ and a consumer group finish 10,000 jobs each while nodes are killed and restarted (ARGS="--jobs 900 celery")

@@ -18,7 +18,7 @@ need() { .ci/setup.sh build "$@"; }
 # --- make ci ---
 
 part_tests() {
-    need python node chromium faults go
+    need python node chromium faults go micromamba
     step test make test
     step test-rest make test-rest
 }
@@ -42,7 +42,7 @@ part_lints() {
 }
 
 part_ports() {
-    need python node tcl
+    need python node tcl micromamba
     # Each has one client at a time, and mostly waits.
     begin sqs make test-sqs ARGS='moto kombu'
     step redis make test-redis ARGS='tcl redis-py django'

@@ -73,6 +73,8 @@ missing() {
         awscli) [[ -x /usr/bin/aws ]] || echo awscli ;;
         redis-programs)
             has redis-cli || echo redis-tools
+            has javac || echo default-jdk-headless
+            has mvn || echo maven
             local package
             for package in ruby-{sidekiq,rack-attack,activesupport} php-{cli,redis,symfony-cache,symfony-lock} \
                 php-illuminate-{cache,queue,redis}; do
@@ -125,7 +127,7 @@ lacks_micromamba() { is_needed micromamba && ! has micromamba && [[ $(uname -sm)
 ((${#crates[@]} == 0)) || echo "setup: will compile into $tools: ${crates[*]}"
 ! lacks_micromamba || echo "setup: will download into $tools: $MICROMAMBA"
 if is_needed test-packages && [[ ! -d ${CARGO_TARGET_DIR:?run it through make}/python || ! -d node/console/node_modules ]]; then
-    echo "setup: will download into $CARGO_TARGET_DIR: Python and npm packages, and Debian's Redis and Prometheus"
+    echo "setup: will download into $CARGO_TARGET_DIR: Python and npm packages, Debian's Redis and Prometheus, and conda-forge's Redis"
     echo 'setup: will download npm packages into node/console, e2e/redis, e2e/stores and examples/typescript'
 fi
 

@@ -1,14 +1,16 @@
 """Keyspace notifications and client tracking, across nodes."""
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 from cluster import Cluster, until
+from redis.cache import CacheConfig
 
 from test_access import Secure, secure  # noqa: F401
-from test_random import real  # noqa: F401
 from test_scripts import change_leader
 from wire import Wire, Word
 
@@ -20,6 +22,9 @@ COMMANDS = (
     "LTRIM m 5 5; LPOP m; HSET h f v; HSET h f v; HDEL h f; SADD s x y; SREM s z; SUNIONSTORE u s; SREM s x y;"
     "ZADD z 1 a; ZADD z INCR 1 a; ZMPOP 1 z MIN; XADD x MAXLEN 0 1-1 f v; XGROUP CREATE x g 0; XADD x 2-1 f v;"
     "XREADGROUP GROUP g c STREAMS x >; XACK x g 2-1; XDEL x 2-1; XGROUP DESTROY x g; INCR x;"
+    "XGROUP CREATE x g 0; XREADGROUP GROUP g idle STREAMS x >; XCLAIM x g none 0 9; XADD x 3 f v; XADD x 4 f v;"
+    "XREADGROUP GROUP g c STREAMS x >; XDELEX x ACKED IDS 1 3; XACKDEL x g IDS 1 3; XTRIM x MAXLEN 0 DELREF;"
+    "MSETEX 2 a 1 b 2; MSETEX 1 a 1 EX 100; SET a 2 IFEQ 1; DELEX a IFEQ 1; DELEX a IFEQ 2; BITOP ONE o b b;"
     "EVAL redis.call('SET','e',1) 0; FLUSHDB; SET end 1"
 )
 
@@ -47,7 +52,7 @@ def test_commands_have_the_notifications_of_redis(
     cluster: Cluster,
     wires: list[Wire],
     notify: Callable[[str], None],
-    real: Wire,  # noqa: F811
+    real: Wire,
 ) -> None:
     def events(writer: Wire, address: str) -> list[Any]:
         wire = listener(address, "__keyspace@0__:*")
@@ -173,6 +178,19 @@ def test_invalidations_are_redirected_to_another_node(cluster: Cluster, wires: l
     target("QUIT")
     until("the redirection is broken", lambda: b"broken_redirect" in wire("CLIENT", "TRACKINGINFO")[1])
     wire("QUIT")
+
+
+def test_the_client_side_cache_of_redis_py_works_unchanged(cluster: Cluster, wires: list[Wire]) -> None:
+    url = f"redis://{cluster.redis_addresses[0]}"
+    with redis.from_url(url, protocol=3, cache_config=CacheConfig(), socket_timeout=120) as client:
+
+        def is_cached(value: bytes) -> bool:
+            read = client.get("greeting")
+            return [read, *(entry.cache_value for entry in client.get_cache().collection.values())] == [value, value]
+
+        for value in (b"old", b"new"):
+            assert wires[1]("SET", "greeting", value) == "+OK"
+            until("the cache has the value", partial(is_cached, value))
 
 
 def test_a_new_leader_flushes_the_caches(cluster: Cluster) -> None:

@@ -3,7 +3,6 @@
 import json
 import random
 
-from test_random import real  # noqa: F401
 from wire import Wire
 
 NUMBERS = "{0, -1, 1.1 * 100, 1 / 3, 1e14 - 1, 1e14, -1e15, 2^53, 1e-5, 1e100, 1 / 0, 1767000000.123456}"
@@ -49,11 +48,14 @@ SCRIPTS = [
     "return {(pcall(struct.unpack, 'i', 'ab')), (pcall(struct.pack, 'q', 1)), struct.unpack('B', 'ab', 2)}",
     "redis.call('MSET', 'p:1', 1, 'p:2', 1, 'q', 1) local keys = redis.call('KEYS', 'p:*') table.sort(keys) "
     "return {keys, redis.call('SCAN', 0, 'MATCH', 'q'), redis.call('DEL', unpack(keys))}",
+    "local start = os.clock() for i = 1, 1000 do end return {type(start), os.clock() >= start, type(os.time)}",
+    "return {redis.REDIS_VERSION_NUM >= 0x080200, redis.REDIS_VERSION:match('^8%.')}",
+    "local all = {} for i = -25, 25 do all[i + 26] = redis.call('ECHO', tonumber('1.25e' .. i)) end return all",
     "for i = 1, 10000 do redis.call('HSET', 'h', 'field:' .. i, i) end return redis.call('HLEN', 'h')",
 ]
 
 
-def test_scripts_agree_with_redis(wires: list[Wire], real: Wire) -> None:  # noqa: F811
+def test_scripts_agree_with_redis(wires: list[Wire], real: Wire) -> None:
     commands = [["EVAL", script, 0, "a"] for script in SCRIPTS]
     wanted = real.pipeline(commands)
     assert [reply for reply in wanted if str(reply).startswith("-ERR")] == []

@@ -93,10 +93,11 @@ def test_large_replies_that_travel_together_all_arrive(cluster: Cluster, wires: 
 
 def test_scripts_stay_in_their_sandbox(wires: list[Wire]) -> None:
     wire = wires[0]
-    for name in ["os", "io", "require", "loadstring", "getfenv", "setfenv", "debug", "coroutine", "print"]:
+    for name in ["io", "require", "loadstring", "getfenv", "setfenv", "debug", "coroutine", "print"]:
         assert f"nonexistent global variable '{name}'" in wire("EVAL", f"return {name}", 0)
+    assert wire("EVAL", "return {next(os), next(os, 'clock')}", 0) == [b"clock"]
     changes = ["x = 1", "redis.call = 1", "string.rep = 1", "rawset(_G, 'x', 1)", "getmetatable('').__index = 1"]
-    for change in [*changes, "getmetatable(_G).__index = 1", "setmetatable(cjson, {})", "bit.band = 1"]:
+    for change in [*changes, "getmetatable(_G).__index = 1", "setmetatable(cjson, {})", "bit.band = 1", "os.clock = 1"]:
         assert "readonly" in wire("EVAL", change, 0), change
     for source in ["return " + "(" * 50_000, "return " + "{" * 50_000, "return 1" + "+1" * 50_000, b"\x06\x03\x00"]:
         assert wire("EVAL", source, 0).startswith("-ERR Error compiling script")

@@ -11,7 +11,6 @@ import pytest
 from cluster import Cluster, until
 
 from test_access import Secure, secure  # noqa: F401
-from test_random import real  # noqa: F401
 from wire import Wire, encode
 
 MIB = 1 << 20
@@ -45,7 +44,7 @@ def payloads(wire: Wire, count: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_a_conversation_agrees_with_redis(wires: list[Wire], real: Wire, protocol: int) -> None:  # noqa: F811
+def test_a_conversation_agrees_with_redis(wires: list[Wire], real: Wire, protocol: int) -> None:
     def converse(publisher: Wire) -> Iterator[Any]:
         listener = Wire("{}:{}".format(*publisher.socket.getpeername()))
         listener.pipeline([["HELLO", protocol], ["SELECT", 3]])

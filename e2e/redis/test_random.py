@@ -1,13 +1,8 @@
-"""Seeded random programs get the same replies from Lockstep as from Redis 7.0."""
+"""Seeded random programs get the same replies from Lockstep as from Redis 8."""
 
 import os
 import random
-import shutil
-import socket
-import subprocess
-from collections.abc import Iterator
-from contextlib import suppress
-from pathlib import Path
+import re
 from typing import Any
 
 import pytest
@@ -27,10 +22,14 @@ TOUCH k k|TYPE k|EXPIRE k t|EXPIRE k t c|EXPIRE k t c c|EXPIRE k n0000|PEXPIRE k
 RENAME k k|RENAMENX k k|HSET k f v|HSET k f v f v|HSET k f v f|HMSET k f v|HSETNX k f v|HGET k f|HMGET k f f|HGETALL k
 HDEL k f f|HEXISTS k f|HLEN k|HKEYS k|HVALS k|HSTRLEN k f|HINCRBY k f v|HSCAN k 0 MATCH p|INCRBYFLOAT real x
 HINCRBYFLOAT reals f x|PING|PING v|ECHO v|GET|GET k k|SET k|PSETEX k t000 v
+SET k v if v o|SET k v ifd digest o|SET k v o if v if v|SET k v ifd v|DELEX k|DELEX k if v|DELEX k ifd digest|DIGEST k
+DELEX k v v|DELEX k v|MSETEX 2 k v k v o|MSETEX n k v EX t|MSETEX 1 k v o o|HSCAN k 0 NOVALUES
+HSCAN k 0 NOVALUES MATCH p|SET k text|LCS k k|LCS k k lcs lcs|LCS k k IDX MINMATCHLEN n lcs|CLIENT NO-TOUCH switch
 """
 BITS = """
 SETBIT k at bit|GETBIT k at|BITCOUNT k|BITCOUNT k n n|BITCOUNT k n n unit|BITPOS k bit|BITPOS k bit n|BITPOS k bit n n
-BITPOS k bit n n unit|BITOP op k k|BITOP op k k k k|BITFIELD k GET int at SET int at by|BITFIELD_RO k GET int at|GET k
+BITPOS k bit n n unit|BITOP op k k|BITOP op k k k k
+BITOP op k k k|BITFIELD k GET int at SET int at by|BITFIELD_RO k GET int at|GET k
 BITFIELD k OVERFLOW mode INCRBY int at by SET int at by|BITFIELD_RO k SET int at by|SET k v|DEL k
 """
 # These are long enough to be patched, and their patches overlap.
@@ -44,10 +43,11 @@ HYPERLOGLOGS = """
 PFADD h m m|PFADD h|PFADD h visitors|PFADD h visitors|PFCOUNT h|PFCOUNT h h|PFCOUNT h any|PFMERGE h|PFMERGE h h h
 SET plain v|DEL h|EXPIRE h t|TTL h
 """
+# Redis overflows on the largest index of LSET, and changes an element.
 LISTS = """
 LPUSH l m m m|RPUSH l m m|RPUSH l members|LPUSHX l m|RPUSHX l m m|LPOP l|RPOP l|LPOP l i|RPOP l i|LLEN l|LINDEX l i
-LRANGE l i i|LRANGE l 0 -1|LSET l i m|LTRIM l i i|LREM l i m|LINSERT l side m m|LPOS l m|LPOS l m RANK n COUNT i
-LPOS l m MAXLEN i RANK n|RPOPLPUSH l l|LMOVE l l end end|LMPOP 2 l l end|LMPOP n l end COUNT i|BLPOP l l wait
+LRANGE l i i|LRANGE l 0 -1|LSET l n m|LTRIM l i i|LREM l i m|LINSERT l side m m|LPOS l m|LPOS l m RANK n COUNT i
+LPOS l m MAXLEN i RANK v|RPOPLPUSH l l|LMOVE l l end end|LMPOP 2 l l end|LMPOP n l end COUNT i|BLPOP l l wait
 BRPOP l wait|BRPOPLPUSH l l wait|BLMOVE l l end end wait|BLMPOP wait 2 l l end COUNT i
 """
 SETS = """
@@ -65,7 +65,8 @@ ZMPOP n z top COUNT i|BZPOPMIN z z wait|BZPOPMAX z wait|BZMPOP wait 2 z z top CO
 ZUNION 2 z z WEIGHTS w w AGGREGATE sum WITHSCORES|ZINTER 2 z z WEIGHTS w w AGGREGATE sum WITHSCORES|ZINTER n z z s
 ZUNIONSTORE z 2 z s|ZINTERSTORE z 2 z z AGGREGATE sum|ZDIFFSTORE z 2 z z|ZINTERCARD 2 z z LIMIT i|ZRANDMEMBER z all
 ZADD names 0 m 0 m 0 m|ZRANGEBYLEX names e e|ZREVRANGEBYLEX names e e LIMIT i i|ZRANGE names e e BYLEX how
-ZLEXCOUNT names e e|ZREMRANGEBYLEX names e e|ZSCAN z 0 MATCH p COUNT 9999
+ZLEXCOUNT names e e|ZREMRANGEBYLEX names e e|ZSCAN z 0 MATCH p COUNT 9999|ZSCAN z 0 NOVALUES|ZRANK z m WITHSCORE
+ZREVRANK z m WITHSCORE|ZADD z double m|ZINCRBY z double m
 """
 # Generated ids would depend on the clock, and approximate trims of some entries on Redis's encoding.
 STREAMS = """
@@ -83,13 +84,17 @@ XREADGROUP GROUP grp who NOACK COUNT 1 BLOCK ms STREAMS q >|XPENDING q grp from 
 XCLAIM q grp who age id id|XCLAIM q grp who 0 id id claim claim|XCLAIM q grp who 0 id FORCE IDLE 500000000 LASTID id
 XCLAIM q grp who age id RETRYCOUNT n|XAUTOCLAIM q grp who age from|XAUTOCLAIM q grp who age - COUNT n JUSTID
 XINFO STREAM q|XINFO STREAM q FULL|XINFO STREAM q FULL COUNT n|XINFO GROUPS q|XINFO GROUPS q|XINFO CONSUMERS q grp
+XADD q refs MAXLEN cap new f v|XTRIM q MAXLEN cap refs|XTRIM q refs MINID id|XTRIM q MAXLEN ~ cap DELREF|XSETID q id
+XTRIM q MAXLEN ~ cap LIMIT bulk ACKED|XTRIM q refs MAXLEN 9 refs|XDELEX q IDS 2 id id|XDELEX q refs IDS 2 id id
+XDELEX q IDS n id refs|XACKDEL q grp refs IDS 3 id id id|XACKDEL q grp IDS n id|XACKDEL q grp IDS 2 id id refs
+XADD q new f v|XADD q new f v|XADD q new f v|XADD q new f v|XREADGROUP GROUP grp who COUNT 3 STREAMS q >
 """
 ANY_KIND = """
 TYPE any|EXISTS any any|DEL any|RENAME any any|RENAMENX any any|COPY any any|COPY any any REPLACE|EXPIRE any t|TTL any
 PERSIST any|GET any|MGET any any|SET any v o|KEYS p|DBSIZE|SCAN 0 COUNT 1000 TYPE kind|HRANDFIELD k all|SORT any order
 SORT any ALPHA order LIMIT n n|SORT any BY rank* GET # GET *->f order|SORT_RO any ALPHA GET *|RPUSH l n n n|SADD s n m
 SORT any BY none order LIMIT n n STORE l|SORT any order STORE l|ZADD z n m n n|HSET k f v|SET k n|LRANGE l 0 -1
-MSET rank1 n rank3 n ranka i
+MSET rank1 n rank3 n ranka i|OBJECT REFCOUNT any any|CLIENT GETNAME any|SCRIPT KILL any|PUBSUB NUMPAT any
 """
 FAMILIES = [
     family.strip().replace("\n", "|").split("|")
@@ -97,10 +102,12 @@ FAMILIES = [
 ]
 UNORDERED = {"KEYS", "SMEMBERS", "SPOP", "SRANDMEMBER", "SUNION", "SINTER", "SDIFF", "ZRANDMEMBER", "HRANDFIELD"}
 SCANS = {"SCAN", "SSCAN", "ZSCAN"}
-# Redis 7.0 refuses most blocking commands in scripts, and later releases allow them.
-UNSCRIPTED = {"TTL", "BLPOP", "BRPOP", "BRPOPLPUSH", "BLMOVE", "BZPOPMIN", "BZPOPMAX", *UNORDERED, *SCANS}
+UNSCRIPTED = {"TTL", "CLIENT", "SCRIPT", *UNORDERED, *SCANS}
 # Their replies have times, and estimates of Redis's encoding.
 TIMED = {"XINFO", "XPENDING"}
+# Those estimates, and the fields of XINFO for options that Lockstep refuses.
+UNCOMPARED = [b"radix-tree-keys", b"radix-tree-nodes", b"idmp-duration", b"idmp-maxsize", b"nacked-count"]
+UNCOMPARED += [b"pids-tracked", b"iids-tracked", b"iids-added", b"iids-duplicates"]
 # Milliseconds that no run lasts.
 LONG = 99_999_999
 # Words for each element. The larger sizes take a collection past its small form.
@@ -143,7 +150,7 @@ WORDS: dict[str, list[Word]] = {
     "m": ["a", "b", "ab", "", "1", "3", "10", "-2", "500"],
     "i": [-600, -3, -2, -1, -1, 0, 0, 1, 1, 2, 3, 300, 2**63 - 1, "x"],
     "all": [0, 9_999, 9_999, "x"],
-    # None overflows: that leaves errno set in Redis 7.0, and fails its next SORT.
+    "double": ["1e-5", "0.000123", "1.2345e-4", "1234.5678901", "12345.678901234", "4e18", "5e18", "-1.25e25", "1e300"],
     "y": [0, 1, 1, -3, "0.1", "2.5", "1.7e+12", "7366768523587586", "1e17", "1e-7", "+inf", "-inf", "nan", ""],
     "r": ["-inf", "-inf", "+inf", "inf", "(inf", 0, 1, "(1", "(3", "2.5", "(-2", 400, "(", "x"],
     "e": ["-", "-", "+", "+", "[a", "(a", "[b", "(10", "[", "(", "a"],
@@ -160,39 +167,25 @@ WORDS: dict[str, list[Word]] = {
     "at": [0, 1, 7, 8, 13, 70, "#1", -1],
     "bit": [0, 1, 0, 1, 2],
     "unit": ["BIT", "bit", "BYTE", "bad"],
-    "op": ["AND", "OR", "xor", "NOT", "bad"],
+    "op": ["AND", "OR", "xor", "NOT", "DIFF", "diff1", "ANDOR", "ONE", "bad"],
+    "refs": ["KEEPREF", "DELREF", "ACKED", "acked"],
+    "if": ["IFEQ", "IFNE", "ifeq"],
+    # Redis answers twice to a SET with GET and a malformed digest.
+    "ifd": ["IFDEQ", "IFDNE"],
+    # Those of "7" and of "".
+    "digest": ["06eed105b82285fa", "2D06800538D394C2"],
+    "text": ["ohmytext", "mynewtext", "abcabcab", "cbacbaxab"],
+    "lcs": ["LEN", "IDX", "withmatchlen", "WITHMATCHLEN", "bad"],
+    "switch": ["ON", "off", "bad"],
     "int": ["u1", "i1", "i5", "u8", "u16", "i32", "u63", "i64", "u64"],
     "by": [0, 1, -1, 100, -200, 70_000, 2**40, -(2**40)],
     "mode": ["WRAP", "SAT", "fail", "bad"],
 }
 
 
-@pytest.fixture
-def real(tmp_path: Path) -> Iterator[Wire]:
-    program = shutil.which(os.environ.get("LOCKSTEP_REDIS", "redis-server"))
-    if not program or "v=7.0." not in subprocess.check_output([program, "--version"], text=True):
-        pytest.skip("it needs Redis 7.0: set LOCKSTEP_REDIS")
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    command = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--logfile", "log", "--hz", "500"]
-    server = subprocess.Popen(command, cwd=tmp_path, env={**os.environ, "LC_ALL": "C"})
-
-    def is_ready() -> bool:
-        with suppress(FileNotFoundError):
-            return "Ready to accept" in (tmp_path / "log").read_text()
-        return False
-
-    try:
-        until("Redis is ready", is_ready)
-        yield Wire(f"127.0.0.1:{port}")
-    finally:
-        server.kill()
-        server.wait()
-
-
 def is_scriptable(command: list[Word]) -> bool:
     # Lua visits the map of several streams in another order.
-    if "STREAMS" in command and ("BLOCK" in command or len(command) > command.index("STREAMS") + 3):
+    if "STREAMS" in command and len(command) > command.index("STREAMS") + 3:
         return False
     return command[0] not in UNSCRIPTED | TIMED and b"\xff\x00" not in command
 
@@ -212,7 +205,7 @@ class Programs:
             return f"{self.millisecond}-{0 if token == 'later' else self.random.choice('**1')}"
         millisecond = max(self.millisecond - self.random.randrange(8), 0)
         recent = [millisecond, f"{millisecond}-0", f"{millisecond}-1"] * 4
-        others = {"id": ["0-0", "1-x"], "from": ["-", "-", "+", f"({millisecond}", "(0-0"], "after": ["$", ">", 0, 0]}
+        others = {"id": ["0-0", "1-x"], "from": ["-", "-", "+", f"({millisecond}", "(0-0"], "after": [*"$>+", 0]}
         return self.random.choice([*recent, *others[token]])
 
     def word(self, token: str) -> Word:
@@ -254,23 +247,26 @@ class Programs:
                 key, name = self.random.choice([("l1", "LPUSHX"), ("s1", "SADD"), ("s1", "SREM"), ("z1", "ZREM")])
                 between = [name, key, self.word("m")]
             return [["WATCH", key], between, ["MULTI"], *commands, ["EXEC"]]
-        return [*commands, ["KEYS", self.word("p")], ["DBSIZE"]]
+        return [*commands, ["KEYS", self.word("p")], ["DBSIZE"], ["INFO", "keyspace"]]
 
 
-def timeless(reply: Any) -> Any:
-    """A reply of XINFO without its times and estimates, and without the two counts that Redis 7.0 gets wrong."""
+def timeless(reply: Any, name: Any = None) -> Any:
+    """A reply of XINFO without its times and estimates, and without what Redis has added since 8.2."""
+    if isinstance(reply, int):
+        return "a time" if reply > LONG or (name in (b"idle", b"inactive") and reply >= 0) else reply
     items = [part for pair in reply.items() for part in pair] if isinstance(reply, dict) else reply
     if not isinstance(items, list):
-        return "a time" if isinstance(reply, int) and reply > LONG else reply
-    varying = [b"idle", b"radix-tree-keys", b"radix-tree-nodes", b"entries-read", b"lag"]
-    return type(reply), [
-        timeless(it) for before, it in zip([None, *items], items, strict=False) if before not in varying
-    ]
+        return reply
+    parts = zip([None, *items], items, strict=False)
+    return type(reply), [timeless(it, name) for name, it in parts if name not in UNCOMPARED and it not in UNCOMPARED]
 
 
 def untimed(command: list[Word], reply: Any) -> Any:
     if command[0] == "XPENDING" and command[3:] and isinstance(reply, list):
         return [(entry, consumer, idle > LONG, deliveries) for entry, consumer, idle, deliveries in reply]
+    if command[0] == "INFO":
+        # Redis takes the mean TTL from a sample, some time later.
+        return re.findall(rb"db0:keys=\d+,expires=\d+,avg_ttl=", reply)
     return timeless(reply) if command[0] == "XINFO" else reply
 
 
@@ -299,6 +295,12 @@ def replies(wire: Wire, commands: list[list[Word]]) -> list[Any]:
     return [comparable(*pair) for pair in zip(commands, found, strict=True)]
 
 
+def let_expire(key: Word, *servers: Wire) -> None:
+    for wire in servers:
+        wire("PEXPIRE", key, 1)
+    until("the key has expired", lambda: not any(wire("EXISTS", key) for wire in servers))
+
+
 @pytest.mark.parametrize("protocol", [2, 3])
 # Consumer groups reach their interesting states only after many commands on one key.
 @pytest.mark.parametrize("families", [FAMILIES, [it for it in FAMILIES if "XLEN q" in it]], ids=["all", "streams"])
@@ -310,6 +312,8 @@ def test_random_programs_get_the_replies_of_redis(
     for wire in [real, *wires]:
         wire("HELLO", protocol)
     for _ in range(ROUNDS):
+        if programs.random.random() < 0.05:
+            let_expire(programs.word("any"), programs.random.choice(wires), real)
         commands = programs.pipeline()
         ours, theirs = replies(programs.random.choice(wires), commands), replies(real, commands)
         for command, our, their in zip(commands, ours, theirs, strict=True):

@@ -82,23 +82,24 @@ def test_a_transaction_with_an_unknown_script_runs_no_command(wires: list[Wire])
 @pytest.mark.parametrize(
     "command",
     [
-        "SET k 2 IFEQ 1",
-        "BITOP DIFF a b c",
-        "ZRANK z m WITHSCORE",
-        "XADD s ACKED MAXLEN 1 * f v",
-        "XTRIM s MAXLEN 1 ACKED",
+        "ZUNION 1 z AGGREGATE COUNT",
+        "XADD s IDMP producer 1 * f v",
+        "XADD s MAXLEN 1 IDMPAUTO producer * f v",
         "XREADGROUP GROUP g c CLAIM 10 STREAMS s >",
     ],
 )
-def test_an_option_of_a_newer_redis_undoes_its_script(wires: list[Wire], command: str) -> None:
+def test_an_option_of_a_newer_redis_is_refused_by_name_and_undoes_its_script_or_transaction(
+    wires: list[Wire], command: str
+) -> None:
+    refusal = wires[0](*command.split())
+    assert f" {refusal.partition('Lockstep does not serve the option ')[2]} " in f"{command} "
     script = "redis.call('HSET', 'h', 'f', 1) redis.pcall(unpack(ARGV)) return 'went on'"
-    assert "is newer" in wires[0]("EVAL", script, 0, *command.split())
+    assert refusal[1:] in wires[0]("EVAL", script, 0, *command.split())
+    assert wires[0].pipeline([["MULTI"], ["SET", "k", 1], command.split(), ["EXEC"]])[-1] == refusal
     assert wires[0]("DBSIZE") == 0
-    # A value that looks like such an option, in a command that every Redis refuses.
-    assert wires[0]("EVAL", script, 0, "SET", "k", "ifeq", "NX", "XX") == b"went on"
 
 
-@pytest.mark.parametrize("command", [["HEXPIRE", "h", 9, "FIELDS", 1, "f"], ["DELEX", "h"], ["JSON.SET", "j", "$", 1]])
+@pytest.mark.parametrize("command", [["HEXPIRE", "h", 9, "FIELDS", 1, "f"], ["INCREX", "n"], ["JSON.SET", "j", "$", 1]])
 def test_a_command_of_a_newer_redis_or_a_module_undoes_its_script(wires: list[Wire], command: list[Word]) -> None:
     assert wires[0](*command).startswith(f"-ERR unknown command '{command[0]!s}': Lockstep")
     script = "redis.call('HSET', 'h', 'f', 1) redis.pcall(unpack(ARGV)) return 'went on'"

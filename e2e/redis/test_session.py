@@ -118,6 +118,21 @@ def test_clients_are_listed_by_type(cluster: Cluster, wires: list[Wire]) -> None
     other("QUIT")
 
 
+def test_a_client_is_listed_with_its_last_command(wires: list[Wire]) -> None:
+    client, _ = wires[1].pipeline([["CLIENT", "ID"], ["GET", "k"]])
+    assert b" cmd=get " in wires[0]("CLIENT", "LIST", "ID", client)
+
+
+def test_no_touch_is_refused_where_reads_would_still_count(cluster: Cluster, wires: list[Wire]) -> None:
+    assert wires[0]("CLIENT", "NO-TOUCH", "ON") == "+OK"
+    cluster.ctl("cache", "ns", "create", "redis-41", "--one-shard", "--max-bytes=100000", "--eviction=lru")
+    try:
+        until("it is refused", lambda: "does not serve CLIENT NO-TOUCH" in wires[0]("CLIENT", "NO-TOUCH", "ON"))
+        assert wires[0]("CLIENT", "NO-TOUCH", "OFF") == "+OK"
+    finally:
+        cluster.ctl("cache", "ns", "rm", "redis-41")
+
+
 def test_a_client_gets_only_the_replies_that_it_wants(wires: list[Wire]) -> None:
     commands = (
         "ECHO first; CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY SKIP; BLPOP absent 0.001; ECHO second;"

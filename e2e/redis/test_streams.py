@@ -1,5 +1,6 @@
 """Streams where Redis's own tests do not reach: limits, failover, and the bounds that Redis lacks."""
 
+import time
 from pathlib import Path
 from typing import Any
 
@@ -94,7 +95,7 @@ def test_an_entry_goes_to_every_reader_and_to_the_longest_waiter_of_each_group(
 def test_a_waiting_read_ends_with_its_timeout_key_or_group(cluster: Cluster, wires: list[Wire]) -> None:
     wire = wires[0]
     assert wire("XREAD", "BLOCK", 1, "STREAMS", "s", "$") == "*-1"
-    for ending, error in (("DEL s", "-UNBLOCKED"), ("XGROUP DESTROY s g", "-NOGROUP"), ("SET s text", "-UNBLOCKED")):
+    for ending, error in (("DEL s", "-NOGROUP"), ("XGROUP DESTROY s g", "-NOGROUP"), ("SET s text", "-WRONGTYPE")):
         assert wire("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM") == "+OK"
         waiter = start(cluster, 1, "XREADGROUP", "GROUP", "g", "ada", "BLOCK", 0, "STREAMS", "s", ">")
         await_blocked(wire, 1)
@@ -102,6 +103,39 @@ def test_a_waiting_read_ends_with_its_timeout_key_or_group(cluster: Cluster, wir
         assert waiter.read().startswith(error)
         await_blocked(wire, 0)
     assert wire("XREAD", "BLOCK", 0, "STREAMS", "s", "$").startswith("-WRONGTYPE")
+
+
+def test_a_consumer_that_polls_an_empty_stream_seldom_writes(wires: list[Wire]) -> None:
+    wire, polls = wires[0], 100
+    assert wire("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM") == "+OK"
+    seen = set()
+    began = time.monotonic()
+    for _ in range(polls):
+        assert take(wire, "ada") == []
+        seen.add(wire("XINFO", "STREAM", "s", "FULL")[-1][0][-1][0][3])
+    assert len(seen) <= 2 + (time.monotonic() - began) / 0.1
+
+
+def test_a_consumer_that_is_removed_while_it_waits_stays_removed(cluster: Cluster, wires: list[Wire]) -> None:
+    wire = wires[0]
+    assert wire("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM") == "+OK"
+    waiter = start(cluster, 1, "XREADGROUP", "GROUP", "g", "ada", "BLOCK", 0, "STREAMS", "s", ">")
+    await_blocked(wire, 1)
+    assert len(wire("XINFO", "CONSUMERS", "s", "g")) == 1
+    assert wire.pipeline([("XGROUP", "DELCONSUMER", "s", "g", "ada"), ("XINFO", "CONSUMERS", "s", "g")]) == [0, []]
+    assert wire("XADD", "s", 1, "f", 1) == b"1-0"
+    assert ids(waiter.read()[0][1]) == [(1, 0)]
+
+
+def test_an_acked_trim_goes_past_pending_entries_but_not_past_unread_ones(wires: list[Wire]) -> None:
+    wire = wires[0]
+    wire.pipeline([*(("XADD", "s", number, "f", 1) for number in range(1, 501)), ("XGROUP", "CREATE", "s", "g", 0)])
+    assert len(take(wire, "ada", "COUNT", 498)) == 498
+    assert wire("XACK", "s", "g", *(number for number in range(1, 499) if number not in {2, 300})) == 496
+    assert wire("XTRIM", "s", "MAXLEN", "~", 0, "LIMIT", 200, "ACKED") == 200
+    assert wire("XADD", "s", "ACKED", "MAXLEN", "~", 1, 501, "f", 1) == b"501-0"
+    assert [it[0] for it in ids(wires[1]("XRANGE", "s", "-", "+"))] == [2, 300, 499, 500, 501]
+    assert wire("XINFO", "GROUPS", "s")[0][-3:] == [498, b"lag", 3]
 
 
 def test_an_approximate_trim_keeps_few_large_entries(wires: list[Wire]) -> None:

@@ -60,6 +60,6 @@ def start_redis(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = str(listener.getsockname()[1])
     log = directory / "redis.log"
-    stack.enter_context(background([os.environ["LOCKSTEP_REDIS"], "--bind", "127.0.0.1", "--port", port], {}, log))
+    stack.enter_context(background([os.environ["LOCKSTEP_REDIS_8"], "--bind", "127.0.0.1", "--port", port], {}, log))
     until("Redis listens", lambda: "Ready to accept" in log.read_text())
     return {"REDIS_URL": f"redis://127.0.0.1:{port}"}

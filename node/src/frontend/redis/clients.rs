@@ -33,7 +33,11 @@ struct Client {
     address: Option<SocketAddr>,
     since: Instant,
     profile: Profile,
+    last_command: LastCommand,
 }
+
+/// Every command sets it, so it is not behind the lock that all connections share.
+type LastCommand = Arc<Mutex<&'static str>>;
 
 /// What a client's commands have set.
 #[derive(Default)]
@@ -50,6 +54,7 @@ pub(super) struct Profile {
 pub(super) struct Registration {
     pub(super) clients: Arc<Clients>,
     pub(super) id: u64,
+    last_command: LastCommand,
 }
 
 impl Clients {
@@ -62,16 +67,22 @@ impl Clients {
     }
 
     pub(super) fn register(self: &Arc<Self>, address: Option<SocketAddr>) -> Registration {
+        let last_command = Arc::new(Mutex::new("NULL"));
         let client = Client {
             address,
             since: Instant::now(),
             profile: Profile::default(),
+            last_command: Arc::clone(&last_command),
         };
         let mut state = self.state.lock();
         state.accepted += 1;
         let (clients, id) = (Arc::clone(self), self.first_id + state.accepted);
         state.connected.insert(id, client);
-        Registration { clients, id }
+        Registration {
+            clients,
+            id,
+            last_command,
+        }
     }
 
     pub(super) fn connected(&self) -> usize {
@@ -84,6 +95,10 @@ impl Clients {
 }
 
 impl Registration {
+    pub(super) fn note_command(&self, name: &'static str) {
+        *self.last_command.lock() = name;
+    }
+
     pub(super) fn with_profile<T: Default>(&self, visit: impl FnOnce(&mut Profile) -> T) -> T {
         let mut state = self.clients.state.lock();
         let client = state.connected.get_mut(&self.id);
@@ -118,12 +133,13 @@ impl Client {
         let (profile, address) = (&self.profile, self.address.map(|it| it.to_string()));
         let user = profile.user.as_deref().unwrap_or("default");
         format!(
-            "id={id} addr={} name={} age={} flags={} db={} user={} lib-name={} lib-ver={}\n",
+            "id={id} addr={} name={} age={} flags={} db={} cmd={} user={} lib-name={} lib-ver={}\n",
             address.unwrap_or_default(),
             profile.name,
             self.since.elapsed().as_secs(),
             if profile.is_subscribed { 'P' } else { 'N' },
             profile.database,
+            self.last_command.lock(),
             user.replace(char::is_whitespace, "_"),
             profile.library,
             profile.library_version,

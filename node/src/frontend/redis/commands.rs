@@ -6,6 +6,7 @@
 mod algebra;
 mod bitfield;
 mod bits;
+mod comparison;
 mod elements;
 mod expiry;
 mod field_ttls;
@@ -14,6 +15,7 @@ mod hyperloglog;
 mod key_spec;
 mod keys;
 mod keyspace;
+mod lcs;
 mod lists;
 mod pops;
 mod ranges;
@@ -23,7 +25,8 @@ mod sort;
 mod sorted_sets;
 mod streams;
 mod strings;
-pub(super) mod unserved;
+mod subcommands;
+mod unserved;
 
 use std::sync::{LazyLock, OnceLock};
 
@@ -32,7 +35,7 @@ use prometheus_client::metrics::counter::Counter;
 
 use self::{
     Action::{Eval, EvalSha, Pure, Read, Script, Session, Write},
-    Keys::{All, Counted, First, FirstTwo, Nothing, Pairs, Second},
+    Keys::{All, Counted, CountedPairs, First, FirstTwo, Nothing, Pairs, Second},
     expiry::Unit::{Millis, Seconds, UnixMillis, UnixSeconds},
 };
 pub(super) use self::{key_spec::Keys, streams::open_positions};
@@ -43,6 +46,8 @@ use super::{
 };
 use crate::telemetry::metrics;
 
+/// The newest Redis whose commands on the served types are all here. Clients choose their commands by it.
+pub(super) const REDIS_VERSION: &str = "8.2.3";
 /// Longest name of a command, with a margin.
 const MAX_NAME_BYTES: usize = 24;
 
@@ -129,6 +134,8 @@ const ROWS: &[Row] = &[
     ("append", 3, First, Write(strings::append)),
     ("decr", 2, First, Write(|store, args| strings::increment(store, args, -1))),
     ("decrby", 3, First, Write(strings::decrby)),
+    ("delex", -2, First, Write(comparison::delex)),
+    ("digest", 2, First, Read(comparison::digest)),
     ("get", 2, First, Read(strings::get)),
     ("getdel", 2, First, Write(strings::getdel)),
     ("getex", -2, First, Write(strings::getex)),
@@ -139,6 +146,7 @@ const ROWS: &[Row] = &[
     ("incrbyfloat", 3, First, Write(strings::incrbyfloat)),
     ("mget", -2, All, Read(strings::mget)),
     ("mset", -3, Pairs, Write(strings::mset)),
+    ("msetex", -4, CountedPairs, Write(strings::msetex)),
     ("msetnx", -3, Pairs, Write(strings::msetnx)),
     ("psetex", 4, First, Write(|store, args| strings::setex(store, args, Millis, "psetex"))),
     ("set", -3, First, Write(strings::set)),
@@ -211,6 +219,7 @@ pub(super) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
         algebra::ROWS,
         field_ttls::ROWS,
         hashes::ROWS,
+        lcs::ROWS,
         lists::ROWS,
         pops::ROWS,
         ranges::ROWS,
@@ -249,11 +258,16 @@ pub(super) fn named(name: &[u8]) -> Option<&'static Command> {
 pub(super) fn find(request: &[Bytes]) -> Result<&'static Command, Error> {
     let ([name], args) = split(request)?;
     let command = named(name).ok_or_else(|| unserved::refusal(name, args))?;
-    let wanted = usize::from(command.arity.unsigned_abs());
-    if request.len() == wanted || (command.arity < 0 && request.len() > wanted) {
-        return streams::check_subcommand(command.name, args).map(|()| command);
+    if !has_arity(request, command.arity) {
+        return Err(Error::arity(command.name));
     }
-    Err(Error::arity(command.name))
+    subcommands::check(command.name, request).map(|()| command)
+}
+
+/// See [`Command::arity`].
+fn has_arity(request: &[Bytes], arity: i8) -> bool {
+    let wanted = usize::from(arity.unsigned_abs());
+    request.len() == wanted || (arity < 0 && request.len() > wanted)
 }
 
 /// The first arguments, and the others. The table's arity has made sure that there are enough.
@@ -287,6 +301,14 @@ pub(super) fn script_arguments(args: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), E
     let count = count.map_err(|_| Error::new("Number of keys can't be negative"))?;
     let parts = rest.split_at_checked(count);
     parts.ok_or_else(|| Error::new("Number of keys can't be greater than number of args"))
+}
+
+/// The keys and values of `MSETEX`, in turn, and its options.
+pub(super) fn counted_pairs(args: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Error> {
+    let ([count], rest) = split(args)?;
+    let count = number::at_least(1, count, "invalid numkeys value")?;
+    let parts = rest.split_at_checked(count.saturating_mul(2));
+    parts.ok_or(Error::fixed("ERR wrong number of key-value pairs"))
 }
 
 impl Command {

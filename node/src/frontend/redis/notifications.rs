@@ -8,7 +8,7 @@ use bytes::Bytes;
 use lockstep_model::cache::view::{KeyChange, View};
 
 use super::{
-    commands::{Command, Function, word},
+    commands::{Command, Function, counted_pairs, word},
     reply::Outcome,
     store::Store,
 };
@@ -33,6 +33,12 @@ pub(super) fn execute(
     function: Function,
     args: &[Bytes],
 ) -> Outcome {
+    let function = |store: &mut Store<'_>, args| {
+        function(store, args).map_err(|error| match error.is_unserved_option() {
+            true => store.abort(error),
+            false => error,
+        })
+    };
     if store.outbox.notifier.is_none() {
         return function(store, args);
     }
@@ -106,6 +112,7 @@ fn events<'a>(
                     _ => event(name, args),
                 };
                 let [main, next] = match change.has_value {
+                    true if name == "msetex" => [sets_ttl(name, args).then_some(EXPIRE), own],
                     true => [own, sets_ttl(name, args).then_some(EXPIRE)],
                     false => [
                         own.filter(|it| removes_elements(it.1)),
@@ -130,9 +137,8 @@ fn event(name: &'static str, args: &[Bytes]) -> Option<Event> {
     };
     let is_flag = |it: &String| matches!(it.as_str(), "nx" | "xx" | "gt" | "lt" | "ch" | "incr");
     Some(match name {
-        "set" | "setex" | "psetex" | "setnx" | "getset" | "mset" | "msetnx" | "bitop" => {
-            (b'$', "set")
-        }
+        "set" | "setex" | "psetex" | "setnx" | "getset" | "mset" | "msetnx" | "msetex"
+        | "bitop" => (b'$', "set"),
         "append" | "setrange" | "incrbyfloat" => (b'$', name),
         "incr" | "incrby" | "decr" | "decrby" => (b'$', "incrby"),
         "setbit" | "bitfield" => (b'$', "setbit"),
@@ -178,5 +184,10 @@ fn removes_elements(event: &str) -> bool {
 /// True for a command that writes a string, and gives it a TTL.
 fn sets_ttl(name: &str, args: &[Bytes]) -> bool {
     let is_ttl = |it: &Bytes| matches!(word(it).as_str(), "ex" | "px" | "exat" | "pxat");
-    matches!(name, "setex" | "psetex") || (name == "set" && args.iter().skip(2).any(is_ttl))
+    match name {
+        "setex" | "psetex" => true,
+        "set" => args.iter().skip(2).any(is_ttl),
+        "msetex" => counted_pairs(args).is_ok_and(|(_, options)| options.iter().any(is_ttl)),
+        _ => false,
+    }
 }

@@ -8,6 +8,8 @@ use super::reply::Error;
 const DECIMALS: usize = 17;
 /// Longest text of a float: the digits of the largest one, with a margin.
 const MAX_FLOAT_BYTES: usize = 512;
+/// Up to this, Redis writes a whole score with all its digits.
+const MAX_WHOLE: f64 = (1_u64 << 62) as f64;
 
 /// None unless the text is the canonical spelling of an `i64`.
 pub(super) fn integer(text: &[u8]) -> Option<i64> {
@@ -19,6 +21,17 @@ pub(super) fn integer(text: &[u8]) -> Option<i64> {
 /// An argument that must be an integer.
 pub(super) fn argument(text: &[u8]) -> Result<i64, Error> {
     integer(text).ok_or(Error::NOT_INTEGER)
+}
+
+/// An integer argument whose sign gives a direction or a mode.
+pub(super) fn negatable(text: &[u8]) -> Result<i64, Error> {
+    let (number, max) = (argument(text)?, i64::MAX);
+    match number {
+        i64::MIN => Err(Error::new(format_args!(
+            "value is out of range, value must between -{max} and {max}"
+        ))),
+        _ => Ok(number),
+    }
 }
 
 /// An argument that must be an integer of at least `min`.
@@ -117,6 +130,27 @@ fn trimmed(text: &str) -> &str {
         text.trim_end_matches('0').trim_end_matches('.')
     } else {
         text
+    }
+}
+
+/// A score, or a number that a script passes to a command: the fewest digits that read back as it.
+pub(super) fn shortest(number: f64) -> String {
+    // Most scores are whole, and integers print many times faster. Negative zero keeps its sign.
+    if number.to_bits() == 0 || (number.fract() == 0.0 && (1.0..=MAX_WHOLE).contains(&number.abs()))
+    {
+        return (number as i64).to_string();
+    }
+    let scientific = format!("{number:e}");
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return scientific.to_lowercase();
+    };
+    let exponent: i64 = exponent.parse().unwrap_or_default();
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i64;
+    // Redis writes up to seven zeros after the digits, six decimals, or any decimals of a number near one.
+    match digits - 1 - exponent {
+        -7..=6 => number.to_string(),
+        7.. if exponent.abs() < 4 => number.to_string(),
+        _ => format!("{mantissa}e{exponent:+}"),
     }
 }
 

@@ -203,9 +203,7 @@ pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
             Ok(Reply::Array(pairs.collect()))
         }
         ("numpat", []) => Ok(Reply::count(broker.names(scope, Kind::Pattern).len())),
-        ("channels" | "shardchannels" | "numpat", _) => {
-            Err(Error::arity(&format!("pubsub|{subcommand}")))
-        }
+        ("channels" | "shardchannels", _) => Err(Error::arity(&format!("pubsub|{subcommand}"))),
         _ => Err(Error::subcommand("PUBSUB", name)),
     }
 }

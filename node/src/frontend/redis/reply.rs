@@ -17,6 +17,7 @@ pub(super) const FRAME_BYTES: usize = 8;
 const MAX_DOUBLE_BYTES: usize = 24;
 /// How much of a client's text an error quotes.
 const MAX_QUOTED_BYTES: usize = 128;
+const UNSERVED_OPTION: &str = "ERR syntax error: Lockstep does not serve the option";
 
 /// The version of RESP that a connection or a script has chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,6 +63,15 @@ impl Error {
         Self::new(format_args!(
             "unknown subcommand '{name}'. Lockstep does not serve {command} {name}"
         ))
+    }
+
+    /// For an option of Redis. It fails the whole transaction or script, which in Redis would not be left half done.
+    pub(super) fn unserved_option(option: &str) -> Self {
+        Self(format!("{UNSERVED_OPTION} {}", option.to_uppercase()).into())
+    }
+
+    pub(super) fn is_unserved_option(&self) -> bool {
+        self.0.starts_with(UNSERVED_OPTION)
     }
 
     pub(super) fn reply_too_large() -> Self {
@@ -173,8 +183,8 @@ impl Reply {
                 to.extend([b"txt:", text.as_bytes(), b"\r\n"].concat());
             }
             Self::Text(text) => bulk(text.as_bytes(), to),
-            Self::Double(double) if is_resp3 => line(b',', &number::general(*double, 17), to),
-            Self::Double(double) => bulk(number::general(*double, 17).as_bytes(), to),
+            Self::Double(double) if is_resp3 => line(b',', &number::shortest(*double), to),
+            Self::Double(double) => bulk(number::shortest(*double).as_bytes(), to),
             Self::Boolean(is) if is_resp3 => line(b'#', if *is { "t" } else { "f" }, to),
             Self::Boolean(is) => integer(b':', (*is).into(), to),
             Self::Nil | Self::NilArray if is_resp3 => to.extend_from_slice(b"_\r\n"),

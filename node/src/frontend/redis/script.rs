@@ -187,9 +187,6 @@ impl Scripts {
             ("flush", _) => Err(Error::new("SCRIPT FLUSH only support SYNC|ASYNC option")),
             // A script ends, or is stopped, before the next command of its database runs.
             ("kill", []) => Err(Error::fixed("NOTBUSY No scripts in execution right now.")),
-            (known @ ("load" | "exists" | "kill"), _) => {
-                Err(Error::arity(&format!("script|{known}")))
-            }
             _ => Err(Error::subcommand("SCRIPT", name)),
         }
     }

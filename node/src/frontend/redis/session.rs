@@ -131,6 +131,7 @@ impl Session {
             Err(error) => return self.refuse(error),
         };
         command.count();
+        self.client.note_command(command.name);
         if self.caller.is_none()
             && !handshake::is_open_to_strangers(command)
             && let Err(error) = Box::pin(self.identify_by_certificate(command.name)).await

@@ -11,7 +11,7 @@ use super::{
     commands::{self, arguments},
     notifications,
     program::{self, Call},
-    reply::{Error, Protocol, Reply},
+    reply::{Protocol, Reply},
     reply_room::ReplyRoom,
     request,
     store::Store,
@@ -22,8 +22,6 @@ use crate::service::cache::program::Events;
 const MAX_SERVED_BYTES: usize = 2 << 20;
 /// What a reply takes there beside its own bytes, about.
 const FIXED_BYTES: usize = 32;
-
-const KEY_GONE: Error = Error::fixed("UNBLOCKED the stream key no longer exists");
 
 enum Attempt {
     /// It goes on waiting.
@@ -94,11 +92,8 @@ impl<'a> Unblocker<'a> {
         let (protocol, Call { command, request }) = decode(code)?;
         let args = arguments(&request);
         let wait = command.blocking(args)?.ok()?;
-        if store.kind(key.name()) != Some(wait.kind) {
-            return Some(match wait.needs_key {
-                true => served(&Reply::Error(KEY_GONE), protocol, false),
-                false => Attempt::Nothing,
-            });
+        if !wait.needs_key && store.kind(key.name()) != Some(wait.kind) {
+            return Some(Attempt::Nothing);
         }
         if self.bytes >= MAX_SERVED_BYTES {
             return Some(Attempt::TooMuch);
@@ -116,19 +111,18 @@ impl<'a> Unblocker<'a> {
             return Some(Attempt::TooMuch);
         }
         if matches!(reply, Reply::Nil | Reply::NilArray) {
+            // A consumer that only waits is not seen again, nor created again once it is removed.
+            own.view()?.rollback(savepoint);
             return Some(Attempt::Nothing);
         }
         let messages = std::mem::take(&mut own.outbox.messages);
         drop(own);
         store.outbox.messages.extend(messages);
-        Some(served(&reply, protocol, writes))
+        let mut encoded = Vec::new();
+        reply.encode(protocol, &mut encoded);
+        let has_written = writes && !matches!(reply, Reply::Error(_));
+        Some(Attempt::Served(encoded, has_written))
     }
-}
-
-fn served(reply: &Reply, protocol: Protocol, has_written: bool) -> Attempt {
-    let mut encoded = Vec::new();
-    reply.encode(protocol, &mut encoded);
-    Attempt::Served(encoded, has_written)
 }
 
 /// Reads the program of one command.

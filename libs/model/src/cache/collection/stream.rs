@@ -61,8 +61,10 @@ pub struct Group<'a> {
 pub struct Consumer<'a> {
     /// Its name.
     pub name: &'a [u8],
-    /// When it last read or claimed, in Unix milliseconds.
+    /// When it last tried to read or claim, in Unix milliseconds.
     pub seen: u64,
+    /// When entries last became pending with it, likewise.
+    pub active: Option<u64>,
     number: u64,
 }
 
@@ -267,8 +269,17 @@ impl<'a> Group<'a> {
 
 impl<'a> Consumer<'a> {
     fn new(name: &'a [u8], value: &[u8]) -> Self {
-        let [number, seen] = numbers(value);
-        Self { name, seen, number }
+        let [number, seen, differs, was_active, active] = numbers(value);
+        let active = match differs {
+            0 => Some(seen),
+            _ => (was_active != 0).then_some(active),
+        };
+        Self {
+            name,
+            seen,
+            active,
+            number,
+        }
     }
 }
 

@@ -28,8 +28,8 @@ const CONSUMER: &[u8] = b"c";
 #[derive(Clone, Debug, Default, PartialEq)]
 struct NaiveGroup {
     position: (StreamId, Option<u64>),
-    /// When each was seen.
-    consumers: BTreeMap<Vec<u8>, u64>,
+    /// When each was seen, and active.
+    consumers: BTreeMap<Vec<u8>, (u64, Option<u64>)>,
     /// The consumer, the time and the deliveries.
     pending: BTreeMap<StreamId, (Vec<u8>, u64, u64)>,
 }
@@ -63,7 +63,7 @@ impl Naive {
                 );
                 naive
                     .consumers
-                    .insert(consumer.name.to_vec(), consumer.seen);
+                    .insert(consumer.name.to_vec(), (consumer.seen, consumer.active));
             }
             groups.insert(group.name.to_vec(), naive);
         }
@@ -94,11 +94,16 @@ impl Naive {
                 self.entries.remove(&id)?;
                 self.counters.max_deleted_id = self.counters.max_deleted_id.max(id);
             }
-            StreamEdit::Trim { count } => {
-                let first_kept = self.entries.keys().nth(count).copied();
-                self.entries.first_key_value().filter(|_| count > 0)?;
-                self.entries
-                    .retain(|id, _| first_kept.is_some_and(|kept| *id >= kept));
+            StreamEdit::Trim { kept, count } => {
+                let ids: Vec<_> = self
+                    .entries
+                    .keys()
+                    .skip(kept)
+                    .take(count)
+                    .copied()
+                    .collect();
+                ids.first()?;
+                self.entries.retain(|id, _| !ids.contains(id));
             }
             StreamEdit::SetCounters(counters) => {
                 let is_above_all = self.entries.keys().all(|id| *id <= counters.last_id);
@@ -116,9 +121,10 @@ impl Naive {
                 group,
                 consumer,
                 seen,
+                active,
             } => {
                 let consumers = &mut self.groups.get_mut(group)?.consumers;
-                consumers.insert(consumer.to_vec(), seen);
+                consumers.insert(consumer.to_vec(), (seen, active));
             }
             StreamEdit::RemoveConsumer { group, consumer } => {
                 let group = self.group_with(group, consumer)?;
@@ -166,7 +172,10 @@ fn random_edit<'a>(random: &mut Random, of: &Naive, fields: &'a [u8]) -> StreamE
     let count = random.below(bound);
     match random.below(200) {
         0 => StreamEdit::RemoveGroup { group },
-        1 => StreamEdit::Trim { count },
+        1 => StreamEdit::Trim {
+            kept: random.below(bound),
+            count,
+        },
         2..5 => StreamEdit::RemoveConsumer { group, consumer },
         5..7 => StreamEdit::SetCounters(Counters {
             last_id: id,
@@ -182,6 +191,7 @@ fn random_edit<'a>(random: &mut Random, of: &Naive, fields: &'a [u8]) -> StreamE
             group,
             consumer,
             seen: time,
+            active: [None, Some(0), Some(time), Some(time / 2)][random.below(4)],
         },
         30..45 => StreamEdit::Deliver {
             group,
@@ -257,7 +267,12 @@ const SEE_CONSUMER: StreamEdit<'static> = StreamEdit::SetConsumer {
     group: GROUP,
     consumer: CONSUMER,
     seen: 7,
+    active: Some(7),
 };
+
+const fn trim(kept: usize, count: usize) -> StreamEdit<'static> {
+    StreamEdit::Trim { kept, count }
+}
 
 const fn deliver(count: usize) -> StreamEdit<'static> {
     StreamEdit::Deliver {
@@ -289,7 +304,7 @@ fn an_edit_logs_few_bytes_whatever_it_touches_and_an_empty_stream_stays() {
         (deliver(9_000), 0),
         (StreamEdit::RemoveConsumer { group, consumer }, 0),
         (StreamEdit::RemoveGroup { group }, 1),
-        (StreamEdit::Trim { count: usize::MAX }, 1),
+        (trim(0, usize::MAX), 1),
     ] {
         assert!(commit(shard, [change]) < 120, "{change:?}");
         assert_eq!(shard.machine.take_garbage().len(), garbage, "{change:?}");
@@ -337,7 +352,7 @@ fn consumers_need_no_room_but_producers_do() {
     for (change, need) in [
         (StreamEdit::Acknowledge { group, id }, Need::Nothing),
         (StreamEdit::Delete { id }, Need::Nothing),
-        (StreamEdit::Trim { count: 1 }, Need::Nothing),
+        (trim(0, 1), Need::Nothing),
         (add(101), Need::Room),
     ] {
         let mut program = view(shard);
@@ -359,7 +374,7 @@ fn the_formats_of_streams_are_pinned_and_damage_is_refused() {
     };
     let all = [
         StreamEdit::Delete { id },
-        StreamEdit::Trim { count: 1 },
+        trim(0, 1),
         StreamEdit::RemoveGroup { group },
         StreamEdit::RemoveConsumer { group, consumer },
         StreamEdit::Acknowledge { group, id },
@@ -392,4 +407,26 @@ fn the_formats_of_streams_are_pinned_and_damage_is_refused() {
         let decoded = decode_versioned::<Collection>(&hex::decode(damaged).unwrap());
         assert!(decoded.is_err(), "{damaged}");
     }
+}
+
+#[test]
+fn the_formats_of_a_trim_that_keeps_entries_and_of_an_inactive_consumer_are_pinned() {
+    let see = |consumer, active| StreamEdit::SetConsumer {
+        group: GROUP,
+        consumer,
+        seen: 7,
+        active,
+    };
+    let new = [trim(1, 2), see(b"c", None), see(b"d", Some(5))].map(Edit::Stream);
+    let (mut edits, mut stream) = (Edits::default(), Collection::new(Kind::Stream));
+    stream.apply(Edit::Stream(CREATE_GROUP));
+    for change in new {
+        edits.push(change);
+        stream.apply(change);
+    }
+    assert!(edits.iter().eq(new));
+    let pinned = "0612240102230167016307002301670164070105";
+    assert_eq!(hex::encode(encode_versioned(&edits)), pinned);
+    let pinned = "061501060100070000000000010303010167060101000000000601020101006306010201070101060102010100640a0103010701010101010508010201010101010201630801020101010101030164";
+    assert_eq!(hex::encode(encode_versioned(&stream)), pinned);
 }

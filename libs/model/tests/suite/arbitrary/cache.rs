@@ -164,7 +164,10 @@ fn commit() -> impl Strategy<Value = CacheCommand> {
                     },
                     Edit::RemoveExpired { count: rank },
                     Edit::Stream(StreamEdit::Add { id, fields: name }),
-                    Edit::Stream(StreamEdit::Trim { count: rank }),
+                    Edit::Stream(StreamEdit::Trim {
+                        kept: rank % 2,
+                        count: rank,
+                    }),
                     Edit::Stream(StreamEdit::SetGroup {
                         group: name,
                         last_id: id,

@@ -149,6 +149,7 @@ impl Query {
                         "sum" => sum,
                         "min" => f64::min,
                         "max" => f64::max,
+                        "count" => return Err(Error::unserved_option("AGGREGATE COUNT")),
                         _ => return Err(Error::SYNTAX),
                     };
                 }

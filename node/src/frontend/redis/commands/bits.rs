@@ -99,19 +99,20 @@ fn aligned(bytes: &[u8], bits: Range<usize>) -> (Range<usize>, &[u8], Range<usiz
 
 fn bitcount(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], range) = split(args)?;
-    let Some(value) = store.string(key)? else {
-        return Ok(Reply::Integer(0));
-    };
     let (first, last) = match range {
         [] => (0, -1),
         [first, last] | [first, last, _] => (number::argument(first)?, number::argument(last)?),
         _ => return Err(Error::SYNTAX),
     };
+    let unit = unit(range.get(2))?;
+    let Some(value) = store.string(key)? else {
+        return Ok(Reply::Integer(0));
+    };
     if last < first && first < 0 {
         return Ok(Reply::Integer(0));
     }
     let bytes = value.as_bytes();
-    let (head, whole, tail) = aligned(bytes, bit_range(first, last, unit(range.get(2))?, bytes));
+    let (head, whole, tail) = aligned(bytes, bit_range(first, last, unit, bytes));
     let ones: u32 = whole.iter().map(|byte| byte.count_ones()).sum();
     let edges = head.chain(tail).filter(|at| get(bytes, *at));
     Ok(Reply::count(ones as usize + edges.count()))
@@ -124,14 +125,14 @@ fn bitpos(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         1 => (true, 0),
         _ => return Err(Error::new("The bit argument must be 1 or 0.")),
     };
-    let Some(value) = store.string(key)? else {
-        return Ok(Reply::Integer(-i64::from(wanted)));
-    };
     if range.len() > 3 {
         return Err(Error::SYNTAX);
     }
     let index = |at: usize| range.get(at).map(|it| number::argument(it)).transpose();
     let (first, unit, last) = (index(0)?, unit(range.get(2))?, index(1)?);
+    let Some(value) = store.string(key)? else {
+        return Ok(Reply::Integer(-i64::from(wanted)));
+    };
     let bytes = value.as_bytes();
     let bits = bit_range(first.unwrap_or(0), last.unwrap_or(-1), unit, bytes);
     let (head, whole, _) = aligned(bytes, bits.clone());
@@ -146,31 +147,59 @@ fn bitpos(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     )
 }
 
+/// Applies a function to the bytes of two strings. The shorter one is padded with zeros.
+fn combine(to: &mut Vec<u8>, from: &[u8], function: impl Fn(u8, u8) -> u8) {
+    to.resize(to.len().max(from.len()), 0);
+    let (both, rest) = to.split_at_mut(from.len());
+    both.iter_mut()
+        .zip(from)
+        .for_each(|(a, b)| *a = function(*a, *b));
+    rest.iter_mut().for_each(|a| *a = function(*a, 0));
+}
+
 fn bitop(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([operator, destination, first], others) = split(args)?;
     let operator = word(operator);
-    let combine: fn(&mut [u8], &[u8]) = match operator.as_str() {
-        "and" => |to, from| to.iter_mut().zip(from).for_each(|(a, b)| *a &= b),
-        "or" => |to, from| to.iter_mut().zip(from).for_each(|(a, b)| *a |= b),
-        "not" if !others.is_empty() => {
+    match (operator.as_str(), others) {
+        ("not", [_, ..]) => {
             return Err(Error::new(
                 "BITOP NOT must be called with a single source key.",
             ));
         }
-        "xor" | "not" => |to, from| to.iter_mut().zip(from).for_each(|(a, b)| *a ^= b),
+        ("diff" | "diff1" | "andor", []) => {
+            let operator = operator.to_uppercase();
+            return Err(Error::new(format_args!(
+                "BITOP {operator} must be called with at least two source keys."
+            )));
+        }
+        ("and" | "or" | "xor" | "not" | "diff" | "diff1" | "andor" | "one", _) => {}
         _ => return Err(Error::SYNTAX),
-    };
-    let mut result = bytes_of(store.string(first)?.as_ref()).to_vec();
-    if operator == "not" {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
     }
+    let mut result = bytes_of(store.string(first)?.as_ref()).to_vec();
+    // The bits of any other key; for `ONE`, those of more than one key.
+    let mut mask = Vec::new();
     for key in others {
         let value = store.string(key)?;
-        let mut operand = bytes_of(value.as_ref()).to_vec();
-        operand.resize(operand.len().max(result.len()), 0);
-        store.visit_bytes(operand.len())?;
-        result.resize(operand.len(), 0);
-        combine(&mut result, &operand);
+        let operand = bytes_of(value.as_ref());
+        store.visit_bytes(operand.len().max(result.len()).max(mask.len()))?;
+        match operator.as_str() {
+            "and" => combine(&mut result, operand, |a, b| a & b),
+            "or" => combine(&mut result, operand, |a, b| a | b),
+            "xor" => combine(&mut result, operand, |a, b| a ^ b),
+            "one" => {
+                let shared = result.iter().zip(operand).map(|(a, b)| a & b);
+                combine(&mut mask, &shared.collect::<Vec<u8>>(), |a, b| a | b);
+                combine(&mut result, operand, |a, b| a | b);
+            }
+            _ => combine(&mut mask, operand, |a, b| a | b),
+        }
+    }
+    match operator.as_str() {
+        "not" => combine(&mut result, &[], |a, _| !a),
+        "diff" | "one" => combine(&mut result, &mask, |a, b| a & !b),
+        "diff1" => combine(&mut result, &mask, |a, b| !a & b),
+        "andor" => combine(&mut result, &mask, |a, b| a & b),
+        _ => {}
     }
     store.delete(destination)?;
     if !result.is_empty() {

@@ -226,13 +226,7 @@ pub(super) fn random(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outco
     if kind == Kind::Set && !options.is_empty() {
         return Err(Error::SYNTAX);
     }
-    let count = number::argument(count)?;
-    if count == i64::MIN {
-        let max = i64::MAX;
-        return Err(Error::new(format_args!(
-            "value is out of range, value must between -{max} and {max}"
-        )));
-    }
+    let count = number::negatable(count)?;
     let with_values = match (options, kind) {
         ([], _) => false,
         ([option], Kind::Hash) if word(option) == "withvalues" => true,

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{sort, streams};
+use super::{counted_pairs, sort, streams};
 use crate::frontend::redis::number;
 
 /// Which arguments are keys.
@@ -23,6 +23,8 @@ pub(in crate::frontend::redis) enum Keys {
     Counted,
     /// The first argument says how many follow.
     CountedByFirst,
+    /// The first argument says how many keys follow, each with its value.
+    CountedPairs,
     /// A destination, then as [`Self::Counted`].
     FirstAndCounted,
     /// The first, and the one after `STORE`.
@@ -48,6 +50,7 @@ impl Keys {
             Self::AllButLast => (args.split_last().map(|(_, keys)| keys), None),
             Self::Counted => (counted(args, 1), None),
             Self::CountedByFirst => (counted(args, 0), None),
+            Self::CountedPairs => (counted_pairs(args).ok().map(|(pairs, _)| pairs), None),
             Self::FirstAndCounted => (args.get(..1), counted(args, 1)),
             Self::Streams => (streams::keys(args), None),
             Self::Sort => (
@@ -55,7 +58,7 @@ impl Keys {
                 sort::destination(args).map(std::slice::from_ref),
             ),
         };
-        let step = if self == Self::Pairs { 2 } else { 1 };
+        let step = 1 + usize::from(matches!(self, Self::Pairs | Self::CountedPairs));
         let keys = keys.unwrap_or_default().iter().step_by(step);
         keys.chain(more.unwrap_or_default())
     }
@@ -63,7 +66,11 @@ impl Keys {
     /// The first key, the last key and the step, as `COMMAND` gives them.
     pub(in crate::frontend::redis) fn positions(self, arity: i8) -> (i8, i8, i8) {
         match self {
-            Self::Nothing | Self::Counted | Self::CountedByFirst | Self::Streams => (0, 0, 0),
+            Self::Nothing
+            | Self::Counted
+            | Self::CountedByFirst
+            | Self::CountedPairs
+            | Self::Streams => (0, 0, 0),
             Self::First | Self::FirstAndCounted | Self::Sort => (1, 1, 1),
             Self::Second => (2, 2, 1),
             Self::FirstTwo => (1, 2, 1),
@@ -80,6 +87,7 @@ impl Keys {
             self,
             Self::Counted
                 | Self::CountedByFirst
+                | Self::CountedPairs
                 | Self::FirstAndCounted
                 | Self::Sort
                 | Self::Streams

@@ -76,7 +76,7 @@ pub(super) fn memory(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     if word(name) != "usage" {
         return Err(store.abort(Error::subcommand("MEMORY", name)));
     }
-    let ([key], options) = split(args).map_err(|_| Error::arity("memory|usage"))?;
+    let ([key], options) = split(args)?;
     for option in options.chunks(2) {
         let ([name, samples], _) = split(option)?;
         if word(name) != "samples" || number::argument(samples)? < 0 {
@@ -102,7 +102,6 @@ pub(super) fn object(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
             Some(_) => Reply::bulk("btree"),
         }),
         ("refcount", [key]) => Ok(store.kind(key).map_or(Reply::Nil, |_| Reply::Integer(1))),
-        (name @ ("encoding" | "refcount"), _) => Err(Error::arity(&format!("object|{name}"))),
         _ => Err(store.abort(Error::subcommand("OBJECT", name))),
     }
 }

@@ -84,7 +84,7 @@ pub(super) fn scan(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([cursor], options) = split(args)?;
     let (cursor, options) = (
         scan::cursor(cursor)?,
-        scan::Options::parse_in(store, options)?,
+        scan::Options::parse_in(store, options, None)?,
     );
     let namespace = store.view().map(|view| view.namespace());
     let (cursors, namespace) = store

@@ -177,7 +177,7 @@ fn lpos(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         let ([name, value], _) = split(option)?;
         match word(name).as_str() {
             "rank" => {
-                let rank = number::argument(value)?;
+                let rank = number::negatable(value)?;
                 search.is_reversed = rank < 0;
                 search.skipped = number::magnitude(rank).checked_sub(1).ok_or(ZERO_RANK)?;
             }

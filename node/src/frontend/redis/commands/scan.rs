@@ -85,38 +85,51 @@ pub(in crate::frontend::redis) struct Options<'a> {
     pub(in crate::frontend::redis) pattern: Glob<'a>,
     pub(in crate::frontend::redis) count: usize,
     type_name: Option<String>,
+    omits_values: bool,
 }
 
 impl<'a> Options<'a> {
     pub(in crate::frontend::redis) fn parse(args: &'a [Bytes]) -> Result<Self, Error> {
-        Self::parse_with(args, |error| error)
+        Self::parse_with(args, None, |error| error)
     }
 
-    /// As [`Self::parse`], in a program, which a pattern beyond the limit aborts.
-    pub(super) fn parse_in(store: &mut Store<'_>, args: &'a [Bytes]) -> Result<Self, Error> {
-        Self::parse_with(args, |error| store.abort(error))
+    /// As [`Self::parse`], in a program, which a pattern beyond the limit aborts. `scanned` is none for a scan of keys.
+    pub(super) fn parse_in(
+        store: &mut Store<'_>,
+        args: &'a [Bytes],
+        scanned: Option<Kind>,
+    ) -> Result<Self, Error> {
+        Self::parse_with(args, scanned, |error| store.abort(error))
     }
 
     fn parse_with(
-        args: &'a [Bytes],
+        mut args: &'a [Bytes],
+        scanned: Option<Kind>,
         mut on_limit: impl FnMut(Error) -> Error,
     ) -> Result<Self, Error> {
         let mut options = Self {
             pattern: Glob::ALL,
             count: 10,
             type_name: None,
+            omits_values: false,
         };
-        for pair in args.chunks(2) {
-            let [name, value] = pair else {
-                return Err(Error::SYNTAX);
-            };
-            match word(name).as_str() {
+        while let Some(name) = args.split_off_first() {
+            let name = word(name);
+            if name == "novalues" {
+                if scanned != Some(Kind::Hash) {
+                    return Err(Error::new("NOVALUES option can only be used in HSCAN"));
+                }
+                options.omits_values = true;
+                continue;
+            }
+            let value = args.split_off_first().ok_or(Error::SYNTAX)?;
+            match name.as_str() {
                 "match" => options.pattern = Glob::new(value).map_err(&mut on_limit)?,
                 "count" => {
                     let count = usize::try_from(number::argument(value)?).ok();
                     options.count = count.filter(|&count| count > 0).ok_or(Error::SYNTAX)?;
                 }
-                "type" => options.type_name = Some(word(value)),
+                "type" if scanned.is_none() => options.type_name = Some(word(value)),
                 _ => return Err(Error::SYNTAX),
             }
         }
@@ -141,10 +154,7 @@ pub(super) fn collection(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> O
     if collection.is_empty() {
         return Ok(reply(0, Vec::new()));
     }
-    let options = Options::parse_in(store, options)?;
-    if options.type_name.is_some() {
-        return Err(Error::SYNTAX);
-    }
+    let options = Options::parse_in(store, options, Some(kind))?;
     let (next, mut page) = collection.scan(position, options.count);
     if kind == Kind::Set {
         sets::order_integers(&mut page);
@@ -156,10 +166,10 @@ pub(super) fn collection(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> O
             continue;
         }
         found.push(store, elements::name(element))?;
-        if kind == Kind::Hash {
+        if kind == Kind::Hash && !options.omits_values {
             found.push(store, Reply::copy(element.value))?;
         } else if kind == Kind::SortedSet {
-            found.push(store, Reply::bulk(number::general(element.score, 17)))?;
+            found.push(store, Reply::bulk(number::shortest(element.score)))?;
         }
     }
     Ok(reply(next, found.items))

@@ -127,15 +127,14 @@ impl<'a> Options<'a> {
             };
             element.score = 0.0;
             if !self.is_alpha {
-                let found = text.take().unwrap_or_default();
-                let digits = if self.by.is_some() {
-                    &found[..]
-                } else {
-                    element.name
+                let found = text.take();
+                let digits = match self.by.is_some() {
+                    true => found.as_deref().unwrap_or(b"0"),
+                    false => element.name,
                 };
                 let invalid = Error::fixed("ERR One or more scores can't be converted into double");
                 // Adding zero makes both zeros equal.
-                element.score += number::lenient_double(digits).ok_or(invalid)?;
+                element.score += number::double(digits).ok_or(invalid)?;
             }
             bytes += text.as_ref().map_or(0, Bytes::len);
             if bytes > MAX_WEIGHT_BYTES {

@@ -11,7 +11,7 @@ use lockstep_model::cache::{
 use super::{
     Action::{Read, Write},
     Keys::First,
-    Row, elements, scan, split,
+    Row, elements, scan, split, word,
 };
 use crate::frontend::redis::{
     number,
@@ -26,9 +26,9 @@ pub(super) const ROWS: &[Row] = &[
     ("zincrby", 4, First, Write(|store, args| zadd(store, args, true))),
     ("zmscore", -3, First, Read(|store, args| elements::look_up_all(store, args, SortedSet, score))),
     ("zrandmember", -2, First, Read(|store, args| elements::random(store, args, SortedSet))),
-    ("zrank", 3, First, Read(|store, args| zrank(store, args, false))),
+    ("zrank", -3, First, Read(|store, args| zrank(store, args, false))),
     ("zrem", -3, First, Write(|store, args| elements::remove(store, args, SortedSet))),
-    ("zrevrank", 3, First, Read(|store, args| zrank(store, args, true))),
+    ("zrevrank", -3, First, Read(|store, args| zrank(store, args, true))),
     ("zscan", -3, First, Read(|store, args| scan::collection(store, args, SortedSet))),
     ("zscore", 3, First, Read(|store, args| elements::look_up(store, args, SortedSet, score))),
 ];
@@ -124,12 +124,23 @@ fn score(member: Option<Element<'_>>) -> Reply {
 }
 
 fn zrank(store: &mut Store<'_>, args: &[Bytes], is_reversed: bool) -> Outcome {
-    let ([key, name], _) = split(args)?;
+    let ([key, name], options) = split(args)?;
+    let with_score = match options {
+        [] => false,
+        [option] if word(option) == "withscore" => true,
+        [_] => return Err(Error::SYNTAX),
+        _ => return Err(Error::arity(if is_reversed { "zrevrank" } else { "zrank" })),
+    };
     let set = store.collection(key, SortedSet)?;
-    Ok(match set.rank(name) {
-        Some(rank) if is_reversed => Reply::count(set.len() - 1 - rank),
-        Some(rank) => Reply::count(rank),
-        None => Reply::Nil,
+    let rank = set.rank(name).map(|rank| match is_reversed {
+        true => Reply::count(set.len() - 1 - rank),
+        false => Reply::count(rank),
+    });
+    Ok(match (rank, with_score) {
+        (Some(rank), true) => Reply::Array(vec![rank, score(set.get(name))]),
+        (Some(rank), false) => rank,
+        (None, true) => Reply::NilArray,
+        (None, false) => Reply::Nil,
     })
 }
 

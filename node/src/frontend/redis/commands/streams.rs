@@ -4,10 +4,12 @@
 
 mod append;
 mod claim;
+mod delete;
 mod groups;
 mod info;
 mod progress;
 mod read;
+mod trim;
 
 use std::ops::RangeInclusive;
 
@@ -27,7 +29,6 @@ use super::{
     Keys::{First, Second, Streams},
     Row,
     elements::ReplyBuilder,
-    split, word,
 };
 use crate::frontend::redis::{
     reply::{self, Error, Outcome, Reply, quote},
@@ -37,10 +38,12 @@ use crate::frontend::redis::{
 #[rustfmt::skip]
 pub(super) const ROWS: &[Row] = &[
     ("xack", -4, First, Write(groups::xack)),
+    ("xackdel", -6, First, Write(delete::xackdel)),
     ("xadd", -5, First, Write(append::xadd)),
     ("xautoclaim", -6, First, Write(claim::xautoclaim)),
     ("xclaim", -6, First, Write(claim::xclaim)),
-    ("xdel", -3, First, Write(append::xdel)),
+    ("xdel", -3, First, Write(delete::xdel)),
+    ("xdelex", -5, First, Write(delete::xdelex)),
     ("xgroup", -2, Second, Write(groups::xgroup)),
     ("xinfo", -2, Second, Read(info::xinfo)),
     ("xlen", 2, First, Read(read::xlen)),
@@ -62,36 +65,11 @@ const MAX_ID_BYTES: usize = 127;
 const MAX_EXEMPT_CONSUMERS: usize = 1_024;
 /// So does one with a longer name.
 const MAX_EXEMPT_NAME_BYTES: usize = 256;
+/// A consumer that gets nothing is noted as seen once in so many milliseconds. Or each poll would be a write to the log.
+const SEEN_RESOLUTION_MS: u64 = 100;
 
 const INVALID_ID: Error =
     Error::fixed("ERR Invalid stream ID specified as stream command argument");
-
-/// Checks the subcommand of `XGROUP` or `XINFO` and its arity. Redis does that before it queues the command.
-pub(super) fn check_subcommand(command: &str, args: &[Bytes]) -> Result<(), Error> {
-    if !matches!(command, "xgroup" | "xinfo") {
-        return Ok(());
-    }
-    let ([name], args) = split(args)?;
-    let subcommand = word(name);
-    let fits = match (command, subcommand.as_str()) {
-        (_, "help") => args.is_empty(),
-        ("xgroup", "create" | "setid") => args.len() >= 3,
-        ("xgroup", "createconsumer" | "delconsumer") => args.len() == 3,
-        ("xgroup", "destroy") | ("xinfo", "consumers") => args.len() == 2,
-        ("xinfo", "groups") => args.len() == 1,
-        ("xinfo", "stream") => !args.is_empty(),
-        _ => {
-            let (name, command) = (quote(name), command.to_uppercase());
-            return Err(Error::new(format_args!(
-                "unknown subcommand '{name}'. Try {command} HELP."
-            )));
-        }
-    };
-    match fits {
-        true => Ok(()),
-        false => Err(Error::arity(&format!("{command}|{subcommand}"))),
-    }
-}
 
 fn bad_subcommand(command: &str, name: &[u8]) -> Error {
     let name = quote(name);
@@ -156,16 +134,35 @@ fn now(store: &Store<'_>) -> u64 {
     store.unix_ms().unsigned_abs()
 }
 
-/// Creates a consumer that takes entries, or notes that it was seen.
+/// What a read or a claim has given its consumer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Yield {
+    Nothing,
+    /// Only entries that were pending with it already, or need no acknowledgement.
+    Entries,
+    Pending,
+}
+
+/// Creates a consumer that reads or claims, or notes that it was seen.
 fn see_consumer(
     store: &mut Store<'_>,
     key: &[u8],
     group: &[u8],
     consumer: &[u8],
+    got: Yield,
 ) -> Result<(), Error> {
-    let collection = load(store, key)?;
+    let (collection, seen) = (load(store, key)?, now(store));
     let found = find_group(&collection, key, group)?;
-    let is_new = found.consumer(consumer).is_none();
+    let known = found.consumer(consumer);
+    if got == Yield::Nothing && known.is_some_and(|it| it.seen.abs_diff(seen) < SEEN_RESOLUTION_MS)
+    {
+        return Ok(());
+    }
+    let active = match got {
+        Yield::Pending => Some(seen),
+        Yield::Nothing | Yield::Entries => known.and_then(|it| it.active),
+    };
+    let is_new = known.is_none();
     let is_data = is_new
         && (consumer.len() > MAX_EXEMPT_NAME_BYTES
             || found.consumers().len() >= MAX_EXEMPT_CONSUMERS);
@@ -173,11 +170,11 @@ fn see_consumer(
     if is_new {
         store.notify(b't', "xgroup-createconsumer", key);
     }
-    let seen = now(store);
     let change = StreamEdit::SetConsumer {
         group,
         consumer,
         seen,
+        active,
     };
     match is_data {
         true => edit(store, key, change).map(drop),

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use lockstep_model::cache::{id::CacheValue, operation::Ttl};
 
 use super::{
+    comparison::Comparison,
+    counted_pairs,
     expiry::{self, Unit},
     split, word,
 };
@@ -15,29 +17,46 @@ use crate::frontend::redis::{
     store::Store,
 };
 
-/// The options of `SET` and `GETEX`.
+/// The commands that share [`Options`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Set,
+    MSetEx,
+    GetEx,
+}
+
 #[derive(Default)]
 struct Options<'a> {
     /// `XX` or `NX`.
     must_exist: Option<bool>,
+    comparison: Option<(Comparison, &'a Bytes)>,
     get: bool,
-    /// `KEEPTTL` of `SET`, `PERSIST` of `GETEX`.
+    /// `PERSIST` of `GETEX`, `KEEPTTL` of the others.
     no_time: bool,
     time: Option<(Unit, &'a Bytes)>,
 }
 
 impl<'a> Options<'a> {
-    fn parse(args: &'a [Bytes], is_set: bool) -> Result<Self, Error> {
+    fn parse(args: &'a [Bytes], form: Form) -> Result<Self, Error> {
         let (mut options, mut args) = (Self::default(), args.iter());
+        let is_set = form != Form::GetEx;
         while let Some(option) = args.next() {
-            match word(option).as_str() {
+            let option = word(option);
+            if let Some(new) = Comparison::named(&option).filter(|_| form == Form::Set) {
+                let fits = options.must_exist.is_none()
+                    && options.comparison.is_none_or(|(old, _)| old == new);
+                let operand = args.next().filter(|_| fits);
+                options.comparison = Some((new, operand.ok_or(Error::SYNTAX)?));
+                continue;
+            }
+            match option.as_str() {
                 "nx" if is_set && options.must_exist != Some(true) => {
                     options.must_exist = Some(false);
                 }
                 "xx" if is_set && options.must_exist != Some(false) => {
                     options.must_exist = Some(true);
                 }
-                "get" if is_set => options.get = true,
+                "get" if form == Form::Set => options.get = true,
                 "keepttl" if is_set && options.time.is_none() => options.no_time = true,
                 "persist" if !is_set && options.time.is_none() => options.no_time = true,
                 other => {
@@ -50,6 +69,28 @@ impl<'a> Options<'a> {
             }
         }
         Ok(options)
+    }
+
+    /// Of the value that is set; none if its deadline has passed.
+    fn ttl(&self, store: &Store<'_>, command: &str) -> Result<Option<Ttl>, Error> {
+        match self.time {
+            Some((unit, time)) => unit.ttl(time, store.unix_ms(), command),
+            None if self.no_time => Ok(Some(Ttl::Unchanged)),
+            None => Ok(Some(Ttl::Usual)),
+        }
+    }
+
+    /// False if a condition keeps the key from being set.
+    fn admit(&self, store: &mut Store<'_>, key: &[u8]) -> Result<bool, Error> {
+        if self
+            .must_exist
+            .is_some_and(|must| must != store.exists(key))
+        {
+            return Ok(false);
+        }
+        self.comparison.map_or(Ok(true), |(comparison, operand)| {
+            comparison.holds(store.string(key)?.as_ref(), operand)
+        })
     }
 }
 
@@ -94,17 +135,10 @@ pub(super) fn mget(store: &mut Store<'_>, keys: &[Bytes]) -> Outcome {
 
 pub(super) fn set(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, value], options) = split(args)?;
-    let options = Options::parse(options, true)?;
-    let ttl = match options.time {
-        Some((unit, time)) => unit.ttl(time, store.unix_ms(), "set")?,
-        None if options.no_time => Some(Ttl::Unchanged),
-        None => Some(Ttl::Usual),
-    };
+    let options = Options::parse(options, Form::Set)?;
+    let ttl = options.ttl(store, "set")?;
     let old = options.get.then(|| get(store, args)).transpose()?;
-    if options
-        .must_exist
-        .is_some_and(|must| must != store.exists(key))
-    {
+    if !options.admit(store, key)? {
         return Ok(old.unwrap_or(Reply::Nil));
     }
     replace(store, key, value, ttl)?;
@@ -130,7 +164,7 @@ pub(super) fn getdel(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 
 pub(super) fn getex(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], options) = split(args)?;
-    let options = Options::parse(options, false)?;
+    let options = Options::parse(options, Form::GetEx)?;
     let Some(value) = store.string(key)? else {
         return Ok(Reply::Nil);
     };
@@ -161,6 +195,24 @@ pub(super) fn msetnx(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         return Ok(Reply::flag(false));
     }
     mset(store, args).map(|_| Reply::flag(true))
+}
+
+pub(super) fn msetex(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let (pairs, options) = counted_pairs(args)?;
+    let (pairs, options) = (
+        pairs.as_chunks::<2>().0,
+        Options::parse(options, Form::MSetEx)?,
+    );
+    let ttl = options.ttl(store, "msetex")?;
+    for [key, _] in pairs {
+        if !options.admit(store, key)? {
+            return Ok(Reply::flag(false));
+        }
+    }
+    for [key, value] in pairs {
+        replace(store, key, value, ttl)?;
+    }
+    Ok(Reply::flag(true))
 }
 
 pub(super) fn increment(store: &mut Store<'_>, args: &[Bytes], by: i64) -> Outcome {

@@ -1,4 +1,4 @@
-//! Refuses the commands of Redis that Lockstep does not have, and recognizes the options that it lacks.
+//! Refuses the commands of Redis that Lockstep does not have.
 //!
 //! Invariant: every refusal of a command begins with `ERR unknown command`, by which clients detect a missing feature.
 
@@ -19,9 +19,9 @@ const FAMILIES: &[(&str, &str)] = &[
     ),
     (
         "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
-         arring arscan arseek arset delex digest increx msetex vadd vcard vdim vemb vgetattr vinfo vismember \
-         vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack",
-        "Lockstep serves the commands of Redis 7.0, and this one is newer",
+         arring arscan arseek arset increx vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
+         vrem vsetattr vsim xcfgset xidmprecord xnack",
+        "Lockstep has no arrays or vector sets, and few commands that are newer than Redis 8.2",
     ),
     (
         "bf. cf. cms. ft. json. tdigest. topk. ts.",
@@ -42,42 +42,10 @@ const FAMILIES: &[(&str, &str)] = &[
         "Lockstep is administered with lockstepctl and its console",
     ),
     (
-        "lcs move pfselftest swapdb",
+        "move pfselftest swapdb",
         "Lockstep does not serve it; COMMAND LIST names what it serves",
     ),
 ];
-
-/// Commands, how many of their first arguments cannot be options, and the options that they have gained since Redis 7.0.
-const NEWER_OPTIONS: &[(&str, usize, &str)] = &[
-    ("set", 2, "ifeq ifne ifdeq ifdne"),
-    ("bitop", 0, "andor diff diff1 one"),
-    ("zrank zrevrank", 2, "withscore"),
-    ("xadd", 1, "acked delref keepref idmp idmpauto"),
-    ("xtrim", 1, "acked delref keepref"),
-    ("xreadgroup", 3, "claim"),
-];
-
-/// The errors that a command gives for an option that it does not know. `XADD` takes such an option for the id.
-const PARSE_ERRORS: [&str; 3] = [
-    "ERR syntax error",
-    "ERR Invalid stream ID",
-    "ERR Wrong number of args",
-];
-
-/// The option of a newer Redis that has made a script's request fail with this error, if any.
-pub(in crate::frontend::redis) fn newer_option(request: &[Bytes], error: &Error) -> Option<String> {
-    if !PARSE_ERRORS
-        .into_iter()
-        .any(|start| error.0.starts_with(start))
-    {
-        return None;
-    }
-    let has = |list: &str, wanted: &str| list.split(' ').any(|member| member == wanted);
-    let name = word(request.first()?);
-    let (_, fixed, options) = *NEWER_OPTIONS.iter().find(|(names, ..)| has(names, &name))?;
-    let mut words = request.iter().skip(1 + fixed).map(|it| word(it));
-    words.find(|it| has(options, it))
-}
 
 pub(super) fn refusal(name: &[u8], args: &[Bytes]) -> Error {
     let lower = word(name);

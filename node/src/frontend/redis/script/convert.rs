@@ -48,12 +48,8 @@ pub(super) fn request(
     let mut argument = |value: &Value| {
         let argument = match (value.as_string(), number_of(value)) {
             (Some(text), _) => Bytes::copy_from_slice(&text.as_bytes()),
-            (None, Some(number))
-                if number.fract() == 0.0 && (1.0..1e17).contains(&number.abs()) =>
-            {
-                (number as i64).to_string().into()
-            }
-            (None, Some(number)) => number::general(number, 17).into(),
+            // Adding zero drops the sign of a negative one.
+            (None, Some(number)) => number::shortest(number + 0.0).into(),
             (None, None) => {
                 return Err(Error::new(
                     "Lua redis lib command arguments must be strings or integers",
@@ -100,7 +96,7 @@ pub(super) fn to_lua(
         Reply::Value(value) => string(value.as_bytes()),
         Reply::Text(text) => string(text.as_bytes()),
         Reply::Double(double) if is_resp3 => tagged("double", Value::Number(double)),
-        Reply::Double(double) => string(number::general(double, 17).as_bytes()),
+        Reply::Double(double) => string(number::shortest(double).as_bytes()),
         Reply::Boolean(is) => Ok(Value::Boolean(is)),
         Reply::Nil | Reply::NilArray if is_resp3 => Ok(Value::Nil),
         Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),

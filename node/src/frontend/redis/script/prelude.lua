@@ -29,8 +29,13 @@ end
 redis = {
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
-  REDIS_VERSION = "7.0.0", REDIS_VERSION_NUM = 0x070000,
+  REDIS_VERSION = native.version, REDIS_VERSION_NUM = 0,
 }
+for part in string.gmatch(native.version, "%d+") do
+  redis.REDIS_VERSION_NUM = redis.REDIS_VERSION_NUM * 256 + tonumber(part)
+end
+
+os = { clock = native.clock }
 
 -- Each string takes a slot of a stack that mlua cannot grow beyond a million.
 local function command(...)
@@ -94,7 +99,7 @@ function redis.log(level, ...)
   native.log(table.concat(words, " "))
 end
 
--- Only a script's effects are ever replicated, as in Redis 7.
+-- Only a script's effects are ever replicated, as in Redis.
 function redis.replicate_commands()
   return true
 end
@@ -248,7 +253,7 @@ end
 
 local allowed = {}
 for name in string.gmatch([[_G _VERSION __join __pack assert bit cjson cmsgpack collectgarbage error gcinfo getmetatable
-    ipairs math next pairs pcall rawequal rawget rawset redis select setmetatable string struct table tonumber tostring
+    ipairs math next os pairs pcall rawequal rawget rawset redis select setmetatable string struct table tonumber tostring
     type unpack xpcall]], "%S+") do
   allowed[name] = true
 end

@@ -24,7 +24,7 @@ use crate::{
     frontend::redis::{
         commands, notifications,
         reply::{Error, Outcome, Protocol, Reply, quote},
-        store::Store,
+        store::{Store, cpu_time},
     },
     service::broker::Sha,
 };
@@ -39,7 +39,9 @@ const MAX_LOADED: usize = 256;
 const OUT_OF_MEMORY: &str = "not enough memory";
 const NOT_ALLOWED: Error = Error::fixed("ERR This Redis command is not allowed from script");
 /// Redis would go on after these, so a script that calls one must not keep what it has written.
-const ONLY_REDIS_ALLOWS: [&str; 5] = ["command", "flushall", "flushdb", "info", "select"];
+const ONLY_REDIS_ALLOWS: [&str; 7] = [
+    "command", "flushall", "flushdb", "info", "select", "wait", "waitaof",
+];
 
 /// A script passed a bound. Its writes must be undone.
 #[derive(Clone, Debug)]
@@ -285,6 +287,9 @@ fn natives(lua: &Lua, deadline: &Rc<Deadline>) -> mlua::Result<Table> {
     table.raw_set("decode", library_function(lua, deadline, json::decode)?)?;
     table.raw_set("pack", library_function(lua, deadline, msgpack::pack)?)?;
     table.raw_set("unpack", library_function(lua, deadline, msgpack::unpack)?)?;
+    let clock = |_: &Lua, (): ()| Ok(cpu_time().as_secs_f64());
+    table.raw_set("clock", lua.create_function(clock)?)?;
+    table.raw_set("version", commands::REDIS_VERSION)?;
     table.raw_set("null", Value::NULL)?;
     Ok(table)
 }
@@ -309,20 +314,9 @@ fn library_function<A: FromLuaMulti + 'static>(
 /// `redis.call`.
 fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
     let request = convert::request(values, |limit| store.abort(limit))?;
-    let outcome = dispatch(store, &request, may_write);
-    outcome.map_err(|error| match commands::unserved::newer_option(&request, &error) {
-        // As with a newer command, Redis would go on.
-        Some(option) => store.abort(Error::new(format_args!(
-            "syntax error: Lockstep serves the commands of Redis 7.0, and the option '{option}' is newer"
-        ))),
-        None => error,
-    })
-}
-
-fn dispatch(store: &mut Store<'_>, request: &[Bytes], may_write: bool) -> Outcome {
     let none = Error::fixed("ERR Please specify at least one argument for this redis lib call");
     let name = request.first().ok_or(none)?;
-    let command = commands::find(request).map_err(|refusal| match commands::named(name) {
+    let command = commands::find(&request).map_err(|refusal| match commands::named(name) {
         Some(_) => Error::new("Wrong number of args calling Redis command from script"),
         None => match refusal.0.split_once("': Lockstep") {
             // Redis would go on, so the script must not keep what it has written so far.
@@ -332,7 +326,7 @@ fn dispatch(store: &mut Store<'_>, request: &[Bytes], may_write: bool) -> Outcom
             None => Error::new("Unknown Redis command called from script"),
         },
     })?;
-    let args = commands::arguments(request);
+    let args = commands::arguments(&request);
     // In a script, `FLUSHDB` would escape the audit log.
     match command.function().filter(|_| command.name != "flushdb") {
         Some((_, true)) if !may_write => Err(Error::new(

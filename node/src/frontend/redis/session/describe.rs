@@ -9,8 +9,6 @@ use crate::frontend::redis::{
     reply::{Error, Outcome, Reply},
 };
 
-/// The Redis whose replies are copied. Clients choose their commands by it.
-pub(super) const REDIS_VERSION: &str = "7.0.0";
 /// Most names that `COMMAND INFO` looks up: more than Redis has commands.
 const MAX_DESCRIBED: usize = 1_024;
 

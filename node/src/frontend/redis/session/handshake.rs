@@ -5,13 +5,13 @@
 use bytes::Bytes;
 use tonic::Code;
 
-use super::{Muting, Selected, Session, Tenant, Tracking, describe::REDIS_VERSION};
+use super::{Muting, Selected, Session, Tenant, Tracking};
 use crate::{
     auth::{Caller, Urgency},
     error::fault::Fault,
     frontend::redis::{
         clients::Profile,
-        commands::{Action, Command, SessionCommand, split, word},
+        commands::{Action, Command, REDIS_VERSION, SessionCommand, split, word},
         number,
         reply::{Error, Outcome, Protocol, Reply, quote},
     },
@@ -53,6 +53,14 @@ fn check_name(name: &[u8]) -> Result<(), Error> {
         ));
     }
     Ok(())
+}
+
+fn is_on(mode: &[u8]) -> Result<bool, Error> {
+    match word(mode).as_str() {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        _ => Err(Error::SYNTAX),
+    }
 }
 
 impl Session {
@@ -250,14 +258,14 @@ impl Session {
             }
             ("reply", [mode]) => self.set_reply_mode(mode),
             // Clients are never evicted.
-            ("no-evict", [mode]) => match word(mode).as_str() {
-                "on" | "off" => Ok(Reply::OK),
-                _ => Err(Error::SYNTAX),
+            ("no-evict", [mode]) => is_on(mode).map(|_| Reply::OK),
+            // Only eviction notices that a key is read.
+            ("no-touch", [mode]) => match is_on(mode)? && Box::pin(self.sees_eviction()).await? {
+                true => Err(Error::new(
+                    "Lockstep does not serve CLIENT NO-TOUCH ON while a database evicts: every read counts as a use",
+                )),
+                false => Ok(Reply::OK),
             },
-            (
-                known @ ("id" | "getname" | "setname" | "setinfo" | "info" | "reply" | "no-evict"),
-                _,
-            ) => Err(Error::arity(&format!("client|{known}"))),
             _ => Err(Error::subcommand("CLIENT", name)),
         }
     }

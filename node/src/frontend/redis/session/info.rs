@@ -10,12 +10,12 @@ use futures::future::{join_all, try_join_all};
 use lockstep_model::rule::What;
 use tokio::time::timeout;
 
-use super::{Session, describe::REDIS_VERSION, tenant::DATABASES};
+use super::{Session, tenant::DATABASES};
 use crate::{
     auth::{Service, Verb},
     error::fault::Fault,
     frontend::redis::{
-        commands::{split, word},
+        commands::{REDIS_VERSION, split, word},
         glob::Glob,
         number,
         reply::{Error, Outcome, Reply},
@@ -101,30 +101,32 @@ impl Session {
             },
             "Memory" => format!("maxmemory_policy:{}\n", self.eviction_policy().await?),
             "Keyspace" => {
-                let context = self.services.entry.context()?;
-                let names = definitions::names(&context, &self.tenant.prefix).await?;
-                let mut lines = Vec::new();
-                for number in 0..DATABASES {
-                    if names.contains(&self.tenant.namespace(number)) {
-                        lines.push(self.keyspace_line(number));
-                    }
-                }
+                let databases = self.readable_databases().await?;
+                let lines = databases
+                    .iter()
+                    .map(|(number, it)| keyspace_line(*number, it));
                 try_join_all(lines).await?.concat()
             }
             _ => String::new(),
         })
     }
 
-    async fn keyspace_line(&self, number: u8) -> Result<String, Fault> {
-        let Ok(Some(database)) = self.readable(&self.tenant.namespace(number)).await else {
-            return Ok(String::new());
-        };
-        let count = database.count_at_once().await?;
-        let (expires, mean) = (count.expiring, count.mean_ttl.0);
-        Ok(match count.keys {
-            0 => String::new(),
-            keys => format!("db{number}:keys={keys},expires={expires},avg_ttl={mean}\n"),
-        })
+    /// With their numbers. One that cannot be opened is left out.
+    async fn readable_databases(&self) -> Result<Vec<(u8, Database)>, Fault> {
+        let context = self.services.entry.context()?;
+        let names = definitions::names(&context, &self.tenant.prefix).await?;
+        let numbers = (0..DATABASES).filter(|it| names.contains(&self.tenant.namespace(*it)));
+        let opened = numbers.map(|number| async move {
+            let database = self.readable(&self.tenant.namespace(number)).await;
+            Some((number, database.ok()??))
+        });
+        Ok(join_all(opened).await.into_iter().flatten().collect())
+    }
+
+    /// True if a database that the caller may read evicts keys.
+    pub(super) async fn sees_eviction(&self) -> Result<bool, Fault> {
+        let databases = self.readable_databases().await?;
+        Ok(databases.iter().any(|(_, it)| it.evicts()))
     }
 
     /// None if there is no such database, or the caller may not read it.
@@ -151,9 +153,6 @@ impl Session {
                 return self.set_notifications(value).await;
             }
             _ => return Err(Error::subcommand("CONFIG", name)),
-        }
-        if patterns.is_empty() {
-            return Err(Error::arity("config|get"));
         }
         let policy = self.eviction_policy().await?;
         let node = self.services.entry.resources().unwrap_or_default();
@@ -232,6 +231,15 @@ impl Session {
             _ => Reply::Array(vec![Reply::Integer(1), followers]),
         })
     }
+}
+
+async fn keyspace_line(number: u8, database: &Database) -> Result<String, Fault> {
+    let count = database.count_at_once().await?;
+    let (expires, mean) = (count.expiring, count.mean_ttl.0);
+    Ok(match count.keys {
+        0 => String::new(),
+        keys => format!("db{number}:keys={keys},expires={expires},avg_ttl={mean}\n"),
+    })
 }
 
 /// Every node takes writes.

@@ -157,7 +157,7 @@ impl Session {
                     is_broken,
                 ))
             }
-            _ => Err(Error::arity(&format!("client|{name}"))),
+            _ => Err(Error::SYNTAX),
         }
     }
 

@@ -53,6 +53,7 @@ pub(super) fn add(view: &mut View, key: &[u8], item: &pb::StreamItem) -> Result<
             group: &consumer.group,
             consumer: &consumer.name,
             seen: consumer.seen_at_ms,
+            active: Some(consumer.seen_at_ms),
         },
         Item::Pending(pending) => StreamEdit::Claim {
             group: &pending.group,

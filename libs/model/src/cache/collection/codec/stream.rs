@@ -19,7 +19,8 @@ impl Encode for StreamEdit<'_> {
         match self {
             Self::Add { id, fields } => put(out, 24, &[id, &Blob(fields)]),
             Self::Delete { id } => put(out, 25, &[id]),
-            Self::Trim { count } => put(out, 26, &[count]),
+            Self::Trim { kept: 0, count } => put(out, 26, &[count]),
+            Self::Trim { kept, count } => put(out, 36, &[kept, count]),
             Self::SetCounters(counters) => put(out, 27, &[counters]),
             Self::SetGroup {
                 group,
@@ -31,7 +32,11 @@ impl Encode for StreamEdit<'_> {
                 group,
                 consumer,
                 seen,
-            } => put(out, 30, &[&Blob(group), &Blob(consumer), seen]),
+                active,
+            } => match *active == Some(*seen) {
+                true => put(out, 30, &[&Blob(group), &Blob(consumer), seen]),
+                false => put(out, 35, &[&Blob(group), &Blob(consumer), seen, active]),
+            },
             Self::RemoveConsumer { group, consumer } => {
                 put(out, 31, &[&Blob(group), &Blob(consumer)]);
             }
@@ -69,7 +74,8 @@ impl<'a> Parser<'a> {
                 fields: self.blob()?,
             },
             25 => StreamEdit::Delete { id: self.number()? },
-            26 => StreamEdit::Trim {
+            26 | 36 => StreamEdit::Trim {
+                kept: if tag == 26 { 0 } else { self.number()? },
                 count: self.number()?,
             },
             27 => StreamEdit::SetCounters(self.number()?),
@@ -81,11 +87,19 @@ impl<'a> Parser<'a> {
             29 => StreamEdit::RemoveGroup {
                 group: self.blob()?,
             },
-            30 => StreamEdit::SetConsumer {
-                group: self.blob()?,
-                consumer: self.blob()?,
-                seen: self.number()?,
-            },
+            30 | 35 => {
+                let (group, consumer, seen) = (self.blob()?, self.blob()?, self.number()?);
+                StreamEdit::SetConsumer {
+                    group,
+                    consumer,
+                    seen,
+                    active: if tag == 30 {
+                        Some(seen)
+                    } else {
+                        self.number()?
+                    },
+                }
+            }
             31 => StreamEdit::RemoveConsumer {
                 group: self.blob()?,
                 consumer: self.blob()?,

@@ -30,8 +30,10 @@ pub enum StreamEdit<'a> {
         /// The entry.
         id: StreamId,
     },
-    /// Removes the oldest entries. They stay pending.
+    /// Removes old entries. They stay pending, and do not count as deleted.
     Trim {
+        /// So many older ones stay.
+        kept: usize,
         /// How many.
         count: usize,
     },
@@ -57,8 +59,10 @@ pub enum StreamEdit<'a> {
         group: &'a [u8],
         /// Its name.
         consumer: &'a [u8],
-        /// In Unix milliseconds.
+        /// See [`super::Consumer::seen`].
         seen: u64,
+        /// See [`super::Consumer::active`].
+        active: Option<u64>,
     },
     /// Removes a consumer with its pending entries.
     RemoveConsumer {
@@ -122,7 +126,7 @@ impl StreamEdit<'_> {
     /// About how many entries it handles; the greatest number if that depends on the stream.
     pub(in crate::cache) const fn work(&self) -> usize {
         match self {
-            Self::Trim { count } | Self::Deliver { count, .. } => *count,
+            Self::Trim { count, .. } | Self::Deliver { count, .. } => *count,
             Self::RemoveGroup { .. } | Self::RemoveConsumer { .. } => usize::MAX,
             Self::Add { .. }
             | Self::Delete { .. }
@@ -145,7 +149,7 @@ impl Collection {
         match edit {
             StreamEdit::Add { id, fields } => self.add_entry(id, fields),
             StreamEdit::Delete { id } => self.delete_entry(id),
-            StreamEdit::Trim { count } => self.trim(count),
+            StreamEdit::Trim { kept, count } => self.trim(kept, count),
             StreamEdit::SetCounters(counters) => self.set_counters(counters),
             StreamEdit::SetGroup {
                 group,
@@ -160,7 +164,8 @@ impl Collection {
                 group,
                 consumer,
                 seen,
-            } => self.set_consumer(group, consumer, seen),
+                active,
+            } => self.set_consumer(group, consumer, seen, active),
             StreamEdit::RemoveConsumer { group, consumer } => self.remove_consumer(group, consumer),
             StreamEdit::Deliver {
                 group,
@@ -228,10 +233,11 @@ impl Collection {
         Some(())
     }
 
-    fn trim(&mut self, count: usize) -> Option<()> {
+    fn trim(&mut self, kept: usize, count: usize) -> Option<()> {
         let entries = self.stream().section(&[ENTRIES]).ranks();
-        let oldest = entries.start..entries.start + count.min(entries.len());
-        (!oldest.is_empty()).then(|| self.remove(oldest))
+        let start = entries.start.saturating_add(kept);
+        let ranks = start..start.saturating_add(count).min(entries.end);
+        (!ranks.is_empty()).then(|| self.remove(ranks))
     }
 
     fn set_counters(&mut self, counters: Counters) -> Option<()> {
@@ -260,7 +266,13 @@ impl Collection {
         self.remove_record(&encode(&[GROUPS], name))
     }
 
-    fn set_consumer(&mut self, group: &[u8], name: &[u8], seen: u64) -> Option<()> {
+    fn set_consumer(
+        &mut self,
+        group: &[u8],
+        name: &[u8],
+        seen: u64,
+        active: Option<u64>,
+    ) -> Option<()> {
         let group = self.stream().group(group)?;
         let (group, known) = (group.number, group.consumer(name).map(|it| it.number));
         let number = known.unwrap_or_else(|| self.new_number());
@@ -269,7 +281,12 @@ impl Collection {
             self.put_record(&by_number, name);
         }
         let by_name = encode(&[GROUP_STATE, group, CONSUMERS], name);
-        self.put_record(&by_name, &encode(&[number, seen], &[]));
+        let value = match active {
+            Some(active) if active == seen => encode(&[number, seen], &[]),
+            Some(active) => encode(&[number, seen, 1, 1, active], &[]),
+            None => encode(&[number, seen, 1], &[]),
+        };
+        self.put_record(&by_name, &value);
         Some(())
     }
 

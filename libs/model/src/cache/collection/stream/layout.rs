@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`COUNTERS`] | last id, greatest deleted id, entries added, last number of a group or consumer |
 //! | [`GROUPS`], the group's name | its number, last id, 1 if it counts the entries read, that count |
-//! | [`GROUP_STATE`], group, [`CONSUMERS`], the consumer's name | its number, when it was seen |
+//! | [`GROUP_STATE`], group, [`CONSUMERS`], the consumer's name | its number, when it was seen; unless it was active then: 1, 1 if it ever was, when |
 //! | [`GROUP_STATE`], group, [`CONSUMER_NAMES`], consumer | its name |
 //! | [`GROUP_STATE`], group, [`PENDING`], id | consumer, time of delivery, deliveries |
 //! | [`GROUP_STATE`], group, [`OWNED`], consumer, id | nothing |

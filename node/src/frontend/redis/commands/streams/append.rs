@@ -1,14 +1,16 @@
-//! `XADD`, `XTRIM`, `XDEL` and `XSETID`.
+//! `XADD`, `XTRIM` and `XSETID`.
 //!
 //! Invariant: a generated id follows the stream's last id, which is replicated. So neither a new leader nor a wrong clock
 //! makes ids go back.
 
 use bytes::Bytes;
-use lockstep_model::cache::collection::stream::{
-    ALL_IDS, Counters, Stream, StreamEdit, StreamId, encode_fields,
-};
+use lockstep_model::cache::collection::stream::{Counters, StreamEdit, StreamId, encode_fields};
 
-use super::{NODE_ENTRIES, edit, id_reply, load, now, parse_id, parse_ids};
+use super::{
+    delete::References,
+    edit, id_reply, load, now, parse_id,
+    trim::{Threshold, Trim},
+};
 use crate::frontend::redis::{
     commands::{split, word},
     number,
@@ -16,21 +18,9 @@ use crate::frontend::redis::{
     store::Store,
 };
 
-/// Most bytes in one of Redis's nodes. Large entries are therefore trimmed almost exactly.
-const NODE_BYTES: usize = 4_096;
-/// Most entries that an approximate trim removes without `LIMIT`, as in Redis.
-const DEFAULT_LIMIT: usize = 100 * NODE_ENTRIES;
-
 const NOT_ASCENDING: Error = Error::fixed(
     "ERR The ID specified in XADD is equal or smaller than the target stream top item",
 );
-
-/// What a trim keeps.
-#[derive(Clone, Copy)]
-enum Threshold {
-    MaxLen(usize),
-    MinId(StreamId),
-}
 
 /// The id that `XADD` asks for.
 #[derive(Clone, Copy, Default)]
@@ -45,10 +35,7 @@ enum NewId {
 /// Of `XADD` and `XTRIM`.
 #[derive(Default)]
 struct Options {
-    threshold: Option<Threshold>,
-    is_approximate: bool,
-    /// Zero for no limit.
-    limit: Option<usize>,
+    trim: Trim,
     keeps_absent: bool,
     id: NewId,
 }
@@ -63,10 +50,18 @@ impl Options {
                     args = options.parse_threshold(name == "maxlen", args)?;
                 }
                 ("limit", [limit, rest @ ..]) => {
-                    options.limit = Some(not_negative(limit, "LIMIT")?);
+                    options.trim.limit = Some(not_negative(limit, "LIMIT")?);
                     args = rest;
                 }
                 ("nomkstream", _) if is_add => options.keeps_absent = true,
+                (name @ ("idmp" | "idmpauto"), [_, ..]) if is_add => {
+                    return Err(Error::unserved_option(name));
+                }
+                (name, _)
+                    if options.trim.references.is_none() && References::named(name).is_some() =>
+                {
+                    options.trim.references = References::named(name);
+                }
                 _ if is_add => {
                     options.id = NewId::parse(option)?;
                     break;
@@ -74,11 +69,11 @@ impl Options {
                 _ => return Err(Error::SYNTAX),
             }
         }
-        let complaint = if options.threshold.is_none() && options.limit > Some(0) {
+        let complaint = if options.trim.threshold.is_none() && options.trim.limit > Some(0) {
             "LIMIT cannot be used without specifying a trimming strategy"
-        } else if options.threshold.is_none() && !is_add {
+        } else if options.trim.threshold.is_none() && !is_add {
             "XTRIM must be called with a trimming strategy"
-        } else if options.limit.is_some() && !options.is_approximate {
+        } else if options.trim.limit.is_some() && !options.trim.is_approximate {
             "LIMIT cannot be used without the special ~ option"
         } else {
             return Ok((options, args));
@@ -92,71 +87,24 @@ impl Options {
         is_length: bool,
         args: &'a [Bytes],
     ) -> Result<&'a [Bytes], Error> {
-        if self.threshold.is_some() {
+        if self.trim.threshold.is_some() {
             return Err(Error::new(
                 "syntax error, MAXLEN and MINID options at the same time are not compatible",
             ));
         }
         let (value, rest) = match args {
             [sign, value, rest @ ..] if sign == "~" || sign == "=" => {
-                self.is_approximate = sign == "~";
+                self.trim.is_approximate = sign == "~";
                 (value, rest)
             }
             _ => args.split_first().ok_or(Error::SYNTAX)?,
         };
-        self.threshold = Some(match is_length {
+        self.trim.threshold = Some(match is_length {
             true => Threshold::MaxLen(not_negative(value, "MAXLEN")?),
             false => Threshold::MinId(parse_id(value, 0)?),
         });
         Ok(rest)
     }
-
-    /// How many of the oldest entries go.
-    fn excess(&self, stream: Stream<'_>, threshold: Threshold) -> usize {
-        let length = stream.length();
-        let excess = length.saturating_sub(match threshold {
-            Threshold::MaxLen(most) => most,
-            Threshold::MinId(least) => stream.entries(least..=StreamId::MAX).len(),
-        });
-        if excess == 0 || !self.is_approximate {
-            return excess;
-        }
-        let most = match self.limit.unwrap_or(DEFAULT_LIMIT) {
-            0 => excess,
-            limit => excess.min(limit),
-        };
-        whole_nodes(stream, length, most)
-    }
-
-    /// Returns how many entries it has removed.
-    fn trim(&self, store: &mut Store<'_>, key: &[u8]) -> Result<usize, Error> {
-        let Some(threshold) = self.threshold else {
-            return Ok(0);
-        };
-        let count = self.excess(load(store, key)?.stream(), threshold);
-        if count > 0 {
-            // Whole leaves are dropped, so this is less work than a visit of each entry.
-            store.visit(count / NODE_ENTRIES)?;
-            edit(store, key, StreamEdit::Trim { count })?;
-        }
-        Ok(count)
-    }
-}
-
-/// How many of the oldest entries, up to `most`, would fill whole nodes in Redis. An approximate trim removes only such.
-fn whole_nodes(stream: Stream<'_>, length: usize, most: usize) -> usize {
-    if most == length {
-        return most;
-    }
-    let first = stream.entries(ALL_IDS).next();
-    let entry_bytes = first.map_or(1, |entry| entry.fields.len().max(1));
-    let node = (NODE_BYTES / entry_bytes).clamp(1, NODE_ENTRIES);
-    let gone = stream
-        .counters()
-        .entries_added
-        .saturating_sub(length as u64);
-    let gone_of_first = (gone % node as u64) as usize;
-    most.saturating_sub((gone_of_first + most) % node)
 }
 
 fn not_negative(text: &[u8], option: &str) -> Result<usize, Error> {
@@ -210,7 +158,7 @@ pub(super) fn xadd(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     );
     edit(store, key, StreamEdit::Add { id, fields })?;
     store.notify(b't', "xadd", key);
-    if options.trim(store, key)? > 0 {
+    if options.trim.run(store, key)? > 0 {
         store.notify(b't', "xtrim", key);
     }
     Ok(id_reply(id))
@@ -219,20 +167,7 @@ pub(super) fn xadd(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 pub(super) fn xtrim(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], args) = split(args)?;
     let (options, _) = Options::parse(args, false)?;
-    options.trim(store, key).map(Reply::count)
-}
-
-pub(super) fn xdel(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
-    let ([key], ids) = split(args)?;
-    if !load(store, key)?.stream().exists() {
-        return Ok(Reply::Integer(0));
-    }
-    let (ids, mut deleted) = (parse_ids(ids)?, 0);
-    store.visit(ids.len())?;
-    for id in ids {
-        deleted += i64::from(edit(store, key, StreamEdit::Delete { id })?);
-    }
-    Ok(Reply::Integer(deleted))
+    options.trim.run(store, key).map(Reply::count)
 }
 
 pub(super) fn xsetid(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
@@ -263,6 +198,12 @@ pub(super) fn xsetid(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     if !stream.exists() {
         return Err(Error::NO_SUCH_KEY);
     }
+    let old = stream.counters();
+    if last_id < old.max_deleted_id {
+        return Err(Error::new(
+            "The ID specified in XSETID is smaller than current max_deleted_entry_id",
+        ));
+    }
     if stream.entries_after(last_id).next().is_some() {
         return Err(too_small("target stream top item"));
     }
@@ -271,7 +212,6 @@ pub(super) fn xsetid(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
             "The entries_added specified in XSETID is smaller than the target stream length",
         ));
     }
-    let old = stream.counters();
     let counters = Counters {
         last_id,
         max_deleted_id: match deleted == StreamId::MIN {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use lockstep_model::cache::collection::stream::{Pending, StreamEdit, StreamEntry, StreamId};
 
 use super::{
-    edit, entry_reply, find_group, groups::idle, id_reply, load, now, parse_id, parse_start,
+    Yield, edit, entry_reply, find_group, groups::idle, id_reply, load, now, parse_id, parse_start,
     see_consumer,
 };
 use crate::frontend::redis::{
@@ -100,7 +100,7 @@ impl<'a> Claimant<'a> {
             return Ok(false);
         }
         if self.claimed.items.is_empty() {
-            see_consumer(store, self.key, self.group, self.consumer)?;
+            see_consumer(store, self.key, self.group, self.consumer, Yield::Pending)?;
         }
         let (reply, added) = match self.only_ids {
             true => (id_reply(entry.id), 0),
@@ -117,6 +117,14 @@ impl<'a> Claimant<'a> {
         };
         store.record_delivery(self.key, change)?;
         Ok(true)
+    }
+
+    /// The claimed entries. The consumer was seen even if there are none.
+    fn finish(self, store: &mut Store<'_>) -> Outcome {
+        if self.claimed.items.is_empty() {
+            see_consumer(store, self.key, self.group, self.consumer, Yield::Nothing)?;
+        }
+        Ok(Reply::Array(self.claimed.items))
     }
 
     fn drop_pending(&self, store: &mut Store<'_>, id: StreamId) -> Result<(), Error> {
@@ -155,7 +163,7 @@ pub(super) fn xclaim(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
             None => claimant.drop_pending(store, id)?,
         }
     }
-    Ok(Reply::Array(claimant.claimed.items))
+    claimant.finish(store)
 }
 
 pub(super) fn xautoclaim(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
@@ -198,7 +206,7 @@ pub(super) fn xautoclaim(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let next = candidates.next().map_or(StreamId::MIN, |it| it.id);
     Ok(Reply::Array(vec![
         id_reply(next),
-        Reply::Array(claimant.claimed.items),
+        claimant.finish(store)?,
         Reply::Array(gone.items),
     ]))
 }

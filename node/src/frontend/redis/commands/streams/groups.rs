@@ -56,6 +56,7 @@ pub(super) fn xgroup(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
                 group,
                 consumer,
                 seen: now(store),
+                active: None,
             };
             edit(store, key, change).map(Reply::flag)
         }

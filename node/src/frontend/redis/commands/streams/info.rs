@@ -1,6 +1,6 @@
 //! `XINFO`.
 //!
-//! Invariant: a reply has the fields of Redis 7.0, in their order. Those about its radix tree are estimates from the length.
+//! Invariant: a reply has the fields of Redis 8.2, in their order. Those about its radix tree are estimates from the length.
 
 use bytes::Bytes;
 use lockstep_model::cache::collection::stream::{ALL_IDS, Group, Stream, StreamEntry, StreamId};
@@ -36,6 +36,10 @@ fn map(fields: impl IntoIterator<Item = Field>) -> Reply {
     Reply::Map(fields.into_iter().map(named).collect())
 }
 
+fn or_never(millis: Option<u64>) -> Reply {
+    millis.map_or(Reply::Integer(-1), Reply::count)
+}
+
 pub(super) fn xinfo(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let [name, key, rest @ ..] = args else {
         return Ok(help(HELP));
@@ -54,6 +58,10 @@ pub(super) fn xinfo(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
                     ("name", Reply::copy(it.name)),
                     ("pending", Reply::count(pending)),
                     ("idle", Reply::count(time.saturating_sub(it.seen))),
+                    (
+                        "inactive",
+                        or_never(it.active.map(|at| time.saturating_sub(at))),
+                    ),
                 ])
             });
             array(store, builder, consumers)
@@ -170,6 +178,7 @@ fn full_consumers(
         consumers.push(map([
             ("name", Reply::copy(consumer.name)),
             ("seen-time", Reply::count(consumer.seen)),
+            ("active-time", or_never(consumer.active)),
             ("pel-count", Reply::count(length)),
             ("pending", array(store, builder, pending)?),
         ]));

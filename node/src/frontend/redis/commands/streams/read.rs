@@ -1,19 +1,19 @@
 //! `XLEN`, `XRANGE`, `XREVRANGE`, `XREAD` and `XREADGROUP`.
 //!
-//! Invariant: a read never waits here, as inside `MULTI`. If it answers nil, it has written nothing, and the connection
+//! Invariant: a read never waits here, as inside `MULTI`. If it answers nil, it has taken no entry, and the connection
 //! then waits as [`wait`] says.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use lockstep_model::cache::{
-    collection::stream::{Group, Stream, StreamEdit, StreamId},
+    collection::stream::{ALL_IDS, Group, Stream, StreamEdit, StreamId},
     id::Kind,
 };
 
 use super::{
-    array, entry_reply, find_group, id_reply, load, no_key_or_group, now, parse_id, parse_range,
-    progress::Progress, see_consumer,
+    Yield, array, entry_reply, find_group, id_reply, load, no_key_or_group, now, parse_id,
+    parse_range, progress::Progress, see_consumer,
 };
 use crate::frontend::redis::{
     commands::{
@@ -22,7 +22,7 @@ use crate::frontend::redis::{
         split, word,
     },
     number,
-    reply::{Error, FRAME_BYTES, Outcome, Reply},
+    reply::{Error, FRAME_BYTES, Outcome, Reply, quote},
     store::Store,
 };
 
@@ -70,7 +70,7 @@ pub(super) fn xrange(store: &mut Store<'_>, args: &[Bytes], is_reversed: bool) -
 pub(in crate::frontend::redis::commands) fn keys(mut args: &[Bytes]) -> Option<&[Bytes]> {
     loop {
         let values = match word(args.split_off_first()?).as_str() {
-            "block" | "count" => 1,
+            "block" | "claim" | "count" => 1,
             "group" => 2,
             "noack" => 0,
             "streams" if args.len().is_multiple_of(2) => return args.get(..args.len() / 2),
@@ -123,10 +123,16 @@ impl<'a> Request<'a> {
                     rest
                 }
                 ("streams", [_, ..]) => {
-                    return Err(Error::new(
-                        "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
-                    ));
+                    let (name, ids) = match has_group {
+                        true => ("xreadgroup", "ID or '>'"),
+                        false => ("xread", "ID, '+', or '$'"),
+                    };
+                    return Err(Error::new(format_args!(
+                        "Unbalanced '{name}' list of streams: for each stream key an {ids} must be specified."
+                    )));
                 }
+                ("claim", [_, ..]) if !has_group => return Err(only_for_groups("CLAIM")),
+                ("claim", [_, ..]) => return Err(Error::unserved_option("CLAIM")),
                 ("group", [_, _, ..]) if !has_group => return Err(only_for_groups("GROUP")),
                 ("group", [group, consumer, rest @ ..]) => {
                     request.member = Some([&group[..], &consumer[..]]);
@@ -160,12 +166,21 @@ impl<'a> Request<'a> {
                 group,
                 " in XREADGROUP with GROUP option",
             )),
-            (Some(_), b"$") => Err(Error::new(
-                "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by \
-                 specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.",
-            )),
+            (Some(_), b"$" | b"+") => {
+                let id = quote(id);
+                Err(Error::new(format_args!(
+                    "The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by \
+                     specifying a proper ID, or use the > ID to get new messages. The {id} ID would just return an empty result set."
+                )))
+            }
             (Some(_), b">") => Ok(StreamId::MAX),
             (None, b"$") => Ok(stream.counters().last_id),
+            (None, b"+") => {
+                let last = stream.entries(ALL_IDS).next_back();
+                Ok(last
+                    .and_then(|it| it.id.previous())
+                    .unwrap_or(StreamId::MIN))
+            }
             (None, b">") => Err(Error::new(
                 "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
             )),
@@ -291,11 +306,16 @@ impl KeyReader<'_, '_> {
             }
         }
         let entries = std::mem::take(&mut self.builder.items);
-        if entries.is_empty() {
+        let got = match (entries.is_empty(), self.request.skips_pending) {
+            (true, _) => Yield::Nothing,
+            (false, true) => Yield::Entries,
+            (false, false) => Yield::Pending,
+        };
+        see_consumer(self.store, self.key, group.name, consumer, got)?;
+        if got == Yield::Nothing {
             return Ok(None);
         }
-        see_consumer(self.store, self.key, group.name, consumer)?;
-        if !self.request.skips_pending {
+        if got == Yield::Pending {
             let delivery = StreamEdit::Deliver {
                 group: group.name,
                 consumer,
@@ -322,7 +342,6 @@ impl KeyReader<'_, '_> {
         consumer: &[u8],
         after: StreamId,
     ) -> Outcome {
-        see_consumer(self.store, self.key, group.name, consumer)?;
         let owned = group.consumer(consumer);
         let owned = owned.map(|it| group.pending_with(it, after.above()));
         for id in owned.into_iter().flatten().take(self.request.count) {
@@ -342,6 +361,12 @@ impl KeyReader<'_, '_> {
             };
             self.store.record_delivery(self.key, again)?;
         }
-        Ok(Reply::Array(std::mem::take(&mut self.builder.items)))
+        let entries = std::mem::take(&mut self.builder.items);
+        let got = match entries.is_empty() {
+            true => Yield::Nothing,
+            false => Yield::Entries,
+        };
+        see_consumer(self.store, self.key, group.name, consumer, got)?;
+        Ok(Reply::Array(entries))
     }
 }
