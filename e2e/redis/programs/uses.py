@@ -5,6 +5,7 @@ Exits with 1 if any fails.
 
 import argparse
 import contextlib
+import os
 import shutil
 import subprocess
 import sys
@@ -33,6 +34,7 @@ NAMES = {
 }
 COMMANDS = {name: [*command, name] for command, names in NAMES.items() for name in names.split()}
 COMMANDS["sidekiq-7"] = [*RUBY_WITH_SIDEKIQ_7, HERE / "scenarios.rb", "sidekiq"]
+COMMANDS["jedis-cache"] = ["java", "--class-path", f"{os.environ['REDIS_PROGRAMS']}/jars/*", HERE / "JedisCache.java"]
 # Version 2.8 cannot use TLS for Redis.
 WITHOUT_TLS = "docker-registry"
 # Seconds for a scenario, on a loaded machine.
