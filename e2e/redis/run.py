@@ -46,8 +46,9 @@ TCL_TRACKING_SKIPPED = "/(only occurs for scripts|eviction|able to evacuate|basi
 # itself tags as slow.
 TCL_LONG = (
     "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSET skiplist order consistency"
-    "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|SCAN regression test|ZSCAN scores|XDEL fuzz|XRANGE fuzz"
-    "|HyperLogLog(s are promote| sparse encoding stress)|Fuzzing dense/sparse|PFCOUNT multiple-keys)"
+    "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|.*SCAN (regression test|scores)|XDEL fuzz|XRANGE fuzz"
+    "|HyperLogLog(s are promote| sparse encoding stress)|Fuzzing dense/sparse|PFCOUNT multiple-keys"
+    "|PFMERGE results with simd|Verify Lua performs GC)"
 )
 CLIENT_ONLY = "PubSubWorker PubSubDeadlock PubSubAutoReconnect PubSubMetrics PubSubTimeout PubSubBlocking Cluster Base"
 
@@ -153,13 +154,15 @@ def adapt_tcl(tests: Path, *, slow: bool) -> None:
 
     shutil.copy(HERE / "guest.tcl", tests)
     edit("test_helper.tcl", r"^(?=proc test_client_main)", "source tests/guest.tcl\n")
+    # Outside a test, its refusal would end the whole file.
+    edit("support/server.tcl", r"^ *r config resetstat$", "")
     # The file runs twice: first with functions, then with scripts.
     edit("unit/scripting.tcl", r"foreach is_eval \{0 1\}", "foreach is_eval {1}")
     # These assume that a command which was sent has arrived, or that the next client is served within a second.
     edit("unit/type/list.tcl", r"\$rd([12]) brpoplpush blist.* 0$", r"\g<0>; wait_for_blocked_clients_count \1")
     edit("unit/type/list.tcl", r"(bpop_command.*) ((?:0\.)?1\n(?: *wait_for_blocked_client\n)? *r rpush)", r"\1 6\2")
     edit("unit/type/stream-cgroups.tcl", r'\$rd XREAD.* BLOCK 0 .*"(?=\n *r )', r"\g<0>; wait_for_blocked_client")
-    edit("unit/pubsub.tcl", r"^ *p?unsubscribe \$rd1(?=\n *assert)", r"\g<0>; $rd1 read; $rd1 read; $rd1 read")
+    edit("unit/pubsub.tcl", r"^ *p?unsubscribe \$rd1(?=\n *wait_for)", r"\g<0>; $rd1 read; $rd1 read; $rd1 read")
     edit("unit/type/list.tcl", r"(bpop_command .* foo\{t\}) 5$", r"\1 60")
     if not slow:
         # Their data is written outside the tests, so skipping them would save nothing.
@@ -170,7 +173,7 @@ def tcl(
     names: str, selection: list[str], scratch: Path, cluster: Deployment, user: User, *, slow: bool = False
 ) -> Outcomes:
     """Redis's own tests in the named units. `selection` has the runner's options `--only` and `--skiptest`."""
-    source = WORK / "apt/redis-7.0.15/tests"
+    source = WORK / "apt/redis-8.0.2/tests"
     if not source.exists() or not has_tcl_with_tls():
         return {"tcl": "skipped: it needs tclsh, its package tls, and Debian's source packages"}
     adapt_tcl(shutil.copytree(source, scratch / "tests"), slow=slow)
@@ -209,8 +212,9 @@ def all_tcl(scratch: Path) -> Outcomes:
 
 
 def full_tcl(scratch: Path) -> Outcomes:
-    """All of Redis's tests of data types, on a single node."""
+    """All of Redis's tests of data types and scripts, on a single node."""
     units = f"{TCL_COLLECTION_UNITS} {TCL_STREAM_UNITS} type/list-2 type/list-3 type/hash type/string scan hyperloglog"
+    units += " scripting"
     return on_own_cluster(partial(tcl, units, [], slow=True), scratch, 1)
 
 
