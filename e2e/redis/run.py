@@ -32,7 +32,9 @@ HERE = Path(__file__).resolve().parent
 WORK = Path(sys.argv[1]).resolve()
 # Seconds for one program, on a slow machine.
 LIMIT = 900
-TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol hyperloglog"
+TCL_UNITS = (
+    "type/string type/incr type/hash type/hash-field-expire expire keyspace scan multi scripting protocol hyperloglog"
+)
 TCL_COLLECTION_UNITS = "type/list type/set type/zset sort pubsub bitops bitfield"
 TCL_STREAM_UNITS = "type/stream type/stream-cgroups"
 TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -large-memory"
@@ -48,7 +50,7 @@ TCL_LONG = (
     "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSET skiplist order consistency"
     "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|.*SCAN (regression test|scores)|XDEL fuzz|XRANGE fuzz"
     "|HyperLogLog(s are promote| sparse encoding stress)|Fuzzing dense/sparse|PFCOUNT multiple-keys"
-    "|PFMERGE results with simd|Verify Lua performs GC)"
+    "|PFMERGE results with simd|Verify Lua performs GC|Active Expire - deletes hash|Test HGETALL not return expired)"
 )
 CLIENT_ONLY = "PubSubWorker PubSubDeadlock PubSubAutoReconnect PubSubMetrics PubSubTimeout PubSubBlocking Cluster Base"
 
@@ -156,6 +158,8 @@ def adapt_tcl(tests: Path, *, slow: bool) -> None:
     edit("test_helper.tcl", r"^(?=proc test_client_main)", "source tests/guest.tcl\n")
     # Outside a test, its refusal would end the whole file.
     edit("support/server.tcl", r"^ *r config resetstat$", "")
+    # Its first part is about commands. Of DEBUG it needs only the switch of the sweep, which guest.tcl takes.
+    edit("unit/type/hash-field-expire.tcl", r'"external:skip needs:debug"(?=.*\n *foreach type)', "hash")
     # The file runs twice: first with functions, then with scripts.
     edit("unit/scripting.tcl", r"foreach is_eval \{0 1\}", "foreach is_eval {1}")
     # These assume that a command which was sent has arrived, or that the next client is served within a second.
@@ -214,7 +218,7 @@ def all_tcl(scratch: Path) -> Outcomes:
 def full_tcl(scratch: Path) -> Outcomes:
     """All of Redis's tests of data types and scripts, on a single node."""
     units = f"{TCL_COLLECTION_UNITS} {TCL_STREAM_UNITS} type/list-2 type/list-3 type/hash type/string scan hyperloglog"
-    units += " scripting"
+    units += " type/hash-field-expire scripting"
     return on_own_cluster(partial(tcl, units, [], slow=True), scratch, 1)
 
 

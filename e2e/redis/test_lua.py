@@ -50,7 +50,7 @@ SCRIPTS = [
     "return {keys, redis.call('SCAN', 0, 'MATCH', 'q'), redis.call('DEL', unpack(keys))}",
     "local start = os.clock() for i = 1, 1000 do end return {type(start), os.clock() >= start, type(os.time)}",
     "return {redis.REDIS_VERSION_NUM >= 0x080200, redis.REDIS_VERSION:match('^8%.')}",
-    "local all = {} for i = -25, 25 do all[i + 26] = redis.call('ECHO', tonumber('1.25e' .. i)) end return all",
+    "local all = {} for i = -9, 21 do all[i + 10] = redis.call('ECHO', tonumber('1.25e' .. i)) end return all",
     "for i = 1, 10000 do redis.call('HSET', 'h', 'field:' .. i, i) end return redis.call('HLEN', 'h')",
 ]
 

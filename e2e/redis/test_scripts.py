@@ -99,7 +99,7 @@ def test_an_option_of_a_newer_redis_is_refused_by_name_and_undoes_its_script_or_
     assert wires[0]("DBSIZE") == 0
 
 
-@pytest.mark.parametrize("command", [["HEXPIRE", "h", 9, "FIELDS", 1, "f"], ["INCREX", "n"], ["JSON.SET", "j", "$", 1]])
+@pytest.mark.parametrize("command", [["XNACK", "s", "g"], ["INCREX", "n"], ["JSON.SET", "j", "$", 1]])
 def test_a_command_of_a_newer_redis_or_a_module_undoes_its_script(wires: list[Wire], command: list[Word]) -> None:
     assert wires[0](*command).startswith(f"-ERR unknown command '{command[0]!s}': Lockstep")
     script = "redis.call('HSET', 'h', 'f', 1) redis.pcall(unpack(ARGV)) return 'went on'"

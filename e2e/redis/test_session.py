@@ -2,6 +2,7 @@
 
 import json
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -123,14 +124,16 @@ def test_a_client_is_listed_with_its_last_command(wires: list[Wire]) -> None:
     assert b" cmd=get " in wires[0]("CLIENT", "LIST", "ID", client)
 
 
-def test_no_touch_is_refused_where_reads_would_still_count(cluster: Cluster, wires: list[Wire]) -> None:
-    assert wires[0]("CLIENT", "NO-TOUCH", "ON") == "+OK"
-    cluster.ctl("cache", "ns", "create", "redis-41", "--one-shard", "--max-bytes=100000", "--eviction=lru")
+def test_no_touch_is_refused_where_reads_would_still_count(tmp_path: Path) -> None:
+    node = Cluster(tmp_path, 1, {"SHARDS": "1"}, front_ends=True)
     try:
-        until("it is refused", lambda: "does not serve CLIENT NO-TOUCH" in wires[0]("CLIENT", "NO-TOUCH", "ON"))
-        assert wires[0]("CLIENT", "NO-TOUCH", "OFF") == "+OK"
+        wire = Wire(node.redis_addresses[0])
+        assert wire.pipeline([["SET", "k", 1], ["CLIENT", "NO-TOUCH", "ON"]]) == ["+OK", "+OK"]
+        node.ctl("cache", "ns", "create", "redis-1", "--one-shard", "--max-bytes=100000", "--eviction=lru")
+        assert "does not serve CLIENT NO-TOUCH" in wire("CLIENT", "NO-TOUCH", "ON")
+        assert wire("CLIENT", "NO-TOUCH", "OFF") == "+OK"
     finally:
-        cluster.ctl("cache", "ns", "rm", "redis-41")
+        node.stop()
 
 
 def test_a_client_gets_only_the_replies_that_it_wants(wires: list[Wire]) -> None:

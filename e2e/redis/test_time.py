@@ -1,4 +1,4 @@
-"""What depends on time is the same on Lockstep as on Redis 8: idle times, and keys that expire."""
+"""What depends on time is the same on Lockstep as on Redis 8: idle times, and keys and fields that expire."""
 
 from bisect import bisect
 from typing import Any
@@ -69,5 +69,17 @@ def test_a_watch_notices_expiry_when_redis_does(wires: list[Wire], real: Wire, w
         if watched == "after it has expired":
             wire.pipeline([["UNWATCH"], ["WATCH", "k"]])
         return wire.pipeline([["MULTI"], ["TYPE", "k"], ["DBSIZE"], ["EXEC"]])[-1]
+
+    assert outcome(wires[0]) == outcome(real)
+
+
+@pytest.mark.parametrize("fields", [["f"], ["f", "g"]], ids=["some", "all"])
+def test_expired_fields_are_gone_as_in_redis(wires: list[Wire], real: Wire, fields: list[str]) -> None:
+    def outcome(wire: Wire) -> Any:
+        wire.pipeline([["HSET", "h", "f", 1, "g", 2], ["HPEXPIRE", "h", 1, "FIELDS", len(fields), *fields]])
+        # Redis counts a field until it has removed it.
+        until("the fields are removed", lambda: wire("HLEN", "h") == 2 - len(fields))
+        reads = ["HGETALL h", "EXISTS h", "DBSIZE", "HTTL h FIELDS 2 f g", "HINCRBY h f 5", "HTTL h FIELDS 1 f"]
+        return wire.pipeline([it.split() for it in reads])
 
     assert outcome(wires[0]) == outcome(real)
