@@ -256,15 +256,15 @@ def expected(suite: str) -> dict[str, str]:
 
 # With the least number of passes. The longest go first.
 SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
-    "tcl": (all_tcl, 1_150),
+    "tcl": (all_tcl, 1_380),
     "own": (own, 28),
-    "redis-py": (partial(on_own_cluster, partial(redis_py, "commands pipeline lock scripting encoding")), 480),
+    "redis-py": (partial(on_own_cluster, partial(redis_py, "commands pipeline lock scripting encoding")), 500),
     "django": (partial(on_own_cluster, django), 59),
 }
 # These run only when named. They take long, or expect an answer within a second, and so need an idle machine.
 EXTRA_SUITES = {
     "tcl-full": (full_tcl, 750),
-    "tcl-tracking": (partial(on_own_cluster, partial(tcl, "tracking", ["--skiptest", TCL_TRACKING_SKIPPED])), 42),
+    "tcl-tracking": (partial(on_own_cluster, partial(tcl, "tracking", ["--skiptest", TCL_TRACKING_SKIPPED])), 46),
     "redis-py-pubsub": (partial(on_own_cluster, partial(redis_py, "pubsub")), 90),
 }
 
