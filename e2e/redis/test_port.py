@@ -141,7 +141,7 @@ def test_a_client_that_never_reads_or_speaks_http_is_closed(wires: list[Wire]) -
 
 def test_namespaces_that_were_made_natively(cluster: Cluster, wires: list[Wire]) -> None:
     wire = wires[0]
-    cluster.ctl("cache", "ns", "create", "redis-5")
+    cluster.ctl("cache", "ns", "create", "redis-5", "--spread")
     replies = wire.pipeline([["SELECT", 5], ["SET", "a", 1], ["SET", "b", 2], ["MGET", "a", "b"], ["GET", "b"]])
     assert [*replies[:3], replies[3][:10], replies[4]] == ["+OK", "+OK", "+OK", "-CROSSSLOT", b"2"]
     cluster.ctl("cache", "ns", "rm", "redis-5")

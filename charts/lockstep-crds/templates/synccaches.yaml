@@ -144,7 +144,7 @@ spec:
               oneShard:
                 description: |-
                   Keeps all keys in one shard, so that a transaction may have several. Cannot be changed later. Not with `backing`
-                  or `WriteBackLocal`. Default: only for a new Redis database, `redis-N` or `NAMESPACE.redis-N`.
+                  or `WriteBackLocal`. `false` spreads a new cache's keys. Default: `true` for `redis-N` and `NAMESPACE.redis-N`, else as the cluster chooses.
                 nullable: true
                 type: boolean
               requireEncryption:

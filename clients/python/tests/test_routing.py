@@ -8,7 +8,7 @@ from lockstep.connection.ring import Ring
 
 async def test_a_writer_sends_each_key_to_its_home(client: aio.Client, name: str) -> None:
     cache, keys = client.cache(name), [f"key-{nth}" for nth in range(30)]
-    await cache.create()
+    await cache.create(spread=True)
     async with asyncio.timeout(60):
         while True:
             await cache.put_many(dict.fromkeys(keys[:15], "many"))

@@ -99,6 +99,7 @@ impl CacheLoad {
             settings: Some(pb::NamespaceSettings {
                 write_policy: policy.into(),
                 one_shard: namespace == redis::NAMESPACE,
+                spread: namespace != redis::NAMESPACE,
                 ..pb::NamespaceSettings::default()
             }),
             manager: String::new(),

@@ -13,7 +13,7 @@ use std::{
 use anyhow::ensure;
 use futures::future::try_join_all;
 use lockstep_client::{
-    Cache, Client, Consumer, LockGuard, Message, NamespaceSettings, Producer, Published,
+    Cache, Client, Consumer, LockGuard, Message, NamespaceOptions, Producer, Published,
     QueueSettings, Session, SessionOptions,
 };
 use lockstep_harness::{console::say, credentials::client_config};
@@ -158,8 +158,8 @@ impl Probe {
     }
 
     async fn cache(client: Client, name: &str) -> anyhow::Result<Self> {
-        let settings = NamespaceSettings::default();
-        client.namespaces().create(name, &settings).await?;
+        let options = NamespaceOptions::new().spread(true);
+        client.namespaces().create_with(name, &options).await?;
         let cache = client.cache(name);
         let shard = async |key: String| Ok(cache.inspect(key).await?.shard);
         let keys = spread(name, shard).await?;

@@ -24,6 +24,7 @@ mod forward;
 pub mod here;
 mod import;
 pub mod inspect;
+mod placement;
 pub mod program;
 mod redis;
 pub mod renewal;

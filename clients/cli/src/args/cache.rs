@@ -66,7 +66,7 @@ pub(crate) enum CacheAction {
     },
     /// Carry out several operations at one moment, if all conditions hold
     ///
-    /// More than one key needs a namespace that was created with --one-shard.
+    /// More than one key needs a namespace that lives in one shard.
     #[command(after_long_help = exit::HELP)]
     Transact(TransactOptions),
     /// List keys and their values
@@ -257,6 +257,9 @@ pub(crate) enum NamespaceAction {
         /// Keep all keys in one shard, so that a transaction may have several. It cannot be changed later
         #[arg(long)]
         one_shard: bool,
+        /// Spread the keys over all shards, also on three nodes. It cannot be changed later
+        #[arg(long, conflicts_with = "one_shard")]
+        spread: bool,
         #[command(flatten)]
         settings: NamespaceOptions,
     },
@@ -267,6 +270,9 @@ pub(crate) enum NamespaceAction {
         /// Keep all keys in one shard, so that a transaction may have several. It cannot be changed later
         #[arg(long)]
         one_shard: bool,
+        /// Spread the keys over all shards, also on three nodes. It cannot be changed later
+        #[arg(long, conflicts_with = "one_shard")]
+        spread: bool,
         #[command(flatten)]
         settings: NamespaceOptions,
     },

@@ -113,7 +113,9 @@ impl Replay {
             }
             Content::Settings(request) => add_settings(client, request).await?,
             Content::Messages(request) => publish_all(client, request).await?,
-            Content::Namespace(request) => {
+            Content::Namespace(mut request) => {
+                let settings = request.settings.get_or_insert_default();
+                settings.spread = !settings.one_shard;
                 let created = client.unary(CacheServiceClient::create_namespace, request);
                 let there = [Reason::NamespaceExists, Reason::NamespaceManaged];
                 unless(created.await, &there)?;

@@ -149,6 +149,9 @@ pub(crate) struct Namespace {
     /// Only where it was looked at.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) bytes: Option<u64>,
+    /// Whether its keys are spread over all shards. Only where it was looked at.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) spread: Option<bool>,
     /// Only where it was looked at, and there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) redis: Option<RedisState>,
@@ -313,6 +316,7 @@ impl Namespace {
         Self {
             keys: Some(info.keys),
             bytes: Some(info.bytes),
+            spread: Some(found.spread),
             redis: info.redis.as_ref().map(|status| {
                 let failure = status.failure.as_ref();
                 RedisState {
@@ -339,6 +343,7 @@ impl Namespace {
             settings: Settings::new(&namespace.settings, eviction, one_shard),
             keys: None,
             bytes: None,
+            spread: None,
             redis: None,
         }
     }

@@ -76,6 +76,7 @@ class Cache:
         near_cache: bool = True,
         require_encryption: bool = False,
         one_shard: bool = False,
+        spread: bool = False,
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
@@ -94,6 +95,7 @@ class Cache:
             near_cache=near_cache,
             require_encryption=require_encryption,
             one_shard=one_shard,
+            spread=spread,
         )
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=apply(wanted, cache.NamespaceSettings()))
         await self._caller.nodes.call(CACHE.CreateNamespace, request)
@@ -388,7 +390,7 @@ class Cache:
     async def transact(self, transaction: Transaction) -> Transacted:
         """Carry out operations on several keys at one moment, or none of them.
 
-        More than one key needs a namespace that was created with `one_shard`. Unlike a single write, a transaction is
+        More than one key needs a namespace that lives in one shard. Unlike a single write, a transaction is
         not repeated when its answer is lost: that raises `UnknownOutcomeError`.
         """
         return await commit(self._caller.nodes, self.namespace, transaction)

@@ -72,6 +72,8 @@ pub struct NamespaceDescription {
     pub eviction: Eviction,
     /// See [`NamespaceOptions::one_shard`].
     pub one_shard: bool,
+    /// True if its keys are spread over all shards, whether or not that was [asked for](NamespaceOptions::spread).
+    pub spread: bool,
 }
 
 /// What happens to a write that would take a namespace above [`NamespaceSettings::max_bytes`].
@@ -285,6 +287,7 @@ impl Namespaces {
         let namespace = found.namespace.unwrap_or_default();
         let eviction = Eviction::of(&namespace);
         let one_shard = namespace.settings.as_ref().is_some_and(|it| it.one_shard);
+        let spread = namespace.settings.as_ref().is_some_and(|it| it.spread);
         let info = NamespaceInfo {
             namespace: namespace.into(),
             keys: found.keys,
@@ -295,6 +298,7 @@ impl Namespaces {
             info,
             eviction,
             one_shard,
+            spread,
         })
     }
 
@@ -352,6 +356,7 @@ impl From<&NamespaceSettings> for wire::NamespaceSettings {
             eviction: wire::Eviction::Unspecified.into(),
             no_near_cache: !settings.near_cache,
             one_shard: false,
+            spread: false,
             require_encryption: settings.require_encryption,
             redis: settings.redis.as_ref().map(|redis| wire::Redis {
                 url: redis.url.clone(),

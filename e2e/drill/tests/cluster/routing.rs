@@ -30,10 +30,8 @@ async fn a_writer_sends_each_key_to_its_home_and_goes_on_when_a_home_dies() -> a
         async |cluster| {
             cluster.wait_settled("the leaders are placed", 3).await?;
             let client = connect(cluster).await?;
-            client
-                .namespaces()
-                .create(NAME, &NamespaceSettings::default())
-                .await?;
+            let spread = lockstep_client::NamespaceOptions::new().spread(true);
+            client.namespaces().create_with(NAME, &spread).await?;
             let (cache, keys) = (client.cache(NAME), (0..30).map(|nth| format!("key-{nth}")));
             let keys: Vec<_> = keys.collect();
             let homes = until("every line is at its home", LIMIT / 4, || async {

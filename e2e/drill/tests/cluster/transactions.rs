@@ -161,9 +161,8 @@ async fn check_namespaces(client: &Client) -> anyhow::Result<()> {
         },
         ..NamespaceSettings::default()
     };
-    namespaces
-        .create("spread", &NamespaceSettings::default())
-        .await?;
+    let spread = lockstep_client::NamespaceOptions::new().spread(true);
+    namespaces.create_with("spread", &spread).await?;
     namespaces.create("local", &local).await?;
     let put = |name: &str| client.cache(name).transaction().put("a", "1");
     ensure!(put("spread").commit().await?.is_committed());

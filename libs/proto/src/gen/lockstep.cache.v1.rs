@@ -35,6 +35,11 @@ pub struct NamespaceSettings {
     /// with `redis` or WRITE_POLICY_BACK_LOCAL.
     #[prost(bool, tag = "90")]
     pub one_shard: bool,
+    /// Spread the keys over all shards. Fixed at creation. With neither this nor `one_shard`, a new namespace is spread if
+    /// it has `max_bytes`, `redis` or WRITE_POLICY_BACK_LOCAL, or the cluster has more than three nodes; answers then show
+    /// this as set. Otherwise it lives in one shard, where a later `max_bytes` counts once for each shard of the cluster.
+    #[prost(bool, tag = "91")]
+    pub spread: bool,
 }
 /// Redis is a server that the nodes reach.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -132,7 +132,6 @@ pub fn definition(
         max_bytes: or(settings.max_bytes, MAX_BYTES),
         near_cache: !settings.no_near_cache,
         require_encryption: settings.require_encryption,
-        one_shard: settings.one_shard,
         ..Definition::default()
     })
 }
@@ -163,26 +162,6 @@ pub fn eviction(
         }
         Eviction::None | Eviction::Lru => Ok(eviction),
     }
-}
-
-/// Whether a namespace keeps its keys in one shard. One that is changed had `present`.
-///
-/// # Errors
-/// If that would change, or does not go with the rest of its `definition`.
-pub fn one_shard(definition: &Definition, present: Option<&Definition>) -> Result<bool, Fault> {
-    let bad = |words: &str| Err(Fault::invalid("settings.one_shard", words));
-    // A client that does not know the setting must not turn it off.
-    let one_shard = present.map_or(definition.one_shard, |it| it.one_shard);
-    if definition.one_shard && !one_shard {
-        return bad("is fixed when a namespace is created: create another one");
-    }
-    let is_delayed = matches!(definition.write_policy, WritePolicy::BackLocal(_));
-    if one_shard && (is_delayed || definition.redis.is_some()) {
-        return bad(
-            "is for transactions, which work neither with a Redis nor with WRITE_POLICY_BACK_LOCAL: leave out one of the two",
-        );
-    }
-    Ok(one_shard)
 }
 
 /// True if a value has elements, which `Get` does not return.
@@ -223,7 +202,8 @@ pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
         },
         no_near_cache: !definition.near_cache,
         require_encryption: definition.require_encryption,
-        one_shard: definition.one_shard,
+        one_shard: definition.requires_one_shard(),
+        spread: !definition.one_shard,
         redis: definition.redis.as_ref().map(|redis| pb::Redis {
             url: redis.url.as_str().to_owned(),
             authorities: redis.authorities.as_str().to_owned(),

@@ -55,6 +55,6 @@ fn repeated(mut settings: pb::NamespaceSettings, present: &Definition) -> pb::Na
     if settings.max_value_bytes == 0 {
         settings.max_value_bytes = present.max_value_bytes;
     }
-    settings.one_shard |= present.one_shard;
+    settings.one_shard |= present.requires_one_shard();
     settings
 }

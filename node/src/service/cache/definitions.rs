@@ -144,7 +144,9 @@ impl Told for UntoldNamespace {
             Some(record) => CacheCommand::Set {
                 namespace,
                 revision: record.revision,
-                definition: record.definition.clone(),
+                definition: record
+                    .definition
+                    .for_shards(router.directory().settings.shards),
             },
             None => CacheCommand::Remove { namespace },
         };

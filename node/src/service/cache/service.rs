@@ -27,6 +27,7 @@ use super::{
     convert, definitions,
     execute::{execute, execute_one, may_execute},
     inspect::{activity, inspect},
+    placement::Placement,
     redis,
     scan::scan,
     stream::Executing,
@@ -36,7 +37,7 @@ use super::{
 use crate::{
     auth::Call,
     cluster::router::{RouteError, unexpected},
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     process::{config::Config, repoll::Repoll},
     service::{
         cache::coherence::{latency, now},
@@ -100,17 +101,23 @@ impl CacheServer {
             .and_then(|settings| settings.redis.clone());
         let eviction = settings.as_ref().map_or(0, |settings| settings.eviction);
         let has_value_limit = settings.as_ref().is_some_and(|it| it.max_value_bytes > 0);
+        let placement = Placement::of(settings.as_ref())?;
         let mut definition = convert::definition(settings, self.write_policy)?;
         if !has_value_limit && is_redis_database(name.as_str()) {
             definition.max_value_bytes = lockstep_model::cache::id::MAX_VALUE_BYTES as u32;
         }
-        let present = match expected {
-            Some(_) => Some(definitions::look_up(&context, &name).await?.definition),
-            None => None,
+        let found = match definitions::look_up(&context, &name).await {
+            Err(fault) if fault.reason == Reason::NamespaceNotFound && expected.is_none() => None,
+            found => Some(found?.definition),
         };
+        let present = found.clone().filter(|_| expected.is_some());
         definition.redis = redis::settings(&name, redis, present.as_ref())?;
         definition.eviction = convert::eviction(eviction, &definition, present.as_ref())?;
-        definition.one_shard = convert::one_shard(&definition, present.as_ref())?;
+        let nodes = context.directory().nodes().len();
+        match &present {
+            Some(present) => placement.update(&mut definition, present)?,
+            None => placement.create(&mut definition, found.as_ref(), nodes)?,
+        }
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
         }

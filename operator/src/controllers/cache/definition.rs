@@ -46,6 +46,8 @@ pub struct Definition {
     pub requires_encryption: bool,
     /// All keys are in one shard.
     pub has_one_shard: bool,
+    /// Whether its keys are spread over all shards. With neither, the cluster chooses.
+    pub is_spread: bool,
     /// What is behind it.
     pub redis: Option<Redis>,
 }
@@ -196,6 +198,7 @@ pub fn define(
         allows_near_cache: spec.near_cache.unwrap_or(true),
         requires_encryption: spec.require_encryption.unwrap_or(false),
         has_one_shard,
+        is_spread: found.map_or(spec.one_shard == Some(false), |found| found.is_spread),
         // Filled in from its Secret.
         redis: spec.backing.as_ref().map(|_| Redis::default()),
     })

@@ -130,6 +130,7 @@ pub(crate) fn settings(definition: &Definition) -> NamespaceSettings {
         no_near_cache: !definition.allows_near_cache,
         require_encryption: definition.requires_encryption,
         one_shard: definition.has_one_shard,
+        spread: definition.is_spread,
     }
 }
 
@@ -152,6 +153,7 @@ pub(crate) fn definition(settings: NamespaceSettings) -> Definition {
         allows_near_cache: !settings.no_near_cache,
         requires_encryption: settings.require_encryption,
         has_one_shard: settings.one_shard,
+        is_spread: settings.spread,
         redis: settings.redis.map(|redis| Redis {
             url: redis.url,
             login: None,

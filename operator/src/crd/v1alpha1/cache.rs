@@ -99,7 +99,7 @@ pub struct SyncCacheSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub near_cache: Option<bool>,
     /// Keeps all keys in one shard, so that a transaction may have several. Cannot be changed later. Not with `backing`
-    /// or `WriteBackLocal`. Default: only for a new Redis database, `redis-N` or `NAMESPACE.redis-N`.
+    /// or `WriteBackLocal`. `false` spreads a new cache's keys. Default: `true` for `redis-N` and `NAMESPACE.redis-N`, else as the cluster chooses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub one_shard: Option<bool>,
     /// A store behind the cache. Cannot be added or removed later. Default: the cluster keeps all keys.

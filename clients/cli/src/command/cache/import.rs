@@ -126,8 +126,8 @@ async fn prepare(client: &Client, name: &str, is_needed: bool) -> Result<bool, F
     }
     let unused = [Reason::NamespaceNotFound, Reason::PermissionDenied];
     match namespaces.describe(name).await {
-        Ok(found) if is_needed && !found.one_shard => Err(Failure::Other(format!(
-            "namespace {name} was created without --one-shard: delete it, or choose another with --into"
+        Ok(found) if is_needed && found.spread => Err(Failure::Other(format!(
+            "namespace {name} spreads its keys over shards: delete it, or choose another with --into"
         ))),
         Ok(found) => Ok(found.info.keys > 0),
         Err(RequestError::Refused(it)) if !is_needed && unused.contains(&it.reason) => Ok(false),

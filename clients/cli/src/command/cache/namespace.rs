@@ -43,11 +43,13 @@ pub(super) async fn act(
         NamespaceAction::Create {
             name,
             one_shard,
+            spread,
             settings: options,
         }
         | NamespaceAction::Declare {
             name,
             one_shard,
+            spread,
             settings: options,
         } => {
             let mut settings = default_settings(&name);
@@ -56,7 +58,10 @@ pub(super) async fn act(
             redis.apply(&mut settings);
             let eviction = options.eviction().unwrap_or_default();
             let all = lockstep_client::NamespaceOptions::from(&settings).eviction(eviction);
-            let (all, namespaces) = (all.one_shard(one_shard), redis.namespaces(client));
+            let (all, namespaces) = (
+                all.one_shard(one_shard).spread(spread),
+                redis.namespaces(client),
+            );
             if declares {
                 namespaces.declare_with(&name, &all).await?;
                 let found = namespaces.describe(&name).await?;
@@ -263,6 +268,11 @@ fn in_words(found: &NamespaceDescription, colour: bool) -> String {
         table.row(["write-back delay".into(), show(delay).into()]);
     }
     let bound = settings.max_bytes;
+    let one_shard = match (found.one_shard, found.spread) {
+        (true, _) => "true",
+        (false, true) => "false",
+        (false, false) => "by default",
+    };
     for (name, value) in [
         ("default TTL", life(settings)),
         ("max value bytes", settings.max_value_bytes.to_string()),
@@ -276,7 +286,7 @@ fn in_words(found: &NamespaceDescription, colour: bool) -> String {
             settings.require_encryption.to_string(),
         ),
         ("near cache", settings.near_cache.to_string()),
-        ("one shard", found.one_shard.to_string()),
+        ("one shard", one_shard.to_owned()),
     ] {
         table.row([name.into(), value.into()]);
     }

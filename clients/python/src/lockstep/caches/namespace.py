@@ -46,6 +46,7 @@ class _WithoutDurations(TypedDict, total=False):
     near_cache: bool
     require_encryption: bool
     one_shard: bool
+    spread: bool
     redis: RedisSettings | None
 
 
@@ -84,7 +85,7 @@ def apply(changes: Mapping[str, Any], settings: Any) -> Any:
                 settings.eviction = choice(name, value, _EVICTIONS)
             case "near_cache":
                 settings.no_near_cache = not flag(name, value)
-            case "require_encryption" | "one_shard":
+            case "require_encryption" | "one_shard" | "spread":
                 setattr(settings, name, flag(name, value))
             case "redis":
                 settings.ClearField("redis")
@@ -123,6 +124,7 @@ class NamespaceDefinition:
             near_cache=not of.no_near_cache,
             require_encryption=of.require_encryption,
             one_shard=of.one_shard,
+            spread=of.spread,
             redis=RedisSettings(url=of.redis.url, authorities=of.redis.authorities) if of.HasField("redis") else None,
         )
         return cls(namespace.name, settings, namespace.revision, namespace.manager)

@@ -177,6 +177,7 @@ impl Namespaces {
             change(&mut settings);
             if settings == namespace.settings
                 && !has_identity
+                && (found.spread || !options.spread)
                 && options.eviction.is_none_or(|it| it == found.eviction)
             {
                 return Ok(namespace);
@@ -228,6 +229,7 @@ impl Namespaces {
             Some(Eviction::Lru) => wire::Eviction::Lru,
         });
         settings.one_shard = options.one_shard.unwrap_or(self.one_shard);
+        settings.spread = options.spread;
         let identity = options.redis_identity.as_ref();
         let identity = identity.or(self.redis_identity.as_ref());
         if let (Some(redis), Some(identity)) = (&mut settings.redis, identity) {

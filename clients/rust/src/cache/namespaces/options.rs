@@ -28,6 +28,7 @@ pub struct NamespaceOptions {
     near_cache: Option<bool>,
     require_encryption: Option<bool>,
     pub(super) one_shard: Option<bool>,
+    pub(super) spread: bool,
     redis: Option<Redis>,
     pub(super) redis_identity: Option<Identity>,
 }
@@ -112,6 +113,14 @@ impl NamespaceOptions {
     /// Fixed at creation: a change is refused. Not with a Redis or [`WritePolicy::BackLocal`].
     pub const fn one_shard(mut self, enabled: bool) -> Self {
         self.one_shard = Some(enabled);
+        self
+    }
+
+    /// Spreads the keys over all shards, so that all nodes commit its writes. Fixed at creation. With neither this nor
+    /// [`Self::one_shard`], a namespace on up to three nodes lives in one shard, unless it is created with a limit, a Redis
+    /// or [`WritePolicy::BackLocal`].
+    pub const fn spread(mut self, enabled: bool) -> Self {
+        self.spread = enabled;
         self
     }
 

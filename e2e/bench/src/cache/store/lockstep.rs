@@ -32,9 +32,9 @@ pub struct Lockstep {
 /// How it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Policy {
-    /// As `Back`, by clients with the SDK's defaults. From `Back` on, they are tied to one node each.
+    /// As `Back`, with the defaults of the namespace and the SDK. From `Back` on, keys are spread, and clients tied to one node each.
     Lockstep,
-    /// The same, with all keys in one shard, as a Redis has them in one log.
+    /// The same, in a namespace that asks for one shard, as a Redis has one log.
     OneShard,
     /// By the owner of a key, acknowledged when committed.
     Back,
@@ -131,11 +131,13 @@ impl Lockstep {
                 write_policy: policy.settings(),
                 ..NamespaceSettings::default()
             };
-            let namespaces = match policy == Policy::OneShard {
-                true => first.namespaces().with_one_shard(),
-                false => first.namespaces(),
-            };
-            namespaces.create(policy.name(), &settings).await?;
+            let options = lockstep_client::NamespaceOptions::from(&settings)
+                .one_shard(policy == Policy::OneShard)
+                .spread(!matches!(policy, Policy::Lockstep | Policy::OneShard));
+            first
+                .namespaces()
+                .create_with(policy.name(), &options)
+                .await?;
         }
         Ok(Self {
             cluster,

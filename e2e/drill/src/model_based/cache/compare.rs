@@ -132,6 +132,8 @@ pub(in crate::model_based) fn compare_counts(
         // A release without eviction leaves the setting out.
         let settings = settings.map(|it| pb::NamespaceSettings {
             eviction: it.eviction.max(pb::Eviction::None.into()),
+            // The cluster chooses it, and the model must hold either way.
+            spread: false,
             ..it
         });
         agree(

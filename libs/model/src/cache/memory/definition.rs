@@ -45,6 +45,10 @@ pub enum Eviction {
 
 /// A namespace's definition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are the flags of its encoding"
+)]
 pub struct Definition {
     /// How it is written.
     pub write_policy: WritePolicy,
@@ -63,6 +67,9 @@ pub struct Definition {
     pub require_encryption: bool,
     /// True if all its keys are in one shard, so that a transaction may have several. It never changes.
     pub one_shard: bool,
+    /// True if it has `one_shard` only because that is faster. It then takes every later setting that a spread namespace
+    /// takes, with the same effect. It never changes.
+    pub is_default_placement: bool,
     /// What is behind it, if anything. A namespace has one from its beginning to its end, or never.
     pub redis: Option<Redis>,
 }
@@ -79,8 +86,29 @@ impl Default for Definition {
             near_cache: true,
             require_encryption: false,
             one_shard: false,
+            is_default_placement: false,
             redis: None,
         }
+    }
+}
+
+impl Definition {
+    /// True if its owner has asked for one shard. Only then can it never be [`WritePolicy::BackLocal`].
+    #[must_use]
+    pub const fn requires_one_shard(&self) -> bool {
+        self.one_shard && !self.is_default_placement
+    }
+
+    /// What the shards are told, in a cluster with so many data shards. A namespace that is in one of them by default gets
+    /// the room there that it would have had in all.
+    #[must_use]
+    pub fn for_shards(&self, count: u32) -> Self {
+        let mut definition = self.clone();
+        if self.is_default_placement && self.max_bytes < MAX_BYTES {
+            let total = self.max_bytes.saturating_mul(count.max(1).into());
+            definition.max_bytes = total.min(MAX_BYTES - 1);
+        }
+        definition
     }
 }
 
@@ -101,6 +129,7 @@ impl Encode for Definition {
             near_cache,
             require_encryption,
             one_shard,
+            is_default_placement,
             redis,
         } = self;
         write_policy.encode_into(out);
@@ -112,7 +141,8 @@ impl Encode for Definition {
             u8::from(*near_cache)
                 | u8::from(*require_encryption) << 1
                 | u8::from(evicts) << 2
-                | u8::from(*one_shard) << 3,
+                | u8::from(*one_shard) << 3
+                | u8::from(*is_default_placement) << 4,
         );
         Redis::encode_optional(redis.as_ref(), out);
     }
@@ -128,12 +158,13 @@ impl Decode for Definition {
             ..Self::default()
         };
         let flags = match input.byte()? {
-            flags @ 0..=15 => flags,
+            flags @ (0..=15 | 24..=31) => flags,
             tag => return Err(DecodeError::UnknownTag { what: "flags", tag }),
         };
         definition.near_cache = flags & 1 != 0;
         definition.require_encryption = flags & 2 != 0;
         definition.one_shard = flags & 8 != 0;
+        definition.is_default_placement = flags & 16 != 0;
         if flags & 4 != 0 {
             definition.eviction = Eviction::Lru;
         }

@@ -205,7 +205,9 @@ impl Claim {
                     let set = CacheCommand::Set {
                         namespace: record.namespace,
                         revision: record.revision,
-                        definition: record.definition.clone(),
+                        definition: record
+                            .definition
+                            .for_shards(router.directory().settings.shards),
                     };
                     to_data_shards(router, set.into())
                 });

@@ -8,7 +8,7 @@
 //!   read's arrival, so no later term had begun by then. The lease holds after the read, or else the reader has waited
 //!   for [`ShardHome::confirm`], and passes its result as `confirmed`.
 //! - `back-local` acknowledges earlier, and an agent may go by a newer or an older policy than the shard. So the directory
-//!   decides whether a key may be dirty, not the policy. Only a `one_shard` namespace can never be `back-local`.
+//!   decides whether a key may be dirty, not the policy. Only a namespace that was created with `one_shard` can never be `back-local`.
 //! - An expired value or field is not reported as absent: its deletion has to be committed first.
 //! - Nothing is read during a flush, which takes effect only at its end.
 //!
@@ -93,19 +93,24 @@ impl ShardHome {
         confirmed: Option<Term>,
         read: impl Fn(RowRef<'_>, ShardTime) -> Option<T>,
     ) -> Option<(Vec<T>, ShardTime)> {
-        let (found, time, evicts) = self.read_leased(namespace, confirmed, |memory, time| {
-            memory
-                .definition(namespace)
-                .ok()
-                .filter(|it| it.one_shard)?;
-            let mut found = Vec::with_capacity(names.len());
-            for row in memory.rows_of(namespace, names) {
-                found.push(match row {
-                    Some(row) => read(row, time)?,
-                    None => T::default(),
-                });
-            }
-            Some((found, time, memory.evicts(namespace)))
+        let attempt = |are_clean: bool| {
+            self.read_leased(namespace, confirmed, |memory, time| {
+                let definition = memory.definition(namespace).ok();
+                definition.filter(|it| it.requires_one_shard() || (it.one_shard && are_clean))?;
+                let mut found = Vec::with_capacity(names.len());
+                for row in memory.rows_of(namespace, names) {
+                    found.push(match row {
+                        Some(row) => read(row, time)?,
+                        None => T::default(),
+                    });
+                }
+                Some((found, time, memory.evicts(namespace)))
+            })
+        };
+        // Redis databases, which are read most, need not ask the directory.
+        let (found, time, evicts) = attempt(false).or_else(|| {
+            let term = self.clean_in(namespace, names)?;
+            attempt(true).filter(|_| self.term() == Some(term))
         })?;
         if evicts {
             self.used(
@@ -115,6 +120,17 @@ impl ShardHome {
             );
         }
         Some((found, time))
+    }
+
+    /// The home's term, if all that was acknowledged of these keys is applied.
+    fn clean_in(&self, namespace: NamespaceId, names: &[&[u8]]) -> Option<Term> {
+        let keys = names
+            .iter()
+            .map(|name| CacheKey::long(namespace, name).ok());
+        let keys: Vec<CacheKey> = keys.collect::<Option<_>>()?;
+        let (home, now) = (self.home.lock(), now());
+        let home = home.as_ref()?;
+        (!keys.iter().any(|key| home.may_be_dirty(now, key))).then(|| home.term())
     }
 
     /// What a key holds, with the version that its line would show.
@@ -132,7 +148,7 @@ impl ShardHome {
         };
         let (found, evicts) = self.read_leased(namespace, confirmed, |memory, time| {
             let definition = memory.definition(namespace).ok()?;
-            if definition.redis.is_some() || (may_be_dirty && !definition.one_shard) {
+            if definition.redis.is_some() || (may_be_dirty && !definition.requires_one_shard()) {
                 return None;
             }
             let found = match memory.row(namespace, key.name()) {
