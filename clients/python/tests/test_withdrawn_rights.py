@@ -178,6 +178,36 @@ def test_a_node_that_was_paused_serves_no_removed_user_and_refuses_no_other(own:
             assert link.readline() != b"+OK\r\n"
 
 
+def test_a_node_that_was_paused_gives_the_blocked_commands_of_a_removed_user_nothing(own: Deployment) -> None:
+    gone, stays = (own.user(who, "cache use *") for who in ("gone", "stays"))
+    status = json.loads(own.ctl("status", "-o", "json"))
+    leaders = {shard["leader"] for shard in status["shards"]}
+    name = next(node["name"] for node in status["nodes"] if node["node_id"] not in leaders)
+    at = int(name.removeprefix("node-")) - 1
+    with ExitStack() as stack:
+        writer = stack.enter_context(redis(own, (at + 1) % 3, stays))
+        until("the database exists", lambda: command(writer, "SET before 1") == b"+OK\r\n")
+        waits = [stack.enter_context(redis(own, at, gone)) for _ in range(16)]
+        for number, link in enumerate(waits):
+            send(link, "BLPOP list 0" if number % 2 else "XREAD BLOCK 0 STREAMS stream 0")
+
+        def are_all_blocked() -> bool:
+            return b"blocked_clients:16" in writer.read(int(command(writer, "INFO clients")[1:]) + 2)
+
+        until("all wait", are_all_blocked)
+        own.signal(at, signal.SIGSTOP)
+        others = ",".join(address for address in own.endpoints if address != own.endpoints[at])
+        own.ctl(f"--endpoints={others}", "--only-endpoints", "user", "rm", "gone")
+        assert command(writer, "RPUSH list" + " secret" * 8) == b":8\r\n"
+        command(writer, "XADD stream * field secret")
+        writer.readline()
+        own.signal(at, signal.SIGCONT)
+        for link in waits:
+            with suppress(OSError):
+                assert not link.readline().startswith(b"*")
+        assert command(writer, "LLEN list") == b":8\r\n"
+
+
 def test_a_node_without_the_meta_shard_serves_only_what_is_vital(own: Deployment) -> None:
     def ask(user: User, method: str, **fields: Any) -> Any:
         with closing(http.client.HTTPSConnection(own.http_addresses[0], timeout=LIMIT, context=own.tls)) as call:

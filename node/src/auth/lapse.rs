@@ -120,6 +120,15 @@ impl Right {
         }
     }
 
+    /// True if the caller has the right, by a copy of the users that is recent enough.
+    #[must_use]
+    pub fn holds(&self) -> bool {
+        self.0.as_ref().is_none_or(|watched| {
+            watched.access.check_lease(Urgency::Vital).is_ok()
+                && (watched.check)(&watched.access).is_ok()
+        })
+    }
+
     /// Checks the right again if the rules have changed, or the token has expired.
     ///
     /// # Errors

@@ -84,9 +84,10 @@ impl Blocked {
         let Some(waiter) = &self.waiter else {
             return pending().await;
         };
+        let mut watched = self.right.clone();
         tokio::select! {
-            () = waiter.woken() => {}
-            _ = Box::pin(self.right.lapsed()) => {}
+            () = waiter.woken(|| self.right.holds()) => {}
+            _ = Box::pin(watched.lapsed()) => {}
         }
     }
 }
@@ -107,10 +108,15 @@ impl Session {
         let Some(waiter) = &blocked.waiter else {
             return false;
         };
-        match waiter.leave(CALL_TIMEOUT, !self.is_closing).await {
-            Ending::Served(reply) => self.replies.extend_from_slice(&reply),
-            Ending::Unknown if blocked.call.command.writes() => self.answer(Err(UNKNOWN)),
-            Ending::Woken | Ending::Unknown => return false,
+        let (is_closing, writes) = (self.is_closing, blocked.call.command.writes());
+        let may_take = || !is_closing && blocked.right.holds();
+        match waiter.leave(CALL_TIMEOUT, may_take).await {
+            // The home asks only about those that take something. A reader without its right tries again, and is refused.
+            Ending::Served(reply) if writes || blocked.right.holds() => {
+                self.replies.extend_from_slice(&reply);
+            }
+            Ending::Unknown if writes => self.answer(Err(UNKNOWN)),
+            Ending::Served(_) | Ending::Woken | Ending::Unknown => return false,
         }
         true
     }

@@ -269,32 +269,33 @@ impl Group {
 }
 
 impl Waiter {
-    /// Returns when its command has its outcome. Each poll vouches for its client, so look at the socket first. Cancel safe.
-    pub async fn woken(&self) {
-        while !self.answer(true) {
+    /// Returns when its command has its outcome. At each poll `may_take` vouches for its client, so look at the socket
+    /// first. Cancel safe.
+    pub async fn woken(&self, may_take: impl Fn() -> bool) {
+        while !self.answer(&may_take) {
             self.wake.notified().await;
         }
     }
 
-    /// Tells the home whether the client is connected, if that has asked. True if the command has its outcome.
-    fn answer(&self, is_connected: bool) -> bool {
+    /// Tells the home whether the client may take an element, if that has asked. True if the command has its outcome.
+    fn answer(&self, may_take: impl Fn() -> bool) -> bool {
         let state = &mut *self.group.state.lock();
         let Some(member) = state.members.get_mut(&self.id) else {
             return false;
         };
         if std::mem::take(&mut member.is_asked) {
-            state.answers.push((self.id, is_connected));
+            state.answers.push((self.id, may_take()));
             self.group.changed.notify_one();
         }
         member.is_woken
     }
 
     /// Ends the wait of a command. Only the home can tell whether that has run, so this waits for it, up to `patience`.
-    /// A client that `is_connected` may still be served meanwhile.
-    pub async fn leave(&self, patience: Duration, is_connected: bool) -> Ending {
+    /// A client that `may_take` an element may still be served meanwhile.
+    pub async fn leave(&self, patience: Duration, may_take: impl Fn() -> bool) -> Ending {
         let ended = async {
             loop {
-                self.answer(is_connected);
+                self.answer(&may_take);
                 if let Some(ending) = self.try_leave() {
                     return ending;
                 }
