@@ -73,3 +73,12 @@ def test_a_restored_field_has_the_time_that_is_left(tmp_path: Path) -> None:
             cluster.stop()
     assert abs(ends[0][0] - ends[1][0]) <= 2
     assert ends[0][1] == ends[1][1] == -1
+
+
+def test_a_full_database_takes_ttls(cluster: Cluster, wires: list[Wire]) -> None:
+    cluster.ctl("cache", "ns", "create", "redis-43", "--one-shard", "--max-bytes", "2000")
+    wire = wires[0]
+    assert wire("SELECT", 43) == "+OK"
+    added = wire.pipeline([["HSET", "h", at, "x" * 20] for at in range(100)])
+    assert str(added[-1]).startswith("-OOM")
+    assert wire("HEXPIRE", "h", HOUR, "FIELDS", 2, 0, 1) == [1, 1]

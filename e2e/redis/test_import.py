@@ -6,7 +6,7 @@ import signal
 import subprocess
 import threading
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -116,12 +116,12 @@ def test_keys_that_do_not_fit_are_listed_and_the_others_copied(it: Setup) -> Non
     assert it.target.pipeline([count, add, count]) == [1, 1, 2]
 
 
-def test_fields_keep_their_ttls(it: Setup) -> None:
+def test_fields_keep_their_ttls(it: Setup, real: Wire) -> None:
+    it = replace(it, source=real, address="{}:{}".format(*real.socket.getpeername()))
     fill(it.source, LARGE)
     wanted = {"hash": [""], "large:hash": [f"field-{at}" for at in range(1, LARGE)]}
     for key, fields in wanted.items():
-        if str(it.source("HEXPIRE", key, TTL // 2, "FIELDS", len(fields), *fields)).startswith("-ERR unknown"):
-            pytest.skip("it needs Redis 7.4 or later: set LOCKSTEP_REDIS")
+        assert it.source("HEXPIRE", key, TTL // 2, "FIELDS", len(fields), *fields) == [1] * len(fields)
     it.run()
     it.assert_same()
     for key, fields in wanted.items():

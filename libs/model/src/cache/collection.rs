@@ -115,11 +115,12 @@ impl Collection {
         self.len() == 0
     }
 
-    /// What it counts towards its namespace's limit. A hash counts the same in both of its forms.
+    /// What it counts towards its namespace's limit. A hash counts the same in both of its forms, and with TTLs, so
+    /// that a full namespace can still be given some.
     #[must_use]
     pub fn counted_bytes(&self) -> u64 {
         match self.kind() == Kind::Hash {
-            true => flat_hash::length(self) as u64 + self.ttls().map_or(0, Self::bytes),
+            true => flat_hash::length(self) as u64,
             false => self.bytes(),
         }
     }
