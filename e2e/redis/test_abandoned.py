@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from cluster import Cluster
-from relay import Relay
+from relay import RelayedCluster
 
 from wire import Wire, encode
 
@@ -57,6 +57,22 @@ def test_a_node_that_has_stood_still_runs_only_the_input_of_clients_that_wait(no
     assert Wire(nodes.redis_addresses[home])("GET", "state") == b"paid"
 
 
+def test_the_end_of_the_input_is_seen_behind_a_long_pipeline(nodes: Cluster) -> None:
+    home = leader(nodes)
+    paused = (home + 1) % 3
+    old = Wire(nodes.redis_addresses[paused])
+    assert old("PING") == "+PONG"
+    old.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
+    nodes.signal(paused, signal.SIGSTOP)
+    try:
+        old.socket.sendall(encode("SET", "state", "pending") + encode("SET", "more", "x" * 1_000) * 300)
+        give_up(old)
+        assert Wire(nodes.redis_addresses[home])("SET", "state", "paid") == "+OK"
+    finally:
+        nodes.signal(paused, signal.SIGCONT)
+    assert [old.read(), Wire(nodes.redis_addresses[home])("GET", "state")] == [None, b"paid"]
+
+
 def test_a_command_is_not_sent_to_the_next_leader_once_its_client_has_gone(nodes: Cluster) -> None:
     home = leader(nodes)
     gone, patient = (Wire(nodes.redis_addresses[(home + 1) % 3]) for _ in range(2))
@@ -68,21 +84,6 @@ def test_a_command_is_not_sent_to_the_next_leader_once_its_client_has_gone(nodes
         assert [patient("INCR", "n"), gone.read(), patient("GET", "state")] == [1, None, b"new"]
     finally:
         nodes.kill(home)
-
-
-class RelayedCluster(Cluster):
-    """Each node reaches each other one through a relay of its own."""
-
-    def __init__(self, directory: Path) -> None:
-        self.relays: dict[tuple[int, int], Relay] = {}
-        super().__init__(directory, 3, {"SHARDS": "1"}, front_ends=True)
-
-    def _settings_of(self, at: int) -> dict[str, str]:
-        peers = dict(enumerate(f"127.0.0.1:{port}" for port in self._ports[3:6]))
-        for to in peers.keys() - {to for source, to in self.relays if source == at}:
-            self.relays[at, to] = Relay(peers[to])
-        dial = ",".join(f"{peer}={self.relays[at, to].address}" for to, peer in peers.items())
-        return super()._settings_of(at) | {"DIAL": dial}
 
 
 @pytest.mark.parametrize("late", ["SET state pending", "FLUSHDB"])
@@ -104,5 +105,3 @@ def test_a_command_that_is_delayed_on_its_way_to_the_leader_does_nothing(tmp_pat
         assert [gone.read(), patient.read(), patient("GET", "state")] == [None, 1, b"paid"]
     finally:
         cluster.stop()
-        for relay in cluster.relays.values():
-            relay.close()

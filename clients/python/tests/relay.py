@@ -5,6 +5,9 @@ import queue
 import socket
 import threading
 import time
+from pathlib import Path
+
+from cluster import Cluster
 
 
 class Relay:
@@ -63,6 +66,26 @@ class Relay:
             if delay := self.delay:
                 self._held.put(None)
             chunks.put((time.monotonic() + delay if delay else 0, data))
+
+
+class RelayedCluster(Cluster):
+    """Each node reaches each other one through a relay of its own."""
+
+    def __init__(self, directory: Path) -> None:
+        self.relays: dict[tuple[int, int], Relay] = {}
+        super().__init__(directory, 3, {"SHARDS": "1"}, front_ends=True)
+
+    def _settings_of(self, at: int) -> dict[str, str]:
+        peers = dict(enumerate(f"127.0.0.1:{port}" for port in self._ports[3:6]))
+        for to in peers.keys() - {to for source, to in self.relays if source == at}:
+            self.relays[at, to] = Relay(peers[to])
+        dial = ",".join(f"{peer}={self.relays[at, to].address}" for to, peer in peers.items())
+        return super()._settings_of(at) | {"DIAL": dial}
+
+    def stop(self) -> None:
+        super().stop()
+        for relay in self.relays.values():
+            relay.close()
 
 
 def _answer(node: socket.socket, client: socket.socket) -> None:

@@ -1,15 +1,18 @@
 """A copy of an administrative change that arrives late does not undo what came after it."""
 
 import asyncio
+import json
 import subprocess
+from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
 from cluster import Cluster
 from proxy import DENIED, LOST, NO_LEADER, Proxy
+from relay import RelayedCluster
 
-from lockstep import LockstepError, RefusedError, Transaction
+from lockstep import LockstepError, RefusedError, Transaction, aio
 from lockstep.connection.wire import CACHE, QUEUES, TOPICS, Method
 
 
@@ -118,6 +121,33 @@ async def test_a_transaction_that_has_timed_out_does_not_overwrite_a_later_put(
         with pytest.raises(grpc.aio.AioRpcError, match="after its deadline"):
             await deliver(node, *copy_of(proxy, CACHE.Transact))
         assert (await cache.get("state")).value == b"paid"
+
+
+async def test_a_transaction_does_not_reach_the_leader_after_its_deadline(tmp_path: Path) -> None:
+    cluster = RelayedCluster(tmp_path)
+    try:
+        cluster.ctl("cache", "ns", "create", "orders", "--one-shard")
+        status = json.loads(cluster.ctl("status", "-o", "json"))
+        name = next(it["name"] for it in status["nodes"] if it["node_id"] == status["shards"][-1]["leader"])
+        home = int(name.removeprefix("node-")) - 1
+        follower = (home + 1) % 3
+        async with (
+            aio.connect(cluster.endpoints[follower], only_endpoints=True, request_timeout=0.25) as hasty,
+            aio.connect(cluster.endpoints[home], only_endpoints=True) as other,
+        ):
+            late, cache, link = hasty.cache("orders"), other.cache("orders"), cluster.relays[follower, home]
+            await cache.transact(Transaction().put("state", "new"))
+            await late.transact(Transaction().put("state", "new"))
+            # Less than a change without a deadline may take.
+            link.delay = 0.9
+            with pytest.raises(LockstepError):
+                await late.transact(Transaction().put("state", "pending"))
+            await cache.transact(Transaction().put("state", "paid"))
+            link.drain()
+            await late.transact(Transaction().put("behind", "it"))
+            assert (await cache.get("state")).value == b"paid"
+    finally:
+        cluster.stop()
 
 
 async def test_a_client_that_knows_no_clock_of_the_cluster_is_told_one(proxy: Proxy, name: str) -> None:

@@ -41,7 +41,7 @@ use crate::{
     process::{ticks::Ticks, version},
     replica::{Replica, Replicas, closed::Closed, copy_check::CopyCheck, state_turns::Turns},
 };
-pub use request_scope::for_request;
+pub use request_scope::{for_request, time_left, with_deadline};
 use tries::{Next, Tries};
 
 /// How long a request looks for a leader before it is refused. Longer than an election, short
@@ -181,7 +181,7 @@ impl Router {
             let mut hint = None;
             let mut tries = Tries::new(shard, request);
             loop {
-                if request_scope::time_left() == Some(Duration::ZERO) {
+                if time_left() == Some(Duration::ZERO) {
                     return Err(tries.late());
                 }
                 let error = match self.attempt(shard, request, hint.take()).await {
@@ -254,7 +254,7 @@ impl Router {
             .ok_or(RequestError::NotLeader { leader: None })?;
         let replaced = replaced(follow, leader);
         let bytes = request.change_bytes();
-        let deadline = bytes.and_then(|bytes| self.transit_deadline(leader, bytes));
+        let deadline = bytes.and_then(|bytes| self.transit_deadline(leader, bytes, time_left()));
         tokio::select! {
             answer = peer.execute.call(shard, request, deadline) => answer,
             // The one that was asked has been deposed; its answer may never come.

@@ -16,7 +16,7 @@ use prost::Message;
 use super::context::EntryPoint;
 use crate::{
     auth::{Call, NumberedRequest},
-    cluster::router::{RouteError, Router, for_request, unexpected},
+    cluster::router::{RouteError, Router, for_request, unexpected, with_deadline},
     error::{fault::Fault, reason::Reason},
     net::peer::clocks::ClockReading,
     process::{
@@ -40,7 +40,8 @@ pub(super) fn once<'a, R: Message + Default + 'static>(
     let deadline = call.caller().deadline.map(|it| local_deadline(entry, it));
     let (request, deadline) = match (call.numbered(), deadline.transpose()) {
         (_, Err(late)) => return Box::pin(future::err(late)),
-        (None, Ok(_)) => return body,
+        (None, Ok(None)) => return body,
+        (None, Ok(deadline)) => return Box::pin(with_deadline(deadline, body)),
         (Some(request), Ok(deadline)) => (request, deadline),
     };
     Box::pin(async move {
@@ -71,7 +72,7 @@ async fn run(
     if let Some(response) = begin(&router, request).await? {
         return Ok(response);
     }
-    match for_request(request.id, deadline, body).await {
+    match for_request(request.id, with_deadline(deadline, body)).await {
         Ok(response) => finish(&router, request, &response).await.map(|()| response),
         // Another copy may have been quicker.
         Err(over) if over.reason == Reason::SerialForgotten => {

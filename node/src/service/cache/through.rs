@@ -26,7 +26,7 @@ use super::{
     forward::{self, Repeat, Retry},
     here::carry_out_here,
 };
-use crate::{error::fault::Fault, service::context::NodeContext};
+use crate::{cluster::router::time_left, error::fault::Fault, service::context::NodeContext};
 
 /// What became of one operation.
 type Done = Result<Outcome, Fault>;
@@ -125,7 +125,7 @@ impl<'a> Request<'a> {
         });
         let (waited_ms, deadline) = (now().since(self.sent).0, self.retry.deadline);
         let bytes = execute.as_ref().map_or(0, Message::encoded_len);
-        let arrival = self.context.router.transit_deadline(home.1, bytes);
+        let arrival = (self.context.router).transit_deadline(home.1, bytes, time_left());
         let answer = forward::call(self.context, home, deadline, |mut client, to| async move {
             let request = wire::ExecuteInCacheRequest {
                 to: Some(to),

@@ -38,15 +38,15 @@ pub(super) async fn receive_arrived(
     read.and_then(Result::ok).unwrap_or(0)
 }
 
-/// Returns when the input has ended or failed. Once it has `limit` bytes, it reads no more, and never returns. Cancel safe.
+/// Returns when the input has ended or failed. It reads only while `has_room` allows the input such a length. Cancel safe.
 pub(super) fn end_within(
     reader: &mut ReadHalf<Connection>,
     input: &mut BytesMut,
-    limit: usize,
+    mut has_room: impl FnMut(usize) -> bool,
 ) -> impl Future<Output = ()> {
     poll_fn(move |cx| {
-        while input.len() < limit {
-            let mut stack = [MaybeUninit::uninit(); 1 << 10];
+        while has_room(input.len()) {
+            let mut stack = [MaybeUninit::uninit(); 4 << 10];
             let mut buffer = ReadBuf::uninit(&mut stack);
             let read = ready!(Pin::new(&mut *reader).poll_read(cx, &mut buffer));
             if read.is_err() || buffer.filled().is_empty() {

@@ -82,7 +82,9 @@ async fn send(
         .grant(context.broker.buffers());
     let reply_credit = credit.bytes as u64;
     let bytes = jobs.iter().map(|job| job.task.weight()).sum();
-    let arrival = context.router.transit_deadline(home.1, bytes);
+    let earliest = jobs.iter().map(|job| job.task.deadline).min();
+    let time_left = earliest.map(|it| it.saturating_duration_since(Instant::now()));
+    let arrival = context.router.transit_deadline(home.1, bytes, time_left);
     // A program that begins just in time still has to commit.
     let deadline = latest.deadline + forward::GRACE;
     let answer = forward::call(context, home, deadline, |mut client, to| async move {

@@ -20,6 +20,7 @@ use tokio::{
 
 use super::{check::checked, flush, remote, runner::Runner, window::Window};
 use crate::{
+    cluster::router::time_left,
     error::{fault::Fault, reason::Reason},
     service::{
         broker::DatabaseId,
@@ -73,7 +74,7 @@ pub(in crate::service::cache) async fn submit(
         language,
         code,
         may_block,
-        deadline: began + CALL_TIMEOUT,
+        deadline: began + time_left().map_or(CALL_TIMEOUT, |left| left.min(CALL_TIMEOUT)),
         forwarded: None,
         reply_credit: 0,
     };
