@@ -116,7 +116,8 @@ fn events<'a>(
                     true => [own, sets_ttl(name, args).then_some(EXPIRE)],
                     false => [
                         own.filter(|it| removes_elements(it.1)),
-                        change.had_value.then_some(DEL),
+                        // With a deadline that has passed, `HSETEX` creates the key before it empties it.
+                        (change.had_value || name == "hsetex").then_some(DEL),
                     ],
                 };
                 events.extend(main.into_iter().chain(next).map(|event| (event, key)));
