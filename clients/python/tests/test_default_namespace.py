@@ -43,7 +43,7 @@ async def test_it_takes_back_local_later_and_shows_its_writes(client: aio.Client
     await cache.create()
     await cache.update(write_policy="back-local", write_back_delay=10)
     await cache.put("key", "uncommitted")
-    assert [entry.key async for entry in cache.scan()] == ["key"]
+    assert [entry.key for entry in (await cache.scan()).items] == [b"key"]
     await cache.update(write_policy="back")
 
 
