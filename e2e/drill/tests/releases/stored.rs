@@ -124,6 +124,7 @@ impl Recorded {
             } else if self.release == "7f1a9c18" {
                 recount_hashes(&asked, &mut then);
             }
+            shorten_scores(&mut then);
             let now = ask(cluster, &asked).await?;
             ensure!(
                 includes(&now, &then),
@@ -157,6 +158,13 @@ impl Recorded {
             }
         }
         Ok(())
+    }
+}
+
+/// Up to 0.4.0, the Redis port wrote a score with 17 digits. The number is the same.
+fn shorten_scores(then: &mut Value) {
+    if let Value::String(replies) = then {
+        *replies = replies.replace("$23\r\n1.0000000000000001e+300\r\n", "$6\r\n1e+300\r\n");
     }
 }
 
