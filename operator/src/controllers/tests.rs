@@ -65,6 +65,7 @@ fn every_cache_setting_has_a_field_and_is_read_back() {
             "nearCache": false, "oneShard": true, "requireEncryption": true,
         }),
         json!({"writePolicy": "WriteBackLocal", "backing": {"redis": {"secretName": "redis"}}}),
+        json!({"oneShard": false}),
     ];
     let definitions = specs.map(define::<SyncCache>);
     let settings = definitions.each_ref().map(cache::service::settings);
