@@ -4888,4 +4888,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 2972298517 500277
+# Checksum: 3602232112 500369
