@@ -35,7 +35,7 @@ class NativeKeys(Kind):
         """Create the namespace."""
         super().__init__(access)
         self.rpc = access.rpc()
-        self.rpc(CACHE.CreateNamespace, name=NAME)
+        self.rpc(CACHE.CreateNamespace, name=NAME, settings={"spread": True})
         self.pages: list[int] = []
         self._numbers, self._serials = itertools.count(), itertools.count(1)
 

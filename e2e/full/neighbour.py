@@ -50,7 +50,7 @@ class Neighbour:
         """Return when it has done each of its steps once."""
         user = cluster.user("small", "lock use small/*", "queue use small", "cache use small")
         cluster.ctl("queue", "create", "small")
-        cluster.ctl("cache", "ns", "create", "small")
+        cluster.ctl("cache", "ns", "create", "small", "--spread")
         context = multiprocessing.get_context("spawn")
         self._pipe, theirs = context.Pipe()
         self._process = context.Process(target=_run, args=(theirs, endpoints, cluster.ca, user.token), daemon=True)

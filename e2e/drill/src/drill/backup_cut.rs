@@ -8,7 +8,7 @@ mod load;
 use std::{path::Path, time::Duration};
 
 use anyhow::Context as _;
-use lockstep_client::{Client, NamespaceSettings};
+use lockstep_client::{Client, NamespaceOptions};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
     console::say,
@@ -143,8 +143,8 @@ async fn measure_reads(
     figures: &mut Figures,
 ) -> anyhow::Result<()> {
     let client = Client::connect(client_config(cluster.endpoints())).await?;
-    let settings = NamespaceSettings::default();
-    client.namespaces().create("bulk", &settings).await?;
+    let options = NamespaceOptions::new().spread(true);
+    client.namespaces().create_with("bulk", &options).await?;
     let mut rng = StdRng::seed_from_u64(seed);
     for _ in 0..BATCHES {
         let entry = |_| {

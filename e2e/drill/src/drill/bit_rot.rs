@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
-use lockstep_client::{Cache, Client, ClientConfig, NamespaceSettings, QueueSettings};
+use lockstep_client::{Cache, Client, ClientConfig, NamespaceOptions, QueueSettings};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions},
     console::say,
@@ -264,7 +264,7 @@ async fn run(
     client.queues().create(NAME, &settings).await?;
     client
         .namespaces()
-        .create(NAME, &NamespaceSettings::default())
+        .create_with(NAME, &NamespaceOptions::new().spread(true))
         .await?;
     let mut values = Values {
         cache: client.cache(NAME),

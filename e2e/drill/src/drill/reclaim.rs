@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
-use lockstep_client::{Client, Message, NamespaceSettings, QueueSettings};
+use lockstep_client::{Client, Message, NamespaceOptions, QueueSettings};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions},
     console::say,
@@ -59,8 +59,8 @@ impl MostlyDead {
     /// # Errors
     /// If a request fails.
     pub async fn write(&self, client: &Client) -> anyhow::Result<()> {
-        let settings = NamespaceSettings::default();
-        client.namespaces().create(NAME, &settings).await?;
+        let options = NamespaceOptions::new().spread(true);
+        client.namespaces().create_with(NAME, &options).await?;
         let (cache, queues) = (client.cache(NAME), client.queues());
         for first in (0..self.values).step_by(ONE_IN) {
             let keys = first..self.values.min(first + ONE_IN);

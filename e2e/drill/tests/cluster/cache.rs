@@ -41,7 +41,9 @@ impl Client {
         Ok(clients)
     }
 
-    async fn create(&mut self, settings: pb::NamespaceSettings) -> anyhow::Result<()> {
+    /// Spread, so that the keys have homes on all nodes.
+    async fn create(&mut self, mut settings: pb::NamespaceSettings) -> anyhow::Result<()> {
+        settings.spread = !settings.one_shard;
         let request = pb::CreateNamespaceRequest {
             name: NAMESPACE.to_owned(),
             settings: Some(settings),

@@ -78,6 +78,7 @@ impl Expiry {
             name: NAMESPACE.to_owned(),
             settings: Some(pb::NamespaceSettings {
                 write_policy: policy.into(),
+                spread: true,
                 ..Default::default()
             }),
             ..Default::default()

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use lockstep_client::{
-    Client, NamespaceSettings, Producer, QueueSettings, Subscription, WritePolicy,
+    Client, NamespaceOptions, Producer, QueueSettings, Subscription, WritePolicy,
 };
 use lockstep_harness::{
     cluster::{Cluster, Protection},
@@ -178,11 +178,10 @@ async fn define(client: &Client) -> anyhow::Result<()> {
         queues.create(queue, &plain).await?;
         topics.subscribe(TOPIC, Subscription::new(queue)).await?;
     }
-    let settings = NamespaceSettings {
-        write_policy: WritePolicy::Back,
-        ..NamespaceSettings::default()
-    };
-    client.namespaces().create(PROGRESS, &settings).await?;
+    let options = NamespaceOptions::new()
+        .write_policy(WritePolicy::Back)
+        .spread(true);
+    client.namespaces().create_with(PROGRESS, &options).await?;
     Ok(())
 }
 
@@ -194,8 +193,8 @@ async fn connect_redis(
 ) -> anyhow::Result<Option<MultiplexedConnection>> {
     if cluster.options().protection != Protection::Off {
         if source == 0 {
-            let settings = NamespaceSettings::default();
-            client.namespaces().create(REDIS, &settings).await?;
+            let options = NamespaceOptions::new().spread(true);
+            client.namespaces().create_with(REDIS, &options).await?;
         }
         return Ok(None);
     }

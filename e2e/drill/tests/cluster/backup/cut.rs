@@ -4,7 +4,7 @@ use std::{pin::pin, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
-use lockstep_client::{Backup, BackupPart, Client, NamespaceSettings, QueueSettings};
+use lockstep_client::{Backup, BackupPart, Client, NamespaceOptions, QueueSettings};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Medium, READY_LIMIT, with_cluster},
     credentials::channel,
@@ -46,8 +46,8 @@ async fn fill(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     let producer = queues.producer(BALLAST);
     let sent = (0..BALLAST_MESSAGES).map(|_| producer.publish(vec![0; BALLAST_BYTES]));
     try_join_all(sent).await?;
-    let settings = NamespaceSettings::default();
-    client.namespaces().create("c", &settings).await?;
+    let options = NamespaceOptions::new().spread(true);
+    client.namespaces().create_with("c", &options).await?;
     shell(cluster, cluster.dir(), FILL).await.map(drop)
 }
 
