@@ -124,6 +124,12 @@ def test_a_client_is_listed_with_its_last_command(wires: list[Wire]) -> None:
     assert b" cmd=get " in wires[0]("CLIENT", "LIST", "ID", client)
 
 
+def test_what_would_be_ignored_or_changed_is_refused_by_name(wires: list[Wire]) -> None:
+    assert "class m" in wires[0]("CONFIG", "SET", "notify-keyspace-events", "Em")
+    assert "FILTERBY" in wires[0]("COMMAND", "LIST", "FILTERBY", "PATTERN", "x*")
+    assert wires[0]("CLIENT", "SETINFO", "LIB-NAME", "a b").startswith("-ERR LIB-NAME cannot contain spaces")
+
+
 def test_no_touch_is_refused_where_reads_would_still_count(tmp_path: Path) -> None:
     node = Cluster(tmp_path, 1, {"SHARDS": "1"}, front_ends=True)
     try:

@@ -25,6 +25,11 @@ pub(super) fn command(args: &[Bytes]) -> Outcome {
                 .map(|command| Reply::bulk(command.name))
                 .collect(),
         ),
+        ("list", [filter, ..]) if word(filter) == "filterby" => {
+            return Err(Error::new(
+                "Lockstep does not serve FILTERBY of COMMAND LIST: filter the reply",
+            ));
+        }
         ("docs", _) => Reply::Map(Vec::new()),
         ("info", []) => all(),
         ("info", names) if names.len() <= MAX_DESCRIBED => Reply::Array(

@@ -240,7 +240,13 @@ impl Session {
                 Ok(Reply::OK)
             }
             ("setinfo", [what, value]) => {
-                let value = quote(value).replace(char::is_whitespace, "_");
+                if !value.iter().all(u8::is_ascii_graphic) {
+                    return Err(Error::new(format_args!(
+                        "{} cannot contain spaces, newlines or special characters.",
+                        quote(what)
+                    )));
+                }
+                let value = quote(value);
                 match word(what).as_str() {
                     "lib-name" => client.with_profile(|it| it.library = value),
                     "lib-ver" => client.with_profile(|it| it.library_version = value),

@@ -190,6 +190,11 @@ impl Session {
     /// Redis has one setting for all databases. Here it reaches those that the caller may use. A caller that may only read
     /// the selected database, such as Traefik, can add classes to it, but take none from other listeners.
     async fn set_notifications(&self, value: &[u8]) -> Outcome {
+        if value.contains(&b'm') {
+            return Err(Error::new(
+                "Lockstep does not serve the class m of notify-keyspace-events: leave it out",
+            ));
+        }
         let classes = Classes::parse(value).ok_or(Error::fixed(
             "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
         ))?;
