@@ -125,6 +125,7 @@ impl Recorded {
                 recount_hashes(&asked, &mut then);
             }
             shorten_scores(&mut then);
+            add_active_times(&mut then);
             let now = ask(cluster, &asked).await?;
             ensure!(
                 includes(&now, &then),
@@ -166,6 +167,20 @@ fn shorten_scores(then: &mut Value) {
     if let Value::String(replies) = then {
         *replies = replies.replace("$23\r\n1.0000000000000001e+300\r\n", "$6\r\n1e+300\r\n");
     }
+}
+
+/// Up to 0.4.0, a stream's consumer had only a `seen-time`. That is also its `active-time` now.
+fn add_active_times(then: &mut Value) {
+    let Value::String(replies) = then else { return };
+    let mut lines: Vec<String> = replies.split("\r\n").map(str::to_owned).collect();
+    for at in 0..lines.len() {
+        // Before it stand the length of the consumer's array, and the two lines each of `name` and the name.
+        if lines[at] == "seen-time" && lines[at - 6] == "*8" {
+            lines[at - 6] = "*10".to_owned();
+            lines[at + 1] = format!("{0}\r\n$11\r\nactive-time\r\n{0}", lines[at + 1]);
+        }
+    }
+    *replies = lines.join("\r\n");
 }
 
 /// Waits until every node knows where clients reach all of them now.
