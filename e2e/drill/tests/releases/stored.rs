@@ -111,7 +111,10 @@ impl Recorded {
         let answers = lines.lines().map(|line| {
             let mut line: Value = serde_json::from_str(line)?;
             let asked = line["asked"].as_str().context("arguments")?.to_owned();
-            Ok((asked, line["answer"].take()))
+            let mut answer = line["answer"].take();
+            shorten_scores(&mut answer);
+            add_active_times(&mut answer);
+            Ok((asked, answer))
         });
         answers.collect()
     }
@@ -124,8 +127,6 @@ impl Recorded {
             } else if self.release == "7f1a9c18" {
                 recount_hashes(&asked, &mut then);
             }
-            shorten_scores(&mut then);
-            add_active_times(&mut then);
             let now = ask(cluster, &asked).await?;
             ensure!(
                 includes(&now, &then),
