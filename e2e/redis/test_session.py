@@ -1,6 +1,7 @@
 """Pipelines, transactions, and what the server says of itself."""
 
 import json
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -175,8 +176,16 @@ def test_the_keyspace_counts_the_keys_with_a_ttl_and_their_mean(wires: list[Wire
     until("the expired key is not counted", lambda: keyspace() == (2, 0, 0))
 
 
-def test_a_watch_notices_its_key_come_and_expire_but_no_other(wires: list[Wire]) -> None:
-    watcher, bystander, writer = wires
+@pytest.fixture
+def unused(tmp_path: Path) -> Iterator[Cluster]:
+    """Thousands of deletions by earlier tests may count as a change of any absent key."""
+    cluster = Cluster(tmp_path, 3, {"SHARDS": "1"}, front_ends=True)
+    yield cluster
+    cluster.stop()
+
+
+def test_a_watch_notices_its_key_come_and_expire_but_no_other(unused: Cluster) -> None:
+    watcher, bystander, writer = map(Wire, unused.redis_addresses)
     assert writer("SET", "stays", 1) == watcher("WATCH", "k") == bystander("WATCH", "other") == "+OK"
     assert writer("SET", "k", 1, "PX", 1) == "+OK"
     until("its row is swept", lambda: writer("DBSIZE") == 1)
