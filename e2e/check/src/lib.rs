@@ -8,8 +8,8 @@
 //! What the check takes for granted: a shard's log. A command is applied once for each time that it
 //! is delivered, to one state, and a new leader has all that was applied; Raft has its own tests. What
 //! becomes of a log whose voter is removed and comes back is checked apart, in small ([`group`]).
-//! Queues ([`queue`]), the cache ([`cache`]), its receipts ([`cache::receipts`]) and near caches ([`near`]) have models
-//! of their own.
+//! Queues ([`queue`]), the cache ([`cache`]), its receipts ([`cache::receipts`]), near caches ([`near`]) and
+//! read leases ([`read_lease`]) have models of their own.
 //!
 //! What the check leaves to chance, that is, explores in full:
 //! - **The network** never forgets. A command that was sent can be applied at any later time, any
@@ -33,4 +33,5 @@ pub mod locks;
 pub mod near;
 pub mod piece;
 pub mod queue;
+pub mod read_lease;
 pub mod run;

@@ -21,6 +21,7 @@ use lockstep_check::{
     locks::scenario::Scenario,
     near::NearCache,
     queue::Queueing,
+    read_lease::ReplicaReads,
     run::{Report, Subject, check, counterexample},
 };
 
@@ -77,6 +78,8 @@ enum Job {
     Near(NearCache),
     /// The receipts of the cache's programs.
     Receipts(Receipts),
+    /// Reads on followers.
+    Reads(ReplicaReads),
 }
 
 impl Job {
@@ -88,6 +91,7 @@ impl Job {
             Self::Cache(cache) => cache.setting.name,
             Self::Near(near) => near.name(),
             Self::Receipts(receipts) => receipts.name(),
+            Self::Reads(reads) => reads.name(),
         }
     }
 }
@@ -119,6 +123,8 @@ fn jobs(arguments: impl Iterator<Item = String>) -> Option<Vec<Job>> {
     jobs.extend(caches.into_iter().map(Job::Cache));
     jobs.extend(near.into_iter().map(Job::Near));
     jobs.extend(Receipts::all().into_iter().map(Job::Receipts));
+    let reads = ReplicaReads::all(options.is_empty());
+    jobs.extend(reads.into_iter().map(Job::Reads));
     let is_known = |name: &String| jobs.iter().any(|job| job.name() == name);
     if options.iter().any(|option| option != "--quick") || !names.iter().all(is_known) {
         return None;
@@ -143,6 +149,7 @@ fn work(jobs: Vec<Job>) -> Sum {
                         Job::Cache(cache) => judge(&cache, &sum),
                         Job::Near(near) => judge(&near, &sum),
                         Job::Receipts(receipts) => judge(&receipts, &sum),
+                        Job::Reads(reads) => judge(&reads, &sum),
                     }
                 }
             });

@@ -9,7 +9,7 @@
 //! [`lease::Link`] to each home. The *home* of a shard's keys is the node that leads the shard: it
 //! remembers who has which line ([`home::Home`]), and has what owners write committed to the shard's log.
 //! The *memory* is the state that the log leads to. An agent lends copies of its lines to near caches in
-//! clients ([`lender::Lender`]).
+//! clients ([`lender::Lender`]). A follower reads its own replica under a [`read_lease`].
 //!
 //! # Protocol
 //! MESI, in which the home does one operation of a key at a time (as in the home-serialized protocols of
@@ -51,6 +51,7 @@ pub mod message;
 pub mod operation;
 pub mod patches;
 pub mod quota;
+pub mod read_lease;
 pub mod view;
 
 pub use memory::{CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply, Memory};

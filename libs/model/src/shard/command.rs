@@ -7,7 +7,7 @@
 mod codec;
 
 use crate::{
-    cache::CacheCommand,
+    cache::{CacheCommand, read_lease::Changed},
     locks::command::LockCommand,
     meta::backup::RestoreCommand,
     meta::command::MetaCommand,
@@ -89,6 +89,21 @@ impl Command {
                 false
             }
         }
+    }
+
+    /// What it may change for readers of the cache.
+    pub fn cache_changes(&self) -> impl Iterator<Item = Changed<'_>> {
+        let (all, keys) = match self {
+            Self::Cache(command) => (None, Some(command.changes())),
+            Self::Restore(_) => (Some(Changed::All), None),
+            Self::Session(_)
+            | Self::Lock(_)
+            | Self::Expire
+            | Self::Meta(_)
+            | Self::Queue(_)
+            | Self::Clock(_) => (None, None),
+        };
+        all.into_iter().chain(keys.into_iter().flatten())
     }
 
     /// True if doing it twice is the same as doing it once.

@@ -31,7 +31,7 @@ const KEY_BYTES: usize = 12;
 /// A change of a shard's cache memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CacheCommand {
-    /// A namespace is so from now on. One that is not newer than what is known changes nothing.
+    /// A namespace is so from now on. One that is not newer than what is known can only set [`Definition::was_back_local`].
     Set {
         /// The namespace.
         namespace: NamespaceId,

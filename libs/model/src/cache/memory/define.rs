@@ -17,13 +17,14 @@ impl Memory {
         &mut self,
         namespace: NamespaceId,
         revision: u64,
-        definition: Definition,
+        mut definition: Definition,
     ) -> Result<(), CacheRefusal> {
         if self.gone.contains(namespace.0) {
             return Err(CacheRefusal::NamespaceGone { namespace });
         }
         let known = self.namespaces.get(&namespace);
         if known.is_none_or(|known| known.revision < revision) {
+            definition.was_back_local |= known.is_some_and(|it| it.definition.was_back_local);
             match definition.redis {
                 Some(_) => self.index.backed.insert(namespace),
                 None => self.index.backed.remove(&namespace),
@@ -36,6 +37,9 @@ impl Memory {
                 revision,
                 definition,
             };
+            self.namespaces.insert(namespace, known);
+        } else if let Some(mut known) = known.filter(|_| definition.was_back_local).cloned() {
+            known.definition.was_back_local = true;
             self.namespaces.insert(namespace, known);
         }
         Ok(())

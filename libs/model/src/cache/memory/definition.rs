@@ -70,6 +70,9 @@ pub struct Definition {
     /// True if it has `one_shard` only because that is faster. It then takes every later setting that a spread namespace
     /// takes, with the same effect. It never changes.
     pub is_default_placement: bool,
+    /// True once an update has changed its policy to or from [`WritePolicy::BackLocal`]. Only shards know it. Agents go
+    /// by another policy than theirs for a while, so they learn this before the update, and never forget it.
+    pub was_back_local: bool,
     /// What is behind it, if anything. A namespace has one from its beginning to its end, or never.
     pub redis: Option<Redis>,
 }
@@ -87,6 +90,7 @@ impl Default for Definition {
             require_encryption: false,
             one_shard: false,
             is_default_placement: false,
+            was_back_local: false,
             redis: None,
         }
     }
@@ -97,6 +101,12 @@ impl Definition {
     #[must_use]
     pub const fn requires_one_shard(&self) -> bool {
         self.one_shard && !self.is_default_placement
+    }
+
+    /// True if an agent may acknowledge one of its writes before that is committed.
+    #[must_use]
+    pub const fn may_delay_writes(&self) -> bool {
+        self.was_back_local || matches!(self.write_policy, WritePolicy::BackLocal(_))
     }
 
     /// What the shards are told, in a cluster with so many data shards. A namespace that is in one of them by default gets
@@ -130,6 +140,7 @@ impl Encode for Definition {
             require_encryption,
             one_shard,
             is_default_placement,
+            was_back_local,
             redis,
         } = self;
         write_policy.encode_into(out);
@@ -142,7 +153,8 @@ impl Encode for Definition {
                 | u8::from(*require_encryption) << 1
                 | u8::from(evicts) << 2
                 | u8::from(*one_shard) << 3
-                | u8::from(*is_default_placement) << 4,
+                | u8::from(*is_default_placement) << 4
+                | u8::from(*was_back_local) << 5,
         );
         Redis::encode_optional(redis.as_ref(), out);
     }
@@ -158,13 +170,14 @@ impl Decode for Definition {
             ..Self::default()
         };
         let flags = match input.byte()? {
-            flags @ (0..=15 | 24..=31) => flags,
+            flags @ (0..=15 | 24..=47 | 56..=63) => flags,
             tag => return Err(DecodeError::UnknownTag { what: "flags", tag }),
         };
         definition.near_cache = flags & 1 != 0;
         definition.require_encryption = flags & 2 != 0;
         definition.one_shard = flags & 8 != 0;
         definition.is_default_placement = flags & 16 != 0;
+        definition.was_back_local = flags & 32 != 0;
         if flags & 4 != 0 {
             definition.eviction = Eviction::Lru;
         }
