@@ -54,6 +54,7 @@ pub mod log_keeper;
 pub mod members;
 pub mod memory_users;
 pub mod proposer;
+pub mod read_leases;
 pub mod role;
 pub mod room;
 pub mod shard_clock;
@@ -70,6 +71,7 @@ use expiry_clock::ExpiryClock;
 pub use leading::Leading;
 use log_keeper::LogKeeper;
 use proposer::Proposer;
+use read_leases::ReadLeases;
 use shard_clock::ShardClock;
 use waiters::{END, Waiters};
 
@@ -104,6 +106,9 @@ pub struct Replica {
     pub bodies: BodyStore,
     /// The leader's queue.
     pub proposer: Proposer,
+    /// Which followers answer reads of the cache.
+    pub read_leases: Arc<ReadLeases>,
+    decoded: Arc<DecodedBatches>,
     /// What has changed lately, for those who watch.
     pub history: Arc<History>,
     /// Whether it follows its leader, for those who watch.
@@ -167,6 +172,8 @@ impl Replica {
             waiters: Arc::clone(&leading.waiters),
             consumers: Arc::clone(&leading.consumers),
             bodies: storing.bodies,
+            read_leases: Arc::clone(&leading.read_leases),
+            decoded: storing.decoded,
             history: Arc::clone(&leading.history),
             leader_progress: LeaderProgress::default(),
             contact: leader_contact::LeaderContact::new(BootTime::now()),
@@ -412,6 +419,10 @@ impl Replica {
         self.confirm_leadership().await?;
         self.prepare_for(query).await?;
         let mut answer = self.answer(query).await;
+        let shows_keys = matches!(query, Query::Cache(_) | Query::Backup(_));
+        if shows_keys && !self.read_leases.await_visible().await {
+            return Err(self.not_leader());
+        }
         // The machine's time stands still between two batches.
         if let Answer::Queue(QueueAnswer::Queue(Some(view))) = &mut answer {
             view.now = self.time.now();

@@ -135,7 +135,7 @@ impl PeerService for PeerServer {
         }
         let heartbeats = heartbeats.into_iter();
         let answers = (0_u32..).zip(heartbeats).map(move |(place, heartbeat)| {
-            let answer = append(&server, heartbeat);
+            let answer = append(&server, heartbeat, &mut || ());
             async move {
                 let answer = Some(answer.await);
                 pb::HeartbeatAnswer { place, answer }

@@ -151,6 +151,7 @@ pub fn append(to: pb::Addressee, request: AppendEntriesRequest<TypeConfig>) -> p
         prev_log_id: request.prev_log_id.as_ref().map(log_id),
         entries: request.entries.into_iter().map(entry).collect(),
         leader_commit: request.leader_commit.as_ref().map(log_id),
+        ..pb::AppendRequest::default()
     }
 }
 

@@ -5,8 +5,8 @@
 use std::{sync::Arc, time::Instant};
 
 use lockstep_model::{
-    Effect, Refusal, Reply, Revision, SessionId, SessionRefusal, ShardTime, locks::change::Change,
-    session::EndReason,
+    Batch, Effect, LogIndex, Refusal, Reply, Revision, SessionId, SessionRefusal, ShardTime,
+    locks::change::Change, session::EndReason,
 };
 use tokio::sync::Notify;
 
@@ -16,10 +16,11 @@ use super::{
     consumers::Consumers,
     expiry_clock::ExpiryClock,
     history::History,
+    read_leases::ReadLeases,
     shard_clock::ShardClock,
     waiters::{END, Waiters},
 };
-use crate::{process::boot_time::BootTime, storage::EffectSink};
+use crate::{process::boot_time::BootTime, raft::types::LogId, storage::EffectSink};
 
 /// Carries out effects. On a follower nobody waits and no clock runs, and so they do nothing.
 pub struct Effects {
@@ -29,6 +30,7 @@ pub struct Effects {
     consumers: Arc<Consumers>,
     clock: Arc<SessionClock>,
     history: Arc<History>,
+    read_leases: Arc<ReadLeases>,
     state_changed: Arc<Notify>,
 }
 
@@ -43,6 +45,7 @@ impl Effects {
             consumers: Arc::clone(&leading.consumers),
             clock: Arc::clone(&leading.clock),
             history: Arc::clone(&leading.history),
+            read_leases: Arc::clone(&leading.read_leases),
             state_changed: Arc::clone(&leading.state_changed),
         }
     }
@@ -96,6 +99,14 @@ impl EffectSink for Effects {
         }
         // The time is reported after every entry and every snapshot, whatever they contain.
         self.state_changed.notify_waiters();
+    }
+
+    fn applying(&self, entry: LogId, batch: Option<&Batch>) {
+        self.read_leases.apply(entry, batch);
+    }
+
+    fn installing(&self, last: LogIndex) {
+        self.read_leases.install(last);
     }
 
     fn stalled(&self, since: BootTime) {

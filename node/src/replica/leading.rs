@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use lockstep_model::ShardId;
+use lockstep_model::{NodeId, ShardId};
 use tokio::sync::Notify;
 
 use super::{
     clock::SessionClock, consumers::Consumers, expiry_clock::ExpiryClock, history::History,
-    shard_clock::ShardClock, waiters::Waiters,
+    read_leases::ReadLeases, shard_clock::ShardClock, waiters::Waiters,
 };
 use crate::raft::confirmations::Confirmations;
 
@@ -29,6 +29,8 @@ pub struct Leading {
     pub history: Arc<History>,
     /// When followers confirmed the leader.
     pub confirmations: Arc<Confirmations>,
+    /// Which followers answer reads of the cache.
+    pub read_leases: Arc<ReadLeases>,
     /// Notified after every change of the state; shared by the node's replicas.
     pub state_changed: Arc<Notify>,
 }
@@ -36,7 +38,7 @@ pub struct Leading {
 impl Leading {
     /// Empty: nothing is led yet.
     #[must_use]
-    pub fn new(shard: ShardId, lock_shards: usize, state_changed: Arc<Notify>) -> Self {
+    pub fn new(me: NodeId, shard: ShardId, lock_shards: usize, state_changed: Arc<Notify>) -> Self {
         let shard_time = Arc::<ShardClock>::default();
         Self {
             shard,
@@ -47,6 +49,7 @@ impl Leading {
             clock: Arc::new(SessionClock::default()),
             history: Arc::new(History::new(lock_shards)),
             confirmations: Arc::default(),
+            read_leases: Arc::new(ReadLeases::new(me)),
             state_changed,
         }
     }

@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    Batch, Command, DecodeError, NodeId, Outcome, Reply, ShardId, body::Body,
+    Batch, CacheCommand, Command, DecodeError, NodeId, Outcome, Reply, ShardId, body::Body,
     command::MAX_COMMANDS_PER_BATCH,
 };
 use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError};
@@ -29,6 +29,7 @@ use super::{
     consumers::{Consumers, MAX_OFFERED, Offers},
     expiry_clock::ExpiryClock,
     freeze::Gate,
+    read_leases::ReadLeases,
     shard_clock::ShardClock,
     waiters::{Answer, Key, Waiters},
 };
@@ -75,15 +76,26 @@ struct Proposal {
 }
 
 /// A command that has its place in the log's order.
-pub struct Enqueued(oneshot::Receiver<Result<Reply, RequestError>>);
+pub struct Enqueued {
+    answered: oneshot::Receiver<Result<Reply, RequestError>>,
+    /// Set if the reply says something about cached keys.
+    read_leases: Option<Arc<ReadLeases>>,
+}
 
 impl Enqueued {
-    /// Waits for the reply.
+    /// Waits for the reply. That of the cache also waits until no follower shows an older state.
     ///
     /// # Errors
     /// As [`Proposer::propose`].
     pub async fn wait(self) -> Result<Reply, RequestError> {
-        self.0.await.unwrap_or(Err(RequestError::UnknownOutcome))
+        let reply = self
+            .answered
+            .await
+            .or(Err(RequestError::UnknownOutcome))??;
+        match self.read_leases {
+            Some(leases) if !leases.await_visible().await => Err(RequestError::UnknownOutcome),
+            Some(_) | None => Ok(reply),
+        }
     }
 }
 
@@ -93,6 +105,7 @@ pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
     room: Arc<Semaphore>,
     time: Arc<ExpiryClock>,
+    read_leases: Arc<ReadLeases>,
     term: Option<u64>,
     pub(super) gate: Arc<Gate>,
 }
@@ -161,6 +174,7 @@ impl Proposer {
             queue,
             room,
             time,
+            read_leases: Arc::clone(&leading.read_leases),
             term: None,
             gate,
         }
@@ -238,6 +252,7 @@ impl Proposer {
         let bytes = u32::try_from(bodies.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
         let room = (bytes > 0).then(|| Arc::clone(&self.room).try_acquire_many_owned(bytes));
         let (answer, answered) = oneshot::channel();
+        let read_leases = is_about_keys(&command).then(|| Arc::clone(&self.read_leases));
         let proposal = Proposal {
             command,
             bodies,
@@ -247,13 +262,25 @@ impl Proposer {
             _room: room.transpose().map_err(|_| busy())?,
         };
         match self.queue.try_send(proposal) {
-            Ok(()) => Ok(Enqueued(answered)),
+            Ok(()) => Ok(Enqueued {
+                answered,
+                read_leases,
+            }),
             Err(mpsc::error::TrySendError::Full(_)) => Err(busy()),
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 Err(RequestError::NotLeader { leader: None })
             }
         }
     }
+}
+
+/// The list of agents is not: a new leader changes it to learn that no earlier lease is left.
+const fn is_about_keys(command: &Command) -> bool {
+    let is_about_agents = matches!(
+        command,
+        Command::Cache(CacheCommand::Admit { .. } | CacheCommand::Dismiss { .. })
+    );
+    matches!(command, Command::Cache(_) | Command::Restore(_)) && !is_about_agents
 }
 
 struct Worker {

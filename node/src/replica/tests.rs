@@ -124,6 +124,7 @@ async fn a_handover_ends_the_lease_of_the_term_in_which_it_is_sent() {
         shard: replica.shard,
         floor: std::sync::Arc::default(),
         confirmations: replica.confirmations.clone(),
+        read_leases: replica.read_leases.clone(),
     };
     let mut link = network
         .new_client(2, &PeerAddress("no address".to_owned()))

@@ -26,6 +26,7 @@ mod import;
 pub mod inspect;
 mod placement;
 pub mod program;
+mod read_leases;
 mod redis;
 pub mod renewal;
 mod reporting;

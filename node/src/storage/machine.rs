@@ -94,6 +94,12 @@ pub trait EffectSink: Send + Sync + 'static {
     /// replica.
     fn time(&self, _times: Times) {}
 
+    /// An entry is about to be applied, under the machine's lock. Called on every replica, and must not wait.
+    fn applying(&self, _entry: LogId, _batch: Option<&Batch>) {}
+
+    /// The machine is empty, and about to get the state up to this entry.
+    fn installing(&self, _last: LogIndex) {}
+
     /// A heavy entry has held the machine since then, and is about to let go of it. Must not wait.
     fn stalled(&self, _since: BootTime) {}
 
@@ -254,12 +260,13 @@ impl Core {
             rollback,
             batch,
         }: Content,
-        recent: &mut RecentAcks,
+        (recent, sink): (&mut RecentAcks, &dyn EffectSink),
         before_unlock: impl FnOnce(),
     ) -> (ModelApplied, Times) {
         let log_id = entry.log_id;
         crash::part("the application of a log");
         let mut machine = self.machine.write();
+        sink.applying(log_id, batch.as_ref());
         if let Some(migrated) = migrated {
             *machine = migrated;
         }
@@ -375,7 +382,8 @@ impl MachineStore {
         };
         snapshots.refers_to(machine.live_bytes(), machine.cached_keys());
         // An empty machine has no time yet: that starts with the first entry.
-        if applied.last.is_some() {
+        if let Some(last) = applied.last {
+            sink.installing(LogIndex(last.index));
             sink.time(times(&machine));
         }
         sink.restored(revision(&machine));

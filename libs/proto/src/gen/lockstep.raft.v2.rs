@@ -136,6 +136,12 @@ pub struct AppendRequest {
     pub entries: ::prost::alloc::vec::Vec<Entry>,
     #[prost(message, optional, tag = "5")]
     pub leader_commit: ::core::option::Option<LogId>,
+    /// Up to this index, every holder of a read lease has received the entries, and they are committed.
+    #[prost(uint64, tag = "6")]
+    pub visible: u64,
+    /// The follower may hold a read lease: it marks the keys of the entries, and says so before it has stored them.
+    #[prost(bool, tag = "7")]
+    pub wants_receipt: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendResponse {
@@ -182,6 +188,9 @@ pub struct NumberedAppend {
 pub struct ReplicateResponse {
     #[prost(message, repeated, tag = "1")]
     pub answers: ::prost::alloc::vec::Vec<NumberedAnswer>,
+    /// The numbers of the appends that wanted a receipt, and whose keys are marked.
+    #[prost(uint64, repeated, tag = "2")]
+    pub receipts: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NumberedAnswer {
@@ -752,6 +761,32 @@ pub struct RenewCacheLeasesRequest {
     pub namespaces: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "60")]
     pub reports: ::prost::alloc::vec::Vec<CacheReport>,
+    #[prost(message, repeated, tag = "61")]
+    pub read_leases: ::prost::alloc::vec::Vec<ReadLeaseRequest>,
+}
+/// ReadLeaseRequest asks a shard's leader to let a follower answer reads itself.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLeaseRequest {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// Differs between the openings of the follower's replica.
+    #[prost(fixed64, tag = "2")]
+    pub replica: u64,
+}
+/// ReadLease is a `lockstep_model::cache::read_lease::ReadLease`, with the leader's clocks.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLease {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(uint64, tag = "3")]
+    pub floor: u64,
+    #[prost(uint64, tag = "4")]
+    pub expiry_time_ms: u64,
+    /// The same moment by the leader's wall clock.
+    #[prost(uint64, tag = "5")]
+    pub unix_ms: u64,
 }
 /// CacheReport is what an agent tells the home of one shard about namespaces with a limit.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -821,6 +856,9 @@ pub struct RenewCacheLeasesResponse {
     /// One for each quota that was reported, in order.
     #[prost(message, repeated, tag = "60")]
     pub credits: ::prost::alloc::vec::Vec<CacheCredit>,
+    /// Those that are granted.
+    #[prost(message, repeated, tag = "61")]
+    pub read_leases: ::prost::alloc::vec::Vec<ReadLease>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheLeaseAnswer {

@@ -23,7 +23,7 @@ use openraft::{
 };
 use tokio::time::timeout;
 
-use self::late_answers::LateAnswers;
+use self::{append_stream::Leader, late_answers::LateAnswers};
 use super::snapshot_send;
 use crate::{
     cluster::{election_round, router::Router},
@@ -36,6 +36,7 @@ use crate::{
         types::{PeerAddress, Snapshot, TypeConfig, Vote},
         wire,
     },
+    replica::read_leases::ReadLeases,
 };
 
 /// A message did not get through, in words.
@@ -62,6 +63,8 @@ pub struct Network {
     pub floor: Arc<LogFloor>,
     /// Where followers' confirmations go.
     pub confirmations: Arc<Confirmations>,
+    /// Where their receipts go.
+    pub read_leases: Arc<ReadLeases>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -74,7 +77,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             node: NodeId(target),
             address: node.0.clone(),
             floor: self.floor.watch(),
-            confirmations: Arc::clone(&self.confirmations),
+            leader: Leader {
+                confirmations: Arc::clone(&self.confirmations),
+                read_leases: Arc::clone(&self.read_leases),
+            },
             heartbeats: None,
         }
     }
@@ -95,7 +101,7 @@ pub struct Link {
     /// As the group's members have it; the registry's is newer.
     address: String,
     floor: Watched,
-    confirmations: Arc<Confirmations>,
+    leader: Leader,
     /// None unless it carries the heartbeats.
     heartbeats: Option<LateAnswers>,
 }
@@ -147,7 +153,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let peer = self.peer()?;
-        let answer = append_stream::beat(&peer, &self.to, request, &self.confirmations);
+        let answer = append_stream::beat(&peer, &self.to, request, &self.leader);
         let answer = timeout(option.soft_ttl(), answer).await;
         answer
             .map_err(|_| unreachable("no answer in time"))?
@@ -171,17 +177,16 @@ impl RaftNetworkV2<TypeConfig> for Link {
         Box::pin(async move {
             let to = self.to.clone();
             let floor = self.floor.clone();
-            let confirmations = Arc::clone(&self.confirmations);
+            let leader = self.leader.clone();
             let peer = self.peer()?;
             let answers = if let Some(late) = &self.heartbeats
                 && let Some(request) = input.next().await
             {
                 let expected = request.prev_log_id;
-                let beat =
-                    async move { append_stream::beat(&peer, &to, request, &confirmations).await };
+                let beat = async move { append_stream::beat(&peer, &to, request, &leader).await };
                 stream::iter(late.answer(expected, option.hard_ttl(), beat).await).boxed()
             } else {
-                append_stream::open(peer, to, input, floor, confirmations)
+                append_stream::open(peer, to, input, floor, leader)
             };
             Ok(answers.map_ok(|result| result.map_err(Into::into)).boxed())
         })
@@ -233,7 +238,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         // Raft may be in a later term than whoever asked for the handover.
         let term = request.from_leader().leader_id.term;
-        self.confirmations.give_up_lease(term);
+        self.leader.confirmations.give_up_lease(term);
         if let Some(replica) = self.router.replica(ShardId(self.to.shard)) {
             replica.handover.begins(term, BootTime::now());
         }

@@ -16,16 +16,21 @@ use crate::{
     storage::migration::first_entries,
 };
 
-/// Hands a request to its replica, when the result is first polled.
+/// Marks the keys of a request at once, and calls `on_receipt` if the leader waits for that. Hands the request to its replica
+/// when the result is first polled.
 pub(super) fn append(
     server: &PeerServer,
     mut request: pb::AppendRequest,
+    on_receipt: &mut dyn FnMut(),
 ) -> impl Future<Output = pb::AppendResponse> + use<> {
     let replica = server.replica(request.to.take()).and_then(|replica| {
         let leader = request.vote.unwrap_or_default().node_id;
         let admitted = server.router()?.copy_check.admits(leader, replica.shard);
         admitted.map(|()| replica).map_err(Status::unavailable)
     });
+    if replica.as_ref().is_ok_and(|replica| replica.mark(&request)) {
+        on_receipt();
+    }
     let node = server.context().ok();
     async move {
         let replica = match replica {

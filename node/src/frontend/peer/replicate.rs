@@ -16,7 +16,10 @@ use tonic::{Status, Streaming};
 
 use self::unanswered::Unanswered;
 use super::{PeerServer, append::append, malformed};
-use crate::{net::peer::sender::Sender, raft::wire};
+use crate::{
+    net::peer::{replicate::NO_ANSWER, sender::Sender},
+    raft::wire,
+};
 
 /// Messages that are read before the replicas get what they brought.
 const READS_PER_TURN: usize = 16;
@@ -31,6 +34,8 @@ pub struct Replicating {
     /// Whose stream it is, once it has brought something.
     leader: Option<u64>,
     unanswered: Unanswered,
+    /// Those that are yet to be sent.
+    receipts: Vec<u64>,
 }
 
 impl Replicating {
@@ -45,6 +50,7 @@ impl Replicating {
             requests,
             leader: None,
             unanswered: Unanswered::default(),
+            receipts: Vec::new(),
         }
     }
 
@@ -65,9 +71,14 @@ impl Replicating {
     fn pass_on(&mut self, numbered: pb::NumberedAppend) -> Result<(), Status> {
         let request = numbered.append.unwrap_or_default();
         self.check_leader(&request)?;
-        let server = &self.server;
-        let carry_out = |request| append(server, with_own_bytes(request));
-        self.unanswered.add(numbered.number, request, carry_out);
+        let (server, number) = (&self.server, numbered.number);
+        let mut on_receipt = || {
+            if number != NO_ANSWER {
+                self.receipts.push(number);
+            }
+        };
+        let carry_out = |request| append(server, with_own_bytes(request), &mut on_receipt);
+        self.unanswered.add(number, request, carry_out);
         Ok(())
     }
 }
@@ -104,10 +115,11 @@ impl Stream for Replicating {
             }
         }
         let answers = self.unanswered.gather(cx);
-        if answers.is_empty() {
+        let receipts = std::mem::take(&mut self.receipts);
+        if answers.is_empty() && receipts.is_empty() {
             return Poll::Pending;
         }
-        Poll::Ready(Some(Ok(pb::ReplicateResponse { answers })))
+        Poll::Ready(Some(Ok(pb::ReplicateResponse { answers, receipts })))
     }
 }
 

@@ -39,6 +39,9 @@ pub fn weight(request: &pb::AppendRequest) -> usize {
     request.encoded_len().max(MIN_WEIGHT)
 }
 
+/// What is done when a follower says that it has received an append, before it answers that.
+pub type OnReceipt = Box<dyn FnOnce() + Send>;
+
 /// The entries to one peer.
 pub struct Lane {
     client: PeerClient,
@@ -114,6 +117,7 @@ async fn exchange(
     while let Some(message) = answers.message().await? {
         liveness.answered();
         liveness.set_entries_fail(false);
+        outbox.take_receipts(&message.receipts);
         outbox.hand_out(message.answers);
     }
     Ok(())
@@ -143,11 +147,13 @@ impl Pipeline {
         &self,
         request: pb::AppendRequest,
         turn: Turn,
+        on_receipt: Option<OnReceipt>,
     ) -> oneshot::Receiver<pb::AppendResponse> {
         let (answer, answered) = oneshot::channel();
         self.outbox.add(Append {
             request,
             answer,
+            on_receipt,
             _turn: turn,
         });
         answered

@@ -52,12 +52,14 @@ impl Opener {
     async fn try_open(&self, shard: ShardId) -> anyhow::Result<Replica> {
         let floor = Arc::<LogFloor>::default();
         let lock_shards = self.router.directory().lock_shards().count();
-        let leading = Leading::new(shard, lock_shards, Arc::clone(&self.router.state_changed));
+        let state_changed = Arc::clone(&self.router.state_changed);
+        let leading = Leading::new(self.node, shard, lock_shards, state_changed);
         let network = Network {
             router: Arc::clone(&self.router),
             shard,
             floor: Arc::clone(&floor),
             confirmations: Arc::clone(&leading.confirmations),
+            read_leases: Arc::clone(&leading.read_leases),
         };
         let mut log = self.storage.log_store(shard).await?;
         let last = log.get_log_state().await?.last_log_id;

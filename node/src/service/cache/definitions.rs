@@ -7,7 +7,10 @@ use std::{sync::Arc, time::Duration};
 use futures::future::join_all;
 use lockstep_model::{
     Answer, CacheCommand, MetaAnswer, MetaCommand, MetaQuery, Query, Reply, ShardId,
-    cache::id::{NamespaceId, NamespaceName},
+    cache::{
+        id::{NamespaceId, NamespaceName},
+        memory::Definition,
+    },
     meta::{NamespaceRecord, UntoldNamespace},
 };
 use tokio::time::timeout;
@@ -119,6 +122,24 @@ pub async fn look_up(
         return Err(Fault::no_namespace(name));
     };
     Ok(record)
+}
+
+/// Tells the shards of an update to or from `back-local`, before any agent can hear of it. Their followers then read the
+/// namespace no more.
+///
+/// # Errors
+/// If a shard does not answer.
+pub(super) async fn announce_policy(
+    context: &NodeContext,
+    mut present: NamespaceRecord,
+    update: &Definition,
+) -> Result<(), Fault> {
+    if present.definition.may_delay_writes() == update.may_delay_writes() {
+        return Ok(());
+    }
+    present.definition.was_back_local = true;
+    let (namespace, record) = (present.namespace, Some(present));
+    UntoldNamespace { namespace, record }.tell(context).await
 }
 
 impl Told for UntoldNamespace {

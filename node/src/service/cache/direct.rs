@@ -1,6 +1,7 @@
-//! Direct reads: answered by the key's home from its applied state, without a line.
+//! Direct reads: answered from a replica's applied state, without a line.
 //!
-//! `coherence/home/reads.rs` argues their safety. This module finds the home, and `serve` answers there.
+//! `coherence/home/reads.rs` argues their safety. This module asks this node's replica, or else the home, where
+//! `serve` answers.
 //!
 //! Invariant: a direct read never fails. It is answered or declined, and then its caller takes the way that handles errors.
 
@@ -28,8 +29,10 @@ use tokio::sync::oneshot;
 pub use self::serve::serve;
 use super::{
     coherence::{
+        Cache,
         agent::{Asked, CallError},
         counts::Counts,
+        home::ShardHome,
         namespaces::Namespace,
         now,
         read_streams::ReadAnswer,
@@ -49,25 +52,35 @@ pub type ScanPage = (u64, Vec<(CacheKey, Kind)>);
 /// A read of one key on its way to another node.
 pub(super) type RemoteRead = BoxFuture<'static, Result<CallReply, CallError>>;
 
-/// Reads keys of a `one_shard` namespace at one moment, if their home is on this node.
+/// Reads keys of a `one_shard` namespace at one moment, if this node's replica may show them.
 pub(super) fn snapshot_local(
     context: &NodeContext,
     shard: ShardId,
     namespace: NamespaceId,
     names: &[&[u8]],
 ) -> Option<Vec<Entry>> {
-    let cache = &context.cache;
-    let entries = cache
-        .homes
-        .get(shard)?
-        .read_snapshot(namespace, names, None)?;
-    cache.agent.want_lease(shard);
-    let hits = &cache.agent.counts.home_hits;
-    hits.fetch_add(names.len() as u64, Relaxed);
+    let home = context.cache.homes.get(shard)?;
+    let entries = home.read_snapshot(namespace, names, None)?;
+    count_hits(context, &home, names.len());
     Some(entries)
 }
 
-/// The same if it is on another node. Keys that prove hot get their lines afterwards.
+fn count_hits(context: &NodeContext, home: &ShardHome, keys: usize) {
+    let agent = &context.cache.agent;
+    agent.want_lease(home.shard());
+    let hits = match home.term() {
+        Some(_) => &agent.counts.home_hits,
+        None => &agent.counts.replica_hits,
+    };
+    hits.fetch_add(keys as u64, Relaxed);
+}
+
+/// True if a line may pay. Under a read lease, only keys that are being written are read elsewhere.
+fn needs_lines(cache: &Cache, shard: ShardId) -> bool {
+    (cache.homes.get(shard)).is_none_or(|home| !home.holds_read_lease())
+}
+
+/// The same at their home on another node. Keys that prove hot get their lines afterwards.
 pub(super) async fn snapshot_remote(
     context: &NodeContext,
     shard: ShardId,
@@ -80,10 +93,12 @@ pub(super) async fn snapshot_remote(
     let entries: Vec<Entry> = decode_versioned(&answer.bytes).ok()?;
     let (now, misses) = (now(), &cache.agent.counts.misses);
     misses.fetch_add(names.len() as u64, Relaxed);
+    let needs_lines = needs_lines(cache, shard);
     for (&name, entry) in names.iter().zip(&entries) {
-        if cache
-            .admission
-            .admits_hot(now, (id, name), entry.version, answer.batch)
+        if needs_lines
+            && cache
+                .admission
+                .admits_hot(now, (id, name), entry.version, answer.batch)
         {
             let key = CacheKey::long(id, name).ok()?;
             cache.agent.prefetch(line_read(shard, namespace, key));
@@ -92,16 +107,19 @@ pub(super) async fn snapshot_remote(
     (entries.len() == names.len()).then_some(entries)
 }
 
-/// Has the home run a front end's `code`, which only reads these keys of a `one_shard` namespace. Returns its replies.
+/// Has this node's replica, or else the home, run a front end's `code`, which only reads these keys of a `one_shard` namespace. Returns its replies.
 pub(super) async fn commands(
     context: &NodeContext,
     (shard, namespace): (ShardId, NamespaceId),
     names: &[&[u8]],
     code: Bytes,
 ) -> Option<Vec<u8>> {
-    if remote_home(context, shard).is_none() {
-        context.cache.agent.want_lease(shard);
-        return serve::commands(&context.cache, (shard, namespace), names, &code, None);
+    if let Some(home) = context.cache.homes.get(shard)
+        && let Some(replies) =
+            serve::commands(&context.cache, (shard, namespace), names, &code, None)
+    {
+        count_hits(context, &home, names.len());
+        return Some(replies);
     }
     let read = pb::CacheRead {
         code,
@@ -111,15 +129,15 @@ pub(super) async fn commands(
     (!answer.bytes.is_empty()).then(|| answer.bytes.into())
 }
 
-/// Reads a key, if its home is on this node.
+/// Reads a key, if this node's replica may show it.
 pub(super) fn key_local(
     context: &NodeContext,
     shard: ShardId,
     key: &CacheKey,
 ) -> Option<CallReply> {
-    let Entry { value, version, .. } = context.cache.homes.get(shard)?.read_key(key, None)?;
-    context.cache.agent.want_lease(shard);
-    Counts::count(&context.cache.agent.counts.home_hits);
+    let home = context.cache.homes.get(shard)?;
+    let Entry { value, version, .. } = home.read_key(key, None)?;
+    count_hits(context, &home, 1);
     Some(CallReply::Value { value, version })
 }
 
@@ -141,9 +159,10 @@ pub(super) fn key_remote(
         {
             Counts::count(&cache.agent.counts.misses);
             let key = (key.namespace(), key.name());
-            if cache
-                .admission
-                .admits_hot(now(), key, version, answer.batch)
+            if needs_lines(&cache, shard)
+                && cache
+                    .admission
+                    .admits_hot(now(), key, version, answer.batch)
             {
                 cache.agent.prefetch(asked);
             }

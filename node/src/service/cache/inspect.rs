@@ -138,7 +138,10 @@ pub fn activity(context: &NodeContext, counters_only: bool) -> pb::GetActivityRe
     });
     pb::GetActivityResponse {
         node: node.map(|node| node.name).unwrap_or_default(),
-        hits: holding.hits_exclusive + holding.hits_shared + count(&counts.home_hits),
+        hits: holding.hits_exclusive
+            + holding.hits_shared
+            + count(&counts.home_hits)
+            + count(&counts.replica_hits),
         misses: count(&counts.misses),
         writes: count(&counts.writes),
         write_backs: count(&counts.write_backs),

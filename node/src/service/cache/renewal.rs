@@ -16,7 +16,7 @@ use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::reporting;
+use super::{read_leases, reporting};
 use crate::{
     net::peer::PeerClient,
     service::{
@@ -106,6 +106,23 @@ impl Leases {
             }
         }
     }
+
+    /// Asks the leaders for read leases. Those that they grant; none if they do not answer.
+    pub(super) async fn renew_reads(
+        &self,
+        context: &NodeContext,
+        read_leases: Vec<pb::ReadLeaseRequest>,
+    ) -> Option<Vec<pb::ReadLease>> {
+        let Self::There { node, client } = self else {
+            return None;
+        };
+        let request = pb::RenewCacheLeasesRequest {
+            read_leases,
+            ..to(context, *node)
+        };
+        let answer = client.clone().renew_cache_leases(request).await;
+        Some(answer.ok()?.into_inner().read_leases)
+    }
 }
 
 /// An empty request of this node's agent to the homes on a node.
@@ -179,6 +196,7 @@ pub async fn serve(
     Ok(pb::RenewCacheLeasesResponse {
         answers: answers.collect(),
         credits: reporting::serve(context, agent, &request.reports),
+        read_leases: read_leases::serve(context, agent, &request.read_leases),
     })
 }
 

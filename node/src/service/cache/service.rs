@@ -108,8 +108,10 @@ impl CacheServer {
         }
         let found = match definitions::look_up(&context, &name).await {
             Err(fault) if fault.reason == Reason::NamespaceNotFound && expected.is_none() => None,
-            found => Some(found?.definition),
+            found => Some(found?),
         };
+        let record = found.clone().filter(|_| expected.is_some());
+        let found = found.map(|record| record.definition);
         let present = found.clone().filter(|_| expected.is_some());
         definition.redis = redis::settings(&name, redis, present.as_ref())?;
         definition.eviction = convert::eviction(eviction, &definition, present.as_ref())?;
@@ -120,6 +122,9 @@ impl CacheServer {
         }
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
+        }
+        if let Some(record) = record {
+            definitions::announce_policy(&context, record, &definition).await?;
         }
         let command = MetaCommand::DefineNamespace {
             name: name.clone(),

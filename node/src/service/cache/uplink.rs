@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{
+    read_leases::keep_renewing,
     renewal::{Leases, PATIENCE},
     reporting::keep_reporting,
 };
@@ -245,8 +246,10 @@ impl Uplink {
             }
         };
         let report = |reports| leases.report(&self.context, reports);
+        let renew_reads = |requests| leases.renew_reads(&self.context, requests);
         tokio::select! {
             () = listening => {}
+            never = keep_renewing(&self.context, self.node, renew_reads) => match never {},
             never = keep_reporting(&self.context, self.node, report) => match never {},
             () = self.renew(number, &out, &leases) => {}
         }

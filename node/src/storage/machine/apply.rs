@@ -36,7 +36,7 @@ impl MachineStore {
         let is_heavy = is_large || is_rollback || work >= Machine::HEAVY_WORK;
         let heavy_since = is_heavy.then(BootTime::now);
         let apply = || {
-            let (applied, now) = core.apply(entry, content, recent_acks, || {
+            let (applied, now) = core.apply(entry, content, (recent_acks, &**sink), || {
                 if let Some(since) = heavy_since {
                     sink.stalled(since);
                 }

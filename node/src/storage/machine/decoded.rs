@@ -1,4 +1,4 @@
-//! Batches that the leader has decoded before it proposed them, so that it need not decode them again to apply them.
+//! Batches that were decoded before their commit, so that they need not be decoded again to be applied.
 //!
 //! Invariant: the machine gets exactly what decoding its entry would give, with the results that the proposer had for its
 //! writes of collections. A batch here is given out only for an entry with the same bytes, whatever Raft truncates or
@@ -37,11 +37,17 @@ impl DecodedBatches {
         for (place, result) in results(&mut batch).zip(known) {
             *place = result;
         }
+        Ok(self.keep(content, batch))
+    }
+
+    /// Keeps what an entry's content was decoded to.
+    #[must_use]
+    pub fn keep(self: &Arc<Self>, content: &BatchBytes, batch: Batch) -> DecodedGuard {
         self.0.lock().push((content.clone(), batch));
-        Ok(DecodedGuard {
+        DecodedGuard {
             batches: Arc::clone(self),
             content: content.clone(),
-        })
+        }
     }
 
     pub(super) fn take(&self, content: &BatchBytes) -> Option<Batch> {

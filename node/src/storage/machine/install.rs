@@ -6,7 +6,7 @@
 
 use std::{io, sync::atomic::Ordering};
 
-use lockstep_model::{Machine, ShardId};
+use lockstep_model::{LogIndex, Machine, ShardId};
 
 use super::{Applied, Core, MachineHandle, MachineStore, empty, revision, times};
 use crate::{
@@ -56,6 +56,7 @@ impl MachineStore {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
         };
+        self.sink.installing(LogIndex(covers.unwrap_or(0)));
         core.replace(machine, applied);
         self.sink.time(now);
         self.sink.restored(revision);

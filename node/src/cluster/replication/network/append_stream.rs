@@ -11,7 +11,7 @@ mod spare;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future::OptionFuture, stream};
-use lockstep_model::ShardId;
+use lockstep_model::{LogIndex, NodeId, ShardId};
 use lockstep_proto::raft::v2 as pb;
 use openraft::{
     OptionalSend,
@@ -29,7 +29,7 @@ use super::{network, unreachable};
 use crate::{
     net::peer::{
         Peer,
-        replicate::{Pipeline, Turn, WINDOW, weight},
+        replicate::{OnReceipt, Pipeline, Turn, WINDOW, weight},
     },
     process::boot_time::BootTime,
     raft::{
@@ -38,6 +38,7 @@ use crate::{
         types::TypeConfig,
         wire,
     },
+    replica::read_leases::ReadLeases,
 };
 
 /// How long a follower may be silent while it owes answers: longer than any healthy fsync, shorter
@@ -47,6 +48,15 @@ const STALL: Duration = Duration::from_secs(4);
 
 type Failure = RPCError<TypeConfig>;
 type Item = Result<StreamAppendResult<TypeConfig>, Failure>;
+
+/// The parts of the leader that hear from its followers.
+#[derive(Clone)]
+pub struct Leader {
+    /// Of its own lease.
+    pub confirmations: Arc<Confirmations>,
+    /// Of theirs.
+    pub read_leases: Arc<ReadLeases>,
+}
 
 /// Where a stream is in its life.
 enum State<S> {
@@ -70,7 +80,7 @@ pub fn open<'s, S>(
     to: pb::Addressee,
     input: S,
     floor: Watched,
-    confirmations: Arc<Confirmations>,
+    leader: Leader,
 ) -> BoxStream<'s, Item>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -82,7 +92,7 @@ where
         has_beaten: false,
     };
     Box::pin(stream::unfold(idle, move |state| {
-        let (floor, confirmations) = (floor.clone(), Arc::clone(&confirmations));
+        let (floor, leader) = (floor.clone(), leader.clone());
         async move {
             let mut answers = match state {
                 State::Idle {
@@ -102,7 +112,7 @@ where
                             let words = "what the follower lacks is not in the log any more";
                             return Some((Err(network(words)), State::Over));
                         }
-                        return Some(match beat(&peer, &to, first, &confirmations).await {
+                        return Some(match beat(&peer, &to, first, &leader).await {
                             Ok(answer) => {
                                 let idle = State::Idle {
                                     peer,
@@ -115,8 +125,7 @@ where
                             Err(failure) => (Err(failure), State::Over),
                         });
                     }
-                    let exchange = confirmations.exchange(to.node_id, first.vote.leader_id.term);
-                    match Open::begin(peer, to, first, input, floor, exchange).await {
+                    match Open::begin(peer, to, first, input, floor, leader).await {
                         Ok(answers) => Box::new(answers),
                         Err(failure) => return Some((Err(failure), State::Over)),
                     }
@@ -137,11 +146,12 @@ pub async fn beat(
     peer: &Peer,
     to: &pb::Addressee,
     request: AppendEntriesRequest<TypeConfig>,
-    confirmations: &Arc<Confirmations>,
+    leader: &Leader,
 ) -> Item {
-    let exchange = confirmations.exchange(to.node_id, request.vote.leader_id.term);
+    let exchange = (leader.confirmations).exchange(to.node_id, request.vote.leader_id.term);
     exchange.sends(BootTime::now());
-    let request = wire::append(to.clone(), request);
+    let mut request = wire::append(to.clone(), request);
+    leader.read_leases.announce(&mut request);
     let answer = peer.heartbeats.beat(request).await;
     let answer = answer.ok_or_else(|| unreachable("the follower did not answer a heartbeat"))?;
     let result = wire::to_append_result(answer).map_err(unreachable)?;
@@ -166,6 +176,7 @@ struct Open<S> {
     /// Since when the oldest answer is waited for.
     since: Instant,
     exchange: Exchange,
+    read_leases: Arc<ReadLeases>,
     /// The follower has the log up to here, as far as this stream knows.
     matched: u64,
     /// It has said so on this stream.
@@ -189,8 +200,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
         first: AppendEntriesRequest<TypeConfig>,
         input: S,
         floor: Watched,
-        exchange: Exchange,
+        leader: Leader,
     ) -> Result<Self, Failure> {
+        let exchange = (leader.confirmations).exchange(to.node_id, first.vote.leader_id.term);
         if !peer.liveness.answers().await {
             return Err(unreachable("the follower is silent"));
         }
@@ -205,6 +217,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
             held: None,
             since: Instant::now(),
             exchange,
+            read_leases: leader.read_leases,
             matched: first.prev_log_id.map_or(0, |id| id.index),
             has_matched: false,
             floor,
@@ -273,8 +286,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
     /// Sends Raft's next request, or holds it back. False if it does not follow what is held.
     fn take(&mut self, request: AppendEntriesRequest<TypeConfig>, turn: Option<Turn>) -> bool {
         self.committed = request.leader_commit.map(|id| id.index);
+        // Writes to the cache wait for the holder of a read lease.
+        let is_spare = self.is_spare && !self.read_leases.is_held_by(NodeId(self.to.node_id));
         match turn {
-            Some(turn) if self.is_spare && !request.entries.is_empty() => {
+            Some(turn) if is_spare && !request.entries.is_empty() => {
                 self.held = Some(Held::new(request, turn));
             }
             Some(turn) => self.send(request, turn),
@@ -298,8 +313,14 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
 
     fn send(&mut self, request: AppendEntriesRequest<TypeConfig>, turn: Turn) {
         let first = request.entries.first().map(|entry| entry.log_id.index);
-        let request = wire::append(self.to.clone(), request);
-        let Some(first) = first else {
+        let last = request
+            .entries
+            .last()
+            .map(|entry| LogIndex(entry.log_id.index));
+        let from = (request.vote.leader_id.term, NodeId(self.to.node_id));
+        let mut request = wire::append(self.to.clone(), request);
+        self.read_leases.announce(&mut request);
+        let Some((first, last)) = first.zip(last) else {
             return self.pipeline.tell(request, turn);
         };
         if self.unanswered.is_empty() {
@@ -307,7 +328,11 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
         }
         self.exchange.sends(BootTime::now());
         let weight = weight(&request);
-        let answer = self.pipeline.send(request, turn);
+        let on_receipt = request.wants_receipt.then(|| -> OnReceipt {
+            let leases = Arc::clone(&self.read_leases);
+            Box::new(move || leases.take_receipt(from, last))
+        });
+        let answer = self.pipeline.send(request, turn, on_receipt);
         self.unanswered.push_back(Sent {
             answer,
             weight,

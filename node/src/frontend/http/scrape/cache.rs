@@ -186,11 +186,13 @@ impl Cache {
         let Some(node) = node else { return };
         let agent = &node.cache.agent;
         let holding = agent.holding();
+        let replica_hits = agent.counts.replica_hits.load(Ordering::Relaxed);
         let home_hits = agent.counts.home_hits.load(Ordering::Relaxed);
         for (gauge, state, value) in [
             (&self.hits, "exclusive", holding.hits_exclusive),
             (&self.hits, "shared", holding.hits_shared),
             (&self.hits, "home", home_hits),
+            (&self.hits, "replica", replica_hits),
             (&self.lines, "modified", holding.modified),
             (&self.lines, "exclusive", holding.exclusive),
             (&self.lines, "shared", holding.shared),

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{NO_ANSWER, Turn};
+use super::{NO_ANSWER, OnReceipt, Turn};
 use crate::{
     net::transport::wake_behind_others, process::adaptive_yield::AdaptiveYield,
     raft::wire::shard_of,
@@ -42,6 +42,7 @@ const SMALL_BYTES: usize = 16 << 10;
 pub(super) struct Append {
     pub(super) request: pb::AppendRequest,
     pub(super) answer: oneshot::Sender<pb::AppendResponse>,
+    pub(super) on_receipt: Option<OnReceipt>,
     pub(super) _turn: Turn,
 }
 
@@ -49,6 +50,7 @@ pub(super) struct Append {
 struct Sent {
     shard: ShardId,
     answer: oneshot::Sender<pb::AppendResponse>,
+    on_receipt: Option<OnReceipt>,
     /// When they left, or the append before them was answered.
     moved: Instant,
 }
@@ -154,6 +156,18 @@ impl Outbox {
         Poll::Ready(Some(pb::ReplicateRequest { appends }))
     }
 
+    pub(super) fn take_receipts(&self, numbers: &[u64]) {
+        let Ok(waiting) = &mut *self.state.lock() else {
+            return;
+        };
+        for number in numbers {
+            let sent = waiting.unanswered.get_mut(number);
+            if let Some(on_receipt) = sent.and_then(|sent| sent.on_receipt.take()) {
+                on_receipt();
+            }
+        }
+    }
+
     pub(super) fn hand_out(&self, answers: Vec<pb::NumberedAnswer>) {
         let now = Instant::now();
         self.change(|waiting| {
@@ -220,6 +234,7 @@ impl Waiting {
             let sent = Sent {
                 shard: shard_of(&next.request),
                 answer: next.answer,
+                on_receipt: next.on_receipt,
                 moved: Instant::now(),
             };
             self.unanswered.insert(self.last_number, sent);

@@ -113,6 +113,10 @@ impl Served {
                 }
                 Some(signal) = signals.recv() => {
                     let Some(notice) = gather(signal, &mut signals) else { return };
+                    // A reply may come from its receipt, as soon as that is applied.
+                    if !notice.served.is_empty() && !self.home.await_visible().await {
+                        return;
+                    }
                     if sender.send_timeout(Ok(notice), CHECK_PERIOD).await.is_err() {
                         return;
                     }

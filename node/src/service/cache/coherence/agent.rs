@@ -73,6 +73,8 @@ pub struct Agent {
     pub wanted: Notify,
     /// Notified when there is something to report to a home.
     pub reports_due: Notify,
+    /// Notified when a replica begins to want a read lease.
+    pub read_lease_wanted: Notify,
     /// How long leases are.
     pub timing: Timing,
     /// What it did.
@@ -163,6 +165,7 @@ impl Agent {
             },
             wanted: Notify::new(),
             reports_due: Notify::new(),
+            read_lease_wanted: Notify::new(),
             timing,
             counts: Counts::default(),
             children: Children::default(),

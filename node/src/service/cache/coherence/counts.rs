@@ -14,6 +14,8 @@ use lockstep_model::cache::{
 pub struct Counts {
     /// Direct reads of keys whose home is on this node.
     pub home_hits: AtomicU64,
+    /// Direct reads that a follower on this node has answered.
+    pub replica_hits: AtomicU64,
     /// Requests for lines, and direct reads at other nodes.
     pub misses: AtomicU64,
     /// Lines that homes wanted back, wholly or in part.

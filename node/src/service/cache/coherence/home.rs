@@ -56,7 +56,7 @@ pub use self::{
     limits::EVICTED_KEYS,
     transactions::Reservation,
 };
-use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
+use super::{Cache, agent::Agent, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
     cluster::router::Router,
     net::directory::Directory,
@@ -83,6 +83,8 @@ pub struct Homes {
 /// See the module. It is there while the replica is, and has a home while that leads.
 pub struct ShardHome {
     replica: Arc<Replica>,
+    /// Of this node.
+    agent: Arc<Agent>,
     router: Arc<Router>,
     broker: Arc<Broker>,
     database_names: DatabaseNames,
@@ -177,6 +179,7 @@ pub async fn run(
     let homes = &cache.homes;
     let home = Arc::new(ShardHome {
         downlinks: Arc::clone(&cache.downlinks),
+        agent: Arc::clone(&cache.agent),
         timing: homes.timing,
         home: LongMutex::default(),
         replaced: Mutex::new(now()),
@@ -296,6 +299,7 @@ impl ShardHome {
         self.start_flushes(self.home.lock().insert(home), flushing);
         self.limits.reset(Some(term));
         self.dismiss_departed(term);
+        self.end_earlier_read_leases(term);
         self.changed.notify_waiters();
         self.report_lost_events().await;
         tracing::debug!(shard = %self.replica.shard, %term, "the home of its keys is here");

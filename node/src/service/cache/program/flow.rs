@@ -110,7 +110,15 @@ pub(super) fn stored_reply<'a>(
 }
 
 /// Answers a program that has come before. Its messages are sent again first: its leader may have died with them.
-pub(super) fn answer_again(broker: &Arc<Broker>, job: Job, outcome: Outcome) {
+pub(super) async fn answer_again(
+    broker: Arc<Broker>,
+    home: Arc<ShardHome>,
+    job: Job,
+    outcome: Outcome,
+) {
+    if !home.await_visible().await {
+        return job.answer(Err(Failure::Unknown));
+    }
     let stored = outcome.as_deref().ok();
     let stored = stored.filter(|_| job.task.language == Language::FrontEnd);
     let stored = stored.and_then(|it| it.strip_suffix(WITH_MESSAGES));
@@ -120,13 +128,10 @@ pub(super) fn answer_again(broker: &Arc<Broker>, job: Job, outcome: Outcome) {
     for message in &mut stored.messages {
         message.order.get_or_insert_default().is_repeat = true;
     }
-    let broker = Arc::clone(broker);
-    tokio::spawn(async move {
-        let pb::BrokerReceipt { reply, messages } = stored;
-        job.answer(match broker.publish(messages).await {
-            Ok(()) => Ok(reply.into()),
-            Err(_) => Err(Failure::Unknown),
-        });
+    let pb::BrokerReceipt { reply, messages } = stored;
+    job.answer(match broker.publish(messages).await {
+        Ok(()) => Ok(reply.into()),
+        Err(_) => Err(Failure::Unknown),
     });
 }
 

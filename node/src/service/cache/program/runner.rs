@@ -340,7 +340,11 @@ impl Batch {
         let began = Instant::now();
         while let Some(job) = jobs.pop_front() {
             if let Some(outcome) = self.earlier_outcome(&job.task) {
-                flow::answer_again(&context.broker, job, outcome);
+                let (broker, home) = (
+                    Arc::clone(&context.broker),
+                    Arc::clone(&self.execution.source.home),
+                );
+                tokio::spawn(flow::answer_again(broker, home, job, outcome));
                 continue;
             }
             let Some((returned, outcome)) = self.execution.run(&context, &job.task, view).await

@@ -3,7 +3,7 @@
 //! A majority commits an entry, so the slowest follower's work speeds up nothing. A follower whose last answer came after
 //! the commit is *spare*: it gets the entries of a few milliseconds together, and those of all shards at the same time, so
 //! they share one message and one sync. As soon as an answer of its comes before the commit, it gets every entry at once
-//! again.
+//! again. The holder of a read lease is never spare.
 //!
 //! Invariant: no entry is held back for longer than [`PERIOD`], which is thus all that the loss of the faster follower
 //! can add to a commit.

@@ -51,7 +51,7 @@ impl Link {
         let (to, floor) = (pb::Addressee::default(), LogFloor::default().watch());
         Self {
             raft,
-            answers: open(peer, to, input, floor, Arc::default()),
+            answers: open(peer, to, input, floor, leader()),
             follower,
         }
     }
@@ -137,14 +137,13 @@ async fn late(
 ) -> Open<stream::Pending<AppendEntriesRequest<TypeConfig>>> {
     let to = peers().addressee(peer.node, ShardId(shard));
     let (first, floor) = (entry(1, 1 << 20), LogFloor::default().watch());
-    let exchange = Arc::<Confirmations>::default().exchange(2, 1);
     let open = Open::begin(
         Arc::clone(peer),
         to,
         first,
         stream::pending(),
         floor,
-        exchange,
+        leader(),
     );
     let mut open = open.await.unwrap();
     open.since -= 2 * STALL;
@@ -223,4 +222,11 @@ async fn a_follower_that_the_majority_does_not_need_gets_entries_together_until_
     link.answer(3, Ok(Some(at(5)))).await.unwrap().unwrap();
     link.raft.unbounded_send(committed(5, entry(6, 1))).unwrap();
     assert_eq!(link.sent(), [4]);
+}
+
+fn leader() -> Leader {
+    Leader {
+        confirmations: Arc::default(),
+        read_leases: Arc::new(ReadLeases::new(NodeId(1))),
+    }
 }

@@ -24,7 +24,11 @@ fn send(pipeline: &Pipeline, shard: u32, bytes: usize) -> oneshot::Receiver<pb::
         log_id: None,
         payload: Some(pb::entry::Payload::Batch(vec![0; bytes].into())),
     });
-    pipeline.send(request, pipeline.turn().now_or_never().flatten().unwrap())
+    pipeline.send(
+        request,
+        pipeline.turn().now_or_never().flatten().unwrap(),
+        None,
+    )
 }
 
 fn tell(pipeline: &Pipeline, shard: u32) {

@@ -33,6 +33,7 @@ impl Homes {
             departed.push_back(agent);
         }
         for home in self.all() {
+            home.replica.read_leases.release(agent);
             if let Some(term) = home.term() {
                 home.dismiss_departed(term);
             }
@@ -53,6 +54,7 @@ impl ShardHome {
                     .await;
                 // What has waited for the agent goes on now, not at the next tick.
                 home.step(term, HomeEvent::Tick);
+                home.end_earlier_read_leases(term);
             });
         }
     }

@@ -178,7 +178,8 @@ impl ShardHome {
         let view = self.memory(|memory| memory.found(key))?;
         let now = self.replica.time.now().plus(Millis(1));
         let lives = view.value.is_some() && view.expires.is_none_or(|expires| now < expires);
-        (lives && self.replica.leads() && self.leads(term)).then_some((term, view.version))
+        let is_shown = lives && self.replica.read_leases.is_visible([key.into()]);
+        (is_shown && self.replica.leads() && self.leads(term)).then_some((term, view.version))
     }
 
     /// The TTL that goes with a message about a key.

@@ -8,7 +8,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use lockstep_model::{
     Machine, Millis, ShardId, ShardTime,
     cache::{
-        home::HomeEvent,
+        home::{Home, HomeEvent},
         id::{AgentId, BootTime, CacheKey, NamespaceId, Term},
         lease::Renewal,
         memory::definition::MAX_BYTES,
@@ -87,6 +87,17 @@ impl ShardHome {
             if self.leads(term) {
                 self.step(term, HomeEvent::EarlierLeasesAskedBy(asked));
             }
+        }
+    }
+
+    /// A follower reads only under its agent's lease too. So once no agent has one of an earlier term, the read leases of
+    /// those terms need not run out.
+    pub(super) fn end_earlier_read_leases(&self, term: Term) {
+        let raft = self.replica.term();
+        let is_over = |home: &Home| home.term() == term && !home.is_waiting(now());
+        let is_over = self.home.lock().as_ref().is_some_and(is_over);
+        if is_over && self.leads(term) && self.replica.term() == raft {
+            self.replica.read_leases.end_earlier_leases(raft);
         }
     }
 
@@ -179,6 +190,7 @@ impl ShardHome {
             home.step(now, HomeEvent::Confirmed(now.plus(Millis(1))));
             home.step(now, event)
         };
+        self.end_earlier_read_leases(term);
         self.carry_out(term, effects)
     }
 }

@@ -1,14 +1,15 @@
-//! Reads of the leader's applied state, which take no line.
+//! Reads of a replica's applied state, which take no line.
 //!
 //! They are linearizable, because:
 //!
-//! - A durable write is acknowledged or shown only after the leader has applied it, and all other copies of its key were
-//!   recalled before. So it takes effect when the leader applies it. A follower may apply it earlier or later.
-//! - The home exists before the read, so all entries of earlier terms are applied. The leader's lease reaches beyond the
-//!   read's arrival, so no later term had begun by then. The lease holds after the read, or else the reader has waited
-//!   for [`ShardHome::confirm`], and passes its result as `confirmed`.
-//! - `back-local` acknowledges earlier, and an agent may go by a newer or an older policy than the shard. So the directory
-//!   decides whether a key may be dirty, not the policy. Only a namespace that was created with `one_shard` can never be `back-local`.
+//! - A durable write is acknowledged or shown only once it is [visible](lockstep_model::cache::read_lease), and all lines of
+//!   its key were recalled before. So it takes effect when it becomes visible.
+//! - On the leader, the home exists before the read, so all entries of earlier terms are applied. The leader's lease reaches
+//!   beyond the read's arrival, so no later term had begun by then. The lease holds after the read, or else the reader has
+//!   waited for [`ShardHome::confirm`], and passes its result as `confirmed`.
+//! - A follower has a read lease, and its agent has a lease of the same term. A later home waits for one of them to end.
+//! - `back-local` acknowledges earlier. In a namespace that has ever had that policy, only the home's directory can tell whether
+//!   a key may be dirty.
 //! - An expired value or field is not reported as absent: its deletion has to be committed first.
 //! - Nothing is read during a flush, which takes effect only at its end.
 //!
@@ -23,12 +24,16 @@ use lockstep_model::{
         Memory,
         id::{CacheKey, CacheValue, Kind, NamespaceId, Term, Version},
         memory::{Definition, RowRef},
+        read_lease::Changed,
         view::{Entry, View},
     },
 };
 
 use super::ShardHome;
 use crate::service::cache::coherence::now;
+
+/// When a state was read, by the leader's expiry clock. A follower also has that in the leader's Unix milliseconds.
+type Moment = (ShardTime, Option<u64>);
 
 /// Bytes of keys after which a page ends: many pages share a message.
 const MAX_PAGE_BYTES: usize = 256 << 10;
@@ -40,6 +45,17 @@ impl ShardHome {
         let term = self.term()?;
         let is_confirmed = self.replica.await_lease(self.slack()).await;
         is_confirmed.then_some(term)
+    }
+
+    /// True once all that is applied now may be shown.
+    pub async fn await_visible(&self) -> bool {
+        self.replica.read_leases.await_visible().await
+    }
+
+    /// True while this replica follows, and answers reads itself.
+    #[must_use]
+    pub fn holds_read_lease(&self) -> bool {
+        self.replica.read_leases.is_held()
     }
 
     /// What keys of a `one_shard` namespace hold at one moment, with the versions that a program would see.
@@ -61,10 +77,11 @@ impl ShardHome {
         names: &[&[u8]],
         confirmed: Option<Term>,
     ) -> Option<View> {
-        let (found, time) = self.read_rows(namespace, names, confirmed, |row, time| {
-            let found = (ttl(row, time) != Some(Millis(0))).then(|| row.found());
-            found.filter(|found| found.expired_fields(time) == 0)
-        })?;
+        let (found, (time, unix_ms)) =
+            self.read_rows(namespace, names, confirmed, |row, time| {
+                let found = (ttl(row, time) != Some(Millis(0))).then(|| row.found());
+                found.filter(|found| found.expired_fields(time) == 0)
+            })?;
         let keys = names
             .iter()
             .map(|name| CacheKey::long(namespace, name).ok());
@@ -72,31 +89,26 @@ impl ShardHome {
         // Only writes depend on the definition and the version.
         let (definition, base) = (Definition::default(), Version::NONE);
         let slots = keys.iter().cloned().zip(found);
-        let mut view = View::new(
-            namespace,
-            &definition,
-            slots,
-            base,
-            time,
-            self.unix_ms(time),
-        );
+        let unix_ms = unix_ms.unwrap_or_else(|| self.unix_ms(time));
+        let mut view = View::new(namespace, &definition, slots, base, time, unix_ms);
         view.set_seed(rand::random());
         view.begin(&keys);
         Some(view)
     }
 
-    /// What `read` makes of each key's row, or the default for a key without one; and the shard's time.
+    /// What `read` makes of each key's row, or the default for a key without one.
     fn read_rows<T: Default>(
         self: &Arc<Self>,
         namespace: NamespaceId,
         names: &[&[u8]],
         confirmed: Option<Term>,
         read: impl Fn(RowRef<'_>, ShardTime) -> Option<T>,
-    ) -> Option<(Vec<T>, ShardTime)> {
+    ) -> Option<(Vec<T>, Moment)> {
         let attempt = |are_clean: bool| {
-            self.read_leased(namespace, confirmed, |memory, time| {
-                let definition = memory.definition(namespace).ok();
-                definition.filter(|it| it.requires_one_shard() || (it.one_shard && are_clean))?;
+            let keys = names.iter().map(|name| Changed::Key(namespace, name));
+            self.read_leased(namespace, keys, confirmed, |memory, definition, time| {
+                let is_clean = are_clean || !definition.may_delay_writes();
+                (definition.one_shard && is_clean).then_some(())?;
                 let mut found = Vec::with_capacity(names.len());
                 for row in memory.rows_of(namespace, names) {
                     found.push(match row {
@@ -104,22 +116,35 @@ impl ShardHome {
                         None => T::default(),
                     });
                 }
-                Some((found, time, memory.evicts(namespace)))
+                Some((found, memory.evicts(namespace)))
             })
         };
-        // Redis databases, which are read most, need not ask the directory.
-        let (found, time, evicts) = attempt(false).or_else(|| {
+        let ((found, evicts), moment) = attempt(false).or_else(|| {
             let term = self.clean_in(namespace, names)?;
             attempt(true).filter(|_| self.term() == Some(term))
         })?;
         if evicts {
-            self.used(
+            self.note_reads(
                 names
                     .iter()
                     .flat_map(|name| CacheKey::long(namespace, name)),
             );
         }
-        Some((found, time))
+        Some((found, moment))
+    }
+
+    /// Keys of an evicting namespace were read.
+    fn note_reads(self: &Arc<Self>, keys: impl Iterator<Item = CacheKey>) {
+        if self.term().is_some() {
+            return self.used(keys);
+        }
+        if let Some(lease) = self.agent.lease(self.shard()) {
+            for key in keys {
+                if lease.reports.add_used(key) == Some(1) {
+                    self.agent.reports_due.notify_waiters();
+                }
+            }
+        }
     }
 
     /// The home's term, if all that was acknowledged of these keys is applied.
@@ -137,18 +162,16 @@ impl ShardHome {
     pub fn read_key(self: &Arc<Self>, key: &CacheKey, confirmed: Option<Term>) -> Option<Entry> {
         let (namespace, floor) = (key.namespace(), self.memory_unless_heavy(Memory::floor)?);
         // Before the state: whatever was acknowledged by now is applied, unless the key may be dirty.
-        let (term, is_used, may_be_dirty) = {
-            let home = self.home.lock();
-            let home = home.as_ref()?;
-            (
-                home.term(),
+        let (term, is_used, may_be_dirty) = match &*self.home.lock() {
+            Some(home) => (
+                Some(home.term()),
                 home.is_used(key),
                 home.may_be_dirty(now(), key),
-            )
+            ),
+            None => (None, true, true),
         };
-        let (found, evicts) = self.read_leased(namespace, confirmed, |memory, time| {
-            let definition = memory.definition(namespace).ok()?;
-            if definition.redis.is_some() || (may_be_dirty && !definition.requires_one_shard()) {
+        let read = |memory: &Memory, definition: &Definition, time| {
+            if definition.redis.is_some() || (may_be_dirty && definition.may_delay_writes()) {
                 return None;
             }
             let found = match memory.row(namespace, key.name()) {
@@ -161,11 +184,12 @@ impl ShardHome {
                 },
             };
             Some((found, memory.evicts(namespace)))
-        })?;
+        };
+        let ((found, evicts), _) = self.read_leased(namespace, [key.into()], confirmed, read)?;
         if evicts {
-            self.used(std::iter::once(key.clone()));
+            self.note_reads(std::iter::once(key.clone()));
         }
-        (self.term() == Some(term)).then_some(found)
+        (self.term() == term).then_some(found)
     }
 
     /// Up to `limit` keys that have a value, ascending, and whether more follow.
@@ -178,8 +202,7 @@ impl ShardHome {
         limit: usize,
         confirmed: Option<Term>,
     ) -> Option<(Vec<(CacheKey, Kind)>, bool)> {
-        self.read_leased(namespace, confirmed, |memory, time| {
-            memory.definition(namespace).ok()?;
+        let read = |memory: &Memory, _: &Definition, time| {
             let (mut keys, mut bytes) = (Vec::with_capacity(limit), 0);
             let rows = memory.scan(namespace, prefix, after);
             for row in rows.filter(|it| it.has_value() && it.expires.is_none_or(|at| time < at)) {
@@ -190,7 +213,11 @@ impl ShardHome {
                 keys.push((CacheKey::long(namespace, row.name).ok()?, row.kind));
             }
             Some((keys, false))
-        })
+        };
+        // Cursors are kept where the home is.
+        self.term()?;
+        let (page, _) = self.read_leased(namespace, [Changed::All], confirmed, read)?;
+        Some(page)
     }
 
     /// A body that this replica has in its key's row. It need not lead: a committed body never changes.
@@ -199,19 +226,55 @@ impl ShardHome {
         self.replica.inline_value(key, body)
     }
 
-    fn read_leased<T>(
+    /// What `read` makes of the state, if this replica may show these keys.
+    fn read_leased<'k, T>(
         &self,
         namespace: NamespaceId,
+        keys: impl IntoIterator<Item = Changed<'k>>,
         confirmed: Option<Term>,
-        read: impl FnOnce(&Memory, ShardTime) -> Option<T>,
-    ) -> Option<T> {
-        let (term, time) = (self.term()?, self.replica.time.now());
-        let found = self.memory_unless_heavy(|memory| match memory.is_flushing(namespace) {
-            true => None,
-            false => read(memory, time),
+        read: impl FnOnce(&Memory, &Definition, ShardTime) -> Option<T>,
+    ) -> Option<(T, Moment)> {
+        let term = self.term();
+        let found = self.memory_unless_heavy(|memory| {
+            let definition = memory.definition(namespace).ok();
+            let definition = definition.filter(|_| !memory.is_flushing(namespace))?;
+            let moment = match term {
+                Some(_) => (self.replica.read_leases.is_visible(keys))
+                    .then(|| (self.replica.time.now(), None))?,
+                None => self.covered(memory, definition, keys)?,
+            };
+            Some((read(memory, definition, moment.0)?, moment))
         })??;
-        let is_confirmed = confirmed == Some(term) || self.replica.leads();
-        (is_confirmed && self.led_term() == Some(term)).then_some(found)
+        let leads = |term| {
+            (confirmed == Some(term) || self.replica.leads()) && self.led_term() == Some(term)
+        };
+        term.is_none_or(leads).then_some(found)
+    }
+
+    /// The present moment, if this follower may show these keys. Otherwise it asks for the leases that this takes.
+    fn covered<'k>(
+        &self,
+        memory: &Memory,
+        definition: &Definition,
+        keys: impl IntoIterator<Item = Changed<'k>>,
+    ) -> Option<Moment> {
+        if definition.redis.is_some() || definition.may_delay_writes() {
+            return None;
+        }
+        let leases = &self.replica.read_leases;
+        let Some(covered) = leases.covers(keys) else {
+            if leases.want() {
+                self.agent.want_lease(self.shard());
+                self.agent.read_lease_wanted.notify_waiters();
+            }
+            return None;
+        };
+        let (link, clock) = (
+            self.agent.lease(self.shard())?.read().link.clone(),
+            covered.clock,
+        );
+        let is_open = link.term() == memory.term(covered.term) && link.is_open(clock.at);
+        is_open.then_some((clock.time, Some(clock.unix_ms)))
     }
 }
 

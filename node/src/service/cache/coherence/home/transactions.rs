@@ -18,6 +18,7 @@ use lockstep_model::{
     cache::{
         home::HomeEvent,
         id::{CacheKey, CacheValue, ReservationId, Term, Version},
+        read_lease::Changed,
     },
 };
 use parking_lot::Mutex;
@@ -132,15 +133,17 @@ impl Reservation {
     }
 
     /// True if the leader's lease shows that no other home has begun: what was read under the reservation before was
-    /// the latest.
+    /// the latest. It must be visible too.
     #[must_use]
     pub fn stands(&self) -> bool {
-        self.home.replica.leads() && self.home.leads(self.term)
+        let is_visible = self.home.replica.read_leases.is_visible([Changed::All]);
+        is_visible && self.home.replica.leads() && self.home.leads(self.term)
     }
 
-    /// The same without a lease: it waits for a majority.
+    /// The same, but it waits: for a majority, and for the holders of read leases.
     pub async fn confirm(&self) -> bool {
-        self.home.confirm().await == Some(self.term) && self.home.leads(self.term)
+        let is_confirmed = self.home.confirm().await == Some(self.term);
+        is_confirmed && self.home.await_visible().await && self.home.leads(self.term)
     }
 
     /// Gives a transaction of its keys the next place in the log.
