@@ -24,8 +24,7 @@ use crate::{
     frontend::{
         grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
-        redis::{self, RedisInterpreter},
-        sqs,
+        redis, sqs,
     },
     net::{
         directory::Directory,
@@ -44,11 +43,12 @@ use crate::{
         Services,
         accounts::following,
         broker::{self, Broker},
-        cache::{coherence::Cache, field_sweep, renewal, uplink},
+        cache::{coherence::Cache, field_sweep, program::queue::Programs, renewal, uplink},
         context::{EntryPoint, NodeContext},
         locks::{chase, hold_timer},
         propagate::keep_telling,
         queues::move_tasks::runner,
+        redis::interpreter::Interpreter,
     },
     storage::{Storage, identity::Identity, recover::mark::Mark, watch_space},
     telemetry::traces,
@@ -364,12 +364,11 @@ fn assemble(
         config.cache_bytes,
     ));
     let broker = Arc::new(Broker::new(&directory, memory.buffers()));
-    // Also without `redis_listen`: this node may lead a shard that clients of others write to.
-    let interpreter = RedisInterpreter::new(Arc::clone(&broker));
-    cache.programs.register(Arc::new(interpreter));
     Arc::new(NodeContext {
         router: Arc::new(Router::new(directory, Arc::new(peers))),
         cache,
+        programs: Programs::default(),
+        redis: Interpreter::new(Arc::clone(&broker)),
         broker,
         storage: Arc::clone(storage),
         memory,

@@ -17,6 +17,7 @@ pub mod propagate;
 pub mod queues;
 mod readable;
 pub mod recent_map;
+pub(crate) mod redis;
 mod rights;
 
 use std::sync::Arc;

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     auth::{answer_dropped, charged},
-    error::{fault::Fault, reason::Reason},
+    error::fault::Fault,
     net::transport::origin::Remote,
     process::memory::{BufferCharge, Buffers, BuffersFull},
 };
@@ -20,12 +20,6 @@ pub(super) const REQUEST_COPIES: usize = 3;
 const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Smaller answers are not worth a task that watches them.
 const WATCHED_BYTES: usize = 64 << 10;
-
-impl From<BuffersFull> for Fault {
-    fn from(full: BuffersFull) -> Self {
-        Self::unavailable(Reason::Overloaded, full.to_string())
-    }
-}
 
 /// Waits for room for a request of this length, which counts as `least` bytes or more.
 pub(super) async fn admit(

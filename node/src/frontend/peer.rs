@@ -40,7 +40,9 @@ use crate::{
         accounts::following,
         admin::{backup::frozen, cluster_version, nodes},
         broker,
-        cache::{blocking, coherence::downlink, convert, direct, inspect, renewal, through},
+        cache::{
+            blocking, coherence::downlink, convert, direct, inspect, program, renewal, through,
+        },
         context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
     },
@@ -104,6 +106,7 @@ impl PeerService for PeerServer {
     type ConsumePartitionStream = framing::Bypassed<pb::ConsumePartitionResponse>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
     type AwaitCacheKeysStream = blocking::Notices;
+    type RunCacheProgramsStream = Answers<pb::RunCacheProgramsResponse>;
     type ReadCacheKeysStream = Answers<pb::ReadCacheKeysResponse>;
     type ExecuteStream = Repoll<Served<pb::ExecuteResponse>>;
     type FreezeShardStream = framing::Bypassed<pb::FreezeShardResponse>;
@@ -353,12 +356,11 @@ impl PeerService for PeerServer {
 
     async fn run_cache_programs(
         &self,
-        request: Request<pb::RunCacheProgramsRequest>,
-    ) -> Result<Response<pb::RunCacheProgramsResponse>, Status> {
-        let mut request = request.into_inner();
-        self.addressed_in_time(request.to.take(), request.deadline)?;
-        let served = crate::service::cache::program::serve(&self.context()?, request).await?;
-        Ok(Response::new(served))
+        request: Request<Streaming<pb::RunCacheProgramsRequest>>,
+    ) -> Result<Response<Self::RunCacheProgramsStream>, Status> {
+        let mut requests = request.into_inner();
+        self.addressed(requests.message().await?.and_then(|first| first.to))?;
+        Ok(Response::new(program::serve(self.context()?, requests)))
     }
 
     async fn read_cache_keys(
@@ -367,8 +369,7 @@ impl PeerService for PeerServer {
     ) -> Result<Response<Self::ReadCacheKeysStream>, Status> {
         let mut requests = request.into_inner();
         self.addressed(requests.message().await?.and_then(|first| first.to))?;
-        let cache = Arc::clone(&self.context()?.cache);
-        Ok(Response::new(direct::serve(cache, requests)))
+        Ok(Response::new(direct::serve(self.context()?, requests)))
     }
 
     async fn write_cache_back(

@@ -1,38 +1,23 @@
 //! The Redis protocol, on the cache. Database N is the namespace `redis-N`, or a tenant's `TENANT.redis-N`.
 //!
 //! A connection parses commands (`request`), checks them (`session`), and groups those that arrived together into a
-//! `batch`. A batch that only reads runs here; any other goes as one `program` to the node that leads its shard.
+//! `batch`. A batch is one program of [`crate::service::redis`]. It runs on this node if it only reads, or else on the node that
+//! leads its shard.
 //!
-//! Invariant: neither Lua nor Redis's replies enter the log; only the writes that come of them do.
+//! Invariant: a connection's commands take effect in their order.
 
 mod batch;
 mod clients;
-mod commands;
 mod connection;
-mod fault;
-mod frames;
-mod glob;
-pub(super) mod hash_field;
-mod lru;
-mod notifications;
-mod number;
-mod program;
-mod publish;
-mod reply;
-mod reply_room;
 mod request;
-mod script;
 mod session;
 mod stalls;
-mod store;
-mod unblock;
 
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use self::program::RedisInterpreter;
 use crate::{net::transport::Acceptor, process::crowd::Crowd, service::Services};
 
 /// Serves Redis's clients until the node stops. Then, and while it cannot serve, connections finish the commands that

@@ -21,6 +21,7 @@ pub mod entry;
 pub mod execute;
 pub mod field_sweep;
 mod forward;
+pub(crate) mod hash_field;
 pub mod here;
 mod import;
 pub mod inspect;

@@ -18,7 +18,13 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
     process::memory::Memory,
-    service::{broker::Broker, cache::coherence::Cache, connected::Connected, drain::Drain},
+    service::{
+        broker::Broker,
+        cache::{coherence::Cache, program::queue::Programs},
+        connected::Connected,
+        drain::Drain,
+        redis::interpreter::Interpreter,
+    },
     storage::Storage,
 };
 
@@ -42,6 +48,10 @@ pub struct NodeContext {
     pub router: Arc<Router>,
     /// The node's cached lines, and the homes of the keys that it leads.
     pub cache: Arc<Cache>,
+    /// Programs that wait for their homes.
+    pub(crate) programs: Programs,
+    /// Runs Redis's commands, also without `redis_listen`: this node may lead a shard that clients of others write to.
+    pub(crate) redis: Interpreter,
     /// Its part in the Redis port's pub/sub and script cache.
     pub broker: Arc<Broker>,
     /// What it keeps on disk.

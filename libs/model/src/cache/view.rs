@@ -298,6 +298,19 @@ impl View {
         })
     }
 
+    /// What a key holds, with an empty value of the same kind. It reads nothing from the disk.
+    ///
+    /// # Errors
+    /// If the key is not declared.
+    pub fn get_without_value(&mut self, key: &[u8]) -> Result<Entry, Undeclared> {
+        let kind = self.kind(key)?;
+        Ok(Entry {
+            value: kind.map(|kind| CacheValue::default().with_kind(kind)),
+            version: self.version(key)?,
+            ttl: self.ttl(key)?,
+        })
+    }
+
     /// The time that a key's value has left, without reading the value.
     ///
     /// # Errors

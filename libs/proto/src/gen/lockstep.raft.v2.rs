@@ -905,11 +905,13 @@ pub struct ExecuteInCacheResponse {
     #[prost(message, optional, tag = "1")]
     pub executed: ::core::option::Option<super::super::cache::v1::ExecuteResponse>,
 }
+/// RunCacheProgramsRequest is a batch of programs of one namespace. Each but the first gets one response, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunCacheProgramsRequest {
+    /// The first message has only this.
     #[prost(message, optional, tag = "1")]
     pub to: ::core::option::Option<Addressee>,
-    /// The namespace's record, in the model's encoding.
+    /// The namespace's record, in the model's encoding. Empty if it is that of the batch before.
     #[prost(bytes = "bytes", tag = "2")]
     pub namespace: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "3")]
@@ -917,7 +919,7 @@ pub struct RunCacheProgramsRequest {
     /// The bytes of large replies that the sender has room for, beside each program's own credit.
     #[prost(uint64, tag = "4")]
     pub reply_credit: u64,
-    /// On the callee's clock. After it, the callee does nothing, and says ABORTED.
+    /// On the callee's clock. After it, the callee runs none of them.
     #[prost(message, optional, tag = "5")]
     pub deadline: ::core::option::Option<ClockReading>,
 }
@@ -948,7 +950,7 @@ pub struct CacheRead {
     /// Most keys of a scan.
     #[prost(uint32, tag = "6")]
     pub limit: u32,
-    /// The front end's commands.
+    /// Redis's commands.
     #[prost(bytes = "bytes", tag = "7")]
     pub code: ::prost::bytes::Bytes,
 }
@@ -962,16 +964,9 @@ pub struct ReadCacheKeysResponse {
 /// CacheProgram reads and writes keys of one shard atomically.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheProgram {
-    #[prost(enumeration = "CacheLanguage", tag = "1")]
-    pub language: i32,
-    /// Those that it declares.
+    /// Those that it declares. In a namespace with `one_shard`, Redis's commands name them instead.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    #[prost(bytes = "bytes", tag = "3")]
-    pub code: ::prost::bytes::Bytes,
-    /// True if it may take milliseconds.
-    #[prost(bool, tag = "4")]
-    pub may_block: bool,
     /// After so many milliseconds it is not begun any more.
     #[prost(uint64, tag = "5")]
     pub patience_ms: u64,
@@ -987,6 +982,39 @@ pub struct CacheProgram {
     /// A reply of up to so many bytes takes nothing from the request's credit.
     #[prost(uint64, tag = "9")]
     pub reply_credit: u64,
+    /// What it does: see the node's `Code`.
+    #[prost(oneof = "cache_program::Code", tags = "1, 3, 4, 10, 11, 12, 13, 14, 15, 16")]
+    pub code: ::core::option::Option<cache_program::Code>,
+}
+/// Nested message and enum types in `CacheProgram`.
+pub mod cache_program {
+    /// What it does: see the node's `Code`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Code {
+        #[prost(bytes, tag = "1")]
+        Redis(::prost::bytes::Bytes),
+        #[prost(uint64, tag = "3")]
+        FindCursor(u64),
+        #[prost(bytes, tag = "4")]
+        SaveCursor(::prost::bytes::Bytes),
+        /// A `lockstep.cache.v1.TransactRequest`.
+        #[prost(bytes, tag = "10")]
+        Transact(::prost::bytes::Bytes),
+        /// A `lockstep.cache.v1.GetElementsRequest`.
+        #[prost(bytes, tag = "11")]
+        Elements(::prost::bytes::Bytes),
+        /// A `lockstep.cache.v1.ImportKeysRequest`.
+        #[prost(bytes, tag = "12")]
+        Import(::prost::bytes::Bytes),
+        #[prost(bool, tag = "13")]
+        Read(bool),
+        #[prost(bool, tag = "14")]
+        Watch(bool),
+        #[prost(bool, tag = "15")]
+        Delete(bool),
+        #[prost(bool, tag = "16")]
+        Flush(bool),
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunCacheProgramsResponse {
@@ -1934,7 +1962,7 @@ pub enum CacheReadKind {
     Snapshot = 2,
     /// A prefix; the next cursor, and keys with their kinds.
     Scan = 3,
-    /// Keys as for a snapshot; the replies of `code`, as its front end encodes them.
+    /// No keys; the replies of `code`, in RESP.
     Commands = 4,
 }
 impl CacheReadKind {
@@ -1959,58 +1987,6 @@ impl CacheReadKind {
             "CACHE_READ_KIND_SNAPSHOT" => Some(Self::Snapshot),
             "CACHE_READ_KIND_SCAN" => Some(Self::Scan),
             "CACHE_READ_KIND_COMMANDS" => Some(Self::Commands),
-            _ => None,
-        }
-    }
-}
-/// CacheLanguage says who understands a program's code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum CacheLanguage {
-    Unspecified = 0,
-    /// The Redis front end.
-    FrontEnd = 1,
-    /// The code is a `lockstep.cache.v1.TransactRequest`.
-    Transact = 2,
-    /// No code: it reads its keys.
-    Read = 3,
-    /// No code: it deletes its keys.
-    Delete = 4,
-    /// No code: it has the home delete all keys, and is answered before that has ended.
-    Flush = 5,
-    /// The code is a `lockstep.cache.v1.GetElementsRequest`.
-    Elements = 10,
-    /// The code is a `lockstep.cache.v1.ImportKeysRequest`.
-    Import = 11,
-}
-impl CacheLanguage {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "CACHE_LANGUAGE_UNSPECIFIED",
-            Self::FrontEnd => "CACHE_LANGUAGE_FRONT_END",
-            Self::Transact => "CACHE_LANGUAGE_TRANSACT",
-            Self::Read => "CACHE_LANGUAGE_READ",
-            Self::Delete => "CACHE_LANGUAGE_DELETE",
-            Self::Flush => "CACHE_LANGUAGE_FLUSH",
-            Self::Elements => "CACHE_LANGUAGE_ELEMENTS",
-            Self::Import => "CACHE_LANGUAGE_IMPORT",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "CACHE_LANGUAGE_UNSPECIFIED" => Some(Self::Unspecified),
-            "CACHE_LANGUAGE_FRONT_END" => Some(Self::FrontEnd),
-            "CACHE_LANGUAGE_TRANSACT" => Some(Self::Transact),
-            "CACHE_LANGUAGE_READ" => Some(Self::Read),
-            "CACHE_LANGUAGE_DELETE" => Some(Self::Delete),
-            "CACHE_LANGUAGE_FLUSH" => Some(Self::Flush),
-            "CACHE_LANGUAGE_ELEMENTS" => Some(Self::Elements),
-            "CACHE_LANGUAGE_IMPORT" => Some(Self::Import),
             _ => None,
         }
     }
@@ -2829,9 +2805,11 @@ pub mod peer_service_client {
         /// Runs programs at the home of their keys, which is on the callee.
         pub async fn run_cache_programs(
             &mut self,
-            request: impl tonic::IntoRequest<super::RunCacheProgramsRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::RunCacheProgramsRequest,
+            >,
         ) -> std::result::Result<
-            tonic::Response<super::RunCacheProgramsResponse>,
+            tonic::Response<tonic::codec::Streaming<super::RunCacheProgramsResponse>>,
             tonic::Status,
         > {
             self.inner
@@ -2846,12 +2824,12 @@ pub mod peer_service_client {
             let path = http::uri::PathAndQuery::from_static(
                 "/lockstep.raft.v2.PeerService/RunCachePrograms",
             );
-            let mut req = request.into_request();
+            let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("lockstep.raft.v2.PeerService", "RunCachePrograms"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.streaming(req, path, codec).await
         }
         /// Reads keys whose home is on the callee, without lines.
         pub async fn read_cache_keys(
@@ -3606,12 +3584,21 @@ pub mod peer_service_server {
             tonic::Response<super::ExecuteInCacheResponse>,
             tonic::Status,
         >;
+        /// Server streaming response type for the RunCachePrograms method.
+        type RunCacheProgramsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<
+                    super::RunCacheProgramsResponse,
+                    tonic::Status,
+                >,
+            >
+            + std::marker::Send
+            + 'static;
         /// Runs programs at the home of their keys, which is on the callee.
         async fn run_cache_programs(
             &self,
-            request: tonic::Request<super::RunCacheProgramsRequest>,
+            request: tonic::Request<tonic::Streaming<super::RunCacheProgramsRequest>>,
         ) -> std::result::Result<
-            tonic::Response<super::RunCacheProgramsResponse>,
+            tonic::Response<Self::RunCacheProgramsStream>,
             tonic::Status,
         >;
         /// Server streaming response type for the ReadCacheKeys method.
@@ -4932,16 +4919,19 @@ pub mod peer_service_server {
                     struct RunCacheProgramsSvc<T: PeerService>(pub Arc<T>);
                     impl<
                         T: PeerService,
-                    > tonic::server::UnaryService<super::RunCacheProgramsRequest>
+                    > tonic::server::StreamingService<super::RunCacheProgramsRequest>
                     for RunCacheProgramsSvc<T> {
                         type Response = super::RunCacheProgramsResponse;
+                        type ResponseStream = T::RunCacheProgramsStream;
                         type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
+                            tonic::Response<Self::ResponseStream>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::RunCacheProgramsRequest>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::RunCacheProgramsRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -4968,7 +4958,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

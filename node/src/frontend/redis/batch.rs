@@ -4,6 +4,7 @@
 
 use std::{
     ops::RangeInclusive,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -14,22 +15,22 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{
-    fault::may_be_of_a_neighbor,
-    frames,
-    program::{self, Call, Finished, Step},
-    publish::Publisher,
-    reply::{Error, Protocol, Reply},
-    reply_room::{NO_ROOM, ReplyRoom, UNCHARGED_BYTES},
-};
 use crate::{
     auth::Charge,
     error::{fault::Fault, reason::Reason},
-    process::{
-        clock,
-        memory::{BufferCharge, BuffersFull},
+    process::{clock, memory::BufferCharge},
+    service::{
+        cache::program::{Database, Entry, TooLarge, View},
+        redis::{
+            commands::Command,
+            fault::may_be_of_a_neighbor,
+            frames,
+            interpreter::{self, Thread},
+            program::{Finished, Program, Step, bytes_of, writing_steps},
+            reply::{Cause, Error, Protocol, Reply},
+            reply_room::{NO_ROOM, ReplyRoom, UNCHARGED_BYTES},
+        },
     },
-    service::cache::program::{Database, Entry, Program, Thread, TooLarge, View},
     telemetry::metrics,
 };
 
@@ -100,14 +101,10 @@ impl Size {
     }
 }
 
-/// The memory that a command takes.
-pub(super) fn bytes_of(request: &[Bytes]) -> usize {
-    request.iter().map(Bytes::len).sum::<usize>() + size_of_val(request)
-}
-
 /// Commands that wait for the rest of their pipeline.
 #[derive(Default)]
 pub(super) struct Batch {
+    /// Without those that are running.
     steps: Vec<Step>,
     /// For each step, the replies that follow its own and need no program, such as `QUEUED`.
     tails: Vec<Vec<u8>>,
@@ -120,7 +117,7 @@ pub(super) struct Batch {
 
 impl Batch {
     pub(super) const fn is_empty(&self) -> bool {
-        self.steps.is_empty()
+        self.tails.is_empty()
     }
 
     /// False if it has to run before more is added.
@@ -153,20 +150,31 @@ impl Batch {
         self.charges.extend(charge);
     }
 
-    /// The steps that run next.
-    pub(super) fn part(&self) -> &[Step] {
-        let part = self.parts.last().and_then(|&count| self.steps.get(..count));
-        part.unwrap_or(&self.steps)
+    /// All its steps, if they may run as a direct read.
+    pub(super) fn direct_reads(&self) -> Option<&[Step]> {
+        let is_whole = self.parts.is_empty() && !self.is_empty();
+        (is_whole && are_direct_reads(&self.steps, self.size.bytes)).then_some(&self.steps)
+    }
+
+    fn part_length(&self) -> usize {
+        self.parts.last().copied().unwrap_or(self.tails.len())
+    }
+
+    /// The steps that run next. They are then answered, failed or split.
+    pub(super) fn take_part(&mut self) -> Arc<[Step]> {
+        let count = self.part_length();
+        self.steps.drain(..count).collect()
     }
 
     /// Splits the reads at its beginning or its end off that part, or else halves it.
-    pub(super) fn split(&mut self) {
-        let count = self.part().len();
-        let first = match program::writing_steps(self.part()) {
+    pub(super) fn split(&mut self, part: &[Step]) {
+        let count = part.len();
+        let first = match writing_steps(part) {
             Some(writing) if writing.start > 0 => writing.start,
             Some(writing) if writing.end < count => writing.end,
             Some(_) | None => count / 2,
         };
+        self.steps.splice(..0, part.iter().cloned());
         self.parts.pop();
         self.parts.extend([count - first, first]);
     }
@@ -189,13 +197,16 @@ impl Batch {
     }
 
     fn remove_part(&mut self, to: &mut Vec<u8>, mut reply: impl FnMut(&mut Vec<u8>)) {
-        let count = self.parts.pop().unwrap_or(self.steps.len());
-        self.steps.drain(..count);
+        let count = self.part_length();
+        self.parts.pop();
+        // They are still there unless the part was taken.
+        self.steps
+            .drain(..self.steps.len() + count - self.tails.len());
         for tail in self.tails.drain(..count) {
             reply(to);
             to.extend(tail);
         }
-        if self.steps.is_empty() {
+        if self.is_empty() {
             *self = Self::default();
         }
     }
@@ -234,8 +245,8 @@ impl From<Failure> for Error {
     }
 }
 
-fn calls(steps: &[Step]) -> impl Iterator<Item = &Call> {
-    steps.iter().flat_map(Step::calls)
+fn are_direct_reads(steps: &[Step], bytes: usize) -> bool {
+    bytes <= MAX_DIRECT_BYTES && steps.iter().all(Step::is_direct_read)
 }
 
 /// The connection's charge, of which the first `base` bytes are not for replies.
@@ -246,26 +257,35 @@ struct Payer<'a> {
 
 /// Runs steps that write nothing on this node: at once, or on another thread if they turn out to be heavy.
 async fn read(
-    steps: &[Step],
+    program: &Program,
     mut view: View,
-    protocol: Protocol,
-    publisher: Option<&Publisher>,
     payer: &mut Payer<'_>,
 ) -> Result<Finished, Failure> {
-    let (base, publisher) = (payer.base, publisher.cloned());
-    let run = move |steps: &[Step], view: &mut View, charge: &mut BufferCharge, thread| {
-        let room = ReplyRoom::of_connection(charge, base);
-        program::run(steps, view, protocol, None, publisher.clone(), room, thread)
+    let base = payer.base;
+    let run = move |program: &Program, view: &mut View, charge: &mut BufferCharge, thread| {
+        let (room, publisher) = (
+            ReplyRoom::of_connection(charge, base),
+            program.publisher.clone(),
+        );
+        interpreter::run(
+            &program.steps,
+            view,
+            program.protocol,
+            None,
+            publisher,
+            room,
+            thread,
+        )
     };
-    if let Some(finished) = run(steps, &mut view, payer.charge, Thread::Worker) {
+    if let Some(finished) = run(program, &mut view, payer.charge, Thread::Worker) {
         return Ok(finished);
     }
     let permit = HEAVY_READS.acquire().await;
-    let (steps, mut charge) = (steps.to_vec(), payer.charge.take());
+    let (program, mut charge) = (program.clone(), payer.charge.take());
     let finished = spawn_blocking(move || {
         let _permit = permit;
         (
-            run(&steps, &mut view, &mut charge, Thread::Blocking),
+            run(&program, &mut view, &mut charge, Thread::Blocking),
             charge,
         )
     });
@@ -275,53 +295,56 @@ async fn read(
     finished.ok_or_else(failed)
 }
 
-/// Runs steps on the node that leads their shard: as a direct read if they allow that, or else as a program.
+/// Runs a program on a replica: as a direct read if it allows that, or else at the home.
 async fn send(
-    steps: &[Step],
+    program: &Program,
     database: &Database,
-    keys: Vec<Bytes>,
-    protocol: Protocol,
-    publisher: Option<&Publisher>,
+    more_keys: &[Bytes],
 ) -> Result<Finished, Failure> {
-    let bytes: usize = calls(steps).map(|call| bytes_of(&call.request)).sum();
-    if bytes <= MAX_DIRECT_BYTES && steps.iter().all(Step::is_direct_read) {
-        let code = program::encode(steps, protocol, None);
-        if let Some(replies) = database.run_direct(&keys, code).await {
-            return Ok(Finished::Replies(replies, Vec::new()));
-        }
+    if are_direct_reads(&program.steps, program.bytes)
+        && more_keys.is_empty()
+        && let Some(replies) = database.run_direct(program).await
+    {
+        return Ok(Finished::Replies(replies, Vec::new()));
     }
     let mut _turn = None;
-    if bytes > MAX_LIGHT_BYTES {
-        let permits = u32::try_from(bytes.min(MAX_UNDER_WAY_BYTES)).unwrap_or_default();
-        let turn = timeout(MAX_WAIT, UNDER_WAY.acquire_many(permits)).await;
+    if program.bytes > MAX_LIGHT_BYTES {
+        let permits = u32::try_from(program.bytes.min(MAX_UNDER_WAY_BYTES)).unwrap_or_default();
+        let turn = Box::pin(timeout(MAX_WAIT, UNDER_WAY.acquire_many(permits))).await;
         _turn = turn.map_err(|_| Failure::Other(NO_ROOM))?.ok();
     }
-    let program = Program {
-        keys,
-        code: program::encode(steps, protocol, publisher),
-        may_block: calls(steps).any(|call| call.command.uses_lua()),
-        only_reads: !calls(steps).any(|call| call.command.writes()),
-    };
-    let output = match database.run(program).await {
+    match database.run(program, more_keys).await {
         // The leader had no room for the values, so the program is repeated as for its reply.
-        Err(fault) if is_buffers_full(&fault) => return Ok(Finished::TooLarge(NO_ROOM)),
-        output => output?,
-    };
-    Finished::decode(output).ok_or_else(|| {
-        Failure::TooMuch(Error::new(
-            "the shard's leader runs a release that lacks this command: finish the upgrade",
-        ))
-    })
+        Err(fault) if fault.is_buffers_full() => Ok(Finished::TooLarge(NO_ROOM)),
+        finished => Ok(finished?),
+    }
 }
 
-fn is_buffers_full(fault: &Fault) -> bool {
-    fault.reason == Reason::Overloaded && fault.message.contains(&BuffersFull.to_string())
+/// Runs a program that writes nothing on the values of its keys, which it brings to this node. None if it has to run at the
+/// leader.
+async fn run_here(
+    program: &Program,
+    database: Option<&Database>,
+    more_keys: &[Bytes],
+    payer: &mut Payer<'_>,
+) -> Result<Option<Finished>, Failure> {
+    let mut keys: Vec<Bytes> = program.keys().chain(more_keys).cloned().collect();
+    keys.sort_unstable();
+    keys.dedup();
+    let view = match database {
+        None => Some(empty_view(&keys)),
+        Some(database) => load(program, database, &keys, payer).await?,
+    };
+    match view {
+        Some(view) => read(program, view, payer).await.map(Some),
+        None => Ok(None),
+    }
 }
 
 /// Reads the keys of steps that write nothing, once their values are charged. None if the steps have to run at the leader,
 /// which knows the size of each value and reads only those that a command asks for.
 async fn load(
-    steps: &[Step],
+    program: &Program,
     database: &Database,
     keys: &[Bytes],
     payer: &mut Payer<'_>,
@@ -332,12 +355,12 @@ async fn load(
             Ok(view) => return Ok(Some(view)),
             Err(TooLarge { bytes }) => bytes,
         };
-        let needs_values = calls(steps).any(|call| !call.command.ignores_values());
+        let needs_values = program.has(|command| !command.ignores_values());
         let Some(bytes) = bytes.filter(|_| needs_values) else {
             payer.charge.set(payer.base);
             return Ok(None);
         };
-        if steps.len() > 1 && bytes > MAX_PART_BYTES {
+        if program.steps.len() > 1 && bytes > MAX_PART_BYTES {
             payer.charge.set(payer.base);
             return Err(Failure::TooMuch(Error::new(
                 "large values are read in parts",
@@ -389,40 +412,34 @@ pub(super) fn empty_view(keys: &[impl AsRef<[u8]>]) -> View {
     View::detached(absent.collect(), clock::now().0)
 }
 
-/// Runs the steps atomically, and returns their replies. Without a `database` they find no key, and must write none.
+/// Runs a program atomically, and returns its replies. Without a `database` it finds no key, and must write none.
 pub(super) async fn run(
-    steps: &[Step],
+    program: &Program,
     database: Option<&Database>,
-    protocol: Protocol,
-    publisher: Option<&Publisher>,
     charge: &mut BufferCharge,
 ) -> Result<Vec<u8>, Failure> {
-    let (began, base) = (Instant::now(), charge.bytes());
+    let (began, base, steps) = (Instant::now(), charge.bytes(), &program.steps);
     let mut payer = Payer { charge, base };
-    let mut keys: Vec<Bytes> = steps.iter().flat_map(Step::keys).cloned().collect();
     // A line may show an absent key with a higher version than the home showed to `WATCH`.
-    let has_watches = steps.iter().any(|step| !step.watched().is_empty());
-    let mut is_read = keys.len() <= MAX_KEYS
-        && !has_watches
-        && !calls(steps).any(|call| call.command.needs_leader());
-    let (mut discoveries, mut pause) = (0, *PAUSES.start());
+    let mut is_read = !program.has(Command::needs_leader)
+        && steps.iter().all(|step| step.watched().is_empty())
+        && program.keys().count() <= MAX_KEYS;
+    let (mut keys, mut discoveries, mut pause) = (Vec::new(), 0, *PAUSES.start());
     while discoveries <= MAX_DISCOVERIES {
-        keys.sort_unstable();
-        keys.dedup();
-        let finished = match database {
-            None => read(steps, empty_view(&keys), protocol, publisher, &mut payer).await?,
-            Some(database) if is_read => {
-                let Some(view) = load(steps, database, &keys, &mut payer).await? else {
-                    is_read = false;
-                    continue;
-                };
-                read(steps, view, protocol, publisher, &mut payer).await?
-            }
-            Some(database) => send(steps, database, keys.clone(), protocol, publisher).await?,
+        let finished = if let Some(database) = database.filter(|_| !is_read) {
+            send(program, database, &keys).await?
+        } else if let Some(finished) =
+            Box::pin(run_here(program, database, &keys, &mut payer)).await?
+        {
+            finished
+        } else {
+            is_read = false;
+            continue;
         };
         match finished {
             Finished::Replies(replies, messages) => {
-                if let Some(publisher) = publisher.filter(|_| !messages.is_empty()) {
+                if let Some(publisher) = program.publisher.as_ref().filter(|_| !messages.is_empty())
+                {
                     let published = Box::pin(publisher.publish(messages)).await;
                     published.map_err(Failure::Other)?;
                 }
@@ -431,7 +448,7 @@ pub(super) async fn run(
                     .ran(is_read || database.is_none(), began.elapsed());
                 return Ok(replies);
             }
-            Finished::TooLarge(error) if error != NO_ROOM || steps.len() > 1 => {
+            Finished::TooLarge(error) if error.1 != Cause::NoRoom || steps.len() > 1 => {
                 payer.charge.set(base);
                 return Err(Failure::TooMuch(error));
             }
@@ -443,7 +460,7 @@ pub(super) async fn run(
                     let waited = Box::pin(payer.charge.wait(base, wanted, patience)).await;
                     waited.map_err(Fault::from)?;
                 } else {
-                    back_off(&mut pause).await;
+                    Box::pin(back_off(&mut pause)).await;
                 }
             }
             Finished::Needs(more) => {

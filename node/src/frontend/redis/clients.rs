@@ -11,8 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::reply::MAX_REPLY_BYTES;
-use crate::service::connected::RedisClients;
+use crate::service::{connected::RedisClients, redis::reply::MAX_REPLY_BYTES};
 
 /// Ids begin at a random multiple of 2^20 below 2^52: those of different nodes then differ, and fit a double.
 const ID_SHIFT: u32 = 20;

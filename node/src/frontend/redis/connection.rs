@@ -9,19 +9,28 @@ mod abandoned;
 mod blocked;
 mod input;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::Poll,
+    time::Duration,
+};
 
 use bytes::BytesMut;
 use tokio::{
     io::{AsyncWriteExt as _, ReadHalf, WriteHalf, split},
-    time::{Instant, sleep, timeout},
+    time::{Instant, Sleep, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
 use self::input::{READ_BYTES, receive, receive_arrived};
 use super::{
     batch::MAX_WAIT,
-    reply::Error,
     request::{Limits, Parser},
     session::Session,
     stalls::Stalls,
@@ -31,6 +40,7 @@ use crate::{
     error::fault::Fault,
     frontend::buffered::REQUEST_COPIES,
     net::transport::Connection,
+    service::redis::reply::Error,
 };
 
 /// What a connection may buffer without a charge to the node's pool.
@@ -75,7 +85,17 @@ struct Link {
     stalls: Arc<Stalls>,
     /// When it last waited for the end of its input after a stall.
     settled: Option<Instant>,
-    stop: CancellationToken,
+    /// When the work under way is late. Moving a timer costs far less than starting one.
+    late: Pin<Box<Sleep>>,
+    is_stopping: Arc<AtomicBool>,
+}
+
+/// Returns once the node sends its clients away. [`serve`] is woken then, so this need not register for it.
+fn stopping(is_stopping: &AtomicBool) -> impl Future<Output = ()> {
+    poll_fn(|_| match is_stopping.load(Relaxed) {
+        true => Poll::Ready(()),
+        false => Poll::Pending,
+    })
 }
 
 /// Serves a connection to its end. `running` keeps the node from stopping before the last reply is written.
@@ -88,6 +108,7 @@ pub(super) async fn serve(
 ) {
     stream.allow_idle();
     let (reader, writer) = split(stream);
+    let is_stopping = Arc::<AtomicBool>::default();
     let mut link = Link {
         reader,
         writer,
@@ -98,16 +119,18 @@ pub(super) async fn serve(
         was_large: false,
         stalls,
         settled: None,
-        stop: stop.clone(),
+        late: Box::pin(sleep(Duration::ZERO)),
+        is_stopping: Arc::clone(&is_stopping),
     };
     let overdue = async {
         stop.cancelled().await;
+        is_stopping.store(true, Relaxed);
         sleep(GRACE).await;
     };
     let ended = tokio::select! {
         biased;
-        ended = link.converse() => ended,
         () = overdue => Ok(()),
+        ended = link.converse() => ended,
     };
     drop(running);
     if let Err(error) = ended {
@@ -134,7 +157,7 @@ impl Link {
             self.session.finish_replies();
             self.session.take_pushes().await;
             let has_read = self.send().await?;
-            if self.session.is_closing || self.stop.is_cancelled() {
+            if self.session.is_closing || self.is_stopping.load(Relaxed) {
                 return Ok(());
             }
             if let Err(error) = self.account() {
@@ -152,7 +175,7 @@ impl Link {
         let needed = self.bytes_with(self.parser.awaited());
         tokio::select! {
             biased;
-            () = self.stop.cancelled() => return Ok(false),
+            () = stopping(&self.is_stopping) => return Ok(false),
             resized = self.session.charge.resize(needed, MAX_WAIT) => if let Err(full) = resized {
                 self.session.close_with(Fault::from(full).into());
                 return Ok(true);
@@ -166,7 +189,7 @@ impl Link {
         }
         let read = tokio::select! {
             biased;
-            () = self.stop.cancelled() => return Ok(false),
+            () = stopping(&self.is_stopping) => return Ok(false),
             read = receive(&mut self.reader, &mut self.input) => read?,
             () = self.session.subscriptions.ready() => return Ok(true),
             () = self.session.tracking.ready() => return Ok(true),
@@ -211,7 +234,7 @@ impl Link {
         {
             has_input = self.take_command().await;
         }
-        if self.session.has_work() {
+        if self.session.has_work() && !self.session.read_at_once() {
             // Commands that have arrived run without a turn: only that frees their memory.
             self.session.charge.set(self.needed());
             has_input |= Box::pin(self.advance_unless_abandoned()).await;
@@ -262,7 +285,7 @@ impl Link {
     async fn close(mut self) -> io::Result<()> {
         drop(self.session);
         self.input.clear();
-        let silence = match self.stop.is_cancelled() {
+        let silence = match self.is_stopping.load(Relaxed) {
             true => PARTING_SILENCE,
             false => LINGER,
         };

@@ -5,10 +5,10 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-use super::{number, reply};
-
-/// A command's name and arguments. Never empty.
-pub(super) type Args = Vec<Bytes>;
+use crate::service::redis::{
+    number,
+    program::{Args, MAX_ARGUMENTS, MAX_COMMAND_BYTES},
+};
 
 /// Longest inline command or length line, as in Redis.
 const MAX_LINE_BYTES: usize = 64 << 10;
@@ -26,10 +26,9 @@ impl Limits {
         arguments: 16,
         bytes: 16 << 10,
     };
-    /// The largest value with its key and options, or `DEL` of many keys.
     pub(super) const CLIENT: Self = Self {
-        arguments: 1 << 18,
-        bytes: 17 << 20,
+        arguments: MAX_ARGUMENTS,
+        bytes: MAX_COMMAND_BYTES,
     };
 }
 
@@ -223,29 +222,20 @@ const fn unescape(letter: u8) -> u8 {
     }
 }
 
-/// Appends a command as a client would send it.
-pub(super) fn encode(args: &[impl AsRef<[u8]>], to: &mut Vec<u8>) {
-    reply::header(b'*', args.len(), to);
-    for argument in args {
-        reply::bulk(argument.as_ref(), to);
-    }
-}
-
-/// Parses what [`encode`] wrote.
-pub(super) fn decode_all(bytes: &[u8]) -> Option<Vec<Args>> {
-    let (mut input, mut parser) = (BytesMut::from(bytes), Parser::default());
-    let mut commands = Vec::new();
-    while let Some(args) = parser.next(&mut input, Limits::CLIENT).ok()? {
-        commands.push(args);
-    }
-    Some(commands)
-}
-
 #[cfg(test)]
 mod tests {
     use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
     use super::*;
+    use crate::service::redis::reply;
+
+    /// Appends a command as a client would send it.
+    fn encode(args: &[impl AsRef<[u8]>], to: &mut Vec<u8>) {
+        reply::header(b'*', args.len(), to);
+        for argument in args {
+            reply::bulk(argument.as_ref(), to);
+        }
+    }
 
     const SMALL: Limits = Limits {
         arguments: 8,

@@ -30,16 +30,7 @@ use self::{
     tracking::Tracking,
     transaction::Transaction,
 };
-use super::{
-    batch::{self, Batch},
-    clients::Registration,
-    commands::{self, Action, Keys, SessionCommand, arguments},
-    program::{Call, Step},
-    reply::{Error, MAX_REPLY_BYTES, Outcome, Protocol, Reply},
-    reply_room::ReplyRoom,
-    request::Args,
-    store::Store,
-};
+use super::{batch::Batch, clients::Registration};
 use crate::{
     auth::{Caller, Charge},
     net::transport::origin::Remote,
@@ -49,6 +40,13 @@ use crate::{
         cache::{
             entry::{self, Caches},
             program::Entry,
+        },
+        redis::{
+            commands::{self, Action, Keys, SessionCommand, arguments},
+            program::{Args, Call, Step, bytes_of},
+            reply::{Error, MAX_REPLY_BYTES, Outcome, Protocol, Reply},
+            reply_room::ReplyRoom,
+            store::Store,
         },
     },
 };
@@ -217,11 +215,7 @@ impl Session {
                 .needs_database()
                 .then(|| self.on_selected(name, writes)),
         };
-        Ok(Caches::admit(
-            caller,
-            batch::bytes_of(&call.request),
-            command,
-        )?)
+        Ok(Caches::admit(caller, bytes_of(&call.request), command)?)
     }
 
     /// Checks the right to the selected database.

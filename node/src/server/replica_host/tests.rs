@@ -100,6 +100,8 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
         broker: Arc::new(Broker::new(&directory, memory.buffers())),
         router: Arc::new(Router::new(directory, Arc::new(peers))),
         cache: Arc::new(cache),
+        programs: crate::service::cache::program::queue::Programs::default(),
+        redis: crate::service::redis::interpreter::Interpreter::default(),
         storage: Arc::clone(storage),
         memory,
     };

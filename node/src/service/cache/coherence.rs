@@ -19,7 +19,6 @@ pub mod lines;
 pub mod message;
 pub mod namespaces;
 pub mod outbox;
-pub mod programs;
 pub mod read_streams;
 pub mod redis;
 pub mod reply_credit;
@@ -36,7 +35,7 @@ use lockstep_model::{
 
 use self::{
     admission::Admission, agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespaces,
-    programs::Programs, read_streams::ReadStreams, waiters::Waiters,
+    read_streams::ReadStreams, waiters::Waiters,
 };
 
 /// How long an agent's lease is: a writer waits for so long for a reader that is gone.
@@ -58,8 +57,6 @@ pub struct Cache {
     pub downlinks: Arc<Downlinks>,
     /// What is known of namespaces.
     pub namespaces: Namespaces,
-    /// Programs that wait.
-    pub programs: Programs,
     /// Which reads take a line.
     pub admission: Admission,
     /// Carry the other reads to their homes.
@@ -86,7 +83,6 @@ impl Cache {
             waiters: Waiters::default(),
             downlinks: Arc::default(),
             namespaces: Namespaces::default(),
-            programs: Programs::default(),
             admission: Admission::default(),
             read_streams: ReadStreams::default(),
         }

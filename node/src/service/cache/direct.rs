@@ -39,7 +39,13 @@ use super::{
     },
     forward::remote_home,
 };
-use crate::service::context::NodeContext;
+use crate::service::{
+    context::NodeContext,
+    redis::{
+        program::{Program, Step},
+        reply::Protocol,
+    },
+};
 
 /// Shorter than an election, so a home that hangs delays no read beyond its failover.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -107,25 +113,33 @@ pub(super) async fn snapshot_remote(
     (entries.len() == names.len()).then_some(entries)
 }
 
-/// Has this node's replica, or else the home, run a front end's `code`, which only reads these keys of a `one_shard` namespace. Returns its replies.
-pub(super) async fn commands(
+/// The replies of steps that only read named keys of a `one_shard` namespace, if this node's replica may show those.
+pub(super) fn commands_local(
     context: &NodeContext,
     (shard, namespace): (ShardId, NamespaceId),
-    names: &[&[u8]],
-    code: Bytes,
+    steps: &[Step],
+    protocol: Protocol,
 ) -> Option<Vec<u8>> {
-    if let Some(home) = context.cache.homes.get(shard)
-        && let Some(replies) =
-            serve::commands(&context.cache, (shard, namespace), names, &code, None)
-    {
-        count_hits(context, &home, names.len());
-        return Some(replies);
-    }
+    let home = context.cache.homes.get(shard)?;
+    let replies = serve::commands(context, (&home, namespace), steps, protocol, None)?;
+    count_hits(context, &home, steps.iter().flat_map(Step::keys).count());
+    Some(replies)
+}
+
+/// The same at their home on another node.
+pub(super) async fn commands_remote(
+    context: &NodeContext,
+    (shard, namespace): (ShardId, NamespaceId),
+    program: &Program,
+) -> Option<Vec<u8>> {
+    remote_home(context, shard)?;
     let read = pb::CacheRead {
-        code,
-        ..request(pb::CacheReadKind::Commands, shard, namespace, pack(names)?)
+        code: program.encode().into(),
+        ..request(pb::CacheReadKind::Commands, shard, namespace, Bytes::new())
     };
-    let answer = send(context, read, names.len().max(1))?.await.ok()?;
+    let answer = send(context, read, program.keys().count().max(1))?
+        .await
+        .ok()?;
     (!answer.bytes.is_empty()).then(|| answer.bytes.into())
 }
 
@@ -192,7 +206,7 @@ pub(super) async fn scan(
         ..request(pb::CacheReadKind::Scan, shard, namespace, prefix)
     };
     if remote_home(context, shard).is_none() {
-        return serve::scan(&context.cache, &read, None);
+        return serve::scan(context, &read, None);
     }
     let answer = send(context, read, limit)?.await.ok()?;
     decode_versioned(&answer.bytes).ok()

@@ -17,7 +17,9 @@ use lockstep_proto::cache::v1 as pb;
 use prost::Message as _;
 
 use super::{
-    coherence::programs::Language, convert, definitions, program::submit, transaction::refused,
+    convert, definitions,
+    program::{submit, task::Code},
+    transaction::refused,
 };
 use crate::{
     cluster::router::RouteError,
@@ -32,7 +34,7 @@ pub(super) async fn get_elements(
     convert::page_size(request.page_size)?;
     let namespace = definitions::find(context, &request.namespace).await?;
     let key = convert::key("", namespace.record.namespace, &request.key)?;
-    let code = (Language::Elements, request.encode_to_vec().into(), false);
+    let code = Code::Elements(request.encode_to_vec().into());
     let reply = submit(context, &namespace, code, vec![key]).await?;
     pb::GetElementsResponse::decode(reply.as_slice()).map_err(|bad| {
         let what = bad.to_string();

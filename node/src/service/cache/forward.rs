@@ -10,7 +10,7 @@ use lockstep_proto::{cache::v1 as pb, raft::v2::Addressee};
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Code, Response, Status};
 
-use super::coherence::{agent::CallError, programs::Failure};
+use super::{coherence::agent::CallError, program::task::Failure};
 use crate::{
     error::{fault::Fault, reason::Reason},
     net::peer::PeerClient,
@@ -35,31 +35,50 @@ pub(super) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
     deadline: Instant,
     send: impl FnOnce(PeerClient, Addressee) -> F,
 ) -> Result<T, Failure> {
-    let (directory, peers) = (context.directory(), context.peers());
-    let peer = directory
-        .node(home)
-        .and_then(|node| peers.get(home, &node.peer_address).ok());
-    let client = peer.ok_or(Failure::NotDone)?.client();
-    let replaced = async {
-        while directory.leader(shard).is_none_or(|it| it == home) {
-            sleep(GRACE / 4).await;
-        }
-        sleep(GRACE).await;
-    };
+    let (client, to) = client(context, home).ok_or(Failure::NotDone)?;
     tokio::select! {
         biased;
-        answer = send(client, peers.addressee(home, ShardId::META)) => match answer {
+        answer = send(client, to) => match answer {
             Ok(answer) => Ok(answer.into_inner()),
             Err(status) if status.code() == Code::Aborted || never_connected(&status) => { Err(Failure::NotDone) }
             Err(_) => Err(Failure::Unknown),
         },
-        () = replaced => Err(Failure::Unknown),
-        // A home that was frozen finds the end of the call right behind it.
-        () = sleep_until(deadline) => Err(Failure::Unknown),
+        () = give_up(context, (shard, home), deadline) => Err(Failure::Unknown),
     }
 }
 
-fn never_connected(status: &Status) -> bool {
+/// The way to a node, if that is known.
+pub(super) fn client(context: &NodeContext, node: NodeId) -> Option<(PeerClient, Addressee)> {
+    let (address, peers) = (
+        context.directory().node(node)?.peer_address,
+        context.peers(),
+    );
+    let client = peers.get(node, &address).ok()?.client();
+    Some((client, peers.addressee(node, ShardId::META)))
+}
+
+/// Returns when an answer is not worth waiting for: its home is replaced, or the deadline has passed. A home that was frozen
+/// then finds the end of the call right behind it.
+pub(super) async fn give_up(
+    context: &NodeContext,
+    (shard, home): (ShardId, NodeId),
+    deadline: Instant,
+) {
+    while context
+        .directory()
+        .leader(shard)
+        .is_none_or(|it| it == home)
+    {
+        if Instant::now() >= deadline {
+            return;
+        }
+        sleep_until(deadline.min(Instant::now() + GRACE / 4)).await;
+    }
+    sleep_until(deadline.min(Instant::now() + GRACE)).await;
+}
+
+/// True if a call has failed before anything was sent.
+pub(super) fn never_connected(status: &Status) -> bool {
     let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
     causes.any(|cause| cause.is::<tonic::ConnectError>())
 }

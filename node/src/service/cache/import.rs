@@ -20,7 +20,9 @@ use lockstep_proto::cache::v1 as pb;
 use prost::Message as _;
 
 use super::{
-    coherence::programs::Language, convert, definitions, program::submit, transaction::refused,
+    convert, definitions,
+    program::{submit, task::Code},
+    transaction::refused,
 };
 use crate::{cluster::router::RouteError, error::fault::Fault, service::context::NodeContext};
 
@@ -50,7 +52,7 @@ pub(super) async fn import_keys(
             keys.push(key.map_err(|bad| Fault::invalid("keys", bad.to_string()))?);
         }
     }
-    let code = (Language::Import, request.encode_to_vec().into(), true);
+    let code = Code::Import(request.encode_to_vec().into());
     let reply = submit(context, &namespace, code, keys).await?;
     pb::ImportKeysResponse::decode(reply.as_slice()).map_err(|bad| {
         let what = bad.to_string();

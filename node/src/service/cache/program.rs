@@ -14,12 +14,14 @@ mod flow;
 mod flush;
 mod language;
 mod pending;
+pub(crate) mod queue;
 mod receipts;
 mod refresh;
 mod remote;
 mod runner;
 mod source;
 mod submit;
+pub(crate) mod task;
 mod window;
 
 pub use lockstep_model::cache::{
@@ -27,13 +29,6 @@ pub use lockstep_model::cache::{
     view::{Entry, Undeclared, View, WriteError},
 };
 
-pub use self::{
-    database::{Database, Page, Program, TooLarge},
-    language::without_value,
-    remote::serve,
-};
+pub use self::database::{Database, Page, TooLarge};
+pub(crate) use self::remote::serve;
 pub(super) use self::{refresh::refresh, submit::submit};
-pub use super::coherence::{
-    events::Events,
-    programs::{Interpreter, Thread},
-};

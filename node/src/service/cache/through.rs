@@ -20,11 +20,12 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, now, programs::Failure},
+    coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, now},
     convert::{self, Asked, Checked, failure},
     definitions,
     forward::{self, Repeat, Retry},
     here::carry_out_here,
+    program::task::Failure,
 };
 use crate::{cluster::router::time_left, error::fault::Fault, service::context::NodeContext};
 

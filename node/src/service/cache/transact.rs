@@ -7,7 +7,11 @@ use std::sync::Arc;
 use lockstep_proto::cache::v1 as pb;
 use prost::Message as _;
 
-use super::{coherence::programs::Language, definitions, program::submit, transaction::Steps};
+use super::{
+    definitions,
+    program::{submit, task::Code},
+    transaction::Steps,
+};
 use crate::{cluster::router::RouteError, error::fault::Fault, service::context::NodeContext};
 
 /// Most conditions, and most operations, of a request.
@@ -32,7 +36,7 @@ pub async fn transact(
     }
     let namespace = definitions::find(context, &request.namespace).await?;
     let keys = Steps::new(&namespace.record, &request)?.keys();
-    let code = (Language::Transact, request.encode_to_vec().into(), false);
+    let code = Code::Transact(request.encode_to_vec().into());
     let reply = submit(context, &namespace, code, keys).await?;
     pb::TransactResponse::decode(reply.as_slice()).map_err(|bad| {
         let what = bad.to_string();

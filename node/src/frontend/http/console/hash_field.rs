@@ -9,8 +9,10 @@ use serde_json::{Value, json};
 use crate::{
     auth::{Caller, Service, Verb},
     error::fault::Fault,
-    frontend::redis::hash_field::replace,
-    service::{cache::program::Database, context::EntryPoint},
+    service::{
+        cache::{hash_field::replace, program::Database},
+        context::EntryPoint,
+    },
 };
 
 /// All but the namespace is in base64.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use futures::future::poll_immediate;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{
     Link,
@@ -40,8 +40,10 @@ impl Link {
         }
         let has_room = self.lookahead();
         let (reader, input) = (&mut self.reader, &mut self.input);
+        let mut late = self.late.as_mut();
+        late.as_mut().reset(now + LATE);
         let abandoned = async {
-            sleep_until(now + LATE).await;
+            late.await;
             end_within(reader, input, has_room).await;
         };
         tokio::select! {

@@ -8,7 +8,7 @@ use std::{future::pending, io, time::Duration};
 use tokio::time::{sleep, sleep_until};
 
 use super::{LARGE_BYTES, Link, MAX_AHEAD_BYTES, receive, too_slow};
-use crate::frontend::redis::{reply::Reply, session::Blocked};
+use crate::{frontend::redis::session::Blocked, service::redis::reply::Reply};
 
 /// How long the first attempt goes on after the input has ended: `echo BLPOP ... | nc` still reads its reply.
 const HALF_CLOSE_GRACE: Duration = Duration::from_millis(250);
@@ -64,7 +64,7 @@ impl Link {
             };
             tokio::select! {
                 biased;
-                () = self.stop.cancelled() => self.session.is_closing = true,
+                () = super::stopping(&self.is_stopping) => self.session.is_closing = true,
                 () = expired => return Ok(true),
                 read = receive(&mut self.reader, &mut self.input) => {
                     let is_flooded = self.input.len() > MAX_AHEAD_BYTES || !self.may_keep_buffers();

@@ -11,22 +11,24 @@ use tokio::time::Instant;
 use super::Session;
 use crate::{
     auth::{Right, Service, Urgency, Verb},
-    frontend::redis::{
-        commands::{self, arguments, open_positions},
-        frames,
-        program::{self, Call, Step},
-        reply::Error,
-        request,
-        store::is_key,
-    },
-    service::cache::coherence::{
-        agent::CALL_TIMEOUT,
-        waiters::{Ending, Waiter},
+    service::{
+        cache::coherence::{
+            agent::CALL_TIMEOUT,
+            waiters::{Ending, Waiter},
+        },
+        redis::{
+            commands::{self, arguments, open_positions},
+            frames,
+            program::{Call, Program, Step, codec::put_strings},
+            reply::{Cause, Error},
+            store::is_key,
+        },
     },
 };
 
 /// The home has not said in time whether the command has run.
-const UNKNOWN: Error = Error::fixed(
+const UNKNOWN: Error = Error::caused(
+    Cause::UnknownOutcome,
     "ERR UNKNOWN_OUTCOME the shard's leader was lost while the command waited, and it may have taken an element",
 );
 
@@ -46,7 +48,7 @@ pub(in crate::frontend::redis) struct Blocked {
 
 fn cohort(kind: Kind, arguments: &[Bytes]) -> Bytes {
     let mut cohort = encode_versioned(&kind);
-    request::encode(arguments, &mut cohort);
+    put_strings(arguments, &mut cohort);
     cohort.into()
 }
 
@@ -136,14 +138,17 @@ impl Session {
         {
             return Ok(Some(refusal));
         }
-        let steps = [Step::Single(blocked.call.clone())];
-        let reply = self.run(&steps).await?;
+        let program = Program::new(
+            [Step::Single(blocked.call.clone())].into(),
+            self.protocol,
+            None,
+        );
+        let reply = self.run(program.steps.clone()).await?;
         if !frames::is_nil(&reply) {
             return Ok(Some(reply));
         }
         let database = self.database().await?;
-        let code = program::encode(&steps, self.protocol, None);
-        let command = (code.into(), blocked.cohort.clone());
+        let command = (program.encode().into(), blocked.cohort.clone());
         // It keeps its place.
         let since = blocked
             .waiter
@@ -167,7 +172,7 @@ impl Session {
         if steps.is_empty() {
             return Ok(None);
         }
-        let replies = self.run(&steps).await?;
+        let replies = self.run(steps.into()).await?;
         let mut rest = replies.as_slice();
         for at in positions {
             let reply = frames::next(&mut rest);

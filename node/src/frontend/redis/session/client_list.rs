@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::Session;
 use crate::{
     cluster::router::Router,
-    frontend::redis::{
+    service::redis::{
         commands::word,
         number,
         reply::{Error, Outcome, Reply, quote},

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::frontend::redis::{
+use crate::service::redis::{
     commands::{self, Action, COMMANDS, Command, arguments, is_flush_mode, split, word},
     reply::{Error, Outcome, Reply},
 };

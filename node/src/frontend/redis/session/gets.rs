@@ -10,13 +10,15 @@ use lockstep_model::cache::id::{Kind, MAX_KEY_BYTES};
 
 use super::Session;
 use crate::{
-    frontend::redis::{
-        commands::{self, Command},
-        number,
-        reply::{Error, Reply},
-        reply_room::ReplyRoom,
+    service::{
+        cache::{entry::Caches, program::Entry},
+        redis::{
+            commands::{self, Command},
+            number,
+            reply::{Error, Reply},
+            reply_room::ReplyRoom,
+        },
     },
-    service::cache::{entry::Caches, program::Entry},
     telemetry::metrics,
 };
 

@@ -9,13 +9,13 @@ use super::{Muting, Selected, Session, Tenant, Tracking};
 use crate::{
     auth::{Caller, Urgency},
     error::fault::Fault,
-    frontend::redis::{
-        clients::Profile,
+    frontend::redis::clients::Profile,
+    net::transport::origin::Origin,
+    service::redis::{
         commands::{Action, Command, REDIS_VERSION, SessionCommand, split, word},
         number,
         reply::{Error, Outcome, Protocol, Reply, quote},
     },
-    net::transport::origin::Origin,
     telemetry::metrics,
 };
 
@@ -38,7 +38,7 @@ fn unknown(fault: Fault, error: impl FnOnce(&str) -> Error) -> Error {
 }
 
 fn wrong_password(why: &str) -> Error {
-    Error(format!("WRONGPASS invalid username-password pair: {why}").into())
+    Error::verbatim(format!("WRONGPASS invalid username-password pair: {why}"))
 }
 
 fn check_name(name: &[u8]) -> Result<(), Error> {

@@ -14,16 +14,16 @@ use super::{Session, tenant::DATABASES};
 use crate::{
     auth::{Service, Verb},
     error::fault::Fault,
-    frontend::redis::{
-        commands::{REDIS_VERSION, split, word},
-        glob::Glob,
-        number,
-        reply::{Error, Outcome, Reply},
-        request::Limits,
-    },
+    frontend::redis::request::Limits,
     service::{
         broker::Classes,
         cache::{definitions, program::Database},
+        redis::{
+            commands::{REDIS_VERSION, split, word},
+            glob::Glob,
+            number,
+            reply::{Error, Outcome, Reply},
+        },
     },
 };
 

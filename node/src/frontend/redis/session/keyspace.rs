@@ -15,16 +15,18 @@ use super::{
 use crate::{
     auth::Caller,
     error::{fault::Fault, reason::Reason},
-    frontend::redis::{
-        batch::{MAX_KEYS, MAX_WAIT},
-        commands::{arguments, is_flush_mode, scan, split},
-        frames,
-        glob::Glob,
-        number,
-        program::{self, Call, Step},
-        reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
+    frontend::redis::batch::{MAX_KEYS, MAX_WAIT},
+    service::{
+        cache::program::{Database, Page},
+        redis::{
+            commands::{arguments, is_flush_mode, scan, split},
+            frames,
+            glob::Glob,
+            number,
+            program::{Call, Step},
+            reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
+        },
     },
-    service::cache::program::{Database, Page, Program},
 };
 
 /// The keys that one `SCAN` looks at. Its `COUNT` is a hint, and each page costs a round trip to the leader.
@@ -70,6 +72,11 @@ impl Selected {
             .filter(|database| database.is_fresh())
     }
 
+    /// As it was opened last, if it existed then.
+    pub(super) const fn opened(&self) -> Option<&Database> {
+        self.database.as_ref()
+    }
+
     pub(super) fn forget(&mut self) {
         self.database = None;
     }
@@ -85,17 +92,6 @@ async fn page(
     database
         .scan(prefix.get(..MAX_KEY_BYTES).unwrap_or(prefix), after, limit)
         .await
-}
-
-/// Cursors are kept where programs run, because the connections of a pool reach different nodes.
-async fn ask_leader(database: &Database, code: Vec<u8>) -> Result<Vec<u8>, Fault> {
-    let program = Program {
-        keys: Vec::new(),
-        code,
-        may_block: false,
-        only_reads: true,
-    };
-    database.run(program).await
 }
 
 impl Session {
@@ -237,15 +233,13 @@ impl Session {
         // A lost cursor starts over: `SCAN` may return a key twice.
         let after = match cursor {
             0 => Vec::new(),
-            cursor => ask_leader(&database, program::find_cursor(cursor)).await?,
+            cursor => database.find_cursor(cursor).await?,
         };
         let page = page(&database, options.pattern, &after, limit).await?;
-        let mut next = 0;
-        if let Some(after) = page.next {
-            let (code, cursor) = program::save_cursor(&after);
-            ask_leader(&database, code).await?;
-            next = cursor;
-        }
+        let next = match page.next {
+            Some(after) => database.save_cursor(after).await?,
+            None => 0,
+        };
         let found = page
             .keys
             .into_iter()
@@ -259,7 +253,9 @@ impl Session {
         let (mut total, mut items) = (0, Vec::new());
         for keys in arguments(&call.request).chunks(MAX_KEYS) {
             let request = call.request.iter().take(1).chain(keys).cloned().collect();
-            let reply = self.run(&[Step::Single(Call { request, ..*call })]).await?;
+            let reply = self
+                .run([Step::Single(Call { request, ..*call })].into())
+                .await?;
             // A count, or the length of an array and its items.
             let (_, Some(count), rest) = frames::header(&reply) else {
                 self.replies.extend(reply);

@@ -5,7 +5,7 @@
 //! Invariant: messages, invalidations and the confirmations of subscriptions are never dropped.
 
 use super::Session;
-use crate::frontend::redis::{
+use crate::service::redis::{
     commands::word,
     reply::{Error, Outcome, Reply},
 };

@@ -3,18 +3,19 @@
 //! Invariant: a pipeline has no holes. After a command that failed for a passing reason, none runs that the client sent
 //! before it could see the error.
 
+use std::{sync::Arc, time::Instant};
+
 use super::{Blocked, Session, Tenant, transaction::Queued};
 use crate::{
     auth::Charge,
     error::fault::Fault,
-    frontend::redis::{
-        batch::{self, Failure},
+    frontend::redis::batch::{self, Failure},
+    service::redis::{
         commands::{Command, SessionCommand},
-        program::{Call, Step},
-        publish::Publisher,
-        reply::{Error, Outcome, Reply},
+        program::{Call, Program, Step, bytes_of},
+        reply::{Cause, Error, Outcome, Reply},
     },
-    service::cache::program::Database,
+    telemetry::metrics,
 };
 
 /// A command that waits until the batch before it has run.
@@ -39,7 +40,7 @@ impl Deferred {
             Self::Transaction(queued) => &queued.calls,
             Self::Blocking(_) | Self::Fail(_) | Self::Close(_) => &[],
         };
-        calls.iter().map(|it| batch::bytes_of(&it.request)).sum()
+        calls.iter().map(|it| bytes_of(&it.request)).sum()
     }
 }
 
@@ -67,7 +68,7 @@ impl Session {
     /// Runs a part of the batch, or else what waits behind it. Replies are written between two calls.
     pub(in crate::frontend::redis) async fn advance(&mut self) {
         if !self.batch.is_empty() {
-            return Box::pin(self.run_batch()).await;
+            return self.run_batch().await;
         }
         let Some((deferred, charge)) = self.deferred.take() else {
             return;
@@ -110,7 +111,7 @@ impl Session {
                 self.begin_refusal(error, false);
             }
             // A pool would keep a connection from before its user got the right, and be refused for ever.
-            Err(error) if error.0.starts_with("NOPERM") && self.has_other_tenant() => {
+            Err(error) if error.1 == Cause::NoPermission && self.has_other_tenant() => {
                 self.close_with(error);
             }
             outcome => {
@@ -144,15 +145,29 @@ impl Session {
         }
     }
 
+    /// Answers a batch that only reads, if this node's replica can do that at once. False if it is left as it is.
+    pub(in crate::frontend::redis) fn read_at_once(&mut self) -> bool {
+        let Some(steps) = self.batch.direct_reads().filter(|_| !self.tracking.is_on()) else {
+            return false;
+        };
+        let (began, database) = (Instant::now(), self.selected.fresh());
+        let Some(replies) = database.and_then(|it| it.run_local(steps, self.protocol)) else {
+            return false;
+        };
+        self.batch.answer(replies, &mut self.replies);
+        metrics::get().redis.ran(true, began.elapsed());
+        true
+    }
+
     async fn run_batch(&mut self) {
         let mut batch = std::mem::take(&mut self.batch);
-        let count = batch.part().len();
-        let ran = self.run(batch.part()).await;
+        let part = batch.take_part();
+        let (count, ran) = (part.len(), self.run(Arc::clone(&part)).await);
         // The first step runs again after a split.
         self.tracking.is_marked &= matches!(ran, Err(Failure::TooMuch(_))) && count > 1;
         match ran {
             Ok(replies) => batch.answer(replies, &mut self.replies),
-            Err(Failure::TooMuch(_)) if count > 1 => batch.split(),
+            Err(Failure::TooMuch(_)) if count > 1 => batch.split(&part),
             Err(failure) => {
                 let error = Error::from(failure);
                 batch.fail(&error, &mut self.replies);
@@ -173,70 +188,45 @@ impl Session {
     }
 
     /// Runs steps together on the selected database, and returns their replies.
-    pub(super) async fn run(&mut self, steps: &[Step]) -> Result<Vec<u8>, Failure> {
+    pub(super) async fn run(&mut self, steps: Arc<[Step]>) -> Result<Vec<u8>, Failure> {
         if self.tracking.is_on() {
-            Box::pin(self.track(steps)).await;
+            Box::pin(self.track(&steps)).await;
         }
-        let any = |is: fn(&Command) -> bool| {
-            steps
-                .iter()
-                .flat_map(Step::calls)
-                .any(|call| is(call.command))
-        };
-        let uses_lua = any(Command::uses_lua);
+        let mut program = Program::new(steps, self.protocol, None);
+        let uses_lua = program.has(Command::uses_lua);
         // Only its publisher tells a program the number of its database.
-        let needs_scope = any(|it| it.uses_channels() || it.name == "copy");
-        if !uses_lua && !needs_scope && !self.tracking.skips_own() {
-            return self.run_resolved(steps, None).await;
+        let needs_scope = program.has(|it| it.uses_channels() || it.name == "copy");
+        if uses_lua || needs_scope || self.tracking.skips_own() {
+            let context = self.services.entry.context()?;
+            Box::pin(context.broker.wait_for_snapshots()).await;
+            program.publisher = Some(self.publisher(&context.broker));
         }
-        let context = self.services.entry.context()?;
-        context.broker.wait_for_snapshots().await;
-        let publisher = self.publisher(&context.broker);
         match uses_lua {
-            true => Box::pin(self.run_scripts(steps, &publisher)).await,
-            false => self.run_resolved(steps, Some(&publisher)).await,
+            true => Box::pin(self.run_scripts(&program)).await,
+            false => self.run_resolved(&program).await,
         }
     }
 
-    pub(super) async fn run_resolved(
-        &mut self,
-        steps: &[Step],
-        publisher: Option<&Publisher>,
-    ) -> Result<Vec<u8>, Failure> {
-        let protocol = self.protocol;
-        if !steps.iter().any(Step::needs_keys) {
-            return batch::run(steps, None, protocol, publisher, &mut self.charge).await;
+    pub(super) async fn run_resolved(&mut self, program: &Program) -> Result<Vec<u8>, Failure> {
+        let needs_keys = program.steps.iter().any(Step::needs_keys);
+        let mut may_reopen = needs_keys;
+        loop {
+            if needs_keys && self.selected.fresh().is_none() {
+                Box::pin(self.open_for(program)).await?;
+            }
+            let database = self.selected.opened().filter(|_| needs_keys);
+            match batch::run(program, database, &mut self.charge).await {
+                Err(Failure::Gone(_)) if std::mem::take(&mut may_reopen) => self.selected.forget(),
+                ran => return ran,
+            }
         }
-        let database = self.database_for(steps).await?;
-        let ran = batch::run(
-            steps,
-            database.as_ref(),
-            protocol,
-            publisher,
-            &mut self.charge,
-        )
-        .await;
-        let Err(Failure::Gone(_)) = ran else {
-            return ran;
-        };
-        self.selected.forget();
-        let database = self.database_for(steps).await?;
-        batch::run(
-            steps,
-            database.as_ref(),
-            protocol,
-            publisher,
-            &mut self.charge,
-        )
-        .await
     }
 
-    /// The selected database. Only steps that may write create it, and scripts, which run at its leader.
-    async fn database_for(&mut self, steps: &[Step]) -> Result<Option<Database>, Fault> {
-        let mut commands = steps.iter().flat_map(Step::calls).map(|call| call.command);
-        match commands.any(|it| it.writes() || it.uses_lua()) {
-            true => self.database().await.map(Some),
-            false => self.existing_database().await,
+    /// Opens the selected database. Only programs that may write create it, and scripts, which run at its leader.
+    async fn open_for(&mut self, program: &Program) -> Result<(), Fault> {
+        match program.has(|it| it.writes() || it.uses_lua()) {
+            true => self.database().await.map(drop),
+            false => self.existing_database().await.map(drop),
         }
     }
 

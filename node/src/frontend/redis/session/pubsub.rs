@@ -19,19 +19,19 @@ use super::{Session, handshake::NO_AUTH, tracking};
 use crate::{
     auth::{Access, Caller, Right, Service, Urgency, Verb},
     error::fault::Fault,
-    frontend::redis::{
-        batch::MAX_WAIT,
-        commands::arguments,
-        program::Call,
-        publish::{Publisher, check_name},
-        reply::{self, Error, Protocol, Reply},
-        reply_room::UNCHARGED_BYTES,
-    },
+    frontend::redis::batch::MAX_WAIT,
     service::{
         broker::{
             Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Origin, Scope, Topic,
         },
         cache::entry::{self, Caches},
+        redis::{
+            commands::arguments,
+            program::Call,
+            publish::{Publisher, check_name},
+            reply::{self, Error, Protocol, Reply},
+            reply_room::UNCHARGED_BYTES,
+        },
     },
 };
 

@@ -14,16 +14,17 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use super::Session;
 use crate::{
     auth::Verb,
-    frontend::redis::{
-        batch::Failure,
-        commands::{self, Action, arguments, is_flush_mode, word},
-        lru::Lru,
-        program::{Call, Step},
-        publish::Publisher,
-        reply::Error,
-        script::{NO_SCRIPT, Script, parse_sha, sha1},
+    frontend::redis::batch::Failure,
+    service::{
+        broker::{Broker, Databases, MAX_SOURCE_BYTES, Sha},
+        redis::{
+            commands::{self, Action, arguments, is_flush_mode, word},
+            lru::Lru,
+            program::{Call, Program, Step},
+            reply::{Cause, Error},
+            script::{NO_SCRIPT, Script, parse_sha, sha1},
+        },
     },
-    service::broker::{Broker, Databases, MAX_SOURCE_BYTES, Sha},
 };
 
 /// Twice the scripts that Redis 7.4 keeps of those that `EVAL` brought.
@@ -77,21 +78,20 @@ const fn is_script(call: &Call) -> bool {
 
 impl Session {
     /// Runs steps that use Lua.
-    pub(super) async fn run_scripts(
-        &mut self,
-        steps: &[Step],
-        publisher: &Publisher,
-    ) -> Result<Vec<u8>, Failure> {
+    pub(super) async fn run_scripts(&mut self, program: &Program) -> Result<Vec<u8>, Failure> {
+        let (steps, publisher) = (&program.steps, &program.publisher);
+        let with =
+            |steps: Vec<Step>| Program::new(steps.into(), program.protocol, publisher.clone());
         // `SCRIPT` has its effect here, and only once.
         if !steps.iter().flat_map(Step::calls).any(is_script) {
-            let resolved = self.resolve_scripts(steps, Naming::Sha).await?;
-            let ran = self.run_resolved(&resolved, Some(publisher)).await;
-            if !matches!(&ran, Err(Failure::TooMuch(error)) if *error == NO_SCRIPT) {
+            let resolved = with(self.resolve_scripts(steps, Naming::Sha).await?);
+            let ran = self.run_resolved(&resolved).await;
+            if !matches!(&ran, Err(Failure::TooMuch(Error(_, Cause::NoScript)))) {
                 return ran;
             }
         }
-        let resolved = self.resolve_scripts(steps, Naming::Source).await?;
-        self.run_resolved(&resolved, Some(publisher)).await
+        let resolved = with(self.resolve_scripts(steps, Naming::Source).await?);
+        self.run_resolved(&resolved).await
     }
 
     /// Loads and flushes what the steps say, checks that the caller knows their scripts, and returns them as they are sent.

@@ -16,13 +16,15 @@ use super::{
 };
 use crate::{
     auth::Verb,
-    frontend::redis::{
-        commands::{Action, arguments, word},
-        program::Step,
-        reply::{self, Error, Outcome, Protocol, Reply},
-    },
-    service::broker::{
-        Broker, Closed, DatabaseId, Databases, Invalidation, MAX_PREFIXES, Mailbox, Topic,
+    service::{
+        broker::{
+            Broker, Closed, DatabaseId, Databases, Invalidation, MAX_PREFIXES, Mailbox, Topic,
+        },
+        redis::{
+            commands::{Action, arguments, word},
+            program::Step,
+            reply::{self, Error, Outcome, Protocol, Reply},
+        },
     },
 };
 

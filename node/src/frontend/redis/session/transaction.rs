@@ -10,14 +10,16 @@ use super::{Deferred, Selected, Session, keyspace::database_number};
 use crate::{
     auth::Charge,
     error::fault::Fault,
-    frontend::redis::{
-        batch::{self, MAX_KEYS},
-        commands::{Action, SessionCommand, arguments, word},
-        frames,
-        program::{Call, Step, Watched},
-        reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
+    frontend::redis::batch::{self, MAX_KEYS},
+    service::{
+        cache::entry::Caches,
+        redis::{
+            commands::{Action, SessionCommand, arguments, word},
+            frames,
+            program::{Call, Step, Watched, bytes_of},
+            reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
+        },
     },
-    service::cache::entry::Caches,
 };
 
 /// The commands of a transaction: a log entry's worth of values, and room for their keys and options.
@@ -128,7 +130,7 @@ impl Transaction {
             return Err(Error::NOT_IN_TRANSACTION);
         }
         if let State::Open { calls, bytes } = &mut self.state {
-            *bytes += batch::bytes_of(&call.request);
+            *bytes += bytes_of(&call.request);
             if *bytes > MAX_TRANSACTION_BYTES {
                 self.spoil();
                 return Err(Error::new(format_args!(
@@ -311,7 +313,7 @@ impl Session {
         let flusher = self.caller().filter(|_| step.calls().iter().any(is_flush));
         let audit = flusher
             .map(|caller| Caches::audit_flush(caller, "flushdb", &[&self.selected.namespace]));
-        let reply = self.run(&[step]).await?;
+        let reply = self.run([step].into()).await?;
         if let Some(audit) = audit {
             audit.finish(&Ok::<(), Fault>(()));
         }

@@ -25,7 +25,14 @@ use lockstep_proto::raft::v2 as pb;
 use tonic::{Status, Streaming};
 
 use super::{ScanPage, unpack};
-use crate::service::cache::coherence::{Cache, read_streams::MAX_IN_FLIGHT};
+use crate::service::{
+    cache::coherence::{Cache, home::ShardHome, read_streams::MAX_IN_FLIGHT},
+    context::NodeContext,
+    redis::{
+        program::{Program, Step},
+        reply::Protocol,
+    },
+};
 
 /// Bytes of answers after which the other reads of a message are declined. A full message of the largest values fits.
 const MAX_RESPONSE_BYTES: usize = 12 << 20;
@@ -35,22 +42,22 @@ const MAX_COMMANDS_TIME: Duration = Duration::from_millis(10);
 
 /// Answers another node's messages, in their order.
 pub fn serve(
-    cache: Arc<Cache>,
+    context: Arc<NodeContext>,
     requests: Streaming<pb::ReadCacheKeysRequest>,
 ) -> BoxStream<'static, Result<pb::ReadCacheKeysResponse, Status>> {
-    let answers = requests.map(move |request| answer_all(Arc::clone(&cache), request));
+    let answers = requests.map(move |request| answer_all(Arc::clone(&context), request));
     answers.buffered(MAX_IN_FLIGHT).boxed()
 }
 
 async fn answer_all(
-    cache: Arc<Cache>,
+    context: Arc<NodeContext>,
     request: Result<pb::ReadCacheKeysRequest, Status>,
 ) -> Result<pb::ReadCacheKeysResponse, Status> {
     let reads = request?.reads;
     let shards: BTreeSet<u32> = reads.iter().map(|read| read.shard).collect();
     let mut confirming = Vec::with_capacity(shards.len());
     for shard in shards {
-        confirming.push(confirm(&cache, shard));
+        confirming.push(confirm(&context.cache, shard));
     }
     let confirmed: BTreeMap<_, _> = join_all(confirming).await.into_iter().flatten().collect();
     let (mut bytes, began) = (0, Instant::now());
@@ -59,7 +66,7 @@ async fn answer_all(
         let is_late =
             read.kind() == pb::CacheReadKind::Commands && began.elapsed() > MAX_COMMANDS_TIME;
         let has_room = bytes < MAX_RESPONSE_BYTES && !is_late;
-        let found = has_room.then(|| answer(&cache, read, confirmed));
+        let found = has_room.then(|| answer(&context, read, confirmed));
         let found = found.flatten().unwrap_or_default();
         bytes += found.len();
         Bytes::from(found)
@@ -75,7 +82,8 @@ async fn confirm(cache: &Cache, shard: u32) -> Option<(u32, Term)> {
     Some((shard, term))
 }
 
-fn answer(cache: &Cache, read: &pb::CacheRead, confirmed: Option<Term>) -> Option<Vec<u8>> {
+fn answer(context: &NodeContext, read: &pb::CacheRead, confirmed: Option<Term>) -> Option<Vec<u8>> {
+    let cache = &context.cache;
     let (shard, namespace) = (ShardId(read.shard), NamespaceId(read.namespace_id));
     Some(match read.kind() {
         pb::CacheReadKind::Snapshot => {
@@ -87,28 +95,38 @@ fn answer(cache: &Cache, read: &pb::CacheRead, confirmed: Option<Term>) -> Optio
             let key = CacheKey::long(namespace, &read.keys).ok()?;
             encode_versioned(&read_key(cache, shard, &key, confirmed)?)
         }
-        pb::CacheReadKind::Scan => encode_versioned(&scan(cache, read, confirmed)?),
+        pb::CacheReadKind::Scan => encode_versioned(&scan(context, read, confirmed)?),
         pb::CacheReadKind::Commands => {
-            let names = unpack(&read.keys)?;
-            commands(cache, (shard, namespace), &names, &read.code, confirmed)?
+            let (home, program) = (cache.homes.get(shard)?, Program::decode(&read.code, None)?);
+            commands(
+                context,
+                (&home, namespace),
+                &program.steps,
+                program.protocol,
+                confirmed,
+            )?
         }
         pb::CacheReadKind::Unspecified => return None,
     })
 }
 
 pub(super) fn commands(
-    cache: &Cache,
-    (shard, namespace): (ShardId, NamespaceId),
-    names: &[&[u8]],
-    code: &[u8],
+    context: &NodeContext,
+    (home, namespace): (&Arc<ShardHome>, NamespaceId),
+    steps: &[Step],
+    protocol: Protocol,
     confirmed: Option<Term>,
 ) -> Option<Vec<u8>> {
+    let names: Vec<&[u8]> = steps
+        .iter()
+        .flat_map(Step::keys)
+        .map(|key| &key[..])
+        .collect();
     if names.len() > MAX_PLAIN_KEYS {
         return None;
     }
-    let home = cache.homes.get(shard)?;
-    let mut view = home.read_view(namespace, names, confirmed)?;
-    cache.programs.interpreter()?.read(code, &mut view)
+    let mut view = home.read_view(namespace, &names, confirmed)?;
+    context.redis.read(steps, protocol, &mut view)
 }
 
 /// Writes go to the home's node, so its own agent is the usual reason that a key may be dirty.
@@ -130,23 +148,23 @@ fn read_key(
 }
 
 pub(super) fn scan(
-    cache: &Cache,
+    context: &NodeContext,
     read: &pb::CacheRead,
     confirmed: Option<Term>,
 ) -> Option<ScanPage> {
     let (home, cursors) = (
-        cache.homes.get(ShardId(read.shard))?,
-        cache.programs.interpreter()?,
+        context.cache.homes.get(ShardId(read.shard))?,
+        &context.redis.cursors,
     );
     let (namespace, limit) = (
         NamespaceId(read.namespace_id),
         read.limit.clamp(1, MAX_PAGE),
     );
     // A lost cursor starts over, like 0.
-    let after = cursors.find_cursor(namespace, read.cursor);
+    let after = cursors.find(namespace, read.cursor);
     let (prefix, after) = (&read.keys, after.as_deref());
     let (keys, more) = home.read_page(namespace, prefix, after, limit as usize, confirmed)?;
     let last = keys.last().filter(|_| more);
-    let next = last.map_or(0, |(key, _)| cursors.save_cursor(namespace, key.name()));
+    let next = last.map_or(0, |(key, _)| cursors.save(namespace, key.name()));
     Some((next, keys))
 }

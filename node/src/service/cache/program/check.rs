@@ -3,17 +3,17 @@
 //! Invariant: every node of the cluster can decode a transaction that passes them.
 
 use lockstep_model::cache::{
-    id::{CacheKey, MAX_LONG_KEY_BYTES, NamespaceId},
+    id::{CacheKey, MAX_LONG_KEY_BYTES},
     memory::{
         WritePolicy,
         transact::{MAX_KEYS, MAX_NAME_BYTES, MAX_PLAIN_KEYS},
     },
 };
-use tonic::Code;
 
+use super::task::Code;
 use crate::{
     error::{fault::Fault, reason::Reason},
-    service::cache::coherence::{namespaces::Namespace, programs::Language},
+    service::cache::coherence::namespaces::Namespace,
 };
 
 /// Refuses a namespace whose latest values may be elsewhere than in the log.
@@ -31,25 +31,31 @@ pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
     Err(Fault::failed(Reason::TransactionsUnsupported, words))
 }
 
-/// A key of a program, which may be longer than one of the native API.
-pub(super) fn key(namespace: NamespaceId, name: &[u8]) -> Result<CacheKey, Fault> {
-    CacheKey::long(namespace, name).map_err(|_| {
-        let len = name.len();
-        let words = format!("must have 1 to {MAX_LONG_KEY_BYTES} bytes, not {len}");
-        Fault::invalid("key", words)
-    })
+/// The keys of a program, which may be longer than those of the native API.
+pub(super) fn keys(
+    namespace: &Namespace,
+    names: impl IntoIterator<Item = impl AsRef<[u8]>>,
+) -> Result<Vec<CacheKey>, Fault> {
+    let key = |name: &[u8]| {
+        CacheKey::long(namespace.record.namespace, name).map_err(|_| {
+            let len = name.len();
+            let words = format!("must have 1 to {MAX_LONG_KEY_BYTES} bytes, not {len}");
+            Fault::invalid("key", words)
+        })
+    };
+    names.into_iter().map(|name| key(name.as_ref())).collect()
 }
 
 /// The keys of a program, ascending and distinct.
 pub(super) fn checked(
-    language: Language,
+    code: &Code,
     namespace: &Namespace,
     mut keys: Vec<CacheKey>,
 ) -> Result<Vec<CacheKey>, Fault> {
     check_supported(namespace)?;
     keys.sort_unstable();
     keys.dedup();
-    check_size(language, keys.len(), name_bytes(&keys))?;
+    check_size(code, keys.len(), name_bytes(&keys))?;
     if keys.len() > 1 && !namespace.record.definition.one_shard {
         return Err(not_one_shard(namespace));
     }
@@ -61,8 +67,8 @@ pub(super) fn name_bytes(keys: &[CacheKey]) -> usize {
 }
 
 /// Checks the number of a transaction's keys, and their bytes.
-pub(super) fn check_size(language: Language, count: usize, bytes: usize) -> Result<(), Fault> {
-    let max = match language == Language::Transact {
+pub(super) fn check_size(code: &Code, count: usize, bytes: usize) -> Result<(), Fault> {
+    let max = match matches!(code, Code::Transact(_)) {
         true => MAX_PLAIN_KEYS,
         false => MAX_KEYS,
     };
@@ -88,5 +94,9 @@ pub(super) fn not_one_shard(namespace: &Namespace) -> Fault {
 }
 
 pub(super) fn too_large(message: String) -> Fault {
-    Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, message)
+    Fault::new(
+        tonic::Code::InvalidArgument,
+        Reason::TransactionTooLarge,
+        message,
+    )
 }

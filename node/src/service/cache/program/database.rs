@@ -24,8 +24,8 @@ use tokio::time::Instant;
 
 use super::{
     check::{self, check_supported, checked},
-    language::WITHOUT_VALUES,
     submit::submit,
+    task::Code,
 };
 use crate::{
     auth::{Access, Caller, Service, Verb},
@@ -38,7 +38,6 @@ use crate::{
             coherence::{
                 agent::CallError,
                 namespaces::Namespace,
-                programs::Language,
                 waiters::{Waiter, Wanted},
             },
             definitions,
@@ -46,6 +45,11 @@ use crate::{
             here, scan,
         },
         context::NodeContext,
+        redis::{
+            commands::scan::cursor_of,
+            program::{Finished, Program, Step},
+            reply::Protocol,
+        },
     },
 };
 
@@ -57,19 +61,6 @@ const MAX_WATCH_BYTES: usize = 128 << 10;
 pub struct TooLarge {
     /// How many they have; none if this node cannot tell.
     pub bytes: Option<usize>,
-}
-
-/// Code for the registered [`super::Interpreter`].
-#[derive(Clone, Debug, Default)]
-pub struct Program {
-    /// The keys that it is known to touch. With `one_shard` it may use others too.
-    pub keys: Vec<Bytes>,
-    /// What it does.
-    pub code: Vec<u8>,
-    /// True if it may take milliseconds: it runs on a thread of its own then.
-    pub may_block: bool,
-    /// True if it writes nothing, whatever its keys hold.
-    pub only_reads: bool,
 }
 
 /// A page of a scan.
@@ -191,13 +182,21 @@ impl Database {
         entries
     }
 
-    /// Runs code that only reads `keys` at their home, without waiting for any program. Returns its replies; none if it
-    /// takes [`Self::run`].
-    pub async fn run_direct(&self, keys: &[Bytes], code: Vec<u8>) -> Option<Vec<u8>> {
+    /// Runs steps that only read the keys that they name, if this node's replica can do that at once. Returns their replies.
+    pub(crate) fn run_local(&self, steps: &[Step], protocol: Protocol) -> Option<Vec<u8>> {
         let shard = self.shard.filter(|_| self.allows(Verb::Read))?;
         let home = (shard, self.namespace.record.namespace);
-        let names: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-        direct::commands(&self.context, home, &names, code.into()).await
+        direct::commands_local(&self.context, home, steps, protocol)
+    }
+
+    /// The same, here or at their home, without waiting for any program. None if it takes [`Self::run`].
+    pub(crate) async fn run_direct(&self, program: &Program) -> Option<Vec<u8>> {
+        if let Some(replies) = self.run_local(&program.steps, program.protocol) {
+            return Some(replies);
+        }
+        let shard = self.shard.filter(|_| self.allows(Verb::Read))?;
+        let home = (shard, self.namespace.record.namespace);
+        direct::commands_remote(&self.context, home, program).await
     }
 
     /// Reads keys, all at one moment. For several keys it brings at most `max_bytes` of large values to this node.
@@ -231,7 +230,7 @@ impl Database {
         };
         let entries = match entries {
             Ok(entries) if entries.iter().all(|it| it.value.is_some()) => entries,
-            Ok(_) | Err(_) => Box::pin(self.read_by_program(&keys, WITHOUT_VALUES)).await?,
+            Ok(_) | Err(_) => Box::pin(self.read_by_program(&keys, Code::Watch)).await?,
         };
         Ok(self.view(keys, entries))
     }
@@ -239,7 +238,7 @@ impl Database {
     /// The keys of a read, ascending and distinct.
     fn readable(&self, keys: &[&[u8]]) -> Result<Vec<CacheKey>, Fault> {
         self.require(Verb::Read)?;
-        checked(Language::Read, &self.namespace, self.keys(keys)?)
+        checked(&Code::Read, &self.namespace, self.keys(keys)?)
     }
 
     fn view(&self, keys: Vec<CacheKey>, entries: Vec<Entry>) -> View {
@@ -291,7 +290,7 @@ impl Database {
             return Ok(Ok(entries));
         }
         // Writers take the lines away as fast as they come.
-        self.read_by_program(keys, &[]).await.map(Ok)
+        self.read_by_program(keys, Code::Read).await.map(Ok)
     }
 
     /// What the lines of these keys would take, by this node's replica. That may be behind.
@@ -306,12 +305,7 @@ impl Database {
         usize::try_from(bytes).ok()
     }
 
-    async fn read_by_program(
-        &self,
-        keys: &[CacheKey],
-        code: &'static [u8],
-    ) -> Result<Vec<Entry>, Fault> {
-        let code = (Language::Read, Bytes::from_static(code), false);
+    async fn read_by_program(&self, keys: &[CacheKey], code: Code) -> Result<Vec<Entry>, Fault> {
         let reply = submit(&self.context, &self.namespace, code, keys.to_vec()).await?;
         decode_versioned(&reply).map_err(|bad| {
             let what = bad.to_string();
@@ -319,19 +313,47 @@ impl Database {
         })
     }
 
-    /// Runs a program at the home, atomically, and returns its reply once its writes are committed.
+    /// Runs a program at the home, atomically, and returns once its writes are committed. It may also use `more_keys`.
     ///
     /// # Errors
     /// `UNKNOWN_OUTCOME` if it may have taken effect. After any other it has not.
-    pub async fn run(&self, program: Program) -> Result<Vec<u8>, Fault> {
-        let (verb, language) = match program.only_reads {
-            true => (Verb::Read, Language::FrontEndRead),
-            false => (Verb::Use, Language::FrontEnd),
-        };
-        self.require(verb)?;
-        let keys = self.keys(&program.keys)?;
-        let code = (language, program.code.into(), program.may_block);
-        submit(&self.context, &self.namespace, code, keys).await
+    pub(crate) async fn run(
+        &self,
+        program: &Program,
+        more_keys: &[Bytes],
+    ) -> Result<Finished, Fault> {
+        let code = Code::Redis(program.clone());
+        self.require(if code.only_reads() {
+            Verb::Read
+        } else {
+            Verb::Use
+        })?;
+        let keys = check::keys(&self.namespace, program.keys().chain(more_keys))?;
+        let output = submit(&self.context, &self.namespace, code, keys).await?;
+        Finished::decode(output).ok_or_else(|| {
+            let what = "the end of a program cannot be read".to_owned();
+            RouteError::Incompatible { what }.into()
+        })
+    }
+
+    /// The key after which a scan continues; empty if the home does not know the cursor.
+    pub(crate) async fn find_cursor(&self, cursor: u64) -> Result<Vec<u8>, Fault> {
+        self.require(Verb::Read)?;
+        submit(
+            &self.context,
+            &self.namespace,
+            Code::FindCursor(cursor),
+            Vec::new(),
+        )
+        .await
+    }
+
+    /// The cursor of a scan that continues after a key.
+    pub(crate) async fn save_cursor(&self, after: Vec<u8>) -> Result<u64, Fault> {
+        self.require(Verb::Read)?;
+        let (cursor, code) = (cursor_of(&after), Code::SaveCursor(after.into()));
+        submit(&self.context, &self.namespace, code, Vec::new()).await?;
+        Ok(cursor)
     }
 
     /// Queues a client at the keys, whose home runs the `code` of its command. Within a cohort, the longest wait is served
@@ -450,8 +472,7 @@ impl Database {
         let Some(shard) = self.shard else {
             return self.delete_scanned().await;
         };
-        let code = (Language::Flush, Bytes::new(), false);
-        submit(&self.context, &self.namespace, code, Vec::new()).await?;
+        submit(&self.context, &self.namespace, Code::Flush, Vec::new()).await?;
         let namespace = self.namespace.record.namespace;
         let query = Query::Cache(CacheQuery::Count { namespace });
         match scan::query_keys(&self.context, shard, query).await {
@@ -466,10 +487,10 @@ impl Database {
         while let Some(last) = after {
             let page = self.scan(&[], &last, MAX_PAGE as usize).await?;
             let names: Vec<_> = page.keys.into_iter().map(|(name, _)| name).collect();
-            let deletions = self.keys(&names)?.into_iter().map(|key| {
-                let code = (Language::Delete, Bytes::new(), false);
-                submit(&self.context, &self.namespace, code, vec![key])
-            });
+            let deletions = self
+                .keys(&names)?
+                .into_iter()
+                .map(|key| submit(&self.context, &self.namespace, Code::Delete, vec![key]));
             try_join_all(deletions).await?;
             after = page.next;
         }
@@ -477,10 +498,6 @@ impl Database {
     }
 
     fn keys(&self, names: &[impl AsRef<[u8]>]) -> Result<Vec<CacheKey>, Fault> {
-        let namespace = self.namespace.record.namespace;
-        names
-            .iter()
-            .map(|name| check::key(namespace, name.as_ref()))
-            .collect()
+        check::keys(&self.namespace, names)
     }
 }

@@ -22,17 +22,15 @@ use super::{
     check::{check_size, name_bytes, not_one_shard, too_large},
     language::interpret,
     source::{MAX_READ_BYTES, RunReads, Source},
+    task::{Failure, Outcome, Task},
 };
 use crate::{
     error::fault::Fault,
     process::{blocking::block_in_place_if, memory::BuffersFull},
     service::{
-        cache::coherence::{
-            events::Events,
-            home::Reservation,
-            programs::{Failure, Outcome, Task, Thread},
-        },
+        cache::coherence::{events::Events, home::Reservation},
         context::NodeContext,
+        redis::interpreter::Thread,
     },
 };
 
@@ -94,7 +92,8 @@ impl Execution {
         mut view: View,
     ) -> Option<(View, Outcome)> {
         view.set_seed(rand::random());
-        let (mut may_block, mut must_prefetch, mut bytes) = (task.may_block, task.may_block, 0);
+        let mut may_block = task.code.may_block();
+        let (mut must_prefetch, mut bytes) = (may_block, 0);
         for _ in 0..MAX_RUNS {
             view.begin(&task.keys);
             if must_prefetch {
@@ -151,13 +150,13 @@ impl Execution {
         let keys: Vec<CacheKey> = keys.cloned().collect();
         let (count, bytes) = (keys.len(), name_bytes(&keys));
         check_size(
-            task.language,
+            &task.code,
             task.keys.len() + count,
             name_bytes(&task.keys) + bytes,
         )?;
         let size = (self.size.0 + count, self.size.1 + bytes);
         // It may fit into another batch.
-        check_size(task.language, size.0, size.1).map_err(|_| Failure::NotDone)?;
+        check_size(&task.code, size.0, size.1).map_err(|_| Failure::NotDone)?;
         let home = &self.source.home;
         let reservation = home.reserve(keys).await;
         let reservation = reservation.filter(|it| it.base.term == self.base.term);

@@ -19,16 +19,19 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::oneshot;
 
+use super::{
+    queue::Job,
+    task::{Code, Failure, Outcome},
+};
 use crate::service::{
     broker::{Broadcast, Broker, DatabaseId},
     cache::coherence::{
         events::Events,
         home::{Claim, ShardHome},
-        programs::{Failure, Job, Language, Outcome},
     },
 };
 
-/// Ends a stored reply that has messages with it. No output of the front end's interpreter ends like this.
+/// Ends a stored reply that has messages with it. No output of a Redis program ends like this.
 const WITH_MESSAGES: &[u8] = b"@";
 
 /// Lets a runner's commits release their events one after the other, although each has a task of its own.
@@ -93,11 +96,11 @@ pub(super) fn number(messages: &mut [pb::BrokerMessage], shard: ShardId, view: &
 
 /// What a program's receipt stores. It has the messages too, so that they outlive this leader.
 pub(super) fn stored_reply<'a>(
-    language: Language,
+    code: &Code,
     reply: &'a [u8],
     messages: &[pb::BrokerMessage],
 ) -> Cow<'a, [u8]> {
-    if messages.is_empty() || language != Language::FrontEnd {
+    if messages.is_empty() || !matches!(code, Code::Redis(_)) {
         return Cow::Borrowed(reply);
     }
     let stored = pb::BrokerReceipt {
@@ -120,7 +123,7 @@ pub(super) async fn answer_again(
         return job.answer(Err(Failure::Unknown));
     }
     let stored = outcome.as_deref().ok();
-    let stored = stored.filter(|_| job.task.language == Language::FrontEnd);
+    let stored = stored.filter(|_| matches!(job.task.code, Code::Redis(_)));
     let stored = stored.and_then(|it| it.strip_suffix(WITH_MESSAGES));
     let Some(mut stored) = stored.and_then(|it| pb::BrokerReceipt::decode(it).ok()) else {
         return job.answer(outcome);

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use lockstep_model::{CacheCommand, cache::memory::receipt::ProgramStatus};
 
-use super::runner::failure_of;
-use crate::service::cache::coherence::{
-    agent::CallError,
-    home::ShardHome,
-    programs::{Failure, Outcome, Task},
+use super::{
+    runner::failure_of,
+    task::{Failure, Outcome, Task},
 };
+use crate::service::cache::coherence::{agent::CallError, home::ShardHome};
 
 /// Commits the mark, unless the task has done that before.
 pub(super) async fn begin(home: &Arc<ShardHome>, task: &Task) -> Outcome {

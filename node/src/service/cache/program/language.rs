@@ -4,25 +4,18 @@
 
 use lockstep_model::{
     cache::{
-        id::{CacheKey, CacheValue},
+        id::CacheKey,
         view::{Entry, Undeclared, View},
     },
     codec::encode_versioned,
 };
 
+use super::task::{Code, Failure, Outcome, Task};
 use crate::service::{
-    cache::{
-        coherence::{
-            events::Events,
-            programs::{Failure, Language, Outcome, Task, Thread},
-        },
-        elements, import, transaction,
-    },
+    cache::{coherence::events::Events, elements, import, transaction},
     context::NodeContext,
+    redis::interpreter::Thread,
 };
-
-/// The code of a read that needs no values.
-pub(super) const WITHOUT_VALUES: &[u8] = b"versions";
 
 /// None if the program takes too long for the thread.
 pub(super) fn interpret(
@@ -32,34 +25,30 @@ pub(super) fn interpret(
     events: &mut Events,
     thread: Thread,
 ) -> Option<Outcome> {
-    let interpreter = context.cache.programs.interpreter();
-    let outcome = match task.language {
-        Language::FrontEnd | Language::FrontEndRead => {
-            return match interpreter {
-                Some(interpreter) => interpreter.run(&task.code, view, events, thread).map(Ok),
-                // The node is starting.
-                None => Some(Err(Failure::NotDone)),
-            };
+    let (redis, record) = (&context.redis, &task.namespace.record);
+    let outcome = match &task.code {
+        Code::Redis(program) => {
+            return Some(Ok(redis.run(program, view, events, thread)?.encode()));
         }
-        Language::Refresh => Ok(Vec::new()),
-        Language::Transact => transaction::run(&task.namespace.record, task.code.clone(), view)
-            .map_err(Failure::Refused),
-        Language::Elements => elements::run(task.code.clone(), view).map_err(Failure::Refused),
-        Language::Import => import::run(task.code.clone(), view).map_err(Failure::Refused),
+        Code::FindCursor(cursor) => {
+            let after = redis.cursors.find(record.namespace, *cursor);
+            Ok(after.as_deref().unwrap_or_default().to_vec())
+        }
+        Code::SaveCursor(after) => {
+            redis.cursors.save(record.namespace, after);
+            Ok(Vec::new())
+        }
+        Code::Refresh => Ok(Vec::new()),
+        Code::Transact(request) => {
+            transaction::run(record, request.clone(), view).map_err(Failure::Refused)
+        }
+        Code::Elements(request) => elements::run(request.clone(), view).map_err(Failure::Refused),
+        Code::Import(request) => import::run(request.clone(), view).map_err(Failure::Refused),
         // It is never in a batch that runs.
-        Language::Flush => Err(Failure::NotDone),
-        Language::Read => {
-            let read = |key: &CacheKey| match task.code == WITHOUT_VALUES {
-                true => without_value(view, key.name()),
-                false => view.get(key.name()),
-            };
-            let mut entries: Vec<Entry> = task.keys.iter().flat_map(read).collect();
-            for absent in entries.iter_mut().filter(|it| it.value.is_none()) {
-                absent.version = view.present_version();
-            }
-            Ok(encode_versioned(&entries))
-        }
-        Language::Delete => {
+        Code::Flush => Err(Failure::NotDone),
+        Code::Read => Ok(read(&task.keys, view, View::get)),
+        Code::Watch => Ok(read(&task.keys, view, View::get_without_value)),
+        Code::Delete => {
             for key in &task.keys {
                 // Its keys are declared.
                 let _ = view.delete(key.name());
@@ -67,37 +56,36 @@ pub(super) fn interpret(
             Ok(Vec::new())
         }
     };
-    if matches!(task.language, Language::Transact | Language::Import) {
-        notify(task.language, view, events);
+    if matches!(task.code, Code::Transact(_) | Code::Import(_)) {
+        notify(&task.code, view, events);
     }
-    if let Some(interpreter) = interpreter.filter(|_| outcome.is_ok() && events.has_waiters()) {
-        let keys = match task.language == Language::Refresh {
+    if outcome.is_ok() && events.has_waiters() {
+        let keys = match matches!(task.code, Code::Refresh) {
             true => task.keys.clone(),
             false => view.changes_since(0).into_iter().map(|it| it.key).collect(),
         };
-        interpreter.unblock(keys, view, events, thread)?;
+        redis.unblock(keys, view, events, thread)?;
     }
     Some(outcome)
 }
 
-/// What a key holds, with an empty value of the same kind. It reads nothing from the disk.
-///
-/// # Errors
-/// If the key is not declared.
-pub fn without_value(view: &mut View, key: &[u8]) -> Result<Entry, Undeclared> {
-    let kind = view.kind(key)?;
-    Ok(Entry {
-        value: kind.map(|kind| CacheValue::default().with_kind(kind)),
-        version: view.version(key)?,
-        ttl: view.ttl(key)?,
-    })
+fn read(
+    keys: &[CacheKey],
+    view: &mut View,
+    get: fn(&mut View, &[u8]) -> Result<Entry, Undeclared>,
+) -> Vec<u8> {
+    let mut entries: Vec<Entry> = keys.iter().flat_map(|key| get(view, key.name())).collect();
+    for absent in entries.iter_mut().filter(|it| it.value.is_none()) {
+        absent.version = view.present_version();
+    }
+    encode_versioned(&entries)
 }
 
 /// Publishes the notifications of a program that has no commands of Redis.
-fn notify(language: Language, view: &View, events: &mut Events) {
+fn notify(code: &Code, view: &View, events: &mut Events) {
     for change in view.changes_since(0) {
         match (change.had_value, change.has_value) {
-            (_, true) if language == Language::Import => {
+            (_, true) if matches!(code, Code::Import(_)) => {
                 events.notify(b'g', "restore", &change.key);
             }
             (_, true) => events.notify(b'$', "set", &change.key),

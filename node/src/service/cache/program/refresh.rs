@@ -5,17 +5,15 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use lockstep_model::{ShardId, cache::id::CacheKey};
 use tokio::time::Instant;
 
-use super::submit::attempt;
+use super::{
+    submit::attempt,
+    task::{Code, Task},
+};
 use crate::service::{
-    cache::coherence::{
-        agent::CALL_TIMEOUT,
-        namespaces::Namespace,
-        programs::{Language, Task},
-    },
+    cache::coherence::{agent::CALL_TIMEOUT, namespaces::Namespace},
     context::NodeContext,
 };
 
@@ -29,10 +27,8 @@ pub(in crate::service::cache) async fn refresh(
         id: None,
         is_repeat: false,
         namespace: Arc::clone(namespace),
-        language: Language::Refresh,
+        code: Code::Refresh,
         keys,
-        code: Bytes::new(),
-        may_block: false,
         deadline: Instant::now() + CALL_TIMEOUT,
         // So it travels no further.
         forwarded: Some(Arc::default()),

@@ -27,10 +27,11 @@ use super::{
     budget::{Account, Budget, Short},
     execution::Execution,
     flow::{self, Held, Line, Ran},
-    language::WITHOUT_VALUES,
     pending::Pending,
+    queue::Job,
     receipts::Receipts,
     source::{SharedSource, Source},
+    task::{Code, Failure, Outcome, Task},
     window::WindowPermit,
 };
 use crate::{
@@ -49,12 +50,12 @@ use crate::{
                 events::Events,
                 home::{Claim, Reservation, ShardHome},
                 lease::NoRoom,
-                programs::{Failure, Job, Outcome, Task, Thread},
                 reserve::Reserve,
             },
             convert,
         },
         context::NodeContext,
+        redis::interpreter::Thread,
     },
 };
 
@@ -118,7 +119,9 @@ impl Runner {
         let mut keys: Vec<_> = keys.cloned().collect();
         keys.sort_unstable();
         keys.dedup();
-        let watches = jobs.iter().filter(|job| job.task.code == WITHOUT_VALUES);
+        let watches = jobs
+            .iter()
+            .filter(|job| matches!(job.task.code, Code::Watch));
         home.expire_before_watch(watches.flat_map(|job| &job.task.keys));
         let reserved = home.reserve(keys).await.ok_or(Failure::NotDone);
         let name = jobs.front().map(|job| &job.task.namespace.record.name);
@@ -138,7 +141,7 @@ impl Runner {
         }
         batch.held.ran.reserve(jobs.len());
         // Changing threads costs more than a short script, so a batch does it once for all its programs.
-        let may_block = jobs.iter().any(|job| job.task.may_block);
+        let may_block = jobs.iter().any(|job| job.task.code.may_block());
         if may_block {
             batch.execution.thread = Thread::Blocking;
         }
@@ -404,7 +407,7 @@ impl Batch {
             flow::number(&mut events.messages, home.shard(), view);
             // A repeated pop that finds nothing must stop its first attempt, which may yet find something.
             if let Some(id) = task.id.filter(|_| has_effect || task.is_repeat) {
-                let stored = flow::stored_reply(task.language, reply, &events.messages);
+                let stored = flow::stored_reply(&task.code, reply, &events.messages);
                 self.receipts.add(id, &stored);
             }
             for (id, reply) in events.claims.iter().filter_map(Claim::receipt) {

@@ -4,7 +4,6 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use lockstep_model::{
     ShardId,
     cache::{
@@ -18,7 +17,15 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{check::checked, flush, remote, runner::Runner, window::Window};
+use super::{
+    check::checked,
+    flush,
+    queue::{Job, Queue},
+    remote::Forwarder,
+    runner::Runner,
+    task::{Code, Failure, Outcome, Task},
+    window::Window,
+};
 use crate::{
     cluster::router::time_left,
     error::{fault::Fault, reason::Reason},
@@ -30,7 +37,6 @@ use crate::{
                 counts::Counts,
                 latency,
                 namespaces::Namespace,
-                programs::{Failure, Job, Language, Outcome, Queue, Task},
                 reply_credit::ProgramCredit,
             },
             forward::{Repeat, Retry},
@@ -55,31 +61,27 @@ const TIME_TO_RUN: Duration = Duration::from_secs(3);
 pub(in crate::service::cache) async fn submit(
     context: &Arc<NodeContext>,
     namespace: &Arc<Namespace>,
-    (language, code, may_block): (Language, Bytes, bool),
+    code: Code,
     keys: Vec<CacheKey>,
 ) -> Result<Vec<u8>, Fault> {
     let began = Instant::now();
-    let (repeat, slot) = match language.only_reads() {
+    let only_reads = code.only_reads();
+    let (repeat, slot) = match only_reads {
         true => (Repeat::Harmless, None),
-        false => (
-            Repeat::Deduplicated,
-            Some(context.cache.programs.take_slot()),
-        ),
+        false => (Repeat::Deduplicated, Some(context.programs.take_slot())),
     };
     let task = Task {
         id: slot.as_ref().map(|slot| slot.id),
         is_repeat: false,
-        keys: checked(language, namespace, keys)?,
+        keys: checked(&code, namespace, keys)?,
         namespace: Arc::clone(namespace),
-        language,
         code,
-        may_block,
         deadline: began + time_left().map_or(CALL_TIMEOUT, |left| left.min(CALL_TIMEOUT)),
         forwarded: None,
         reply_credit: 0,
     };
     let done = run(context, Arc::new(task), repeat).await;
-    if !language.only_reads() {
+    if !only_reads {
         Counts::count(&context.cache.agent.counts.writes);
         latency::WRITES.observe(began.elapsed().as_secs_f64());
     }
@@ -142,13 +144,10 @@ pub(super) fn attempt(
     task: Arc<Task>,
 ) -> impl Future<Output = Outcome> + use<> {
     let name = (shard, task.namespace.record.namespace);
-    let answered = context
-        .cache
-        .programs
-        .enqueue(shard, Arc::clone(&task), |queue| {
-            let database = DatabaseId::of_namespace(task.namespace.record.name.as_str());
-            tokio::spawn(serve_queue(Arc::clone(context), name, database, queue));
-        });
+    let answered = context.programs.enqueue(shard, Arc::clone(&task), |queue| {
+        let database = DatabaseId::of_namespace(task.namespace.record.name.as_str());
+        tokio::spawn(serve_queue(Arc::clone(context), name, database, queue));
+    });
     async move {
         let Some(answered) = answered else {
             return Err(Failure::Refused(CallError::Busy.into()));
@@ -166,12 +165,12 @@ async fn serve_queue(
     let (shard, namespace) = name;
     let window = Arc::<Window>::default();
     let runner = Runner::new(namespace, database);
-    let mut waiting = VecDeque::new();
+    let (mut waiting, mut forwarder) = (VecDeque::new(), Forwarder::default());
     loop {
         if waiting.is_empty() {
             match timeout(IDLE, queue.recv()).await {
                 Ok(Some(job)) => waiting.push_back(job),
-                Err(_) if !context.cache.programs.retire(name, &queue) => continue,
+                Err(_) if !context.programs.retire(name, &queue) => continue,
                 Ok(None) | Err(_) => return,
             }
         }
@@ -199,13 +198,13 @@ async fn serve_queue(
                     waiting.push_front(job);
                 }
             }
-            None => remote::start(&context, shard, batch, turn),
+            None => forwarder.send(&context, shard, batch, turn),
         }
     }
 }
 
 fn is_flush(job: &Job) -> bool {
-    job.task.language == Language::Flush
+    matches!(job.task.code, Code::Flush)
 }
 
 /// As many of the first jobs as one transaction has room for. Flushes share no batch with other programs.

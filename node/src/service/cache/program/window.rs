@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc::UnboundedReceiver};
 
 /// Most batches under way. More would only make log entries smaller.
-const MAX_BATCHES: usize = 3;
+pub(super) const MAX_BATCHES: usize = 3;
 /// The jobs that a batch needs, in percent of those under way.
 const MIN_PERCENT: usize = 50;
 

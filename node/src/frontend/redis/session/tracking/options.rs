@@ -4,13 +4,13 @@
 
 use bytes::Bytes;
 
-use crate::{
-    frontend::redis::{
+use crate::service::{
+    broker::{TenantId, Tracker},
+    redis::{
         commands::word,
         number,
         reply::{Error, Reply, quote},
     },
-    service::broker::{TenantId, Tracker},
 };
 
 /// Most prefixes of a connection. Each is compared with all others.

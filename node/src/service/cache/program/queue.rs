@@ -1,0 +1,133 @@
+//! Programs that wait on this node: for their turn at the home, or to be sent there.
+//!
+//! Invariants: a namespace has at most one queue for each shard, so one runner orders all transactions of a key; the
+//! bytes that wait are bounded.
+
+use std::{collections::HashMap, sync::Arc};
+
+use lockstep_model::{
+    ShardId,
+    cache::{
+        id::NamespaceId,
+        memory::receipt::{ProgramId, SlotId},
+    },
+};
+use parking_lot::{Mutex, RwLock};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    time::Instant,
+};
+
+use super::task::{Outcome, Task};
+use crate::service::cache::coherence::reply_credit::OutstandingCredit;
+
+/// Most bytes of programs that wait: a few of the largest.
+const MAX_WAITING_BYTES: usize = 64 << 20;
+
+/// The id of a program, for as long as its caller waits. Dropping it frees the slot for the next.
+pub(crate) struct Slot<'a> {
+    /// For all attempts.
+    pub(crate) id: ProgramId,
+    programs: &'a Programs,
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        self.programs.free_slots.lock().push(self.id);
+    }
+}
+
+/// A task, and who waits for it.
+pub(crate) struct Job {
+    /// The task.
+    pub(crate) task: Arc<Task>,
+    answer: oneshot::Sender<Outcome>,
+    _room: OwnedSemaphorePermit,
+}
+
+/// The receiving end of a queue.
+pub(crate) type Queue = mpsc::UnboundedReceiver<Job>;
+
+/// See the module.
+pub(crate) struct Programs {
+    /// For the replies of the programs that this node has sent to their homes.
+    pub(crate) credit: OutstandingCredit,
+    queues: RwLock<HashMap<(ShardId, NamespaceId), mpsc::UnboundedSender<Job>>>,
+    room: Arc<Semaphore>,
+    /// The last id of each. There are as many as programs have ever waited at once.
+    free_slots: Mutex<Vec<ProgramId>>,
+}
+
+impl Job {
+    /// Tells whoever waits.
+    pub(crate) fn answer(self, outcome: Outcome) {
+        let _ = self.answer.send(outcome);
+    }
+
+    /// True if its caller is gone, or about to give up.
+    pub(crate) fn is_abandoned(&self, now: Instant) -> bool {
+        self.answer.is_closed() || now >= self.task.deadline
+    }
+}
+
+impl Default for Programs {
+    fn default() -> Self {
+        Self {
+            credit: OutstandingCredit::default(),
+            queues: RwLock::default(),
+            free_slots: Mutex::default(),
+            room: Arc::new(Semaphore::new(MAX_WAITING_BYTES)),
+        }
+    }
+}
+
+impl Programs {
+    /// A new id. The slot that was used last comes first, so that homes keep few replies.
+    pub(crate) fn take_slot(&self) -> Slot<'_> {
+        let last = self.free_slots.lock().pop();
+        let id = ProgramId {
+            slot: last.map_or_else(|| SlotId(rand::random()), |last| last.slot),
+            sequence: last.map_or(1, |last| last.sequence + 1),
+        };
+        Slot { id, programs: self }
+    }
+
+    /// Queues a task; none if too much waits. `serve` gets the queue if it is new.
+    pub(crate) fn enqueue(
+        &self,
+        shard: ShardId,
+        task: Arc<Task>,
+        serve: impl FnOnce(Queue),
+    ) -> Option<oneshot::Receiver<Outcome>> {
+        let bytes = u32::try_from(task.weight()).ok()?;
+        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
+        let name = (shard, task.namespace.record.namespace);
+        let (answer, answered) = oneshot::channel();
+        let job = Job {
+            task,
+            answer,
+            _room: room,
+        };
+        let send = |queue: Option<&mpsc::UnboundedSender<Job>>, job| match queue {
+            Some(queue) => queue.send(job).err().map(|unsent| unsent.0),
+            None => Some(job),
+        };
+        let Some(job) = send(self.queues.read().get(&name), job) else {
+            return Some(answered);
+        };
+        let mut queues = self.queues.write();
+        if let Some(job) = send(queues.get(&name), job) {
+            let (sender, queue) = mpsc::unbounded_channel();
+            send(Some(&sender), job);
+            queues.insert(name, sender);
+            serve(queue);
+        }
+        Some(answered)
+    }
+
+    /// Removes a queue if it is empty. True if it is gone.
+    pub(crate) fn retire(&self, name: (ShardId, NamespaceId), queue: &Queue) -> bool {
+        let mut queues = self.queues.write();
+        queue.is_empty() && queues.remove(&name).is_some()
+    }
+}
