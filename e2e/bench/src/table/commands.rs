@@ -99,59 +99,59 @@ impl Load {
 }
 
 const LOADS: &[Load] = &[
-    read("get", 0.75, SET, GET),
-    read("get_pipelined", 0.6, SET, GET).pipelined(),
-    read("hgetall", 0.7, HASHES, HGETALL),
+    read("get", 0.8, SET, GET),
+    read("get_pipelined", 1.5, SET, GET).pipelined(),
+    read("hgetall", 0.8, HASHES, HGETALL),
     read(
         "lrange",
-        0.7,
+        0.8,
         "RPUSH key:__rand_int__ first second VALUE",
         "LRANGE key:__rand_int__ 0 -1",
     ),
     read(
         "smembers",
-        0.7,
+        0.8,
         "SADD key:__rand_int__ first second VALUE",
         "SMEMBERS key:__rand_int__",
     ),
-    read("zrange", 0.7, SORTED_SETS, "ZRANGE key:__rand_int__ 0 -1"),
-    read("strings", 1.1, SET, GET).mixed_with(SET),
-    read("sessions", 0.9, SESSIONS, HGETALL)
+    read("zrange", 0.8, SORTED_SETS, "ZRANGE key:__rand_int__ 0 -1"),
+    read("strings", 1.15, SET, GET).mixed_with(SET),
+    read("sessions", 1.15, SESSIONS, HGETALL)
         .mixed_with("HSET key:__rand_int__ data VALUE;EXPIRE key:__same__ 3600"),
-    write("set", 1.2, SET, SET),
-    write("set_pipelined", 1.0, SET, SET).pipelined(),
-    write("incr", 1.2, COUNTERS, INCR),
-    write("incr_pipelined", 1.0, COUNTERS, INCR).pipelined(),
+    write("set", 1.5, SET, SET),
+    write("set_pipelined", 2.0, SET, SET).pipelined(),
+    write("incr", 1.5, COUNTERS, INCR),
+    write("incr_pipelined", 2.0, COUNTERS, INCR).pipelined(),
     write(
         "transaction",
-        1.2,
+        1.5,
         COUNTERS,
         "MULTI;INCR key:__rand_int__;EXPIRE key:__same__ 3600;EXEC",
     ),
     write(
         "hset",
-        1.2,
+        1.5,
         HASHES,
         "HSET key:__rand_int__ seen __rand_int__",
     ),
     write(
         "zincrby",
-        1.2,
+        1.5,
         SORTED_SETS,
         "ZINCRBY key:__rand_int__ 1 first",
     ),
-    write("xadd", 1.0, XADD, XADD),
-    write("xadd_trimmed", 1.0, XADD_TRIMMED, XADD_TRIMMED),
+    write("xadd", 1.5, XADD, XADD),
+    write("xadd_trimmed", 1.5, XADD_TRIMMED, XADD_TRIMMED),
     write(
         "limiter",
-        1.0,
+        1.5,
         COUNTERS,
         "EVALSHA SCRIPT 1 key:__rand_int__ 3600000",
     )
     .of_script(LIMITER),
     write(
         "check_and_set",
-        1.0,
+        1.5,
         HASHES,
         "EVALSHA SCRIPT 1 key:__rand_int__ 1234",
     )

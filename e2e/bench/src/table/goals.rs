@@ -35,7 +35,7 @@ pub(super) fn add_figures(row: Row, samples: &Samples, options: &Options, figure
             for library in JOB_LIBRARIES.into_iter().filter(|it| options.wants(it)) {
                 for step in ["add", "finish"] {
                     let load = format!("{library}_{step}");
-                    ratios.rate(&load, "lockstep", REPLICATED, Some(0.7));
+                    ratios.rate(&load, "lockstep", REPLICATED, Some(0.8));
                 }
             }
         }
@@ -88,8 +88,8 @@ impl Ratios<'_> {
         for (load, namespace, least) in [
             ("cache_mix95", "one_shard", 1.0),
             ("cache_mix50", "one_shard", 1.0),
-            ("cache_mix95", "lockstep", 0.6),
-            ("cache_mix50", "lockstep", 0.55),
+            ("cache_mix95", "lockstep", 1.5),
+            ("cache_mix50", "lockstep", 1.5),
         ] {
             self.rate(load, namespace, REPLICATED, Some(least));
             self.release(&format!("{load}_{namespace}_rate"), NO_SLOWER);
@@ -186,7 +186,7 @@ mod tests {
         ];
         assert_eq!(
             judged(Row::Reads, "--loads hgetall", &values),
-            ["figure hgetall_lockstep_rate_over_redis_synced 0.75 x goal >= 0.7 met"]
+            ["figure hgetall_lockstep_rate_over_redis_synced 0.75 x goal >= 0.8 short"]
         );
     }
 }
