@@ -24,6 +24,8 @@ mod naive;
 #[cfg(test)]
 mod near;
 #[cfg(test)]
+mod read_leases;
+#[cfg(test)]
 mod receipts;
 #[cfg(test)]
 mod redis;
