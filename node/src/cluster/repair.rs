@@ -52,6 +52,10 @@ const TABLE_BACKOFF: u32 = 4;
 /// After so many attempts in a row at a table that RocksDB does not delete, its whole column family is replaced.
 const ATTEMPTS_AT_RANGE: u32 = 3;
 
+/// What to do about a closed replica that waits for its shard.
+const LAST_RESORT: &str = "If it never will, stop all nodes and run `lockstepctl recover` with all their directories, \
+                           damaged ones too: it takes each entry from a good copy";
+
 /// Repairs until cancelled.
 pub async fn run(router: Arc<Router>, storage: Arc<Storage>, stop: CancellationToken) {
     let mut changes = storage.watch_damage();
@@ -210,6 +214,11 @@ impl Repair {
             Fetched::Uncommitted => needs.snapshot = replica.is_none(),
             // A restart could not apply it again, so the state in memory has to reach the disk without it.
             Fetched::Lost => needs.purge = Some(index),
+            Fetched::Failed(why) if replica.is_none() => {
+                attempt.failure = Some(format!(
+                    "{why}. The replica stays closed until the shard has an open one with a good copy. {LAST_RESORT}"
+                ));
+            }
             Fetched::Failed(why) => attempt.failure = Some(why),
         }
         attempt

@@ -15,7 +15,7 @@ use lockstep_proto::raft::v2 as pb;
 use tokio::time::timeout;
 use tonic::{Response, Status};
 
-use super::{client, peers_of};
+use super::{LAST_RESORT, client, peers_of};
 use crate::{
     cluster::router::Router,
     raft::{types::LogId, wire},
@@ -34,11 +34,9 @@ pub async fn rebuild(router: &Router, storage: &Storage, shard: ShardId) -> Resu
     let held = storage.hold_closed(shard);
     let held = held.map_err(|open| Status::failed_precondition(open.to_string()))?;
     let reach = vouched_reach(router, shard).await.ok_or_else(|| {
-        Status::unavailable(
-            "the replica is kept as it is until the shard has a healthy leader and a majority without it. If it never \
-             will, stop all nodes and run `lockstepctl recover` with all their directories, damaged ones too: it takes each \
-             entry from a good copy",
-        )
+        Status::unavailable(format!(
+            "the replica is kept as it is until the shard has a healthy leader and a majority without it. {LAST_RESORT}"
+        ))
     })?;
     let discarded = storage.discard(held, reach).await;
     discarded.map_err(|error| Status::internal(error.to_string()))?;
