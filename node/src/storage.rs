@@ -2,7 +2,7 @@
 //!
 //! | column family | keys | records |
 //! |---|---|---|
-//! | `log` | shard, index | `log_entry`, or the `place_record` of a large one |
+//! | `log` | shard, index | the `place_record` of an entry in the `journal`; from earlier releases also `log_entry` |
 //! | `place` | shard, index | `place_record` |
 //! | `body` | shard, index | `log_entry` |
 //! | `vote` | shard, tag | `vote_record`, `log_mark`, `reach_record` |
@@ -31,6 +31,7 @@ mod machine;
 pub mod migration;
 mod open;
 pub mod outdated;
+mod pace;
 pub mod recover;
 mod repair;
 mod scrub;
@@ -109,6 +110,7 @@ use self::{
     directory::format::Marked,
     log::log_reader::ShardLog,
     machine::Machines,
+    pace::Pacing,
     snapshots::snapshot_store::SnapshotWorker,
 };
 
@@ -141,6 +143,7 @@ pub(crate) struct Shared {
     records: Records,
     space: Arc<Space>,
     stats: Arc<StorageStats>,
+    pacing: Arc<Pacing>,
     claims: Claims,
     machines: Machines,
     shards: Arc<Shards>,
@@ -286,6 +289,7 @@ impl Storage {
     /// # Errors
     /// Where the last sync failed.
     pub async fn shutdown(&self) -> Result<(), io::Error> {
+        self.shared.pacing.end();
         let thread = self.shared.writer.stop().await;
         let finish = move || -> Result<(), io::Error> {
             let ended = thread.map_or(Ok(Ok(())), std::thread::JoinHandle::join);

@@ -2,7 +2,6 @@
 
 pub(super) mod body_store;
 pub(super) mod collector;
-mod count_pause;
 pub(super) mod entry_ranges;
 pub(super) mod garbage;
 pub(super) mod inline;
@@ -10,5 +9,6 @@ pub(super) mod kept_entries;
 pub(super) mod pin;
 pub(super) mod recent_entries;
 pub(super) mod rewrite;
+pub(super) mod segment_use;
 pub(super) mod single_body;
 pub(super) mod trim;

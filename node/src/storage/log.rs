@@ -1,5 +1,6 @@
 //! A shard's Raft log, and the vote and marks beside it.
 
+pub(super) mod blocks;
 pub(super) mod ends;
 pub(super) mod log_entry;
 pub(super) mod log_mark;

@@ -35,6 +35,7 @@ use super::{
         layout::{self, refused},
         version_file::{self, VersionFileError},
     },
+    pace::Pacing,
     volume::space::{self, Space},
 };
 
@@ -184,14 +185,12 @@ impl Storage {
         version_file::read(dir)?;
         let (layout, (in_file, cipher)) =
             layout::make(dir, |database| accept(dir, database, keys))?;
-        let space = Space::open(dir, log_budget).map_err(|source| OpenError::Io {
-            path: dir.to_owned(),
-            source,
-        })?;
+        let space = Space::open(dir, log_budget).map_err(refused(dir))?;
         let segment = space.budget().segment;
-        let space = Arc::new(space);
+        let (space, stats) = (Arc::new(space), Arc::new(StorageStats::default()));
+        let pacing = Arc::new(Pacing::new(Arc::clone(&space), Arc::clone(&stats)));
         let path = layout.database.clone();
-        let engine = Engine::open(&path, segment, memory, layout.lock)
+        let engine = Engine::open(&path, segment, memory, Arc::clone(&pacing), layout.lock)
             .map_err(|source| OpenError::of_engine(&path, source))?;
         let segments = Segments::new(layout.journal.clone());
         let records = Records::new(engine, segments, cipher, Damage::new(&path));
@@ -202,7 +201,6 @@ impl Storage {
         let of_layout = version_of_layout(&records, &path)?;
         let marked = Marked::open(dir, in_file, of_layout).map_err(refused(dir))?;
         journal.set_segment_bytes(segment);
-        let stats = Arc::new(StorageStats::default());
         let (garbage, shards) = (Arc::default(), Arc::default());
         let writer = Writer::start(
             &records,
@@ -220,6 +218,7 @@ impl Storage {
             writer.relocator(),
             Arc::clone(&stats),
             Arc::clone(&shards),
+            Arc::clone(&pacing),
         )
         .map_err(refused(dir))?;
         let shared = Arc::new(Shared {
@@ -228,6 +227,7 @@ impl Storage {
             records,
             space,
             stats,
+            pacing,
             claims: Claims::default(),
             machines: super::Machines::default(),
             shards,

@@ -3,7 +3,13 @@
 //!
 //! Invariant: it changes nothing, and reads no faster than its rate, one record at a time.
 
-use std::{io, ops::ControlFlow, sync::Arc, thread, time::Duration};
+use std::{
+    io,
+    ops::{ControlFlow, Range},
+    sync::Arc,
+    thread,
+    time::Duration,
+};
 
 use lockstep_model::ShardId;
 use tokio::time::sleep;
@@ -12,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Storage,
     bodies::body_store::entry_in,
-    commit::journal::evict,
+    commit::journal::{Generation, evict},
     database::{
         corrupt::RecordId,
         engine::EngineError,
@@ -33,6 +39,10 @@ const REST_BYTES: u64 = 32 << 20;
 const PAUSES_PER_SECOND: u64 = 16;
 /// Places that are listed at a time. An iterator that stayed open would keep deleted tables on the disk.
 const PLACES_AT_A_TIME: usize = 64;
+/// The device is read in pages, and only whole ones leave the page cache.
+const PAGE_BYTES: u64 = 4 << 10;
+/// An entry counts as at least so many bytes, because finding it takes more time than reading a small one.
+const MIN_ENTRY_BYTES: usize = 1 << 10;
 
 /// Keeps reads to a rate.
 struct Pace {
@@ -105,7 +115,7 @@ fn stored_bytes(records: &Records) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Small entries, snapshots and all other records.
+/// Places, snapshots and all other records.
 fn scrub_tables(records: &Records, pace: &mut Pace) -> io::Result<()> {
     let (mut outcome, mut is_manifest_damaged) = (Ok(()), false);
     records.engine.scrub(
@@ -130,9 +140,9 @@ fn scrub_tables(records: &Records, pace: &mut Pace) -> io::Result<()> {
     outcome
 }
 
-/// The large entries, which are in the journal.
+/// The entries in the journal.
 fn scrub_entries(records: &Records, pace: &mut Pace) -> io::Result<()> {
-    let mut next = Vec::new();
+    let (mut next, mut evicted) = (Vec::new(), None);
     loop {
         let keys = placed_from(records, next)?;
         let Some(last) = keys.last() else {
@@ -140,12 +150,16 @@ fn scrub_entries(records: &Records, pace: &mut Pace) -> io::Result<()> {
         };
         next = [last.as_slice(), &[0]].concat();
         for key in &keys {
+            let from_device = evict_entry(records, key, &mut evicted);
             let bytes = match scrub_entry(records, key) {
                 Ok(bytes) => bytes,
-                Err(ReadError::Corrupt(_)) => place_record::LARGE_BYTES,
+                Err(ReadError::Corrupt(_)) => 0,
                 Err(error @ ReadError::Engine(_)) => return Err(error.into()),
             };
-            if pace.read(bytes).is_break() {
+            if pace
+                .read(bytes.max(from_device).max(MIN_ENTRY_BYTES))
+                .is_break()
+            {
                 return Ok(());
             }
         }
@@ -169,17 +183,39 @@ fn placed_from(records: &Records, from: Vec<u8>) -> io::Result<Vec<Vec<u8>>> {
     Ok(keys)
 }
 
-/// Reads an entry from the device, and gives its size.
+/// Drops an entry's pages from the page cache, and gives their bytes. Those that were dropped for the `last` entry have
+/// just come from the device.
+fn evict_entry(
+    records: &Records,
+    key: &[u8],
+    last: &mut Option<(Generation, Range<u64>)>,
+) -> usize {
+    let pinned = records.segments.pin();
+    let place = records.engine.get(Family::Place, key).ok().flatten();
+    let Some(place) = place.and_then(|place| place_record::decode(key, &place).ok()) else {
+        return 0;
+    };
+    let end = (place.offset + u64::from(place.length)).next_multiple_of(PAGE_BYTES);
+    let pages = place.offset - place.offset % PAGE_BYTES..end;
+    let begin = match last.replace((place.segment, pages.clone())) {
+        Some((segment, read)) if segment == place.segment && read.contains(&pages.start) => {
+            read.end.min(end)
+        }
+        Some(_) | None => pages.start,
+    };
+    if begin < end
+        && let Ok(file) = pinned.open(place)
+    {
+        evict(&file, begin, end - begin);
+    }
+    (end - begin) as usize
+}
+
+/// Reads an entry, and gives its size.
 fn scrub_entry(records: &Records, key: &[u8]) -> Result<usize, ReadError> {
     let (Some(shard), Ok(index)) = (key.first_chunk(), log_entry::index_of(key)) else {
         return Ok(0);
     };
-    if let Ok(Some(place)) = records.engine.get(Family::Place, key)
-        && let Ok(place) = place_record::decode(key, &place)
-        && let Ok(file) = records.segments.pin().open(place)
-    {
-        evict(&file, place.offset, place.length.into());
-    }
     let entry = entry_in(
         records,
         Family::Log,

@@ -49,8 +49,7 @@ struct Seen {
     longest_wait: Duration,
 }
 
-/// The bytes that belong to a number, which they begin with. Some are small enough for tables, and others stay in the
-/// journal.
+/// The bytes that belong to a number, which they begin with. Some are read with their whole entry, and others alone.
 fn content(number: u64) -> Vec<u8> {
     let mut rng = StdRng::seed_from_u64(number);
     let most = if rng.random_ratio(1, 2) { 200 } else { 8_000 };

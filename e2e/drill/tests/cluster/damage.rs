@@ -276,7 +276,7 @@ async fn a_flipped_bit_in_each_stopped_nodes_log_is_recovered_from() -> anyhow::
         };
         client.queues().create(NAME, &settings).await?;
         let producer = client.queues().producer(NAME);
-        // One at a time, so that the entries are small enough to go into a table.
+        // One at a time, so that each has an entry of its own.
         for nth in 0..SMALL {
             producer.send(content(nth, 500)).await?.await?;
         }

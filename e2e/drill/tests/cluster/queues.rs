@@ -404,7 +404,7 @@ async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result
     with_cluster(options, LIMIT * 2, async |cluster| {
         let mut client = raw(cluster, 0)?;
         create(&mut client, "q", pb::QueueSettings::default()).await?;
-        // Entries that stay in the journal, and entries that go into tables.
+        // Large entries, and small ones.
         for bytes in [500_000, 3_500] {
             let noise = || {
                 let mut data = vec![0_u8; bytes];

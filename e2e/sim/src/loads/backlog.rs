@@ -34,7 +34,7 @@ pub struct Backlog {
     producers: JoinSet<anyhow::Result<()>>,
 }
 
-/// Some are so large that the storage keeps them in its journal.
+/// Some are so large that the storage reads them without the rest of their entry.
 fn message(producer: usize, number: usize) -> Message {
     let repeats = if number.is_multiple_of(16) { 2_000 } else { 10 };
     Message::new(format!("{producer} {number} ").repeat(repeats))

@@ -1,9 +1,9 @@
 //! The thread that gives back the disk space of deleted log entries.
 //!
-//! It counts what the database needs of each kept segment of the journal, retires those that hold nothing, and has the
-//! writer copy the last entries out of sparse ones. It keeps no books on disk, so a crash leaves nothing to repair. Small
-//! entries are in RocksDB's tables, which compact themselves while the node is busy, and are
-//! [compacted](crate::storage::database::stale_tables) once it is quiet. The thread also [trims](super::trim) entries that are mostly dead.
+//! It [counts](super::segment_use) what the database needs of each kept segment of the journal, retires those that hold
+//! nothing, and has the writer copy the last entries out of sparse ones. It keeps no books on disk, so a crash leaves
+//! nothing to repair. The thread also [trims](super::trim) entries that are mostly dead, and has
+//! [stale tables](crate::storage::database::stale_tables) compacted. All of that is [paced](crate::storage::pace).
 //!
 //! Invariant: a segment is retired only when no place refers to it. Changes of the log are synced before the database
 //! has them, so no crash brings such a place back.
@@ -20,42 +20,38 @@ use lockstep_model::ShardId;
 use parking_lot::Mutex;
 
 use super::{
-    count_pause::count_pause,
-    garbage::{Deleted, Garbage},
+    garbage::{Garbage, News},
     kept_entries::KeptEntries,
+    segment_use::{SegmentUse, first_places},
     trim::Step,
 };
 use crate::{
-    process::{crash, priority::Priority},
+    process::crash,
     storage::{
         commit::{
-            journal::{Generation, Place},
+            journal::Generation,
             stats::StorageStats,
-            writer::{Relocated, Relocator},
+            writer::{MAX_BACKGROUND_OPS, Relocated, Relocator},
         },
         database::{
-            engine::EngineError,
-            family::Family,
-            flush_timer::FlushTimer,
-            records::{Records, shard_range},
-            stale_tables::StaleTables,
+            family::Family, flush_timer::FlushTimer, records::Records, stale_tables::StaleTables,
         },
-        log::place_record,
+        pace::{Lag, Pace, Pacing, SPACE_TIME},
         volume::space::{Level, Space},
     },
 };
 
-/// The shortest pause between two rounds.
+/// The pause between two turns.
 const PAUSE: Duration = Duration::from_millis(100);
+/// A turn trims for about so long, without its rests. Only the next one frees any space.
+const TRIM_TIME: Duration = Duration::from_millis(100);
 /// The pause after a failure, so that one that lasts does not flood the log.
 const RETRY: Duration = Duration::from_secs(10);
-/// A pause is so many times as long as counting took, so that it costs a tenth of a core at most.
-const REST: u32 = 10;
 /// While the node is busy and there is ample space, so many segments' worth may be wasted: most entries die soon without being copied.
 const SPARE_SEGMENTS: u64 = 4;
 /// A segment of which less than this fraction is needed is emptied in any case, because that costs next to nothing.
 const TINY_SHARE: u64 = 16;
-/// Most segments that are emptied in a round, which has their keys in memory.
+/// Most segments that are emptied in a round. Their copies take space before any is freed.
 const MAX_EMPTIED: usize = 4;
 /// Entries are copied in pieces of about this size, so that appends do not wait long behind them.
 const PIECE_BYTES: usize = 1 << 20;
@@ -100,6 +96,7 @@ impl Shards {
 /// The handle to the thread. Dropping it ends the thread.
 pub(crate) struct Collector {
     garbage: Arc<Garbage>,
+    pacing: Arc<Pacing>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -112,6 +109,7 @@ impl Collector {
         relocator: Relocator,
         stats: Arc<StorageStats>,
         shards: Arc<Shards>,
+        pacing: Arc<Pacing>,
     ) -> io::Result<Self> {
         garbage.look_again();
         let collecting = Collecting {
@@ -121,12 +119,14 @@ impl Collector {
             relocator,
             stats,
             shards,
+            pace: pacing.begin(SPACE_TIME),
+            pacing: Arc::clone(&pacing),
+            usage: SegmentUse::new(),
             tables: StaleTables::default(),
             window: (Instant::now(), 0),
             is_quiet: false,
-            next_count: Instant::now(),
             has_trimmed: false,
-            has_backlog: false,
+            is_trimming: false,
             unflushed: 0,
             flush_timer: FlushTimer::new(Instant::now()),
             unreadable: BTreeSet::new(),
@@ -137,6 +137,7 @@ impl Collector {
             .spawn(move || collecting.run())?;
         Ok(Self {
             garbage,
+            pacing,
             thread: Some(thread),
         })
     }
@@ -149,6 +150,7 @@ impl Collector {
 
 impl Drop for Collector {
     fn drop(&mut self) {
+        self.pacing.end();
         self.garbage.close();
         if self
             .thread
@@ -175,17 +177,19 @@ struct Collecting {
     relocator: Relocator,
     stats: Arc<StorageStats>,
     shards: Arc<Shards>,
+    pacing: Arc<Pacing>,
+    /// Begins anew whenever nothing is left to do.
+    pace: Pace,
+    usage: SegmentUse,
     tables: StaleTables,
     /// When the present [`QUIET_TIME`] began, and how many bytes were written until then.
     window: (Instant, u64),
     /// True if little was written in the last one.
     is_quiet: bool,
-    /// Until then, a busy node with ample space begins no round.
-    next_count: Instant,
     /// True if something was trimmed in the present one.
     has_trimmed: bool,
     /// True if the last turn had too little time to trim everything.
-    has_backlog: bool,
+    is_trimming: bool,
     /// Bytes in tables whose deletion may not be flushed yet.
     unflushed: u64,
     flush_timer: FlushTimer,
@@ -208,23 +212,29 @@ impl Collecting {
             if before != level {
                 self.garbage.look_again();
             }
-            pause = self.turn(level).unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot free disk space: retrying in a few seconds");
-                self.garbage.look_again();
-                RETRY
-            });
+            pause = match self.turn(level) {
+                Ok(()) => PAUSE,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot free disk space: retrying in a few seconds");
+                    self.garbage.look_again();
+                    RETRY
+                }
+            };
         }
     }
 
-    /// Does a part of each kind of work, and says how long to pause.
-    fn turn(&mut self, level: Level) -> io::Result<Duration> {
-        let is_due = level != Level::Ample || self.is_quiet || Instant::now() >= self.next_count;
-        let pause = match is_due.then(|| self.garbage.take()).flatten() {
-            Some(deleted) => self.round(level, &deleted)?,
-            None => PAUSE,
-        };
+    /// Does a part of each kind of work.
+    fn turn(&mut self, level: Level) -> io::Result<()> {
+        let is_hurried = self.shards.is_hurried();
+        let _unpaced = is_hurried.then(|| self.pacing.suspend());
+        self.pace.resume();
+        let mut is_emptying = false;
+        if let Some(news) = self.garbage.take() {
+            self.note_stale(&news)?;
+            is_emptying = self.round(level)?;
+        }
         if level == Level::Full {
-            return Ok(pause);
+            return Ok(());
         }
         self.measure_load()?;
         if self.is_quiet && level == Level::Ample {
@@ -233,19 +243,16 @@ impl Collecting {
                 self.records.engine.flush()?;
             }
         }
-        let is_hurried = self.shards.is_hurried();
-        // The backlog after a large snapshot lasts for minutes.
-        let priority = match self.has_backlog && !is_hurried && self.space.has_spare_room() {
-            true => Priority::Low,
-            false => Priority::Normal,
-        };
-        self.has_backlog = priority.run(|| self.trim(pause))?;
+        self.is_trimming = self.trim()?;
         if self.is_quiet || level == Level::Low {
             let least = self.space.budget().segment / COMPACTION_SHARE;
             self.tables
                 .compact(&self.records.engine, least, is_hurried)?;
         }
-        Ok(pause)
+        if !is_emptying && !self.is_trimming {
+            self.pace = self.pacing.begin(SPACE_TIME);
+        }
+        Ok(())
     }
 
     fn measure_load(&mut self) -> io::Result<()> {
@@ -267,19 +274,22 @@ impl Collecting {
         }
     }
 
-    /// Trims for about so long. The shards take turns, because their entries share segments. True if time ran out.
-    fn trim(&mut self, time: Duration) -> io::Result<bool> {
-        let end = Instant::now() + time;
+    /// The shards take turns, because their entries share segments. True if time ran out.
+    fn trim(&mut self) -> io::Result<bool> {
+        let mut worked = Duration::ZERO;
         let reserve = TRIM_RESERVE_SEGMENTS * self.space.budget().segment;
         let mut busy = self.shards.kept.lock().clone();
-        while !busy.is_empty() && Instant::now() < end {
+        while !busy.is_empty() && worked < TRIM_TIME {
             for (shard, kept) in std::mem::take(&mut busy) {
                 if self.has_trimmed && self.space.free() < reserve {
                     return Ok(false);
                 }
+                let began = Instant::now();
                 if self.trim_shard(shard, &kept)? {
                     busy.insert(shard, kept);
                 }
+                worked += began.elapsed();
+                self.pace.rest();
             }
         }
         Ok(!busy.is_empty())
@@ -310,23 +320,30 @@ impl Collecting {
         Ok(is_busy)
     }
 
-    /// Frees what it can of the journal, and says how long to pause.
-    fn round(&mut self, level: Level, deleted: &[Deleted]) -> io::Result<Duration> {
-        let begun = Instant::now();
-        for (family, from, to) in deleted {
-            let bytes = self.records.engine.table_bytes(*family, from, to)?;
-            self.tables.add(*family, bytes);
+    fn note_stale(&mut self, news: &News) -> io::Result<()> {
+        let engine = &self.records.engine;
+        let mut note = |family, bytes| {
+            self.tables.add(family, bytes);
             self.unflushed += bytes;
+        };
+        for (family, from, to) in &news.ranges {
+            note(*family, engine.table_bytes(*family, from, to)?);
+            if *family == Family::Log {
+                note(Family::Place, engine.table_bytes(Family::Place, from, to)?);
+            }
+            self.pace.rest();
         }
-        let (kept, places) = self.count()?;
-        let (unused, mut used): (Vec<_>, Vec<_>) =
-            kept.into_iter().partition(|(_, usage)| usage.needed == 0);
-        let pause = (begun.elapsed() * REST).max(PAUSE);
-        for (segment, _) in unused {
-            self.records.segments.retire(segment)?;
-            self.unreadable.remove(&segment);
+        if news.entries > 0 {
+            for family in [Family::Log, Family::Place] {
+                note(family, engine.record_bytes(family, news.entries)?);
+            }
         }
-        used.retain(|(segment, _)| !self.unreadable.contains(segment));
+        Ok(())
+    }
+
+    /// Frees what it can of the journal. True if there were sparse segments.
+    fn round(&mut self, level: Level) -> io::Result<bool> {
+        let used = self.retire_unused()?;
         let segment = self.space.budget().segment;
         let waste = used.iter().map(|(_, usage)| usage.needed).sum::<u64>() / WASTE_SHARE;
         let sparse = match level {
@@ -334,82 +351,69 @@ impl Collecting {
             Level::Ample => sparse(used, waste + SPARE_SEGMENTS * segment, MAX_EMPTIED),
             // Copies take space before they free any.
             Level::Low => sparse(used, 0, 1),
-            Level::Full => return Ok(pause),
+            Level::Full => return Ok(false),
         };
-        // A round that empties all that it may has more to do.
-        if sparse.len() < MAX_EMPTIED {
-            self.next_count = Instant::now() + count_pause(places, self.space.spare());
-        }
         if self.unflushed >= segment {
             self.records.engine.flush()?;
             self.unflushed = 0;
         }
-        if !sparse.is_empty() {
+        if sparse.is_empty() {
+            return Ok(false);
+        }
+        // Trimming may yet take the entries out of them, so copying waits for it as long as there is time.
+        if !self.is_trimming || self.pace.lag() == Lag::FULL {
             self.empty(&sparse)?;
-            self.garbage.look_again();
         }
-        Ok(pause)
+        self.garbage.look_again();
+        Ok(true)
     }
 
-    /// Also says how many places there are. The segments are listed first: one that is kept later may have places that the
-    /// scan does not see.
-    fn count(&self) -> io::Result<(BTreeMap<Generation, Usage>, u32)> {
-        let kept = self.records.segments.kept()?.into_iter();
-        let mut kept: BTreeMap<_, _> = kept
-            .map(|(segment, size)| (segment, Usage { size, needed: 0 }))
-            .collect();
-        let mut places = 0_u32;
-        self.scan(|_, place| {
-            places = places.saturating_add(1);
-            if let Some(usage) = kept.get_mut(&place.segment) {
-                usage.needed += u64::from(place.length);
+    /// Gives the kept segments that remain, and can be read.
+    fn retire_unused(&mut self) -> io::Result<Vec<(Generation, Usage)>> {
+        // In this order: a segment that is kept later may have places that the count does not see.
+        let kept = self.records.segments.kept()?;
+        self.usage.update(&self.records.engine, &mut self.pace)?;
+        let mut used = Vec::new();
+        for (segment, size) in kept {
+            let needed = self.usage.needed(segment);
+            if needed == 0 {
+                self.records.segments.retire(segment)?;
+                self.unreadable.remove(&segment);
+                self.pace.rest();
+            } else if !self.unreadable.contains(&segment) {
+                used.push((segment, Usage { size, needed }));
             }
-        })?;
-        Ok((kept, places))
-    }
-
-    /// Shows every place of one moment, or fails.
-    fn scan(&self, mut see: impl FnMut(&[u8], Place)) -> io::Result<()> {
-        let ((from, _), (_, to)) = (shard_range(ShardId(0)), shard_range(ShardId(u32::MAX)));
-        let db = self.records.engine.read()?;
-        let mut places = db.iterate(Family::Place, from, to)?;
-        places.seek_to_first();
-        while let Some((key, value)) = places.item() {
-            see(
-                key,
-                place_record::decode(key, value).map_err(io::Error::other)?,
-            );
-            places.next();
         }
-        Ok(places.status().map_err(EngineError::from)?)
+        Ok(used)
     }
 
     /// Has what is needed of these segments written again. Records keep their checksums, so damage stays visible.
     fn empty(&mut self, segments: &[Generation]) -> io::Result<()> {
-        let mut needed = Vec::new();
-        self.scan(|key, place| {
-            if segments.contains(&place.segment) {
-                needed.push((key.to_vec(), place));
-            }
-        })?;
+        let pinned = self.records.segments.pin();
         let (mut piece, mut bytes) = (Vec::new(), 0);
-        for (key, from) in needed {
-            // Only this thread retires segments, so its places stay valid between pins.
-            let value = match self.records.segments.pin().read(from) {
-                Ok(value) => value,
-                Err(error) => {
-                    if self.unreadable.insert(from.segment) {
-                        tracing::error!(%error, segment = from.segment.number, "cannot read a log entry in the journal: check the disk");
+        for block in self.usage.blocks_in(segments) {
+            let mut places = first_places(&self.records.engine, block, block)?;
+            places.retain(|(_, place)| segments.contains(&place.segment));
+            for (key, from) in places {
+                match pinned.read(from) {
+                    Ok(value) => {
+                        bytes += value.len();
+                        let key = key.to_vec();
+                        piece.push(Relocated { key, from, value });
                     }
-                    continue;
+                    Err(error) => {
+                        if self.unreadable.insert(from.segment) {
+                            tracing::error!(%error, segment = from.segment.number, "cannot read a log entry in the journal: check the disk");
+                        }
+                    }
                 }
-            };
-            bytes += value.len();
-            piece.push(Relocated { key, from, value });
-            if bytes >= PIECE_BYTES {
-                self.relocator.relocate(std::mem::take(&mut piece))?;
-                bytes = 0;
+                if bytes >= PIECE_BYTES || piece.len() >= MAX_BACKGROUND_OPS {
+                    self.relocator.relocate(std::mem::take(&mut piece))?;
+                    bytes = 0;
+                    self.pace.rest();
+                }
             }
+            self.pace.rest();
         }
         self.relocator.relocate(piece)
     }

@@ -55,6 +55,20 @@ impl EntryRanges {
         .collect()
     }
 
+    /// The same entries, but exactly where a range would cover fewer than `few` of them.
+    pub(crate) fn without_exactly(&self, other: &Self, last: u64, few: usize) -> Vec<(u64, u64)> {
+        let mut runs = Vec::new();
+        for (from, to) in self.without(other, last) {
+            let within = || self.iter_from(from).take_while(move |index| *index <= to);
+            if within().take(few).count() < few {
+                runs.extend(Self::of(within().map(LogIndex)).runs);
+            } else {
+                runs.push((from, to));
+            }
+        }
+        runs
+    }
+
     /// True if the index is in the set.
     pub(crate) fn contains(&self, index: u64) -> bool {
         self.iter_from(index).next() == Some(index)
@@ -97,5 +111,8 @@ mod tests {
         assert_eq!(before.without(&set(&[2, 8]), 100), [(1, 1), (3, 7)]);
         assert_eq!(before.without(&set(&[2, 8]), 3), [(1, 1), (3, 3)]);
         assert_eq!(before.without(&before, 100), []);
+        let exactly = |few| before.without_exactly(&set(&[2, 8]), 100, few);
+        assert_eq!(exactly(3), [(1, 1), (3, 7)]);
+        assert_eq!(exactly(4), [(1, 1), (3, 4), (7, 7)]);
     }
 }

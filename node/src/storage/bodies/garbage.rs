@@ -14,10 +14,18 @@ const MAX_RANGES: usize = 1_024;
 /// Keys from one up to and without another.
 pub(crate) type Deleted = (Family, Vec<u8>, Vec<u8>);
 
+/// What was deleted.
+#[derive(Debug, Default)]
+pub(crate) struct News {
+    pub(crate) ranges: Vec<Deleted>,
+    /// Log entries beside those, one by one.
+    pub(crate) entries: u64,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Garbage {
-    news: Mutex<Option<Vec<Deleted>>>,
+    news: Mutex<Option<News>>,
     closed: Mutex<bool>,
     wake: Condvar,
 }
@@ -30,8 +38,10 @@ impl Garbage {
                 continue;
             };
             let mut news = self.news.lock();
-            let ranges = news.get_or_insert_default();
-            if ranges.len() >= MAX_RANGES
+            let News { ranges, entries } = news.get_or_insert_default();
+            if *family == Family::Log && op.deleted_key().is_some() {
+                *entries += 1;
+            } else if ranges.len() >= MAX_RANGES
                 && let Some((_, first, last)) = ranges.iter_mut().rfind(|(of, ..)| of == family)
             {
                 *first = from.min(first).clone();
@@ -48,7 +58,7 @@ impl Garbage {
     }
 
     /// What was deleted since the last call; none if nothing at all has happened.
-    pub(crate) fn take(&self) -> Option<Vec<Deleted>> {
+    pub(crate) fn take(&self) -> Option<News> {
         self.news.lock().take()
     }
 

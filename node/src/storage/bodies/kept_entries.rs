@@ -24,6 +24,26 @@ use crate::storage::{
     log::log_entry,
 };
 
+/// Fewer entries in a row are deleted one by one. A deleted range slows every later read of RocksDB, and scattered writes
+/// to a cache would leave a hundred thousand of them at each snapshot.
+const MIN_RANGE_ENTRIES: usize = 16;
+
+/// The runs of entries that a new snapshot does not refer to any more.
+#[derive(Debug, Default)]
+pub(crate) struct Dead {
+    log: Vec<(u64, u64)>,
+    received: Vec<(u64, u64)>,
+}
+
+impl Dead {
+    /// The changes that delete them. They take far more memory than the runs.
+    pub(crate) fn into_ops(self, shard: ShardId) -> impl Iterator<Item = Op> {
+        let (log, received) = (self.log.into_iter(), self.received.into_iter());
+        let log = log.flat_map(move |run| delete_from_log(shard, run));
+        log.chain(received.map(move |run| delete(Family::Body, shard, run)))
+    }
+}
+
 /// See the module. One for each shard, shared by its log and its machine.
 #[derive(Debug, Default)]
 pub(crate) struct KeptEntries {
@@ -58,6 +78,20 @@ impl State {
     fn pinned(&self) -> Option<u64> {
         let pins = self.pins.iter().copied();
         pins.filter(|pin| Some(*pin) < self.covers).max()
+    }
+
+    /// The purged entries that may be deleted if only these stay alive.
+    fn dead(&self, alive: &EntryRanges) -> Dead {
+        let Some(purged) = self.purged else {
+            return Dead::default();
+        };
+        let unpinned = |runs: Vec<_>| runs.into_iter().filter_map(|run| self.unpinned(run));
+        let log = self.alive.without_exactly(alive, purged, MIN_RANGE_ENTRIES);
+        let received = self.received.then(|| self.alive.without(alive, purged));
+        Dead {
+            log: unpinned(log).collect(),
+            received: unpinned(received.unwrap_or_default()).collect(),
+        }
     }
 
     /// The part of a run of entries that may be deleted.
@@ -125,27 +159,16 @@ impl KeptEntries {
         self.state.lock().closed = true;
     }
 
-    /// A new snapshot refers to these bodies. Gives the changes that delete what is not needed any more.
-    pub(crate) fn snapshot(
-        &self,
-        shard: ShardId,
-        covers: Option<u64>,
-        bodies: LiveBodies,
-    ) -> Vec<Op> {
+    /// A new snapshot refers to these bodies. Gives what is not needed any more. Takes time for each of them.
+    pub(crate) fn snapshot(&self, covers: Option<u64>, bodies: LiveBodies) -> Dead {
         let alive = EntryRanges::of(bodies.entries());
         let mut state = self.state.lock();
         if covers < state.covers {
             // A later one was received meanwhile.
-            return Vec::new();
+            return Dead::default();
         }
         state.covers = covers;
-        let dead = state
-            .purged
-            .map_or_else(Vec::new, |purged| state.alive.without(&alive, purged));
-        let dead: Vec<_> = dead
-            .into_iter()
-            .filter_map(|run| state.unpinned(run))
-            .collect();
+        let dead = state.dead(&alive);
         state.alive = alive;
         // What a pin keeps now, the trimmer finds when it examines all entries anew.
         let is_restored = std::mem::take(&mut state.is_rewritten)
@@ -156,13 +179,7 @@ impl KeptEntries {
             bodies,
             is_restored,
         });
-        let families = match state.received {
-            true => [Family::Log, Family::Body].as_slice(),
-            false => &[Family::Log],
-        };
-        let families = families.iter();
-        let ops = families.flat_map(|family| dead.iter().map(|run| delete(*family, shard, *run)));
-        ops.collect()
+        dead
     }
 
     /// The log is purged up to `last`: gives the changes that delete the rest of it from `first` on.
@@ -171,7 +188,7 @@ impl KeptEntries {
         state.purged = Some(last);
         let gaps = state.alive.gaps(first, last).into_iter();
         let gaps = gaps.filter_map(|run| state.unpinned(run));
-        gaps.map(|run| delete(Family::Log, shard, run)).collect()
+        gaps.flat_map(|run| delete_from_log(shard, run)).collect()
     }
 
     /// Examines the next entries for trimming. Blocks.
@@ -243,6 +260,14 @@ impl KeptEntries {
     }
 }
 
+fn delete_from_log(shard: ShardId, (from, to): (u64, u64)) -> impl Iterator<Item = Op> {
+    let is_range = (from..=to).nth(MIN_RANGE_ENTRIES - 1).is_some();
+    let single = (from..=to).take_while(move |_| !is_range);
+    let runs = single.map(|index| (index, index));
+    let runs = runs.chain(is_range.then_some((from, to)));
+    runs.map(move |run| delete(Family::Log, shard, run))
+}
+
 fn delete(family: Family, shard: ShardId, (from, to): (u64, u64)) -> Op {
     Op::DeleteRange(
         family,
@@ -267,16 +292,34 @@ pub(in crate::storage) mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_never_sent_with_the_entries_of_an_older_one() {
+    fn scattered_entries_are_deleted_one_by_one_and_a_long_run_at_once() {
         let (kept, shard) = (KeptEntries::default(), ShardId(1));
+        let deleted = |runs: &[(u64, u64)]| -> Vec<Op> {
+            let runs = runs.iter();
+            runs.map(|run| delete(Family::Log, shard, *run)).collect()
+        };
+        let alive: Vec<_> = [2, 3, 30].into_iter().chain(31..60).collect();
+        kept.restored(Some(70), bodies_in(&alive), false);
+        assert_eq!(
+            kept.purge(shard, 0, 60),
+            deleted(&[(0, 0), (1, 1), (4, 29), (60, 60)])
+        );
+        let dead = kept.snapshot(Some(80), bodies_in(&[30]));
+        let ops: Vec<_> = dead.into_ops(shard).collect();
+        assert_eq!(ops, deleted(&[(2, 2), (3, 3), (31, 60)]));
+    }
+
+    #[test]
+    fn a_snapshot_is_never_sent_with_the_entries_of_an_older_one() {
+        let kept = KeptEntries::default();
         kept.restored(Some(10), bodies_in(&[5]), false);
         assert_eq!(kept.after(0, 20), None);
-        kept.snapshot(shard, Some(20), bodies_in(&[5, 15]));
+        kept.snapshot(Some(20), bodies_in(&[5, 15]));
         assert_eq!(kept.after(0, 20), Some(vec![5, 15]));
         assert_eq!(kept.after(0, 10), Some(vec![5]));
 
         kept.restored(Some(40), bodies_in(&[35]), true);
-        kept.snapshot(shard, Some(30), bodies_in(&[]));
+        kept.snapshot(Some(30), bodies_in(&[]));
         assert_eq!(kept.after(0, 40), Some(vec![35]));
     }
 }

@@ -13,7 +13,7 @@ use crate::{
     storage::{
         Shared,
         database::{corrupt::RecordId, engine::EngineError, family::Family, op::Op},
-        log::{log_entry, log_mark::LogMark, place_record::LARGE_BYTES},
+        log::{log_entry, log_mark::LogMark},
     },
 };
 
@@ -38,11 +38,6 @@ pub(in crate::storage) fn rewrite(
     let key = log_entry::key(shard, index);
     let value = records.cipher.seal(&key, log_entry::encode(&key, entry));
     let value = value.map_err(EngineError::from)?;
-    // A large one gets a new place instead.
-    if value.len() < LARGE_BYTES {
-        let end = log_entry::key_after(shard, index);
-        ops.push(Op::DeleteRange(Family::Place, key.to_vec(), end));
-    }
     ops.push(Op::Put(Family::Log, key.to_vec(), value));
     let slot = shared.writer.relocator().reserve();
     let slot = slot.ok_or_else(|| io::Error::other("the writer's queue is full"))?;

@@ -1,4 +1,4 @@
-//! Reads one body of a large log entry from the journal, without the rest of the entry.
+//! Reads one body of a log entry from the journal, without the rest of the entry.
 //!
 //! Invariant: the body's own checksum is right, and with encryption every byte that was read is authenticated. Nothing
 //! is reported from here: whoever gets no body reads the whole entry, which finds and names the damage.
@@ -11,7 +11,7 @@ use crate::{
     raft::batch_bytes::BatchBytes,
     storage::{
         database::{
-            cipher::{PAGED_HEAD_BYTES, PAGED_MARK_BYTES},
+            cipher::{MIN_PAGED_BYTES, PAGED_HEAD_BYTES, PAGED_MARK_BYTES},
             family::Family,
             records::Records,
         },
@@ -22,12 +22,24 @@ use crate::{
     },
 };
 
+/// An entry of up to this size is read at once: a page costs no more than a part of it, and finding a body takes several.
+const WHOLE_BYTES: u32 = 4 << 10;
+
 /// None if the entry is in a table, is sealed whole, or anything is wrong. The entry must be applied. Blocks.
 pub(super) fn read(records: &Records, shard: ShardId, body: &BodyRef) -> Option<Vec<u8>> {
     let key = log_entry::key(shard, body.index.0);
     let pinned = records.segments.pin();
     let place = records.engine.get(Family::Place, &key).ok()??;
     let place = place_record::decode(&key, &place).ok()?;
+    let is_sealed = records.cipher.key_id().is_some();
+    if is_sealed && (place.length as usize) < MIN_PAGED_BYTES {
+        return None;
+    }
+    if place.length <= WHOLE_BYTES {
+        let record = pinned.read(place).ok()?;
+        let content = record.get(CONTENT_AT..)?;
+        return BatchBytes::read_body(|range| content.get(range).map(<[u8]>::to_vec), body);
+    }
     let file = pinned.open(place).ok()?;
     let stored = |range: Range<usize>| {
         if range.end > place.length as usize {
@@ -38,7 +50,7 @@ pub(super) fn read(records: &Records, shard: ShardId, body: &BodyRef) -> Option<
         read.ok().map(|()| bytes)
     };
     let shifted = |range: Range<usize>, by: usize| range.start + by..range.end + by;
-    if records.cipher.key_id().is_none() {
+    if !is_sealed {
         return BatchBytes::read_body(|range| stored(shifted(range, CONTENT_AT)), body);
     }
     let pages = records.cipher.pages(&key, &stored(0..PAGED_HEAD_BYTES)?)?;

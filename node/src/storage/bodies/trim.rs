@@ -17,6 +17,7 @@ use lockstep_model::{
 use crate::{
     raft::types::Payload,
     storage::{
+        commit::{journal::Pinned, writer::MAX_BACKGROUND_OPS},
         database::{
             corrupt::RecordId,
             engine::EngineError,
@@ -25,11 +26,7 @@ use crate::{
             record::Problem,
             records::{ReadError, Records},
         },
-        log::{
-            log_entry,
-            log_mark::LogMark,
-            place_record::{self, LARGE_BYTES},
-        },
+        log::{log_entry, log_mark::LogMark, place_record},
     },
 };
 
@@ -40,6 +37,8 @@ const BODY_OVERHEAD: u64 = 64;
 /// Most bytes that one step reads, and most that it writes, so that appends do not wait long behind it.
 const STEP_READ_BYTES: usize = 8 << 20;
 const STEP_WRITE_BYTES: usize = 1 << 20;
+/// Most entries that it looks at: about a millisecond of work, so that it can be [paced](crate::storage::pace).
+const STEP_ENTRIES: usize = 2_048;
 
 /// What a snapshot refers to.
 #[derive(Debug, Default)]
@@ -57,18 +56,22 @@ pub(in crate::storage) struct Step {
     pub(in crate::storage) ops: Vec<Op>,
     /// Bytes in tables that these replace.
     pub(in crate::storage) replaced: BTreeMap<Family, u64>,
+    entries: usize,
     read: usize,
     written: usize,
 }
 
 impl Step {
     const fn is_full(&self) -> bool {
-        self.read >= STEP_READ_BYTES || self.written >= STEP_WRITE_BYTES
+        self.entries >= STEP_ENTRIES
+            || self.ops.len() >= MAX_BACKGROUND_OPS
+            || self.read >= STEP_READ_BYTES
+            || self.written >= STEP_WRITE_BYTES
     }
 
     /// True if there was nothing to examine.
     pub(in crate::storage) const fn is_idle(&self) -> bool {
-        self.read == 0
+        self.entries == 0
     }
 
     fn push(&mut self, op: Op) {
@@ -95,7 +98,7 @@ impl Default for Trimmer {
                 family,
                 next: 0,
                 sizes: BTreeMap::new(),
-                due: Vec::new(),
+                unchecked: None,
             }),
         }
     }
@@ -108,17 +111,8 @@ impl Trimmer {
             *self = Self::default();
         }
         (self.covers, self.bodies) = (snapshot.covers, snapshot.bodies);
-        for Walk { sizes, due, .. } in &mut self.walks {
-            due.clear();
-            sizes.retain(|index, size| {
-                let live = self.bodies.of(LogIndex(*index));
-                if live.is_some_and(|live| is_sparse(*size, live)) {
-                    due.push(*index);
-                }
-                live.is_some()
-            });
-            // The oldest first, so that the journal's segments become empty one by one.
-            due.reverse();
+        for walk in &mut self.walks {
+            walk.unchecked = Some(0);
         }
     }
 
@@ -142,6 +136,7 @@ impl Trimmer {
         let purged = purged.map(|purged| purged.index.min(covers));
         let source = Source {
             records,
+            pinned: records.segments.pin(),
             shard,
             bodies: &self.bodies,
         };
@@ -156,6 +151,7 @@ impl Trimmer {
                 walk.advance(&source, last, step)?;
             }
         }
+        drop(source);
         if let Some(purged) = purged.filter(|_| !step.is_full()) {
             self.bodies.forget_up_to(LogIndex(purged));
         }
@@ -166,6 +162,7 @@ impl Trimmer {
 /// What entries are read from, and judged by.
 struct Source<'a> {
     records: &'a Records,
+    pinned: Pinned<'a>,
     shard: ShardId,
     bodies: &'a LiveBodies,
 }
@@ -178,25 +175,33 @@ struct Walk {
     next: u64,
     /// The bytes on disk of those that have several live bodies. Others can only die whole.
     sizes: BTreeMap<u64, usize>,
-    /// Those of them that have become sparse, the oldest last.
-    due: Vec<u64>,
+    /// From here on, those are yet to be compared with the snapshot. The oldest come first, so that the journal's
+    /// segments become empty one by one.
+    unchecked: Option<u64>,
 }
 
 impl Walk {
     fn revisit(&mut self, source: &Source<'_>, step: &mut Step) -> Result<(), ReadError> {
         while !step.is_full()
-            && let Some(index) = self.due.pop()
+            && let Some(from) = self.unchecked
         {
-            let key = log_entry::key(source.shard, index);
-            let value = source.records.engine.get(self.family, &key);
-            let shard = source.shard;
-            let value = value.map_err(|error| {
-                source
-                    .records
-                    .failed(RecordId::LogEntry { shard, index }, error)
-            })?;
-            if let (Some(value), Some(live)) = (value, source.bodies.of(LogIndex(index))) {
-                self.examine(source, index, &value, live, step);
+            let Some((&index, &size)) = self.sizes.range(from..).next() else {
+                self.unchecked = None;
+                break;
+            };
+            self.unchecked = index.checked_add(1);
+            step.entries += 1;
+            let Some(live) = source.bodies.of(LogIndex(index)) else {
+                self.sizes.remove(&index);
+                continue;
+            };
+            if is_sparse(size, live) {
+                let (records, shard) = (source.records, source.shard);
+                let key = log_entry::key(shard, index);
+                let failed = |error| records.failed(RecordId::LogEntry { shard, index }, error);
+                if let Some(value) = records.engine.get(self.family, &key).map_err(failed)? {
+                    self.examine(source, index, &value, live, step);
+                }
             }
         }
         Ok(())
@@ -225,6 +230,7 @@ impl Walk {
             };
             let index = log_entry::index_of(key)
                 .map_err(|problem| records.corrupt(RecordId::Log { shard }, problem))?;
+            step.entries += 1;
             if let Some(live) = source.bodies.of(LogIndex(index)) {
                 self.examine(source, index, value, live, step);
                 self.next = index.saturating_add(1);
@@ -242,7 +248,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Trims an entry if that pays. A large one is read only then.
+    /// Trims an entry if that pays. One in the journal is read only then.
     fn examine(
         &mut self,
         source: &Source<'_>,
@@ -269,11 +275,6 @@ impl Walk {
                 *step.replaced.entry(self.family).or_default() += size as u64;
             } else {
                 step.read += size;
-                // A large one gets a new place instead.
-                if trimmed.len() < LARGE_BYTES {
-                    let end = log_entry::key_after(source.shard, index);
-                    step.push(Op::DeleteRange(Family::Place, key.to_vec(), end));
-                }
             }
             size = trimmed.len();
             step.push(Op::Put(self.family, key.to_vec(), trimmed));
@@ -300,8 +301,7 @@ fn trimmed(
     let (records, shard) = (source.records, source.shard);
     let key = log_entry::key(shard, index);
     let record = || RecordId::LogEntry { shard, index };
-    // Only the collector's thread retires segments, so a place stays valid until it is pinned.
-    let mut entry = records.entry(&records.segments.pin(), record(), &key, value)?;
+    let mut entry = records.entry(&source.pinned, record(), &key, value)?;
     let bad = |what: String| records.corrupt(record(), Problem::Content(what));
     let Payload::Normal(content) = &mut entry.payload else {
         return Err(bad("it has no bodies".to_owned()));

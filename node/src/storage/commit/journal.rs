@@ -6,7 +6,7 @@
 //! the consequences). This log overwrites old files, as etcd's does with preallocated ones, and can
 //! tell: each [`frame`] names its segment, its group, and the last group that was durable when it
 //! was written. RocksDB's log is off; it flushes its tables in the background ([`super::flusher`]),
-//! after which older segments are reused, as soon as no large log entry in them is needed ([`segments`]).
+//! after which older segments are reused, as soon as no log entry in them is needed ([`segments`]).
 //!
 //! Invariants: a synced group is found again when the journal is opened, or opening fails. An
 //! unsynced group is found whole or not at all, and then nothing after it either. Groups are
@@ -28,6 +28,7 @@ use std::{
 
 use self::segment::Segment;
 pub(crate) use self::{
+    frame::CHANGE_HEAD_BYTES,
     replay::read_changes,
     scrub::evict,
     segment::{Generation, Names},
@@ -36,8 +37,7 @@ pub(crate) use self::{
 use super::high_water::Group;
 use crate::storage::database::op::Op;
 
-/// A segment of this size is followed by another. Twice the log's memtables, so that these decide
-/// when tables are written, not the segments.
+/// A segment of this size is followed by another: a restart reads two of them in a moment.
 const SEGMENT_BYTES: u64 = 64 << 20;
 /// A larger buffer is freed after its group. Full groups of ordinary entries stay below this.
 const MAX_KEPT_BYTES: usize = 8 << 20;

@@ -54,6 +54,8 @@ use crate::{
 const QUEUE_REQUESTS: usize = 1_024;
 /// Most bytes in one group: bounds how long the first of it waits for the last.
 const MAX_GROUP_BYTES: usize = 4 << 20;
+/// Most changes that background work hands in at a time, so that appends wait about a millisecond behind them.
+pub(crate) const MAX_BACKGROUND_OPS: usize = 256;
 /// How long the collector waits for the writer, which on a full disk may in turn wait for what the collector frees.
 const RELOCATION_LIMIT: Duration = Duration::from_secs(10);
 

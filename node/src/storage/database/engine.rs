@@ -6,6 +6,7 @@
 //!
 //! Invariant: the files contain all groups up to [`super::meta_record::GROUP`], and none after it.
 
+mod compaction;
 mod connection;
 mod mirror;
 mod options;
@@ -16,19 +17,23 @@ use std::{
     collections::BTreeSet,
     fs::File,
     path::Path,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     thread,
     time::{Duration, Instant},
 };
 
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{
-    ColumnFamily, DB, FlushOptions, IngestExternalFileOptions, Options, Range, SstFileWriter,
-    WriteBatch, WriteOptions,
+    BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, FlushOptions,
+    IngestExternalFileOptions, Options, Range, SstFileWriter, WriteBatch, WriteOptions,
 };
 
 pub(crate) use self::rewrite::{PutRaw, Table};
 use self::{
+    compaction::Compactions,
     connection::{Care, Settings},
     mirror::Mirror,
     options::{MAX_OPEN_FILES, block_cache, table_file_options},
@@ -36,12 +41,12 @@ use self::{
 use super::{cipher::Cipher, family::Family, meta_record, op::Op};
 use crate::storage::{
     commit::{high_water::Group, journal::Place},
-    log::place_record::{self, LARGE_BYTES},
+    log::{blocks::Changed, place_record},
+    pace::Pacing,
 };
 
-/// Memtables of the log, at most: big enough that in steady state entries are purged before they are ever
-/// flushed to a table file, and so are written to the device once. Half a segment of the journal, because
-/// RocksDB recovers from a full disk only when so much is free.
+/// The memtables of the two families with places, together and at most: big enough that the segments decide when tables
+/// are written. Half a segment of the journal, because RocksDB recovers from a full disk only when a memtable fits.
 const LOG_BUFFER_BYTES: u64 = 32 << 20;
 /// Cached blocks: readers of the log mostly hit memory, and recovery reads once.
 const CACHE_BYTES: u64 = 32 << 20;
@@ -169,6 +174,8 @@ pub(crate) struct Engine {
     settings: Settings,
     care: Mutex<Care>,
     mirror: Mutex<Mirror>,
+    /// Where places have changed since the collector last asked.
+    changed: Mutex<Changed>,
     /// The last group that was applied since it was opened.
     applied: AtomicU64,
     /// A group from which the journal can be replayed, for when the table that has the last one is damaged.
@@ -195,6 +202,7 @@ impl Engine {
         dir: &Path,
         segment: u64,
         memory: Option<u64>,
+        pacing: Arc<Pacing>,
         lock: File,
     ) -> Result<Self, EngineError> {
         let fitted = |bytes: u64| {
@@ -205,6 +213,7 @@ impl Engine {
             dir: dir.to_owned(),
             cache: block_cache(fitted(CACHE_BYTES)),
             log_buffer: fitted((segment / 2).min(LOG_BUFFER_BYTES)),
+            compactions: Compactions::new(pacing),
         };
         let mut care = Care::default();
         let db = settings.open(&mut care)?;
@@ -216,6 +225,7 @@ impl Engine {
             flushed: Mutex::new(connection::flushed_group(&db).ok()),
             db: RwLock::new(Some(db)),
             changes: RwLock::default(),
+            changed: Mutex::default(),
             settings,
             care: Mutex::new(care),
             applied: AtomicU64::new(0),
@@ -244,7 +254,8 @@ impl Engine {
     /// inside RocksDB: a write that waits there holds up the flush by which RocksDB recovers from a full disk,
     /// for which the write in turn waits.
     ///
-    /// `places` says for each change where its value is durable. Without them, large entries are copied like all others.
+    /// `places` says for each change where its value is durable. Without them, as for a group that a crash has
+    /// left unacknowledged, entries are copied into the database.
     pub(crate) fn apply<'o>(
         &self,
         group: Group,
@@ -254,9 +265,17 @@ impl Engine {
         let _changing = self.changes.read();
         let db = self.read()?;
         self.write(&db.0, || batch(&db.0, group, ops.clone(), places))?;
+        let mut changed = self.changed.lock();
+        ops.clone().for_each(|op| changed.add(op));
+        drop(changed);
         self.mirror.lock().apply(group, ops);
         self.applied.store(group.0, Ordering::Release);
         Ok(())
+    }
+
+    /// The blocks of the log that were changed since the last call.
+    pub(crate) fn take_changed(&self) -> Changed {
+        std::mem::take(&mut self.changed.lock())
     }
 
     fn write(
@@ -265,6 +284,7 @@ impl Engine {
         batch: impl Fn() -> Result<WriteBatch, EngineError>,
     ) -> Result<(), EngineError> {
         loop {
+            self.settings.compactions.count_waiting(db);
             match db.write_opt(batch()?, &self.unlogged) {
                 Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
                     thread::sleep(STALL_PAUSE);
@@ -288,6 +308,18 @@ impl Engine {
         Ok(sizes.into_iter().sum())
     }
 
+    /// About how many bytes so many records of a column family take in its table files.
+    pub(crate) fn record_bytes(&self, family: Family, records: u64) -> Result<u64, EngineError> {
+        let (mut bytes, mut all) = (0, 0);
+        for table in self.read()?.0.live_files()? {
+            if table.column_family_name == family.name() {
+                bytes += table.size as u64;
+                all += table.num_entries.saturating_sub(table.num_deletions);
+            }
+        }
+        Ok(records.min(all) * (bytes / all.max(1)))
+    }
+
     /// The last key of each of a column family's table files, ascending.
     pub(crate) fn table_ends(&self, family: Family) -> Result<BTreeSet<Vec<u8>>, EngineError> {
         let tables = self.read()?.0.live_files()?.into_iter();
@@ -306,7 +338,10 @@ impl Engine {
         let _changing = self.changes.read();
         if !self.care.lock().paused.contains(&family) {
             let db = self.read()?;
-            db.0.compact_range_cf(handle(&db.0, family)?, Some(from), Some(to));
+            // Because there is a filter, RocksDB would otherwise write the last level once more.
+            let mut options = CompactOptions::default();
+            options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
+            db.0.compact_range_cf_opt(handle(&db.0, family)?, Some(from), Some(to), &options);
         }
         Ok(())
     }
@@ -382,7 +417,7 @@ fn batch<'o>(
     let (log, placed) = (handle(db, Family::Log)?, handle(db, Family::Place)?);
     for (nth, op) in ops.enumerate() {
         match op {
-            Op::Put(Family::Log, key, value) if value.len() >= LARGE_BYTES => {
+            Op::Put(Family::Log, key, value) => {
                 if let Some(place) = places.get(nth) {
                     let place = place_record::encode(key, *place);
                     batch.put_cf(log, key, &place);
@@ -393,14 +428,13 @@ fn batch<'o>(
                 }
             }
             Op::DeleteRange(Family::Log, from, to) => {
-                batch.delete_range_cf(log, from, to);
-                batch.delete_range_cf(placed, from, to);
-            }
-            // Trimming deletes places one by one, and every range that is deleted slows all later reads.
-            Op::DeleteRange(Family::Place, from, to)
-                if to.strip_suffix(&[0]) == Some(from.as_slice()) =>
-            {
-                batch.delete_cf(placed, from);
+                for family in [log, placed] {
+                    // Every range that is deleted slows all later reads.
+                    match op.deleted_key() {
+                        Some(key) => batch.delete_cf(family, key),
+                        None => batch.delete_range_cf(family, from, to),
+                    }
+                }
             }
             Op::Put(family, key, value) => batch.put_cf(handle(db, *family)?, key, value),
             Op::DeleteRange(family, from, to) => {

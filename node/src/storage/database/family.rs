@@ -6,7 +6,7 @@
 /// A column family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Family {
-    /// Log entries of all shards.
+    /// Log entries of all shards: their places, or from earlier releases the small ones themselves.
     Log,
     /// The small records of each shard's log: vote, purge mark, commit mark.
     Vote,
@@ -16,7 +16,7 @@ pub(crate) enum Family {
     Meta,
     /// Log entries with bodies that are alive, as they came with a snapshot.
     Body,
-    /// Where in the journal the large entries of [`Self::Log`] are.
+    /// Where in the journal the entries of [`Self::Log`] are.
     Place,
 }
 

@@ -30,6 +30,14 @@ impl Op {
         )
     }
 
+    /// The key that it deletes, if it cannot delete another.
+    pub(crate) fn deleted_key(&self) -> Option<&[u8]> {
+        match self {
+            Self::DeleteRange(_, from, to) => to.strip_suffix(&[0]).filter(|key| key == from),
+            Self::Put(..) => None,
+        }
+    }
+
     pub(crate) const fn is_entry(&self) -> bool {
         matches!(self, Self::Put(Family::Log, ..))
     }

@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     Meta = 9,
     /// How far the log of a removed replica reached.
     Reach = 10,
-    /// Where in the journal a large log entry is.
+    /// Where in the journal a log entry is.
     Place = 11,
 }
 

@@ -1,12 +1,13 @@
-//! Where in the journal a large log entry is. Column family `log` has this record in place of the entry; family `place`
-//! has it again, so that the [collector](crate::storage::bodies::collector) need not read the whole log.
+//! Where in the journal a log entry is. Column family `log` has this record in place of the entry; family `place`
+//! has it again, so that a damaged table loses no entry, and the [collector](crate::storage::bodies::collector) need not
+//! read the entries that earlier releases have left in `log`.
 //!
 //! ```text
 //! key:     that of the entry
 //! payload: segment's number u64 | segment's salt u64 | offset u64 | length u32
 //! ```
 //!
-//! Keeping large values out of the tables follows Lu et al., "WiscKey", FAST 2016.
+//! Keeping values out of the tables follows Lu et al., "WiscKey", FAST 2016.
 //!
 //! Invariant: the database learns of a place only once the bytes there are durable.
 
@@ -14,9 +15,6 @@ use crate::storage::{
     commit::journal::{Generation, Place},
     database::record::{self, Kind, Problem},
 };
-
-/// Smaller entries are copied into tables: a read of their own would fetch a whole page.
-pub(crate) const LARGE_BYTES: usize = 4 << 10;
 
 /// The value of a place.
 pub(crate) fn encode(key: &[u8], place: Place) -> Vec<u8> {

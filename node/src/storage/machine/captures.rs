@@ -16,6 +16,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+use super::Core;
 use crate::process::memory::Memory;
 
 /// Bytes of entries that wait only at the very limit. They copy a few mebibytes at most, and a shard with only some locks to serve goes on.
@@ -84,6 +85,13 @@ impl Captures {
     pub(super) fn applies(&self, bytes: u64) {
         self.applied.fetch_add(bytes, Relaxed);
     }
+}
+
+/// True while the reader of a machine's captured state may [rest](crate::storage::pace): the node has room for the copies,
+/// and no stopped replica waits for it.
+pub(super) fn may_rest(core: &Weak<Core>) -> bool {
+    core.upgrade()
+        .is_some_and(|it| !it.ended.is_cancelled() && it.captures.has_room_for_a_copy())
 }
 
 #[cfg(test)]

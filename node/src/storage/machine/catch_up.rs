@@ -71,6 +71,7 @@ impl MachineHandle {
     /// If they would take even the space that the collector needs for its work.
     pub async fn make_room(&self, bytes: u64) -> io::Result<()> {
         let shared = &self.0.shared;
+        let _unpaced = shared.pacing.suspend();
         let budget = shared.space.budget();
         let began = Instant::now();
         let (mut before, mut gained) = (0, began);

@@ -5,7 +5,7 @@
 
 use std::{
     io,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Weak, atomic::Ordering},
 };
 
 use bytes::Bytes;
@@ -17,7 +17,10 @@ use lockstep_model::{
 use openraft::RaftSnapshotBuilder;
 use tokio::sync::oneshot;
 
-use super::{Core, captures::Capture};
+use super::{
+    Core,
+    captures::{Capture, may_rest},
+};
 use crate::{
     process::{blocking::spawn_blocking, priority::Priority},
     raft::{
@@ -27,6 +30,7 @@ use crate::{
     storage::{
         commit::writer::WriteFailed,
         migration::first_entries,
+        pace::{CAPTURE_TIME, Pace},
         snapshots::{
             snapshot_record::CHUNK_BYTES,
             snapshot_store::{Content, Kept},
@@ -67,11 +71,14 @@ struct Captured {
     capture: Capture,
     alive: oneshot::Sender<LiveBodies>,
     priority: Priority,
+    pace: Pace,
+    core: Weak<Core>,
 }
 
 impl Content for Captured {
     fn write(self, out: &mut dyn Sink) {
-        let bodies = self.state.drain_into(out);
+        let mut out = self.pace.sink(out, || may_rest(&self.core));
+        let bodies = self.state.drain_into(&mut out);
         // Changes copy nothing any more, so the shard waits neither for the sorting nor for the disk.
         drop(self.capture);
         // An error means that the builder has stopped.
@@ -102,7 +109,8 @@ fn is_shutdown(error: &io::Error) -> bool {
 }
 
 impl Core {
-    /// The longer a checkpoint takes, the more pages are copied, and the more log is kept.
+    /// Counting and sorting the bodies cannot be paced, so they at least give way to requests. But the longer a checkpoint
+    /// takes, the more pages are copied, and the more log is kept.
     fn priority_of(&self, live_bytes: u64) -> Priority {
         let can_wait = self.captures.has_room_for_a_copy() && self.shared.space.has_spare_room();
         match can_wait && live_bytes >= MIN_LOW_PRIORITY_BYTES {
@@ -111,8 +119,15 @@ impl Core {
         }
     }
 
+    /// Deletes the purged entries that have none of the bodies of a new snapshot.
+    async fn keep_only(&self, covers: Option<LogId>, alive: LiveBodies) -> io::Result<()> {
+        let (kept, covers) = (Arc::clone(&self.kept), covers.map(|last| last.index));
+        let dead = spawn_blocking(move || kept.snapshot(covers, alive)).await?;
+        self.snapshots.delete(dead).await
+    }
+
     /// The machine is locked only until its state is set aside.
-    fn plan(&self) -> Planned {
+    fn plan(self: &Arc<Self>, pace: Pace) -> Planned {
         let capture = self.captures.begin();
         let mut machine = self.machine.write();
         let (meta, before) = (self.applied.lock().meta(), self.written.lock().take());
@@ -129,6 +144,8 @@ impl Core {
             capture,
             alive: sender,
             priority: self.priority_of(live_bytes),
+            pace,
+            core: Arc::downgrade(self),
         };
         Planned {
             meta,
@@ -147,8 +164,10 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (core, planning) = (&self.core, Arc::clone(&self.core));
+        // The wait for other shards' snapshots counts towards its time.
+        let pace = core.shared.pacing.begin(CAPTURE_TIME);
         let turn = core.shared.capturing.lock().await;
-        let planned = spawn_blocking(move || planning.plan())
+        let planned = spawn_blocking(move || planning.plan(pace))
             .await
             .map_err(io::Error::other)?;
         let Planned { meta, before, .. } = planned;
@@ -187,9 +206,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 counted.kept(core.shard, usize::try_from(size).unwrap_or(usize::MAX));
                 core.snapshots
                     .refers_to(planned.live_bytes, planned.cached_keys);
-                let covers = meta.last_log_id.map(|last| last.index);
-                let dead = core.kept.snapshot(core.shard, covers, alive);
-                core.snapshots.delete(dead).await?;
+                core.keep_only(meta.last_log_id, alive).await?;
             }
             // One that was received meanwhile stays the current one. Raft must purge nothing for this one.
             Ok(Kept::LaterOneExists) => return Ok(none_yet()),

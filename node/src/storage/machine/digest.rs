@@ -23,10 +23,13 @@ use lockstep_model::{
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{Core, MachineHandle, captures::RECHECK};
+use super::{
+    Core, MachineHandle,
+    captures::{RECHECK, may_rest},
+};
 use crate::{
     process::{blocking::spawn_blocking, crash},
-    storage::{Problem, RecordId, Storage},
+    storage::{Problem, RecordId, Storage, pace::CAPTURE_TIME},
 };
 
 /// How long a frozen state waits to be asked for while entries are applied. Each change meanwhile is a copy in memory.
@@ -172,6 +175,7 @@ impl MachineHandle {
         // A replica that stops does not wait for its hash.
         let core = Arc::downgrade(&self.0);
         let hashing = Arc::clone(&self.0.shared.hashing);
+        let pace = self.0.shared.pacing.begin(CAPTURE_TIME);
         drop(self);
         let turn = tokio::select! {
             biased;
@@ -183,10 +187,11 @@ impl MachineHandle {
             spawn_blocking(move || drop(point)).await?;
             return Ok(None);
         };
+        let machine = Weak::clone(&core);
         let hash = move || {
             let _held = (turn, capture);
             let mut hasher = Hasher(Xxh3::new());
-            point.drain_into(&mut hasher);
+            point.drain_into(&mut pace.sink(&mut hasher, || may_rest(&machine)));
             hasher.0.digest128()
         };
         let digest = spawn_blocking(hash).await?;

@@ -51,8 +51,9 @@ use crate::{
     raft::types::{LogId, SnapshotMeta},
     storage::{
         Shared,
+        bodies::kept_entries::Dead,
         claim::Claim,
-        commit::writer::Durability,
+        commit::writer::{Durability, MAX_BACKGROUND_OPS},
         database::{
             corrupt::RecordId,
             family::Family,
@@ -261,11 +262,13 @@ impl SnapshotStore {
     }
 
     /// Deletes what a snapshot does not refer to any more. If a crash comes first, the trimmer does it.
-    pub(crate) async fn delete(&self, ops: Vec<Op>) -> Result<(), io::Error> {
-        if ops.is_empty() {
-            return Ok(());
+    pub(crate) async fn delete(&self, dead: Dead) -> Result<(), io::Error> {
+        let mut ops = dead.into_ops(self.shard).peekable();
+        while ops.peek().is_some() {
+            let piece = ops.by_ref().take(MAX_BACKGROUND_OPS).collect();
+            self.shared.writer.write(piece, Durability::Ordered).await?;
         }
-        Ok(self.shared.writer.write(ops, Durability::Ordered).await?)
+        Ok(())
     }
 
     /// What a shard's snapshots take, and hold up.

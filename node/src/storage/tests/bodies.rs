@@ -46,12 +46,13 @@ async fn a_pin_keeps_what_later_snapshots_drop_until_it_is_released() {
         }
         found
     };
-    kept.snapshot(SHARD, Some(2), bodies_in(&[1]));
+    kept.snapshot(Some(2), bodies_in(&[1]));
     let pin = storage.pin_bodies(SHARD, 3);
     log.purge(id(1, 2)).await.unwrap();
     assert!(!pin.holds_space());
 
-    assert!(kept.snapshot(SHARD, Some(4), bodies_in(&[])).is_empty());
+    let dead = kept.snapshot(Some(4), bodies_in(&[]));
+    assert_eq!(dead.into_ops(SHARD).next(), None);
     log.purge(id(1, 4)).await.unwrap();
     assert_eq!(present().await, [1, 3]);
     let mut step = Step::default();

@@ -29,10 +29,7 @@ use super::{
 use crate::{
     raft::types::{BatchBytes, Entry, LogId, Payload},
     storage::{
-        LogStore, MachineStore, Storage,
-        bodies::trim,
-        database::family::Family,
-        log::{log_entry, place_record},
+        LogStore, MachineStore, Storage, bodies::trim, database::family::Family, log::log_entry,
     },
 };
 
@@ -60,7 +57,7 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    // Some entries stay in the journal, and some of these are small once they are trimmed.
+    // Some entries are read in parts, and some of these at once when they are trimmed.
     let write = (0..6_u8, prop_oneof![0..300_usize, 2_000..6_000_usize]);
     let step = prop_oneof![
         8 => prop::collection::vec(write, 1..4).prop_map(Step::Write),
@@ -221,9 +218,7 @@ impl Replica {
             );
             let key = log_entry::key(SHARD, index);
             let get = |family| shared.records.engine.get(family, &key).unwrap();
-            let is_placed = get(Family::Log)
-                .is_some_and(|record| place_record::find(&key, &record).unwrap().is_some());
-            assert_eq!(get(Family::Place).is_some(), is_placed, "entry {index}");
+            assert_eq!(get(Family::Place), get(Family::Log), "entry {index}");
         }
     }
 

@@ -43,14 +43,8 @@ async fn a_flipped_a_transplanted_and_a_plain_entry_are_found() {
     append(&mut open().log_store(SHARD).await.unwrap(), entries).await;
     let (storage, key) = (open(), |index| log_entry::key(SHARD, index));
     storage.flip(Family::Log, &key(1), 40);
-    let other = storage
-        .shared
-        .records
-        .engine
-        .get(Family::Log, &key(0))
-        .unwrap()
-        .unwrap();
-    storage.tamper(Family::Log, &key(2), |_| Some(other));
+    let (other, _) = storage.record(Family::Log, &key(0));
+    storage.tamper(Family::Log, &key(2), |_| other);
     storage.tamper(Family::Log, &key(3), |_| {
         Some(log_entry::encode(&key(3), &batch(1, 3, b"planted")))
     });

@@ -19,6 +19,7 @@ use crate::{
     raft::types::{LeaderId, LogState, Vote},
     storage::{
         EffectSink, MachineStore, OpenError, OpenShardError, Storage,
+        commit::high_water::{Group, HighWater},
         database::{family::Family, meta_record},
     },
 };
@@ -226,6 +227,9 @@ async fn what_a_restart_relies_upon_is_there_after_a_loss_of_power() {
     let dir = ten_entries().await;
     let bytes = fs::read(active(dir.path())).unwrap();
     let refused = frames(&bytes).pop().unwrap();
+    // The mark passes a group only after its sync has succeeded.
+    let (high_water, last) = HighWater::open(dir.path()).unwrap();
+    high_water.reached(Group(last.unwrap().0 - 1)).unwrap();
     let storage = open(dir.path());
     let mut log = storage.log_store(SHARD).await.unwrap();
     assert_eq!(all(&mut log).await.len(), 10);

@@ -22,7 +22,7 @@ use crate::{
     raft::types::{BatchBytes, Entry, Payload, Vote},
     storage::{
         LastEntry, LocalReplicas, LogStore, RecordId, Storage, bodies::rewrite::rewrite,
-        database::family::Family,
+        database::family::Family, log::log_entry,
     },
 };
 
@@ -32,7 +32,6 @@ fn random(seed: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
-/// Every tenth stays in the journal.
 fn entry(index: u64) -> Entry {
     let length = if index.is_multiple_of(10) { 5_000 } else { 300 };
     batch(1, index, &random(index, length))
@@ -47,17 +46,25 @@ async fn flush(storage: &Storage) {
     storage.shared.records.engine.flush().unwrap();
 }
 
+/// All but every tenth are put into a table, as by an earlier release.
+async fn append_to_tables(storage: &Storage, log: &mut LogStore, indexes: std::ops::Range<u64>) {
+    append(log, entries(indexes.clone())).await;
+    storage.settle().await.unwrap();
+    for index in indexes.filter(|index| !index.is_multiple_of(10)) {
+        storage.move_to_table(&log_entry::key(SHARD, index));
+    }
+    flush(storage).await;
+}
+
 /// 200 entries, of which the first half is compacted below level 0, a vote, and a record of the node.
 async fn filled(dir: &Path) {
     let storage = open(dir);
     let mut log = storage.log_store(SHARD).await.unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     storage.put_meta("node", b"17").await.unwrap();
-    append(&mut log, entries(0..100)).await;
-    flush(&storage).await;
+    append_to_tables(&storage, &mut log, 0..100).await;
     storage.shared.records.engine.compact().unwrap();
-    append(&mut log, entries(100..200)).await;
-    flush(&storage).await;
+    append_to_tables(&storage, &mut log, 100..200).await;
 }
 
 fn tables(dir: &Path) -> Vec<PathBuf> {

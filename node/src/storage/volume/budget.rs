@@ -15,11 +15,10 @@ const DEFAULT_LOG_BYTES: u64 = 1_024 * MIB;
 const MIN_LOG_BYTES: u64 = 16 * MIB;
 /// Minimum for one shard's log, however many shards there are: a few of the largest batches.
 const MIN_SHARD_LOG_BYTES: u64 = 4 * MIB;
-/// The size of a journal segment as a fraction of the logs' bytes: at most three are on disk, plus
-/// as many bytes in table files for each.
+/// The size of a journal segment as a fraction of the logs' bytes: at most three are on disk, beside
+/// those that are kept for their entries.
 const SEGMENT_SHARE: u64 = 16;
-/// Bounds of a segment. The upper one is twice the log's memtables, so that these decide when tables are
-/// written; the lower one holds the largest group of writes.
+/// Bounds of a segment. A restart reads two of the upper one in a moment; the lower one holds the largest group of writes.
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 * MIB..=64 * MIB;
 /// Below this fraction of free space, commands that grow the state are refused.
 const LOW_SHARE: u64 = 10;

@@ -24,7 +24,7 @@ pub(super) const HEAD_BYTES: usize = 32;
 pub(super) const SALT_AT: usize = 8;
 const CHECKSUM_BYTES: usize = 4;
 /// Kind, family and two lengths.
-const CHANGE_HEAD_BYTES: usize = 10;
+pub(crate) const CHANGE_HEAD_BYTES: usize = 10;
 /// Room behind each change. Without it, a small change behind a large entry would make the buffer grow, and copy the entry again.
 const SPARE_BYTES: usize = 64 << 10;
 

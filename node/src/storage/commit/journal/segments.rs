@@ -1,13 +1,15 @@
-//! The journal's files as the home of large log entries. A segment that replay no longer needs is *kept* until the
+//! The journal's files as the home of log entries. A segment that replay no longer needs is *kept* until the
 //! database refers to nothing in it.
 //!
 //! Invariant: a segment is not reused while a reader may still know a place in it.
 
 use std::{
+    cell::Cell,
     fs::{self, File},
     io,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
+    rc::Rc,
 };
 
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -34,6 +36,8 @@ pub(crate) struct Segments {
 /// Keeps every place valid that the database has now or later.
 pub(crate) struct Pinned<'s> {
     dir: &'s Path,
+    /// The file that was opened last. Consecutive entries are mostly in the same.
+    last: Cell<Option<(Generation, Rc<File>)>>,
     _reading: RwLockReadGuard<'s, ()>,
 }
 
@@ -50,6 +54,7 @@ impl Segments {
     pub(crate) fn pin(&self) -> Pinned<'_> {
         Pinned {
             dir: &self.dir,
+            last: Cell::default(),
             _reading: self.readers.read(),
         }
     }
@@ -85,11 +90,20 @@ impl Pinned<'_> {
     }
 
     /// The file of a place.
-    pub(crate) fn open(&self, place: Place) -> io::Result<File> {
+    pub(crate) fn open(&self, place: Place) -> io::Result<Rc<File>> {
+        let file = match self.last.take() {
+            Some((segment, file)) if segment == place.segment => file,
+            Some(_) | None => Rc::new(self.open_file(place.segment)?),
+        };
+        self.last.set(Some((place.segment, Rc::clone(&file))));
+        Ok(file)
+    }
+
+    fn open_file(&self, generation: Generation) -> io::Result<File> {
         // In the order in which the file has these names, so that a rename cannot hide it.
-        match File::open(segment::path(self.dir, place.segment)) {
+        match File::open(segment::path(self.dir, generation)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                File::open(segment::kept_path(self.dir, place.segment))
+                File::open(segment::kept_path(self.dir, generation))
             }
             opened => opened,
         }

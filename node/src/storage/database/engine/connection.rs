@@ -12,7 +12,9 @@ use rocksdb::{
 };
 
 use super::{
-    Engine, EngineError, batch, handle,
+    Engine, EngineError, batch,
+    compaction::Compactions,
+    handle,
     options::{SMALL_BUFFER_BYTES, database_options, family_options},
     rewrite,
 };
@@ -29,6 +31,7 @@ pub(super) struct Settings {
     pub(super) dir: PathBuf,
     pub(super) cache: Cache,
     pub(super) log_buffer: usize,
+    pub(super) compactions: Compactions,
 }
 
 /// How a database is run while it has damaged tables.
@@ -82,6 +85,7 @@ impl Settings {
     pub(super) fn family_options(&self, family: Family, care: &Care) -> Options {
         let mut options = family_options(family, self.log_buffer, &self.cache);
         options.set_disable_auto_compactions(care.paused.contains(&family));
+        options.set_compaction_filter_factory(self.compactions.clone());
         options
     }
 }
@@ -129,6 +133,7 @@ impl Engine {
         &self,
         replay: impl FnOnce(Group, ApplyGroup<'_>) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
+        let _unpaced = self.settings.compactions.hurry();
         let mut slot = self.db.write();
         let mut care = self.care.lock();
         care.paused = Family::ALL.into();
@@ -157,6 +162,7 @@ impl Engine {
     /// Opens the database again, with paranoid checks if no other table prevents that. Without them RocksDB hides
     /// failed flushes. Blocks.
     pub(crate) fn resume_checks(&self) -> Result<(), EngineError> {
+        let _unpaced = self.settings.compactions.hurry();
         let _alone = self.changes.write();
         self.flush_all(&self.read()?.0)?;
         let mut slot = self.db.write();

@@ -7,7 +7,7 @@ use rocksdb::{
 
 use crate::storage::database::family::Family;
 
-/// The sizes of a table file and of the first level, in memtables of the log. A compaction of new tables reads
+/// The sizes of a table file and of the first level, in units of the log's memtables. A compaction of new tables reads
 /// the whole first level too, whatever its own limit, and the volume must have room for the copy.
 const TABLE_BUFFERS: u64 = 1;
 const LEVEL_BUFFERS: u64 = 4;
@@ -66,8 +66,8 @@ pub(super) fn family_options(family: Family, log_buffer: usize, cache: &Cache) -
     }
     let mut options = table_file_options();
     options.set_block_based_table_factory(&table);
-    if family == Family::Place {
-        // Its tables often hold only a deleted range, and overlap no other. RocksDB would move them down a level unread,
+    if matches!(family, Family::Log | Family::Place) {
+        // Their tables often hold only a deleted range, and overlap no other. RocksDB would move them down a level unread,
         // and keep one for each flush. It cannot move a table to a level with another compression.
         options.set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
     }
@@ -76,8 +76,8 @@ pub(super) fn family_options(family: Family, log_buffer: usize, cache: &Cache) -
     options.set_max_compaction_bytes(LEVEL_BUFFERS * log_buffer as u64);
     options.set_max_bytes_for_level_base(LEVEL_BUFFERS * log_buffer as u64);
     options.set_write_buffer_size(match family {
-        Family::Log => log_buffer,
-        Family::Vote | Family::Snapshot | Family::Meta | Family::Body | Family::Place => {
+        Family::Log | Family::Place => log_buffer / 2,
+        Family::Vote | Family::Snapshot | Family::Meta | Family::Body => {
             SMALL_BUFFER_BYTES.min(log_buffer)
         }
     });
@@ -91,8 +91,8 @@ pub(super) fn table_file_options() -> Options {
     options
 }
 
-/// The index is partitioned, so that a lookup which misses the cache reads 4 KiB of it, and not all of it. A flush makes
-/// such a lookup for each deleted range, and trimming deletes thousands.
+/// The index is partitioned, so that a lookup which misses the cache reads 4 KiB of it, and not all of it. Trimming
+/// makes thousands of them.
 fn table_format() -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);

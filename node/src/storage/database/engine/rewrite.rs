@@ -22,7 +22,10 @@ use super::{
     handle,
     options::table_file_options,
 };
-use crate::storage::database::{family::Family, records::ReadError};
+use crate::storage::{
+    database::{family::Family, records::ReadError},
+    log::blocks::Changed,
+};
 
 /// Bytes of records in one write, while a range is overwritten.
 const BATCH_BYTES: usize = 1 << 20;
@@ -83,6 +86,7 @@ impl Engine {
         table: &Table,
         copy: impl FnOnce(PutRaw<'_>) -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
+        let _unpaced = self.settings.compactions.hurry();
         let _alone = self.changes.write();
         if !self.care.lock().paused.contains(&table.family) {
             let what = "its column family is still being compacted".to_owned();
@@ -90,11 +94,13 @@ impl Engine {
         }
         // No change may be replayed from the journal onto the copy.
         self.flush_all(&self.read()?.0)?;
-        if table.is_whole_family {
+        let rewritten = if table.is_whole_family {
             self.replace_family(table.family, copy)
         } else {
             self.overwrite(table, copy)
-        }
+        };
+        *self.changed.lock() = Changed::all();
+        rewritten
     }
 
     fn overwrite(

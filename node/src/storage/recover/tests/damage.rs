@@ -152,6 +152,7 @@ async fn damaged_blocks_are_read_past_and_gone_afterwards() {
         let dir = directory(node, (1..=LAST).map(noisy_entry).collect()).await;
         // Opening it applies the journal, whatever the last process left there.
         let storage = Storage::open(dir.path()).unwrap();
+        (1..=LAST).for_each(|index| storage.move_to_table(&log_entry::key(DATA, index)));
         storage.shared.records.engine.flush().unwrap();
         storage.shutdown().await.unwrap();
         drop(storage);

@@ -17,6 +17,7 @@ use crate::{
     storage::{
         database::records::ReadError,
         machine::{OutdatedSnapshot, UnreadableSnapshot},
+        pace::Suspension,
         snapshots::snapshot_record::{CHUNK_BYTES, Generation, SnapshotHead},
     },
 };
@@ -50,6 +51,8 @@ pub struct Incoming {
     /// None after a failure.
     partial: OwnedMutexGuard<Option<Partial>>,
     superseded: CancellationToken,
+    /// It is written by the thread that builds snapshots, and replaces a state that a digest may hold.
+    _unpaced: Suspension,
 }
 
 fn discarded() -> io::Error {
@@ -65,6 +68,7 @@ impl SnapshotStore {
         self: &Arc<Self>,
         id: SnapshotId,
     ) -> io::Result<Incoming> {
+        let unpaced = self.shared.pacing.suspend();
         let superseded = CancellationToken::new();
         std::mem::replace(&mut *self.transfer.lock(), superseded.clone()).cancel();
         let mut partial = Arc::clone(&self.writing).lock_owned().await;
@@ -81,6 +85,7 @@ impl SnapshotStore {
             store: Arc::clone(self),
             partial,
             superseded,
+            _unpaced: unpaced,
         })
     }
 

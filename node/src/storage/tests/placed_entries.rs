@@ -1,4 +1,4 @@
-//! Entries that stay in the journal: written once, found again, and their space given back.
+//! Entries stay in the journal: written once, found again, and their space given back.
 
 use std::{
     fs,
@@ -36,6 +36,16 @@ fn large(term: u64, indexes: Range<u64>) -> Vec<Entry> {
         let mut bytes = vec![0; 64 << 10];
         StdRng::seed_from_u64(term << 32 | index).fill_bytes(&mut bytes);
         batch(term, index, &bytes)
+    });
+    entries.collect()
+}
+
+/// Of 200 bytes each, which do not compress.
+fn small(indexes: Range<u64>) -> Vec<Entry> {
+    let entries = indexes.map(|index| {
+        let mut bytes = [0; 200];
+        StdRng::seed_from_u64(index).fill_bytes(&mut bytes);
+        batch(1, index, &bytes)
     });
     entries.collect()
 }
@@ -94,6 +104,31 @@ async fn a_few_that_stay_pin_no_segment_and_survive_a_kill() {
     for storage in [storage, open(copy.path())] {
         assert!(stored(&storage, QUIET).await == large(2, 0..ENTRIES / 32));
     }
+}
+
+#[tokio::test]
+async fn small_ones_are_in_no_table_either_and_are_copied_out_of_sparse_segments() {
+    const ROUNDS: u64 = 40;
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let mut busy = storage.log_store(SHARD).await.unwrap();
+    let mut quiet = storage.log_store(QUIET).await.unwrap();
+    for round in 0..ROUNDS {
+        append(&mut busy, small(round * 1_000..(round + 1) * 1_000)).await;
+        append(&mut quiet, small(round * 30..(round + 1) * 30)).await;
+    }
+    drop((busy, quiet, storage));
+    let storage = open(dir.path());
+    let engine = &storage.shared.records.engine;
+    let in_tables = engine.table_bytes(Family::Log, &[0], &[0xff]).unwrap();
+    assert!(in_tables < ROUNDS * 1_000 * 80, "{in_tables} bytes");
+    assert!(stored(&storage, SHARD).await == small(0..ROUNDS * 1_000));
+
+    let mut busy = storage.log_store(SHARD).await.unwrap();
+    busy.purge(id(1, ROUNDS * 1_000 - 1)).await.unwrap();
+    until("all segments are retired", || kept(dir.path()).is_empty()).await;
+    let copy = killed(dir.path());
+    assert!(stored(&open(copy.path()), QUIET).await == small(0..ROUNDS * 30));
 }
 
 #[tokio::test]
