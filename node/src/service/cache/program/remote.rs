@@ -18,7 +18,10 @@ use lockstep_model::{
 };
 use lockstep_proto::raft::v2 as pb;
 use prost::Message;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Response, Status, Streaming};
 
@@ -174,7 +177,10 @@ async fn receive(
     requests: mpsc::UnboundedReceiver<pb::RunCacheProgramsRequest>,
     mut unanswered: mpsc::UnboundedReceiver<SentBatch>,
 ) {
-    let opening = client.run_cache_programs(UnboundedReceiverStream::new(requests));
+    // What is not sent when this ends must not follow later.
+    let (_running, ended) = oneshot::channel::<()>();
+    let requests = UnboundedReceiverStream::new(requests).take_until(ended);
+    let opening = client.run_cache_programs(requests);
     let opened = stream::once(opening).map_ok(Response::into_inner);
     let mut responses = pin!(opened.try_flatten());
     let failure = loop {
@@ -255,20 +261,18 @@ fn begin(
     let bytes: usize = programs.iter().map(Message::encoded_len).sum();
     let (now, broker) = (Instant::now(), &context.broker);
     let decode = |program| wire::decode(program, (namespace, &budget), broker, now);
-    let decode = || {
-        programs
-            .into_iter()
-            .map(decode)
-            .collect::<Result<Vec<_>, _>>()
-    };
-    let tasks = block_in_place_if(bytes > MAX_LIGHT_BYTES, decode)?.into_iter();
-    let attempts = tasks.map(|task| attempt(context, shard_of(context, &task), Arc::new(task)));
-    let attempts: Vec<_> = attempts.collect();
+    let decode = || programs.into_iter().map(decode).collect::<Vec<_>>();
+    let tasks = block_in_place_if(bytes > MAX_LIGHT_BYTES, decode).into_iter();
+    let queue = |task| attempt(context, shard_of(context, &task), Arc::new(task));
+    let attempts: Vec<_> = tasks.map(|task| task.map(queue)).collect();
     Ok(async move {
         // They are queued already, and mostly answered together.
         let mut outcomes = Vec::with_capacity(count);
         for attempt in attempts {
-            outcomes.push(wire::encode_outcome(attempt.await));
+            outcomes.push(wire::encode_outcome(match attempt {
+                Ok(attempt) => attempt.await,
+                Err(unreadable) => Err(Failure::Refused(unreadable)),
+            }));
         }
         outcomes.resize_with(count, || wire::encode_outcome(Err(Failure::NotDone)));
         drop(budget);

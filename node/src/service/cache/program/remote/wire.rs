@@ -12,6 +12,7 @@ use lockstep_proto::raft::v2::{
 use tokio::time::Instant;
 
 use crate::{
+    cluster::router::RouteError,
     error::fault::Fault,
     service::{
         broker::Broker,
@@ -89,7 +90,10 @@ pub(super) fn decode(
             WireCode::Flush(_) => Code::Flush,
         })
     });
-    let code = code.ok_or_else(|| Fault::invalid("code", "is not known to this node"))?;
+    let code = code.ok_or_else(|| {
+        let what = "the shard's leader lacks this command: finish the upgrade".to_owned();
+        RouteError::Incompatible { what }
+    })?;
     let named = names_keys(&code, namespace)
         .into_iter()
         .flat_map(Program::keys);
