@@ -211,6 +211,9 @@ impl<'a> Prepared<'a> {
         let paused = timeout(limit, pause).await;
         paused.map_err(|_| FreezeError::PauseTimeout(limit))??;
         let (point, pin, index) = captured.await.map_err(|_| FreezeError::NotLeader)?;
+        if !replica.read_leases.await_visible().await {
+            return Err(FreezeError::NotLeader);
+        }
         metrics::get().backups.frozen.inc();
         Ok(Frozen {
             replica,

@@ -26,6 +26,7 @@ use crate::{
     process::boot_time,
     raft::{
         batch_bytes::LARGE_BYTES,
+        config::MAX_PAYLOAD_ENTRIES,
         types::{BatchBytes, LogId},
     },
     storage::{DecodedBatches, DecodedGuard},
@@ -35,6 +36,10 @@ use crate::{
 const SLOTS: usize = 4_096;
 /// Entries that stay decoded from their receipt until they are applied: more than a leader has in flight.
 const MAX_DECODED: usize = 8;
+/// A larger entry is decoded again. Its bodies would stay in memory with it.
+const MAX_DECODED_BYTES: usize = 256 << 10;
+/// A follower that lacks more entries than two messages bring is catching up. With a lease it would only hold up writes.
+const MAX_LAG: u64 = 2 * MAX_PAYLOAD_ENTRIES;
 /// A follower keeps its lease for so long after its last read.
 const IDLE: Millis = Millis(1_000);
 /// Several leases. Only a deposed leader that hears no other waits so long.
@@ -50,7 +55,8 @@ pub struct ReadLeases {
     advanced: Notify,
     /// Until when it wants a lease.
     wanted_until: AtomicU64,
-    decoded: Mutex<VecDeque<DecodedGuard>>,
+    /// With their indexes.
+    decoded: Mutex<VecDeque<(u64, DecodedGuard)>>,
 }
 
 struct State {
@@ -122,6 +128,9 @@ impl ReadLeases {
         let own_term = (leader.node_id == self.me.0).then_some(leader.term);
         let changes = batch.into_iter().flat_map(changes);
         self.change(|leases, now| leases.apply(now, LogIndex(entry.index), own_term, changes));
+        self.decoded
+            .lock()
+            .retain(|(index, _)| *index > entry.index);
     }
 
     /// The state is about to be replaced by a snapshot that ends with this entry.
@@ -189,10 +198,10 @@ impl ReadLeases {
         self.wanted_until.swap(now.plus(IDLE).0, Relaxed) <= now.0
     }
 
-    /// True if it has had reads lately.
+    /// True if it has had reads lately, and could answer them.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
-        now().0 < self.wanted_until.load(Relaxed)
+        now().0 < self.wanted_until.load(Relaxed) && self.state.read().leases.lag() <= MAX_LAG
     }
 
     /// A lease has come that was asked for at `clock.at`.
@@ -223,12 +232,15 @@ impl ReadLeases {
             let skipped = last.map_or(previous, |id| id.index);
             leases.receive(term, LogIndex(skipped), [[]; 0])
         });
-        let decoded = decoded.flatten().into_iter().flatten().flatten();
+        let decoded =
+            (previous.saturating_add(1)..=u64::MAX).zip(decoded.flatten().unwrap_or_default());
         let mut kept = self.decoded.lock();
-        kept.extend(decoded.map(|(content, batch)| batches.keep(&content, batch)));
-        let excess = kept
-            .len()
-            .saturating_sub(MAX_DECODED * usize::from(request.wants_receipt));
+        for (index, entry) in decoded {
+            if let Some((content, batch)) = entry.filter(|it| it.0.0.len() <= MAX_DECODED_BYTES) {
+                kept.push_back((index, batches.keep(&content, batch)));
+            }
+        }
+        let excess = kept.len().saturating_sub(MAX_DECODED);
         kept.drain(..excess);
         is_marked && request.wants_receipt
     }

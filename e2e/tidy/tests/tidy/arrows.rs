@@ -275,7 +275,7 @@ const CHECK: Crate = Crate {
     src: "e2e/check/src/",
     layers: &[
         &["piece", "run"],
-        &["cache", "group", "locks", "near", "queue"],
+        &["cache", "group", "locks", "near", "read_lease", "queue"],
     ],
 };
 

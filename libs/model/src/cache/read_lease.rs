@@ -118,6 +118,12 @@ impl ReadLeases {
         self.visible
     }
 
+    /// How many visible entries this replica has yet to apply.
+    #[must_use]
+    pub const fn lag(&self) -> u64 {
+        self.visible.0.saturating_sub(self.applied.0)
+    }
+
     /// True if the applied state of these keys is visible. That is all that a leader needs to show them.
     #[must_use]
     pub fn is_visible<'k>(&self, keys: impl IntoIterator<Item = Changed<'k>>) -> bool {
@@ -228,7 +234,7 @@ impl ReadLeases {
         index: LogIndex,
     ) {
         if let Some(grants) = self.grants.as_mut().filter(|it| it.term == term) {
-            grants.take_receipt(now, follower, index, self.changed);
+            grants.take_receipt(now, follower, index);
         }
         self.tick(now);
     }

@@ -67,6 +67,18 @@ fn a_slow_holder_loses_its_lease_for_ten_seconds() {
 }
 
 #[test]
+fn receipts_that_come_late_together_are_all_late() {
+    let mut leader = leader();
+    for index in 2..5 {
+        leader.apply(BootTime(index), LogIndex(index), Some(TERM), [WRITTEN]);
+    }
+    for index in 2..5 {
+        leader.take_receipt(BootTime(index + 40), (TERM, FOLLOWER), LogIndex(index));
+    }
+    assert_eq!(leader.grant(BootTime(50), TERM, HOLDER), None);
+}
+
+#[test]
 fn one_late_receipt_costs_one_renewal() {
     assert_eq!(renewals(|nth| 60 * u64::from(nth == 1), 6), [0, 1, 3, 4, 5]);
 }

@@ -35,6 +35,8 @@ pub(super) struct Grants {
     committed: LogIndex,
     /// No later entry has left this node.
     sent: LogIndex,
+    /// The last entry that has changed keys, and when it was applied.
+    last_change: (LogIndex, BootTime),
     /// When the leases of earlier terms are surely over, unless they are already.
     earlier_end: Option<BootTime>,
     holders: BTreeMap<HolderId, Holder>,
@@ -63,6 +65,7 @@ impl Grants {
             term,
             committed: LogIndex(0),
             sent: LogIndex(0),
+            last_change: (LogIndex(0), now),
             earlier_end: Some(now.plus(Timing::surely(READ_LEASE))),
             holders: BTreeMap::new(),
             backoffs: BTreeMap::new(),
@@ -82,6 +85,7 @@ impl Grants {
     }
 
     pub(super) fn await_receipts(&mut self, now: BootTime, index: LogIndex) {
+        self.last_change = (index, now);
         for holder in self.holders.values_mut().filter(|it| it.received < index) {
             holder.owed.get_or_insert((index, now));
         }
@@ -92,20 +96,13 @@ impl Grants {
         holders.any(|(id, holder)| id.agent.node == node && now < holder.end)
     }
 
-    /// `changed` is the last applied entry that has changed keys.
-    pub(super) fn take_receipt(
-        &mut self,
-        now: BootTime,
-        node: NodeId,
-        index: LogIndex,
-        changed: LogIndex,
-    ) {
+    pub(super) fn take_receipt(&mut self, now: BootTime, node: NodeId, index: LogIndex) {
         let holders = self.holders.iter_mut();
         for (_, holder) in holders.filter(|(id, _)| id.agent.node == node) {
             holder.received = holder.received.max(index);
             if let Some((_, since)) = holder.owed.filter(|(owed, _)| *owed <= index) {
                 holder.was_slow = now.since(since) > SLOW;
-                holder.owed = (index < changed).then_some((changed, now));
+                holder.owed = Some(self.last_change).filter(|(changed, _)| index < *changed);
             }
             holder.was_slow &= index <= self.committed;
         }

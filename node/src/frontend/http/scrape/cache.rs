@@ -186,13 +186,12 @@ impl Cache {
         let Some(node) = node else { return };
         let agent = &node.cache.agent;
         let holding = agent.holding();
-        let replica_hits = agent.counts.replica_hits.load(Ordering::Relaxed);
-        let home_hits = agent.counts.home_hits.load(Ordering::Relaxed);
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         for (gauge, state, value) in [
             (&self.hits, "exclusive", holding.hits_exclusive),
             (&self.hits, "shared", holding.hits_shared),
-            (&self.hits, "home", home_hits),
-            (&self.hits, "replica", replica_hits),
+            (&self.hits, "home", count(&agent.counts.home_hits)),
+            (&self.hits, "replica", count(&agent.counts.replica_hits)),
             (&self.lines, "modified", holding.modified),
             (&self.lines, "exclusive", holding.exclusive),
             (&self.lines, "shared", holding.shared),
@@ -206,6 +205,25 @@ impl Cache {
         self.near_caches.set(lending.children);
         self.near_copies.set(lending.copies);
         self.near_recalls.set(lending.recalls);
+        self.look_up_homes(node);
+        let counts = &agent.counts;
+        self.capacity.set(node.cache.agent.capacity() as u64);
+        for (gauge, counter) in [
+            (&self.misses, &counts.misses),
+            (&self.recalls, &counts.recalls),
+            (&self.downgrades, &counts.downgrades),
+            (&self.lease_waits, &counts.lease_waits),
+            (&self.lost_writes, &counts.lost_writes),
+            (&self.writes, &counts.writes),
+            (&self.write_backs, &counts.write_backs),
+            (&self.evictions, &counts.evictions),
+            (&self.evicted_keys, &EVICTED_KEYS),
+        ] {
+            gauge.set(count(counter));
+        }
+    }
+
+    fn look_up_homes(&self, node: &NodeContext) {
         // What this node does not lead any more is gone.
         self.redis_up.clear();
         self.redis_failure.clear();
@@ -237,21 +255,6 @@ impl Cache {
                 let age = self.redis_pending_age.get_or_create(&behind);
                 age.set(saving.pending_age.as_secs_f64());
             }
-        }
-        let counts = &agent.counts;
-        self.capacity.set(node.cache.agent.capacity() as u64);
-        for (gauge, counter) in [
-            (&self.misses, &counts.misses),
-            (&self.recalls, &counts.recalls),
-            (&self.downgrades, &counts.downgrades),
-            (&self.lease_waits, &counts.lease_waits),
-            (&self.lost_writes, &counts.lost_writes),
-            (&self.writes, &counts.writes),
-            (&self.write_backs, &counts.write_backs),
-            (&self.evictions, &counts.evictions),
-            (&self.evicted_keys, &EVICTED_KEYS),
-        ] {
-            gauge.set(counter.load(Ordering::Relaxed));
         }
     }
 }

@@ -260,6 +260,7 @@ impl ShardHome {
         match (led, self.term()) {
             (Some(led), Some(term)) if led == term => {
                 self.bound_earlier_leases(term);
+                self.end_earlier_read_leases(term);
                 self.tick(term);
                 self.tend_savers(term);
                 self.tend_limits();
