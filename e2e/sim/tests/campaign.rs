@@ -158,15 +158,26 @@ fn dropped_requests_for_votes_are_found_on_slow_disks() {
     needs_fix("all-disks-slow,crash", "slow-elections");
 }
 
-/// Some seed finds this if the fix is taken out, and passes with it.
+/// Some seed finds this if the fix is taken out, and passes with it. An earlier seed may find another symptom of the same
+/// fault, and must then pass with the fix too.
 fn is_found_without(fix: &str, flags: &str, finding: &str) {
-    let campaign = format!("--seed=1 --count=60 --seconds=600 {flags}");
-    let reverted = simulate(&campaign, &[("LOCKSTEP_REVERT", fix)]);
-    let found = reverted.after("violation: ");
-    assert!(found.contains(finding), "{}", reverted.text);
-    let replay = reverted.after("ARGS='").trim_end_matches('\'');
-    let fixed = simulate(replay, &[]);
-    assert_eq!(fixed.code, Some(0), "{}", fixed.text);
+    const LAST_SEED: u64 = 60;
+    let mut first = 1;
+    while first <= LAST_SEED {
+        let count = LAST_SEED + 1 - first;
+        let campaign = format!("--seed={first} --count={count} --seconds=600 {flags}");
+        let reverted = simulate(&campaign, &[("LOCKSTEP_REVERT", fix)]);
+        assert_eq!(reverted.code, Some(1), "{}", reverted.text);
+        let replay = reverted.after("ARGS='").trim_end_matches('\'');
+        let fixed = simulate(replay, &[]);
+        assert_eq!(fixed.code, Some(0), "{}", fixed.text);
+        if reverted.after("violation: ").contains(finding) {
+            return;
+        }
+        let seed = reverted.after("ARGS='--seed=").split(' ').next().unwrap();
+        first = seed.parse::<u64>().unwrap() + 1;
+    }
+    panic!("no seed finds that {finding}");
 }
 
 #[test]
