@@ -98,7 +98,6 @@ impl ReplicaReads {
             ..setting.clone()
         });
         let sound = [holders, reopened, elected].map(|mut setting| {
-            setting.budget.writes += u8::from(is_large);
             setting.budget.appends += u8::from(is_large);
             setting
         });

@@ -174,8 +174,8 @@ fn is_found_without(fix: &str, flags: &str, finding: &str) {
         if reverted.after("violation: ").contains(finding) {
             return;
         }
-        let seed = reverted.after("ARGS='--seed=").split(' ').next().unwrap();
-        first = seed.parse::<u64>().unwrap() + 1;
+        let is_replayed = |seed: &u64| replay.starts_with(&format!("--seed={seed} "));
+        first = (first..=LAST_SEED).find(is_replayed).unwrap_or(LAST_SEED) + 1;
     }
     panic!("no seed finds that {finding}");
 }
