@@ -83,7 +83,7 @@ impl Opener {
         let bodies = log.bodies();
         let keeper = LogKeeper::new(log.usage(), machine_store.snapshots(), floor, entries);
         let config = raft_config::config(shard, timing, entries)?;
-        let raft = Raft::build(me, config, network, log, machine_store).await?;
+        let raft = Box::pin(Raft::build(me, config, network, log, machine_store)).await?;
         let lease = timing.relied_lease();
         let storing = Storing {
             machine,
