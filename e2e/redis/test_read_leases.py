@@ -71,13 +71,16 @@ def test_nobody_sees_a_write_that_a_holder_has_not_received(nodes: RelayedCluste
     near, far = (home + 1) % 3, (home + 2) % 3
     writer, at_home = (Wire(nodes.redis_addresses[home]) for _ in range(2))
     at_near, at_far = leased(nodes, near), leased(nodes, far)
+    count = "return redis.call('scard', KEYS[1])"
     has_seen = {
         "writer": lambda: writer.read() == 1,
         "leader": lambda: at_home("SMEMBERS", "set") == [b"new"],
         "follower": lambda: at_near("SMEMBERS", "set") == [b"new"],
-        "script": lambda: at_home("EVAL_RO", "return redis.call('scard', KEYS[1])", 1, "set") == 1,
+        "script": lambda: at_home("EVAL_RO", count, 1, "set") == 1,
         "scan": lambda: at_home("KEYS", "set") == [b"set"],
     }[witness]
+    # A new script would first wait until every node has its source.
+    at_home("SCRIPT", "LOAD", count)
     # Only the leader's own connections are slow, so the far follower's lease is renewed as before.
     nodes.relays[home, far].delay = 0.3
     writer.socket.sendall(encode("SADD", "set", "new"))
