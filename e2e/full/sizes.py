@@ -86,8 +86,8 @@ class Item:
     """A row of the table. Adding ends at `most` items, or after `seconds`."""
 
     kind: type[Kind]
-    threshold: int | None = 62
-    """The percentage of a node's memory at which it is refused, if memory is what limits it."""
+    room_mib: int | None = 299
+    """How much of it a node of 512 MiB takes, if memory is what limits it."""
     most: int = 10_000_000
     seconds: float = 300
     goal_bytes: int | None = None
@@ -97,15 +97,15 @@ class Item:
 ITEMS = {
     "key": Item(Keys),
     "ttl_key": Item(KeysWithTtls),
-    "lru_key": Item(EvictingKeys, threshold=59, goal_ratio=2),
-    "deleted_key": Item(DeletedKeys, threshold=None, seconds=35),
+    "lru_key": Item(EvictingKeys, room_mib=280, goal_ratio=2),
+    "deleted_key": Item(DeletedKeys, room_mib=None, seconds=35),
     "small_hash": Item(SmallHashes, goal_ratio=1.75),
     "large_hash": Item(LargeHashes),
     "list_element": Item(Jobs),
-    "message": Item(Messages, threshold=None, most=5_000_000),
-    "delayed_message": Item(DelayedMessages, threshold=75, goal_bytes=200),
-    "consumer": Item(Consumers, threshold=60, most=2_000),
-    "connection": Item(PlainConnections, threshold=80, most=5_000),
+    "message": Item(Messages, room_mib=None, most=5_000_000),
+    "delayed_message": Item(DelayedMessages, goal_bytes=200),
+    "consumer": Item(Consumers, room_mib=350, most=2_000),
+    "connection": Item(PlainConnections, room_mib=309, most=5_000),
 }
 
 
@@ -133,8 +133,8 @@ def measure(item: Item, directory: Path, mib: int, report: Report) -> None:
     if in_redis:
         report.figure("redis_bytes", in_redis, "bytes")
         report.figure("times_redis", each / in_redis, "x", item.goal_ratio)
-    if item.threshold and each > 0:
-        report.figure("fit_into_512_mib", round(((512 << 20) * item.threshold / 100 - before) / each), "count")
+    if item.room_mib and each > 0:
+        report.figure("fit_into_512_mib", round((item.room_mib << 20) / each), "count")
 
 
 def redis_version() -> str:

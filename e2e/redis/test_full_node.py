@@ -169,7 +169,7 @@ def test_an_evicting_database_takes_writes_after_another_has_filled_the_node(nod
             cache.put(name, b"native")
     write(range(21, 120))
     assert [wire("EXISTS", names(page, 100)[-1]) for page in (0, 119)] == [0, 1]
-    # It may take half of what the other has left below 82 %.
+    # It may take half of what the other has left below the hard limit.
     until("snapshots and trimming have ended", lambda: used(node) < 0.8, 30)
 
 

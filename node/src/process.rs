@@ -7,6 +7,7 @@ pub mod clock;
 pub mod config;
 pub mod crash;
 pub mod crowd;
+pub mod headroom;
 pub mod keygen;
 pub mod long_lock;
 pub mod memory;

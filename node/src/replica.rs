@@ -34,7 +34,7 @@ use crate::{
     storage::{Beat, BodyStore, DecodedBatches, MachineStore, Space},
 };
 
-mod admission;
+pub mod admission;
 pub mod cache_values;
 pub mod clock;
 pub mod closed;

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     cluster::{
         comparison, follow, formation::Lobby, health_monitor, leadership, older_copy::OlderCopy,
-        placement, repair, router::Router, tenants,
+        placement, repair, router::Router,
     },
     frontend::{
         grpc, http,
@@ -34,10 +34,9 @@ use crate::{
     process::{
         clock,
         config::Config,
-        memory::{self, Memory, Share},
+        memory::{self, Memory},
     },
     raft::snapshot_pace::Pace,
-    replica::{cache_values, memory_users::UserMeter},
     server::replica_host::ReplicaHost,
     service::{
         Services,
@@ -57,6 +56,7 @@ use crate::{
 mod certified_cluster;
 mod component;
 mod describe;
+mod holdings;
 mod opening;
 pub mod replica_host;
 mod security;
@@ -397,7 +397,7 @@ async fn start(
     let sending = broker::link::run(Arc::clone(&node.broker), Arc::clone(&router), stop.clone());
     components.spawn(component("the broker", sending));
     // Before the replicas are opened: replaying their logs takes memory, and those that are open serve.
-    let watching = share_memory(Arc::clone(node), stop.clone());
+    let watching = holdings::watch(Arc::clone(node), stop.clone());
     components.spawn(component("the watch over memory", watching));
     let check = OlderCopy::start(config, Arc::clone(&router), Arc::clone(storage)).await;
     let checking = stop
@@ -452,26 +452,4 @@ fn maintain_storage(
     components.spawn(component("the scrub", scrubbing));
     let watching = watch_space(storage.space(), stop.clone());
     components.spawn(component("the watch over disk space", watching));
-}
-
-/// Watches the node's memory, and has what only saves time give way, until cancelled.
-async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
-    let fit = |memory: &Memory, share: &mut Share| {
-        node.cache.agent.fit(memory, share);
-        // Inline values must not take the room of states that are yet to be loaded.
-        if node.is_opened() {
-            cache_values::fit(&node.replicas(), &node.storage, memory, share);
-        }
-    };
-    let free_unused = || {
-        for replica in node.replicas() {
-            replica.free_unused_memory(node.memory.is_tight());
-        }
-    };
-    let mut meter = UserMeter::default();
-    let measure = || meter.measure(&node.replicas(), &node.memory);
-    let memory = Arc::clone(&node.memory);
-    let following = tenants::follow(Arc::clone(&node.router), Arc::clone(&memory), stop.clone());
-    let watching = memory::watch(memory, fit, free_unused, measure, node.router.ticks, stop);
-    tokio::join!(watching, following);
 }

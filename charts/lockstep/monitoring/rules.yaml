@@ -118,12 +118,13 @@ groups:
           summary: "The disk of {{ $labels.instance }} is nearly full, and too few other nodes have room."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdisklow
 
+      # A namespace that evicts stops growing at 94 %.
       - alert: LockstepMemoryHigh
-        expr: lockstep_memory_used_bytes / (lockstep_memory_limit_bytes > 0) > 0.65
+        expr: lockstep_memory_live_bytes / (lockstep_memory_soft_limit_bytes > 0) > 0.95
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory."
+          summary: "The data of node {{ $labels.instance }} takes {{ $value | humanizePercentage }} of its soft limit of memory."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepmemoryhigh
 
       - alert: LockstepMemoryUserLarge

@@ -58,11 +58,11 @@ CASES = [
     ),
     (
         "MemoryHigh",
-        {"lockstep_memory_used_bytes": ("66x60", "64x60"), "lockstep_memory_limit_bytes": ("100x60", "100x60")},
+        {"lockstep_memory_live_bytes": ("96x60", "94x60"), "lockstep_memory_soft_limit_bytes": ("100x60", "100x60")},
     ),
     (
         "MemoryHigh",
-        {"lockstep_memory_used_bytes": ("66x60", "66x60"), "lockstep_memory_limit_bytes": ("100x60", "0x60")},
+        {"lockstep_memory_live_bytes": ("96x60", "96x60"), "lockstep_memory_soft_limit_bytes": ("100x60", "0x60")},
     ),
     (
         "MemoryUserLarge",

@@ -15,11 +15,17 @@ const PURGE_DELAY: c_int = 15;
 /// Not 0, at which mimalloc would never purge the pages that are already waiting.
 const PROMPT_MS: c_long = 10;
 
-// SAFETY: these are mimalloc's signatures, and both check the option. An option is one aligned word, which other threads
-// only read as a hint for when to purge.
+// SAFETY: these are mimalloc's signatures. Any thread may collect at any time, and the other two check the option. An option
+// is one aligned word, which other threads only read as a hint for when to purge.
 unsafe extern "C" {
+    safe fn mi_collect(force: bool);
     safe fn mi_option_get(option: c_int) -> c_long;
     safe fn mi_option_set(option: c_int, value: c_long);
+}
+
+/// Frees the calling thread's empty pages, and purges those whose delay is over.
+pub fn collect() {
+    mi_collect(false);
 }
 
 /// Has freed pages purged after 10 ms, or else after the usual second.

@@ -32,6 +32,7 @@ pub mod command;
 mod dead;
 mod define;
 pub mod definition;
+mod disk;
 pub mod effect;
 mod expire;
 pub mod export;

@@ -4,13 +4,12 @@
 
 use std::process::ExitCode;
 
-use lockstep_allocator::Counting;
 use mimalloc::MiMalloc;
 
 /// Requests cause many small allocations that another thread frees, which is the worst case for the
 /// system's allocator.
 #[global_allocator]
-static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
     lockstep_allocator::limit_c_heap();

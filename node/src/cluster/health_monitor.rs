@@ -152,9 +152,6 @@ impl Monitor {
             oldest_write: stats.oldest_write(),
             storage_failed: self.storage.has_stopped(),
             room: Room::of(&self.storage.space(), &self.memory),
-            memory_short: self.memory.is_short() || self.memory.is_low(),
-            is_making_room: self.memory.is_making_room(),
-            memory_exhausted: self.memory.is_exhausted(),
             damaged: self.damaged(&corruptions),
             has_damaged_file: corruptions.iter().any(|it| it.shard().is_none()),
             leaders: leaders.filter_map(|it| directory.leader(it)).collect(),
@@ -196,15 +193,13 @@ impl Monitor {
     fn share_room(&self, sample: &Sample, verdict: &Verdict) {
         let room_of = |node: &NodeId| {
             let report = sample.peers.get(node).and_then(|it| it.report.as_deref());
-            report.map_or((Room::default(), false), |report| {
-                (report.room, report.memory_exhausted)
-            })
+            report.map(|report| report.room).unwrap_or_default()
         };
         for replica in self.router.replicas() {
             let voters = self.router.directory().replicas(replica.shard);
             let others = voters.iter().filter(|it| verdict.reachable.contains(it));
-            let others = others.map(room_of).collect();
-            replica.voters_room.update(voters.len(), others);
+            let others: Vec<_> = others.map(room_of).collect();
+            replica.voters_room.update(voters.len(), &others);
         }
     }
 }

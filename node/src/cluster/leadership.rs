@@ -101,7 +101,7 @@ impl<'a> Successors<'a> {
         Candidate {
             is_away: peer.silence > MAX_REPORT_AGE || report.isolated || lag > MAX_LAG,
             penalty: penalty.with(self.router.directory().lifecycle(node)),
-            is_short: report.room.is_short(),
+            is_short: report.room.shortage().is_some(),
             lag: lag.saturating_sub(SMALL_LAG),
             leads: self.leads.get(&node).copied().unwrap_or_default(),
             node,

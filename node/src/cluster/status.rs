@@ -163,9 +163,10 @@ fn describe(replica: &Arc<Replica>) -> raft_pb::Replica {
 #[must_use]
 pub fn resources(memory: &Memory, space: &Space) -> pb::NodeResources {
     pb::NodeResources {
-        memory_bytes: memory.used(),
+        memory_bytes: memory.resident(),
+        memory_data_bytes: memory.counted(),
         memory_limit_bytes: memory.limit(),
-        memory_watermark_bytes: memory.watermark(),
+        memory_watermark_bytes: memory.soft_limit(),
         memory_low: memory.problem().unwrap_or_default(),
         disk_min_free_bytes: space.budget().low,
     }

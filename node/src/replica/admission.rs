@@ -1,4 +1,4 @@
-//! Decides whether a leader takes on a command that makes its shard grow.
+//! Decides whether a leader takes on what makes its shard grow.
 //!
 //! Invariant: a refused command has not entered the log.
 
@@ -8,7 +8,10 @@ use lockstep_model::{
     tenant::{self, OWNER_LABEL},
 };
 
-use super::{Replica, room::Room};
+use super::{
+    Replica,
+    room::{NoRoom, Room},
+};
 use crate::{
     error::over_quota::OverQuota,
     net::request::RequestError,
@@ -18,26 +21,61 @@ use crate::{
 /// A session with at most so many holds and waits in a shard is not what fills a node.
 const FEW_LOCKS: usize = 16;
 
-impl Replica {
-    /// Why a command that needs more room is not taken on; none if it is. `queue` is the one that it publishes to.
-    pub(super) fn refuses(&self, command: &Command, queue: Option<&Name>) -> Option<RequestError> {
-        match self.room() {
-            Room::Ample | Room::Tight if !self.memory.has_quotas() => None,
-            Room::DiskLow => Some(RequestError::DiskLow),
-            room @ (Room::Ample | Room::Tight | Room::MemoryShort | Room::MemoryLow) => {
-                self.refuses_memory(room, command, queue)
+/// What a write adds to memory, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Growth {
+    /// New data. Its user is judged by its size.
+    Data(u64),
+    /// What leads out of a shortage, such as a worker that takes a job and notes it elsewhere. Its user is judged only by
+    /// what it has added since the shortage began, so it has half of what is left as a reserve.
+    Drain(u64),
+}
+
+impl Room {
+    /// True if a user may grow in memory.
+    #[must_use]
+    pub fn has_memory_for(
+        self,
+        memory: &Memory,
+        (user, tenant): (MemoryUser, Option<&str>),
+        growth: Growth,
+    ) -> bool {
+        match growth {
+            Growth::Data(bytes) => {
+                let size = || memory.users().judged_memory(user, tenant);
+                self.memory.admits(size, bytes)
             }
+            Growth::Drain(0) => true,
+            Growth::Drain(bytes) => self.memory.admits(|| memory.users().growth(user), bytes),
         }
     }
 
-    fn refuses_memory(
-        &self,
-        room: Room,
-        command: &Command,
-        queue: Option<&Name>,
-    ) -> Option<RequestError> {
+    /// True if a user may store more on the disk.
+    #[must_use]
+    pub fn has_disk_for(self, memory: &Memory, (user, tenant): (MemoryUser, Option<&str>)) -> bool {
+        self.disk
+            .admits(|| memory.users().judged_disk(user, tenant), 0)
+    }
+
+    /// Why a user may store no more data, if so.
+    #[must_use]
+    pub fn refuses_data(self, memory: &Memory, of: (MemoryUser, Option<&str>)) -> Option<NoRoom> {
+        if !self.has_disk_for(memory, of) {
+            return Some(NoRoom::Disk);
+        }
+        (!self.has_memory_for(memory, of, Growth::Data(0))).then_some(NoRoom::Memory)
+    }
+}
+
+impl Replica {
+    /// Why a command that needs more room is not taken on; none if it is. `queue` is the one that it publishes to.
+    pub(super) fn refuses(&self, command: &Command, queue: Option<&Name>) -> Option<RequestError> {
+        let room = self.room();
+        if room.shortage().is_none() && !self.memory.has_quotas() {
+            return None;
+        }
         let locks = |tenant: Option<&str>| self.refuses_locks(room, command, tenant);
-        let is_refused = match command {
+        let lacks_disk = match command {
             Command::Session(SessionCommand::Open { labels, .. }) => {
                 let owner = labels.get(OWNER_LABEL).map(String::as_str);
                 return locks(owner.and_then(tenant::of_user));
@@ -49,19 +87,18 @@ impl Replica {
             Command::Session(_) | Command::Lock(_) => return locks(None),
             Command::Queue(command) => return self.refuses_messages(room, command, queue),
             // The meta shard has admitted these settings, and their namespace serves nothing until it has them.
-            Command::Cache(CacheCommand::Set { .. }) => false,
-            // Values go through their home, which admits them itself.
-            Command::Cache(_) => {
-                room == Room::MemoryLow || (room == Room::MemoryShort && self.memory.is_high())
+            Command::Cache(CacheCommand::Set { .. }) => return None,
+            // It has the cluster to itself, and brings what may have filled nodes of the same size to their hard limit.
+            Command::Restore(_) => room.disk.is_short(),
+            // Values go through their home, which admits them itself. The meta shard's tables have bounds of their own.
+            Command::Cache(_) | Command::Meta(_) | Command::Expire | Command::Clock(_) => {
+                room.disk.is_used_up()
             }
-            Command::Restore(_) => {
-                room == Room::MemoryLow
-                    || (room == Room::MemoryShort && !self.memory.admits_restore())
-            }
-            // The meta shard's tables have bounds of their own.
-            Command::Meta(_) | Command::Expire | Command::Clock(_) => room == Room::MemoryLow,
         };
-        is_refused.then(|| RequestError::MemoryLow {
+        if lacks_disk {
+            return Some(RequestError::DiskLow);
+        }
+        room.is_exhausted.then(|| RequestError::MemoryLow {
             users: String::new(),
         })
     }
@@ -78,8 +115,7 @@ impl Replica {
             Some(Machine::Meta(_)) | None => 0,
         };
         let goes_on = matches!(refusal, RequestError::MemoryLow { .. })
-            && (room == Room::MemoryShort || self.memory.has_lock_reserve())
-            && is_spared(command, &self.memory, locks_of);
+            && is_spared(command, room, &self.memory, locks_of);
         (!goes_on).then_some(refusal)
     }
 
@@ -90,26 +126,27 @@ impl Replica {
         queue: Option<&Name>,
     ) -> Option<RequestError> {
         if let QueueCommand::ReceiveMoved { partition, .. } = command.unwrapped() {
-            // Dead letters are part of draining, so they may take the reserve.
+            // Dead letters are part of draining, so they may take the quota's reserve.
             let user = MemoryUser::Queue(partition.queue);
             let quota = self.memory.quota_of(user, None);
             return match quota.filter(|quota| !quota.has_reserve(0)) {
                 Some(quota) => Some(RequestError::OverQuota(OverQuota::new(user, &quota))),
-                None => self.lacks_memory_for(room, user, None),
+                None => self.lacks_room_for(room, user, None),
             };
         }
         let QueueCommand::Publish { partition, .. } = command.unwrapped() else {
-            return None;
+            return room.disk.is_used_up().then_some(RequestError::DiskLow);
         };
         let tenant = queue.and_then(|name| tenant::of_name(name.as_str()));
         let refusal = self.refuses_user(room, MemoryUser::Queue(partition.queue), tenant)?;
-        // A publisher that has lost its answer must still learn that its messages are stored.
+        // A publisher that has lost its answer must still learn that its messages are stored. Its bodies would be logged
+        // again, though.
         let machine = self.machine.read_unless_heavy();
         let is_repeat = match machine.as_deref() {
             Some(Machine::Data(shard)) => shard.queues().is_repeat(command),
             Some(Machine::Meta(_)) | None => false,
         };
-        (!is_repeat).then_some(refusal)
+        (!is_repeat || room.disk.is_used_up()).then_some(refusal)
     }
 
     fn refuses_user(
@@ -121,33 +158,33 @@ impl Replica {
         let quota = self.memory.quota_of(user, tenant);
         match quota.filter(|quota| quota.stops(user)) {
             Some(quota) => Some(RequestError::OverQuota(OverQuota::new(user, &quota))),
-            None => self.lacks_memory_for(room, user, tenant),
+            None => self.lacks_room_for(room, user, tenant),
         }
     }
 
-    fn lacks_memory_for(
+    fn lacks_room_for(
         &self,
         room: Room,
         user: MemoryUser,
         tenant: Option<&str>,
     ) -> Option<RequestError> {
-        let is_refused = room.is_short() && !room.spares(&self.memory, user, tenant);
-        is_refused.then(|| RequestError::MemoryLow {
-            users: self.memory.explain(user, tenant),
+        Some(match room.refuses_data(&self.memory, (user, tenant))? {
+            NoRoom::Disk => RequestError::DiskLow,
+            NoRoom::Memory => RequestError::MemoryLow {
+                users: self.memory.explain(user, tenant),
+            },
         })
     }
 }
 
-/// True if a command goes on although the locks that it is judged with are large. Names without a tenant say nothing
-/// about who has filled the node, so its session decides.
+/// True if a command goes on although the locks that it is judged with are too large. Names without a tenant say nothing
+/// about who has filled the node, so its session decides: one with few locks has the locks' own budget, and their reserve.
 fn is_spared(
     command: &Command,
+    room: Room,
     memory: &Memory,
     locks_of: impl FnOnce(SessionId) -> usize,
 ) -> bool {
-    if let Command::Session(SessionCommand::Open { .. }) = command {
-        return memory.admits_new_sessions() || memory.has_lock_reserve();
-    }
     let locks = if let Command::Lock(LockCommand::Acquire { request, locks, .. }) = command {
         locks_of(request.session) + locks.len()
     } else if let Command::Lock(LockCommand::Proclaim { request, .. }) = command {
@@ -158,7 +195,12 @@ fn is_spared(
         // Such as a session's first use of another shard.
         0
     };
-    locks <= FEW_LOCKS && (memory.admits_few_locks() || memory.has_lock_reserve())
+    // A flood of sessions must leave some of the reserve to those that are open.
+    let is_new = matches!(command, Command::Session(SessionCommand::Open { .. }));
+    let users = memory.users();
+    let growth = || users.growth(MemoryUser::Locks) * if is_new { 2 } else { 1 };
+    let fits_budget = users.size(MemoryUser::Locks) <= memory.budgets().locks;
+    locks <= FEW_LOCKS && (fits_budget || room.memory.admits(growth, 0))
 }
 
 #[cfg(test)]
@@ -168,6 +210,7 @@ mod tests {
     use lockstep_model::{
         LockName, Millis, Mode, Owner, Priority, Serial, Value,
         locks::command::LockSpec,
+        queue::id::QueueId,
         request::{AckedRanges, RequestId, Wait},
     };
 
@@ -206,13 +249,52 @@ mod tests {
             (open, 0),
             (acquire(1), FEW_LOCKS - 1),
         ];
-        let spared = |percent| {
-            let memory = Memory::using(percent);
+        // The soft limit is 50 MiB, and the hard limit 56.25.
+        let spared = |first: &[(MemoryUser, u64)], then: &[(MemoryUser, u64)]| {
+            let memory = Memory::using(0);
+            memory.hold(first);
+            memory.hold(then);
+            let room = Room {
+                memory: memory.headroom(),
+                ..Room::default()
+            };
             let all = asked.each_ref();
-            all.map(|(command, held)| is_spared(command, &memory, |_| *held))
+            all.map(|(command, held)| is_spared(command, room, &memory, |_| *held))
         };
-        assert_eq!(spared(76), [false, false, true, true]);
-        assert_eq!(spared(79), [false, false, false, true]);
-        assert_eq!(spared(82), [false; 4]);
+        let locks = |mib: u64| [(MemoryUser::Locks, mib << 20)];
+        assert_eq!(spared(&locks(50), &locks(52)), [false, false, true, true]);
+        assert_eq!(spared(&locks(50), &locks(53)), [false, false, false, true]);
+        assert_eq!(spared(&locks(50), &locks(54)), [false; 4]);
+        let beside_queue = |mib| [(MemoryUser::Queue(QueueId(1)), 70 << 20), locks(mib)[0]];
+        assert_eq!(spared(&[], &beside_queue(1)), [false, false, true, true]);
+        assert_eq!(spared(&[], &beside_queue(3)), [false; 4]);
+    }
+
+    #[test]
+    fn draining_has_half_of_what_is_left_and_the_rest_is_for_small_users() {
+        let [large, small] = [1, 2].map(|id| MemoryUser::Queue(QueueId(id)));
+        let memory = Memory::using(0);
+        let admitted = |mib: u64| {
+            memory.hold(&[(large, mib << 20), (small, 1_000)]);
+            let room = Room {
+                memory: memory.headroom(),
+                ..Room::default()
+            };
+            let asked = [
+                (large, Growth::Data(1)),
+                (large, Growth::Drain(1)),
+                (small, Growth::Data(1)),
+            ];
+            asked.map(|(user, growth)| room.has_memory_for(&memory, (user, None), growth))
+        };
+        assert_eq!(admitted(49), [true; 3]);
+        assert_eq!([50, 53].map(admitted), [[false, true, true]; 2]);
+        assert_eq!(admitted(54), [false, false, true]);
+        assert_eq!(
+            admitted(51),
+            [false, true, true],
+            "a deletion counts at once"
+        );
+        assert_eq!(admitted(57), [false; 3]);
     }
 }

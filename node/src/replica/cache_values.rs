@@ -12,10 +12,7 @@ use lockstep_model::{
 };
 
 use super::Replica;
-use crate::{
-    process::memory::{Memory, Share},
-    storage::Storage,
-};
+use crate::storage::Storage;
 
 /// Steps of eviction each time that memory is measured: a few milliseconds, and more rows than are written meanwhile.
 const EVICTION_STEPS: usize = 8;
@@ -82,15 +79,20 @@ impl Replica {
     }
 }
 
-/// Renews the allowance for inline values, or evicts some, after the node's memory was measured.
-pub fn fit(replicas: &[Arc<Replica>], storage: &Storage, memory: &Memory, share: &Share) {
+/// Holds inline values to the `room` of all copies, and returns their bytes; none while a shard is busy. They are added only up to
+/// half of it, because evicting them walks all rows, and frees pages only towards the end.
+#[must_use]
+pub fn fit(replicas: &[Arc<Replica>], storage: &Storage, room: u64) -> Option<u64> {
     let inline: Option<u64> = replicas.iter().map(|it| it.inline_bytes()).sum();
-    let Some(inline) = inline else { return };
-    let room = share.inline_room(memory.limit(), memory.used(), inline);
-    storage.allow_inline(room.unwrap_or(0));
-    if room.is_some() || inline == 0 {
-        return;
+    let inline = inline?;
+    storage.allow_inline((room / 2).saturating_sub(inline));
+    if inline > room {
+        evict(replicas);
     }
+    Some(inline)
+}
+
+fn evict(replicas: &[Arc<Replica>]) {
     let mut steps = 0;
     for replica in replicas {
         while steps < EVICTION_STEPS

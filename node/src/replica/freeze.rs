@@ -289,19 +289,19 @@ impl Frozen<'_> {
     pub async fn revoked(&self) -> FreezeError {
         let since = Instant::now();
         let mut pause = DeliveryPause::default();
+        // The size of the log since the cut, when the fuse blew.
+        let mut logged_before = None;
         while since.elapsed() < MAX_AGE {
             sleep(CHECK_INTERVAL).await;
             let memory = &self.replica.memory;
-            let pauses = pause.applies(memory.is_critical(), Instant::now());
-            let paused = pauses.then(|| memory.sizable_queues());
+            let pauses = pause.applies(memory.is_fuse_blown(), Instant::now());
+            let paused = pauses.then(|| self.replica.large_queues(memory.headroom()));
             self.replica.consumers.pause(paused.unwrap_or_default());
-            let free_bytes = if memory.forbids_copies() {
-                0
-            } else {
-                COSTLY_BYTES
-            };
-            if memory.is_exhausted()
-                && self.replica.keeper.log.bytes_above(Some(self.index)) > free_bytes
+            let logged = memory.is_fuse_blown().then(|| self.logged_bytes());
+            logged_before = logged.map(|now| logged_before.unwrap_or(now));
+            if logged
+                .zip(logged_before)
+                .is_some_and(|(now, before)| now > before + COSTLY_BYTES)
             {
                 return FreezeError::MemoryLow;
             }
@@ -312,11 +312,15 @@ impl Frozen<'_> {
             if self.replica.space.level() != Level::Ample {
                 return FreezeError::DiskLow;
             }
-            if memory.is_low() {
+            if memory.is_exhausted() {
                 return FreezeError::MemoryLow;
             }
         }
         FreezeError::TooOld
+    }
+
+    fn logged_bytes(&self) -> u64 {
+        self.replica.keeper.log.bytes_above(Some(self.index))
     }
 }
 
@@ -334,8 +338,8 @@ struct DeliveryPause {
 }
 
 impl DeliveryPause {
-    fn applies(&mut self, is_memory_critical: bool, now: Instant) -> bool {
-        is_memory_critical && now - *self.began.get_or_insert(now) < MAX_DELIVERY_PAUSE
+    fn applies(&mut self, is_fuse_blown: bool, now: Instant) -> bool {
+        is_fuse_blown && now - *self.began.get_or_insert(now) < MAX_DELIVERY_PAUSE
     }
 }
 

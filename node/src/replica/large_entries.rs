@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::{Replica, proposer::Proposer};
 use crate::{
     net::request::RequestError,
-    process::memory::{MemoryReservation, Shortage},
+    process::memory::{Loan, Shortage},
     raft::batch_bytes::LARGE_BYTES,
 };
 
@@ -28,9 +28,9 @@ impl Replica {
     ///
     /// # Errors
     /// If it does not fit.
-    pub fn reserve_entry(&self, bytes: usize) -> Result<Option<MemoryReservation>, Shortage> {
+    pub fn reserve_entry(&self, bytes: usize) -> Result<Option<Loan>, Shortage> {
         let cost = self.cost_of_entry(bytes);
-        cost.map(|cost| self.memory.reserve(cost)).transpose()
+        cost.map(|cost| self.memory.borrow(cost)).transpose()
     }
 
     /// Proposes a write that the node of its client has admitted, and that cannot be refused any more.
@@ -44,7 +44,7 @@ impl Replica {
         bodies: Vec<Bytes>,
     ) -> Result<Reply, RequestError> {
         let cost = self.cost_of_entry(bodies.iter().map(Bytes::len).sum());
-        let reserved = cost.map(|cost| self.memory.reserve_anyway(cost));
+        let reserved = cost.map(|cost| self.memory.borrow_anyway(cost));
         let _reserved = reserved.transpose().map_err(|_| RequestError::Busy)?;
         proposer.store(command, bodies).await
     }

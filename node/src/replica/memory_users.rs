@@ -2,37 +2,84 @@
 //!
 //! Invariant: applying an entry never consults a node's memory. The leader does, and logs what it has decided.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use lockstep_model::{
     Machine, QueueCommand, ShardId,
     name::Name,
-    queue::{MAX_LIMITED_QUEUES, RowLimits},
+    queue::{MAX_LIMITED_QUEUES, RowLimits, id::QueueId},
+    shard::Shard,
 };
+use openraft::async_runtime::WatchReceiver as _;
 
-use super::{Replica, room::Room};
-use crate::process::memory::{Memory, MemoryUser, ShardSizes, Users};
+use super::Replica;
+use crate::process::{
+    headroom::Headroom,
+    memory::{Memory, MemoryUser, ShardSizes, Users},
+};
 
 /// The measuring of memory must go on while a shard applies a huge entry, so it waits no longer for one.
 const LOCK_WAIT: Duration = Duration::from_millis(10);
-/// Dividing locks among tenants walks all of them, so it is done only once in so many measurements.
+/// Dividing locks among tenants walks all of them, so it is done only once in so many measurements of the users.
 const SAMPLE_ROUNDS: u64 = 25;
 /// It is also done when the locks have changed by one part in so many.
 const SAMPLE_PARTS: u64 = 64;
 
-/// Measures again and again.
+/// Measures again and again. While a shard is busy, its last sizes stand in.
 #[derive(Debug, Default)]
-pub struct UserMeter {
-    /// The last sizes that each shard has given, which stand in while it is busy.
+pub struct StateMeter {
+    /// The size of each shard's state, after the entry that it had applied then.
+    totals: BTreeMap<ShardId, (Option<u64>, u64)>,
     shards: BTreeMap<ShardId, ShardSizes>,
     /// What each shard's locks took when they were last divided among tenants.
     sampled: BTreeMap<ShardId, u64>,
     rounds: u64,
 }
 
-impl UserMeter {
+/// Bytes of memory by user. A user may come more than once.
+fn memory_by_user(shard: &Shard) -> impl Iterator<Item = (MemoryUser, u64)> {
+    let queues = shard.queues().memory_by_queue();
+    let namespaces = shard.cache().memory_by_namespace();
+    std::iter::once((MemoryUser::Locks, shard.lock_memory()))
+        .chain(queues.map(|(id, bytes)| (MemoryUser::Queue(id), bytes)))
+        .chain(namespaces.map(|(id, bytes)| (MemoryUser::Namespace(id), bytes)))
+}
+
+/// The same on the disk.
+fn disk_by_user(shard: &Shard) -> impl Iterator<Item = (MemoryUser, u64)> {
+    let queues = shard.queues().disk_by_queue();
+    let namespaces = shard.cache().disk_by_namespace();
+    queues
+        .map(|(id, bytes)| (MemoryUser::Queue(id), bytes))
+        .chain(namespaces.map(|(id, bytes)| (MemoryUser::Namespace(id), bytes)))
+}
+
+impl StateMeter {
+    /// The logical size of these replicas' states, in bytes.
+    pub fn total(&mut self, replicas: &[Arc<Replica>]) -> u64 {
+        let before = std::mem::take(&mut self.totals);
+        for replica in replicas {
+            let (applied, known) = (replica.applied_index(), before.get(&replica.shard).copied());
+            let unchanged = known.filter(|(at, _)| *at == applied);
+            let total = unchanged.or_else(|| {
+                let bytes = replica.read_data(|shard| {
+                    let users: u64 = memory_by_user(shard).map(|(_, bytes)| bytes).sum();
+                    users + shard.cache().reply_bytes() as u64
+                });
+                Some((applied, bytes?))
+            });
+            self.totals
+                .extend(total.or(known).map(|it| (replica.shard, it)));
+        }
+        self.totals.values().map(|(_, bytes)| bytes).sum()
+    }
+
     /// The users of these replicas.
-    pub fn measure(&mut self, replicas: &[Arc<Replica>], memory: &Memory) -> Users {
+    pub fn users(&mut self, replicas: &[Arc<Replica>], memory: &Memory) -> Users {
         if self.rounds.is_multiple_of(SAMPLE_ROUNDS) {
             self.sampled.clear();
         }
@@ -40,34 +87,49 @@ impl UserMeter {
         let mut before = std::mem::take(&mut self.shards);
         for replica in replicas {
             let mut sizes = before.remove(&replica.shard).unwrap_or_default();
-            self.read(replica, &mut sizes);
+            replica.read_data(|shard| self.read(replica.shard, shard, &mut sizes));
             self.shards.insert(replica.shard, sizes);
         }
         let meta = replicas.iter().find(|it| it.shard == ShardId::META);
         memory.tally(&self.shards, |user| meta?.name_of(user))
     }
 
-    fn read(&mut self, replica: &Replica, sizes: &mut ShardSizes) {
-        let machine = replica.machine.try_read_for(LOCK_WAIT);
-        let Some(Machine::Data(shard)) = machine.as_deref() else {
-            return;
-        };
-        let locks = shard.lock_memory();
-        let sampled = self.sampled.get(&replica.shard).copied();
+    fn read(&mut self, id: ShardId, shard: &Shard, sizes: &mut ShardSizes) {
+        let (locks, sampled) = (shard.lock_memory(), self.sampled.get(&id).copied());
         if sampled.is_none_or(|sampled| sampled.abs_diff(locks) > sampled / SAMPLE_PARTS) {
             sizes.tenant_locks = shard.lock_memory_by_tenant();
-            self.sampled.insert(replica.shard, locks);
+            self.sampled.insert(id, locks);
         }
-        let users = &mut sizes.users;
-        *users = vec![(MemoryUser::Locks, locks)];
-        let queues = shard.queues().memory_by_queue();
-        users.extend(queues.map(|(queue, bytes)| (MemoryUser::Queue(queue), bytes)));
-        let namespaces = shard.cache().memory_by_namespace();
-        users.extend(namespaces.map(|(id, bytes)| (MemoryUser::Namespace(id), bytes)));
+        sizes.memory = memory_by_user(shard).collect();
+        sizes.disk = disk_by_user(shard).collect();
     }
 }
 
 impl Replica {
+    /// None for the meta shard, and for one that is busy.
+    fn read_data<T>(&self, read: impl FnOnce(&Shard) -> T) -> Option<T> {
+        match &*self.machine.try_read_for(LOCK_WAIT)? {
+            Machine::Data(shard) => Some(read(shard)),
+            Machine::Meta(_) => None,
+        }
+    }
+
+    fn applied_index(&self) -> Option<u64> {
+        let applied = self.raft.metrics().borrow_watched().last_applied;
+        applied.map(|id| id.index)
+    }
+
+    /// The queues of this node that so little memory would not admit.
+    pub(super) fn large_queues(&self, headroom: Headroom) -> BTreeSet<QueueId> {
+        let users = self.memory.users();
+        let is_large = |user| !headroom.admits(|| users.judged_memory(user, None), 0);
+        let queues = users.all().filter_map(|user| match user {
+            MemoryUser::Queue(queue) => is_large(user).then_some(queue),
+            MemoryUser::Locks | MemoryUser::Namespace(_) => None,
+        });
+        queues.collect()
+    }
+
     /// Frees old log entries, and what only a finished snapshot or backup needed. If memory `is_tight`, it also shortens
     /// the history for watches. A busy shard is left for the next call.
     pub fn free_unused_memory(&self, is_tight: bool) {
@@ -95,18 +157,14 @@ impl Replica {
 
     /// Logs which queues get no new rows, if that has changed.
     pub async fn limit_rows(&self) {
-        let mut limits = RowLimits::default();
+        let headroom = self.room().memory;
+        let mut limits = RowLimits {
+            all: headroom.is_used_up(),
+            ..RowLimits::default()
+        };
         let mut queues = self.memory.queues_without_reserve();
-        match self.room() {
-            Room::Ample | Room::Tight => {}
-            Room::MemoryShort | Room::DiskLow => {
-                let refused = self.memory.refused().into_iter();
-                queues.extend(refused.filter_map(|user| match user {
-                    MemoryUser::Queue(queue) => Some(queue),
-                    MemoryUser::Locks | MemoryUser::Namespace(_) => None,
-                }));
-            }
-            Room::MemoryLow => limits.all = true,
+        if headroom.is_short() {
+            queues.extend(self.large_queues(headroom));
         }
         if !limits.all {
             limits.queues = queues.into_iter().take(MAX_LIMITED_QUEUES).collect();

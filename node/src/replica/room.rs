@@ -5,17 +5,15 @@
 //!
 //! Invariant: a follower refuses entries for lack of memory only while the other voters are a majority without it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU8, Ordering},
-};
+use std::{cmp::Reverse, sync::Arc};
 
 use lockstep_model::ShardId;
 use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::RwLock;
 
 use super::Replica;
 use crate::{
-    process::memory::{Memory, MemoryUser},
+    process::{headroom::Headroom, memory::Memory},
     raft::config::MAX_UNAPPLIED_ENTRIES,
     storage::{Level, Space},
 };
@@ -24,109 +22,128 @@ use crate::{
 const SNAPSHOT_EXPANSION: u64 = 4;
 /// openraft reads all committed entries into memory before it applies them. Only a follower that catches up comes near this.
 const MAX_UNAPPLIED_BYTES: u64 = 32 << 20;
-/// The same on a node that is nearly full, where all shards together may have less than that to spare.
-const MAX_UNAPPLIED_BYTES_WHEN_FULL: u64 = 4 << 20;
+/// The same while memory is short, when all shards together may have less than that to spare.
+const MAX_UNAPPLIED_BYTES_WHEN_SHORT: u64 = 4 << 20;
 const BEHIND: &str = "the follower has to apply its committed entries first";
 const EXHAUSTED: &str =
     "the follower's memory is used up: give that node more memory, or raise its memory_mib";
 
-/// What a node has left of disk space and memory, from best to worst.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
-    /// Plenty.
-    Ample,
-    /// Enough, as far as is known. The disk may be nearly full before the next report says so.
-    #[default]
-    Tight,
-    /// Only small users of memory may grow.
-    MemoryShort,
-    /// Nothing must grow, for lack of memory.
-    MemoryLow,
-    /// Nothing must grow, for lack of disk space.
-    DiskLow,
+/// What a write is refused for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoRoom {
+    /// Disk space is short.
+    Disk,
+    /// Memory is short.
+    Memory,
+}
+
+/// What a node has left, or a majority of a shard's voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Room {
+    /// For the state in memory.
+    pub memory: Headroom,
+    /// On the data volume.
+    pub disk: Headroom,
+    /// See [`Memory::is_exhausted`].
+    pub is_exhausted: bool,
+}
+
+impl Default for Room {
+    fn default() -> Self {
+        Self {
+            memory: Headroom::UNKNOWN,
+            disk: Headroom::UNKNOWN,
+            is_exhausted: false,
+        }
+    }
 }
 
 impl Room {
     /// This node's.
     #[must_use]
     pub fn of(space: &Space, memory: &Memory) -> Self {
-        if space.level() != Level::Ample {
-            Self::DiskLow
-        } else if memory.is_low() {
-            Self::MemoryLow
-        } else if memory.is_short() {
-            Self::MemoryShort
-        } else if space.free() / 2 < space.budget().low {
-            Self::Tight
-        } else {
-            Self::Ample
+        Self {
+            memory: memory.headroom(),
+            disk: space.headroom(),
+            is_exhausted: memory.is_exhausted(),
         }
     }
 
-    /// True if something is refused.
+    /// True if nothing is about to be refused.
     #[must_use]
-    pub fn is_short(self) -> bool {
-        self > Self::Tight
+    pub const fn is_ample(self) -> bool {
+        self.memory.is_ample() && self.disk.is_ample()
     }
 
-    /// True if a user is so small that a shortage of memory does not stop it.
+    /// What large users are refused for, if they are.
     #[must_use]
-    pub fn spares(self, memory: &Memory, user: MemoryUser, tenant: Option<&str>) -> bool {
-        match self {
-            Self::Ample | Self::Tight | Self::MemoryShort => {
-                memory.admits_of(user, tenant) || memory.has_reserve_for(user, tenant)
-            }
-            Self::MemoryLow => memory.has_reserve_for(user, tenant),
-            Self::DiskLow => false,
+    pub const fn shortage(self) -> Option<NoRoom> {
+        if self.disk.is_short() {
+            Some(NoRoom::Disk)
+        } else if self.memory.is_short() {
+            Some(NoRoom::Memory)
+        } else {
+            None
         }
     }
 }
 
 /// What the health monitor last knew of a shard's other voters.
-#[derive(Debug)]
-pub struct VotersRoom {
-    room: AtomicU8,
-    can_spare_this: AtomicBool,
-}
+#[derive(Debug, Default)]
+pub struct VotersRoom(RwLock<OtherVoters>);
 
-impl Default for VotersRoom {
-    fn default() -> Self {
-        Self {
-            room: AtomicU8::new(Room::default() as u8),
-            can_spare_this: AtomicBool::new(false),
-        }
-    }
+#[derive(Clone, Copy, Debug, Default)]
+struct OtherVoters {
+    /// Of those that a leader here needs for a majority.
+    room: Room,
+    /// For each of these, true if the others are a majority that has it.
+    have_ample_memory: bool,
+    have_ample_disks: bool,
+    are_not_exhausted: bool,
 }
 
 impl VotersRoom {
-    /// Takes in the other voters that answer: the room of each, and whether its memory is exhausted. `voters` counts
-    /// all, this node included.
-    pub fn update(&self, voters: usize, mut others: Vec<(Room, bool)>) {
+    /// Takes in the room of each other voter that answers. `voters` counts all, this node included.
+    pub fn update(&self, voters: usize, others: &[Room]) {
         let majority = voters / 2 + 1;
-        others.sort_unstable();
-        let nth_best = |count: usize| Some(others.get(count.checked_sub(1)?)?.0);
-        let room = match nth_best(majority) {
-            Some(Room::Ample) => Room::Ample,
-            Some(_) | None => nth_best(majority - 1).unwrap_or_default().max(Room::Tight),
+        let count = |has: fn(&Room) -> bool| others.iter().filter(|it| has(it)).count();
+        let needed = |of: fn(&Room) -> Headroom| {
+            let mut all: Vec<_> = others.iter().map(of).collect();
+            all.sort_unstable_by_key(|it| Reverse(*it));
+            let last = majority.checked_sub(2).and_then(|nth| all.get(nth));
+            last.copied().unwrap_or(Headroom::UNKNOWN)
         };
-        self.room.store(room as u8, Ordering::Relaxed);
-        let sound = others.iter().filter(|(_, is_exhausted)| !is_exhausted);
-        self.can_spare_this
-            .store(sound.count() >= majority, Ordering::Relaxed);
+        let (exhausted, sound) = (count(|it| it.is_exhausted), count(|it| !it.is_exhausted));
+        *self.0.write() = OtherVoters {
+            room: Room {
+                memory: needed(|it| it.memory),
+                disk: needed(|it| it.disk),
+                is_exhausted: exhausted > 0 && sound + 1 < majority,
+            },
+            have_ample_memory: count(|it| it.memory.is_ample()) >= majority,
+            have_ample_disks: count(|it| it.disk.is_ample()) >= majority,
+            are_not_exhausted: sound >= majority,
+        };
     }
 
-    /// [`Room::Ample`] if they are a majority with plenty by themselves. Otherwise the room of those that a leader here
-    /// needs for a majority.
-    fn get(&self) -> Room {
-        let stored = self.room.load(Ordering::Relaxed);
-        let rooms = [
-            Room::Ample,
-            Room::MemoryShort,
-            Room::MemoryLow,
-            Room::DiskLow,
-        ];
-        let found = rooms.into_iter().find(|room| *room as u8 == stored);
-        found.unwrap_or_default()
+    /// The room of the shard if this node leads it. Where the others have plenty, its own counts only if a write could end
+    /// it: as a follower it would store the same, so refusing until it has handed over would gain nothing.
+    fn with(&self, own: Room, is_disk_full: bool) -> Room {
+        let others = *self.0.read();
+        let least = |own: Headroom, others: Headroom, is_needless: bool| match is_needless {
+            true => others,
+            false => own.min(others),
+        };
+        let spares_memory = others.have_ample_memory && !own.is_exhausted;
+        Room {
+            memory: least(own.memory, others.room.memory, spares_memory),
+            disk: least(
+                own.disk,
+                others.room.disk,
+                others.have_ample_disks && !is_disk_full,
+            ),
+            is_exhausted: own.is_exhausted || others.room.is_exhausted,
+        }
     }
 }
 
@@ -134,13 +151,9 @@ impl Replica {
     /// The room by which this replica accepts growth while it leads.
     #[must_use]
     pub fn room(&self) -> Room {
-        let others = self.voters_room.get();
-        // As a follower it would store the same, so refusing until it has handed over would gain nothing.
-        if others == Room::Ample && self.space.level() != Level::Full && !self.memory.is_exhausted()
-        {
-            return Room::Ample;
-        }
-        Room::of(&self.space, &self.memory).max(others)
+        let own = Room::of(&self.space, &self.memory);
+        self.voters_room
+            .with(own, self.space.level() == Level::Full)
     }
 
     /// This node's memory.
@@ -157,8 +170,8 @@ impl Replica {
             let metrics = metrics.borrow_watched();
             [metrics.last_applied, metrics.local_committed].map(|id| id.map(|id| id.index))
         };
-        let most = match self.memory.is_high() {
-            true => MAX_UNAPPLIED_BYTES_WHEN_FULL,
+        let most = match self.memory.headroom().is_short() {
+            true => MAX_UNAPPLIED_BYTES_WHEN_SHORT,
             false => MAX_UNAPPLIED_BYTES,
         };
         let unapplied = committed.unwrap_or(0).saturating_sub(applied.unwrap_or(0));
@@ -174,14 +187,14 @@ impl Replica {
         // The meta shard is small, and the node needs its tables to forward requests.
         let refuses = self.memory.is_exhausted()
             && self.shard != ShardId::META
-            && self.voters_room.can_spare_this.load(Ordering::Relaxed);
+            && self.voters_room.0.read().are_not_exhausted;
         refuses.then_some(EXHAUSTED)
     }
 
     /// The same for a snapshot of this size. A small one is taken: it may replace a large state.
     #[must_use]
     pub fn refuses_snapshot(&self, bytes: u64) -> Option<&'static str> {
-        let free = self.memory.limit().saturating_sub(self.memory.used());
+        let free = self.memory.limit().saturating_sub(self.memory.resident());
         self.lacks_memory()
             .filter(|_| bytes > free / SNAPSHOT_EXPANSION)
     }
@@ -189,53 +202,45 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use lockstep_model::queue::id::QueueId;
+    use super::*;
 
-    use super::{Room::*, *};
+    /// Its memory has a soft limit of 80 and a hard one of 90, and is exhausted at 100.
+    const fn using(used: u64) -> Room {
+        Room {
+            memory: Headroom::new(used, 80, 90),
+            disk: Headroom::new(0, 80, 90),
+            is_exhausted: used >= 100,
+        }
+    }
 
-    fn judged(voters: usize, others: &[(Room, bool)]) -> (Room, bool) {
-        let room = VotersRoom::default();
-        room.update(voters, others.to_vec());
-        (room.get(), room.can_spare_this.load(Ordering::Relaxed))
+    fn voters(count: usize, others: &[u64]) -> VotersRoom {
+        let (voters, others) = (VotersRoom::default(), others.iter().copied().map(using));
+        voters.update(count, &others.collect::<Vec<_>>());
+        voters
     }
 
     #[test]
     fn a_shard_has_the_room_of_its_best_majority() {
-        let room = |voters, others: &[Room]| {
-            let others: Vec<_> = others.iter().map(|room| (*room, false)).collect();
-            judged(voters, &others).0
-        };
-        assert_eq!(room(3, &[Ample, Ample]), Ample);
-        assert_eq!(room(3, &[DiskLow, Ample]), Tight, "the leader's own counts");
-        assert_eq!(room(3, &[DiskLow, MemoryShort]), MemoryShort);
-        assert_eq!(room(3, &[DiskLow, DiskLow]), DiskLow);
-        assert_eq!(room(3, &[DiskLow]), DiskLow, "the third voter is down");
-        assert_eq!(room(5, &[MemoryLow, Ample, Ample, Ample]), Ample);
-        assert_eq!(room(5, &[MemoryLow, MemoryLow, Ample, DiskLow]), MemoryLow);
-        assert_eq!(room(1, &[]), Tight);
+        let room = |count, own, others: &[u64]| voters(count, others).with(using(own), false);
+        assert_eq!(
+            room(3, 85, &[10, 20]),
+            using(10),
+            "the leader is not needed"
+        );
+        assert_eq!(room(3, 100, &[10, 20]), using(100), "but it must survive");
+        assert_eq!(room(3, 85, &[10, 70]), using(85));
+        assert_eq!(room(3, 10, &[95, 82]), using(82));
+        assert_eq!(room(3, 10, &[100, 82]), using(82));
+        assert_eq!(room(3, 10, &[100]), using(100), "the third voter is down");
+        assert_eq!(room(5, 85, &[95, 10, 20, 30]), using(20));
+        assert_eq!(room(5, 10, &[95, 85, 10, 88]), using(85));
+        assert_eq!(room(1, 70, &[]), using(70));
     }
 
     #[test]
     fn a_follower_refuses_entries_only_if_a_quorum_is_left() {
-        let (sound, exhausted) = ((Ample, false), (MemoryLow, true));
-        assert!(judged(3, &[sound, sound]).1);
-        assert!(!judged(3, &[sound, exhausted]).1);
-        assert!(!judged(3, &[sound]).1);
-        assert!(!judged(1, &[]).1);
-    }
-
-    #[test]
-    fn only_a_drained_node_has_a_reserve_for_nearly_empty_users() {
-        let [small, tiny] = [1, 2].map(|id| MemoryUser::Queue(QueueId(id)));
-        let users = [tiny, small, MemoryUser::Locks];
-        let spared = |percent: u64, gaps: u64| {
-            let memory = Memory::with_gaps(percent, gaps, &[(small, 300 << 10), (tiny, 50 << 10)]);
-            users.map(|user| MemoryLow.spares(&memory, user, None))
-        };
-        assert_eq!(spared(91, 15), [true, false, false]);
-        assert_eq!(spared(93, 15), [false; 3], "the reserve shrinks");
-        assert_eq!(spared(91, 3), [false; 3], "the node is really full");
-        assert_eq!(spared(84, 15), [true, true, false], "others have no memory");
-        assert_eq!(spared(80, 15), [false; 3], "they may be smaller");
+        let is_spare = |count, others: &[u64]| voters(count, others).0.read().are_not_exhausted;
+        assert!(is_spare(3, &[10, 95]));
+        assert!(!is_spare(3, &[10, 100]) && !is_spare(3, &[10]) && !is_spare(1, &[]));
     }
 }

@@ -237,7 +237,6 @@ impl Core {
             Payload::Normal(content) => {
                 self.grown
                     .fetch_add(content.0.len() as u64, Ordering::Relaxed);
-                self.captures.applies(content.0.len() as u64);
                 let batch = self.decode(log_id.index, content);
                 Some(batch.map_err(|unreadable| io::Error::new(invalid, unreadable))?)
             }

@@ -28,6 +28,8 @@ struct Row<'a> {
 struct Bytes {
     #[serde(rename = "used_bytes")]
     used: u64,
+    #[serde(rename = "counted_bytes")]
+    counted: u64,
     #[serde(rename = "watermark_bytes")]
     watermark: Option<u64>,
     #[serde(rename = "limit_bytes")]
@@ -40,6 +42,7 @@ pub(super) async fn show(client: &Client, output: &Output) -> Result<(), Failure
         Format::Json => {
             let bytes = |of: Usage| Bytes {
                 used: of.used,
+                counted: of.counted,
                 watermark: of.watermark,
                 limit: of.limit,
             };
@@ -56,6 +59,7 @@ pub(super) async fn show(client: &Client, output: &Output) -> Result<(), Failure
             let mut table = Table::new([
                 "NAME",
                 "MEMORY",
+                "DATA",
                 "WATERMARK",
                 "LIMIT",
                 "DISK",
@@ -63,23 +67,34 @@ pub(super) async fn show(client: &Client, output: &Output) -> Result<(), Failure
                 "SIZE",
             ]);
             for node in &nodes {
-                let [memory, memory_mark, limit] = cells(node.memory);
+                let memory = text(node.memory.map(|of| of.used)).into();
+                let [data, memory_mark, limit] = cells(node.memory);
                 let [disk, disk_mark, size] = cells(node.disk);
                 let name = node.name.as_str().into();
-                table.row([name, memory, memory_mark, limit, disk, disk_mark, size]);
+                table.row([
+                    name,
+                    memory,
+                    data,
+                    memory_mark,
+                    limit,
+                    disk,
+                    disk_mark,
+                    size,
+                ]);
             }
             output.write(&table.render(output.has_colour()))
         }
     }
 }
 
+fn text(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| "-".to_owned(), |bytes| format!("{} MiB", bytes >> 20))
+}
+
 fn cells(usage: Option<Usage>) -> [Cell; 3] {
-    let text = |bytes: Option<u64>| {
-        bytes.map_or_else(|| "-".to_owned(), |bytes| format!("{} MiB", bytes >> 20))
-    };
-    let used = usage.map(|of| of.used);
+    let used = usage.map(|of| of.counted);
     let watermark = usage.and_then(|of| of.watermark);
-    let is_over = watermark.is_some() && used > watermark;
+    let is_over = watermark.is_some() && used >= watermark;
     [
         if is_over {
             Cell::bad(text(used))

@@ -65,16 +65,18 @@ class NodeStatus:
     disk_free_bytes: int
     disk_total_bytes: int
     disk_min_free_bytes: int
-    """With less free space, it refuses requests that need more."""
+    """With less free space, it refuses writes to large queues and namespaces."""
     memory_bytes: int
     memory_limit_bytes: int
     """0 if that is unknown."""
     memory_watermark_bytes: int
-    """Above this it refuses writes to the cache."""
+    """With so much data in memory, it refuses writes to large queues and namespaces."""
     problems: tuple[HealthProblem, ...] = ()
     """Empty if it is healthy, or did not answer."""
     avoids_leadership: bool = False
     """True after `transfer_leaders`: it leads only what no other node can."""
+    memory_data_bytes: int = 0
+    """What its data takes in memory. This counts against the watermark."""
 
     @classmethod
     def from_wire(cls, of: Any) -> Self:
@@ -89,6 +91,7 @@ class NodeStatus:
             is_ready=of.ready,
             problems=tuple(map(HealthProblem.from_wire, of.health.problems)),
             avoids_leadership=of.avoids_leadership,
+            memory_data_bytes=of.resources.memory_data_bytes,
             **{name: getattr(of, name) for name in (*same, "disk_free_bytes", "disk_total_bytes")},
         )
 

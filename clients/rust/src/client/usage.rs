@@ -27,7 +27,9 @@ pub struct NodeUsage {
 pub struct Usage {
     /// In use.
     pub used: u64,
-    /// Above this the node starts to refuse writes.
+    /// The part of that which counts against the watermark: the data in memory, and all that is on the disk.
+    pub counted: u64,
+    /// From this on the node refuses writes to large queues and namespaces.
     pub watermark: Option<u64>,
     /// All that there is.
     pub limit: Option<u64>,
@@ -52,11 +54,13 @@ fn usage(node: NodeStatus) -> NodeUsage {
     NodeUsage {
         memory: resources.map(|of| Usage {
             used: of.memory_bytes,
+            counted: of.memory_data_bytes,
             watermark: known(of.memory_watermark_bytes),
             limit: known(of.memory_limit_bytes),
         }),
         disk: known(node.disk_total_bytes).map(|total| Usage {
             used: total.saturating_sub(node.disk_free_bytes),
+            counted: total.saturating_sub(node.disk_free_bytes),
             watermark: resources.map(|of| total.saturating_sub(of.disk_min_free_bytes)),
             limit: Some(total),
         }),

@@ -404,7 +404,7 @@ async fn keys_that_fill_the_memory_stop_the_cache_and_no_lock() -> anyhow::Resul
         ensure!(
             refused
                 .to_string()
-                .contains("the cache stops growing first"),
+                .contains("the largest namespaces and queues stop growing first"),
             "{refused}"
         );
         ensure!(cache.get(long(0)).await?.is_some());

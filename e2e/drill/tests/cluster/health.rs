@@ -1,6 +1,10 @@
 //! Half-broken nodes give up their shards, and their clients if they cannot serve them.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use anyhow::{Context as _, ensure};
 use lockstep_client::SessionOptions;
@@ -57,9 +61,15 @@ fn lead_all(nodes: &[NodeStatus], places: &[usize]) -> bool {
     chosen.map(|node| node.shards_led).sum::<u32>() == 3
 }
 
+/// Writes a new key, which takes memory.
 async fn set(connection: &mut BufReader<TcpStream>) -> anyhow::Result<String> {
-    let command = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
-    connection.write_all(command).await?;
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let command = format!("SET {} v\r\n", NEXT.fetch_add(1, Ordering::Relaxed));
+    ask(connection, &command).await
+}
+
+async fn ask(connection: &mut BufReader<TcpStream>, command: &str) -> anyhow::Result<String> {
+    connection.write_all(command.as_bytes()).await?;
     let mut reply = String::new();
     connection.read_line(&mut reply).await?;
     Ok(reply)
@@ -195,9 +205,14 @@ async fn writes_are_refused_only_when_no_majority_has_memory() -> anyhow::Result
     let options = options("short").with_shim();
     let options = options.with_env("LOCKSTEP_MEMORY_MIB", MEMORY_MIB);
     with_cluster(options, LIMIT, async |cluster| {
-        redis_says(cluster, 0, "+OK").await?;
+        // With 10 MB, the database is larger than what a blown fuse leaves to small users.
+        let mut connection = redis_says(cluster, 0, "+OK").await?;
+        for length in 1..=250 {
+            let pushed = ask(&mut connection, &format!("RPUSH l {length:040000}\r\n")).await?;
+            ensure!(pushed == format!(":{length}\r\n"), "{pushed}");
+        }
         let occupy = |at| {
-            let bytes = (MEMORY_MIB << 20) * 68 / 100;
+            let bytes = (MEMORY_MIB << 20) * 92 / 100;
             cluster.occupy_memory(at, bytes.saturating_sub(cluster.resident_bytes(at)?))
         };
         occupy(0)?;
@@ -225,15 +240,13 @@ async fn writes_are_refused_only_when_no_majority_has_memory() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_few_locks_are_granted_when_all_writes_are_refused() -> anyhow::Result<()> {
-    // The reserve lies between 90 % and 94 %, so a node may grow or shrink by 20 MiB during the test.
-    const LIMIT_MIB: u64 = 1_000;
     let options = options("reserve").with_shim();
-    let options = options.with_env("LOCKSTEP_MEMORY_MIB", LIMIT_MIB);
+    let options = options.with_env("LOCKSTEP_MEMORY_MIB", MEMORY_MIB);
     with_cluster(options, LIMIT, async |cluster| {
         redis_says(cluster, 0, "+OK").await?;
         let client = crate::clients::connect(cluster).await?;
         for at in 0..cluster.size() {
-            let bytes = (LIMIT_MIB << 20) * 92 / 100;
+            let bytes = (MEMORY_MIB << 20) * 105 / 100;
             cluster.occupy_memory(at, bytes.saturating_sub(cluster.resident_bytes(at)?))?;
         }
         nodes_are(cluster, 0, "all nodes refuse messages", |nodes| {

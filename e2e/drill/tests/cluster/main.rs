@@ -24,6 +24,7 @@ mod faults;
 mod health;
 mod lanes;
 mod lock_shards;
+mod low_disk;
 mod missing_nodes;
 mod namespace_changes;
 mod near_cache;

@@ -173,20 +173,24 @@ pub struct HealthProblem {
 /// A node's memory, and the limits at which it refuses writes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeResources {
+    /// What its process has resident.
     #[prost(uint64, tag = "1")]
     pub memory_bytes: u64,
     /// What it may use; 0 if that is unknown.
     #[prost(uint64, tag = "2")]
     pub memory_limit_bytes: u64,
-    /// Above this it refuses cache writes. Locks and queues go on for longer.
+    /// Its soft limit: with more data, it refuses writes to large queues and namespaces.
     #[prost(uint64, tag = "3")]
     pub memory_watermark_bytes: u64,
     /// What it refuses for lack of memory, in words; empty if nothing.
     #[prost(string, tag = "4")]
     pub memory_low: ::prost::alloc::string::String,
-    /// With less free disk space, it refuses requests that need more.
+    /// With less free disk space, it refuses writes to large queues and namespaces.
     #[prost(uint64, tag = "5")]
     pub disk_min_free_bytes: u64,
+    /// What its data takes in memory. This counts against the watermark.
+    #[prost(uint64, tag = "6")]
+    pub memory_data_bytes: u64,
 }
 /// How a node is protected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

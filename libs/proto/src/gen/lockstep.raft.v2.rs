@@ -1514,8 +1514,9 @@ pub struct GetHealthResponse {
     /// How long its syncs take, or its oldest write has waited if that is longer.
     #[prost(uint64, tag = "2")]
     pub write_latency_ms: u64,
-    #[prost(enumeration = "NodeRoom", tag = "3")]
-    pub room: i32,
+    /// What its state may still take in memory.
+    #[prost(message, optional, tag = "3")]
+    pub memory: ::core::option::Option<Headroom>,
     /// True if more log entries could make it run out of memory.
     #[prost(bool, tag = "4")]
     pub memory_exhausted: bool,
@@ -1540,6 +1541,19 @@ pub struct GetHealthResponse {
     /// Its time.
     #[prost(message, optional, tag = "11")]
     pub clock: ::core::option::Option<ClockReading>,
+    /// What its state may still take on the disk.
+    #[prost(message, optional, tag = "12")]
+    pub disk: ::core::option::Option<Headroom>,
+}
+/// What a node has left of memory or disk space.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Headroom {
+    /// Until large users are refused.
+    #[prost(uint64, tag = "1")]
+    pub soft_bytes: u64,
+    /// Until all are.
+    #[prost(uint64, tag = "2")]
+    pub hard_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Replica {
@@ -2042,47 +2056,6 @@ impl ExecuteErrorKind {
             "EXECUTE_ERROR_KIND_DISK_LOW" => Some(Self::DiskLow),
             "EXECUTE_ERROR_KIND_MEMORY_LOW" => Some(Self::MemoryLow),
             "EXECUTE_ERROR_KIND_OVER_QUOTA" => Some(Self::OverQuota),
-            _ => None,
-        }
-    }
-}
-/// What a node has left of disk space and memory; the worse of the two.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum NodeRoom {
-    Unspecified = 0,
-    Ample = 1,
-    /// Enough, but its disk may soon be nearly full.
-    Tight = 2,
-    /// No memory for the cache to grow.
-    MemoryShort = 3,
-    MemoryLow = 4,
-    DiskLow = 5,
-}
-impl NodeRoom {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "NODE_ROOM_UNSPECIFIED",
-            Self::Ample => "NODE_ROOM_AMPLE",
-            Self::Tight => "NODE_ROOM_TIGHT",
-            Self::MemoryShort => "NODE_ROOM_MEMORY_SHORT",
-            Self::MemoryLow => "NODE_ROOM_MEMORY_LOW",
-            Self::DiskLow => "NODE_ROOM_DISK_LOW",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "NODE_ROOM_UNSPECIFIED" => Some(Self::Unspecified),
-            "NODE_ROOM_AMPLE" => Some(Self::Ample),
-            "NODE_ROOM_TIGHT" => Some(Self::Tight),
-            "NODE_ROOM_MEMORY_SHORT" => Some(Self::MemoryShort),
-            "NODE_ROOM_MEMORY_LOW" => Some(Self::MemoryLow),
-            "NODE_ROOM_DISK_LOW" => Some(Self::DiskLow),
             _ => None,
         }
     }

@@ -18,7 +18,7 @@ use super::{
     report::Report,
     verdict::{ISOLATED, MISSES_LEADER, Problem, STALLED, Verdict},
 };
-use crate::replica::room::Room;
+use crate::{process::headroom::Headroom, replica::room::Room};
 
 /// The time between two samples, and between two probes of a peer.
 pub const TICK: Duration = Duration::from_millis(250);
@@ -80,12 +80,6 @@ pub struct Sample {
     pub storage_failed: bool,
     /// What is left of disk space and memory.
     pub room: Room,
-    /// True if memory is short, whatever the disk is.
-    pub memory_short: bool,
-    /// True if eviction is about to end that shortage.
-    pub is_making_room: bool,
-    /// True if the process is about to be killed for its memory.
-    pub memory_exhausted: bool,
     /// The shards whose replicas are damaged or have stopped.
     pub damaged: BTreeSet<ShardId>,
     /// True if a file is damaged that belongs to no single shard.
@@ -218,20 +212,21 @@ impl Judge {
 
     fn judge_room(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
         verdict.report.room = sample.room;
-        verdict.report.memory_exhausted = sample.memory_exhausted;
-        if sample.room == Room::DiskLow {
+        if sample.room.disk.is_short() {
             verdict.problems.push(Problem::DiskLow);
         }
-        if sample.memory_short {
+        if sample.room.memory.is_short() {
             verdict.problems.push(Problem::MemoryLow);
         }
-        // Once most nodes are as short, shards refuse to grow wherever they are led.
-        let better = reports(sample, self.timeout)
-            .filter(|(_, report)| report.room < sample.room.min(Room::MemoryLow));
+        // Replicas of one size reach their soft limit within a moment, and a handover would gain nothing then.
+        let has_more =
+            |own: Headroom, other: Headroom| !own.is_short() || !other.looking_ahead().is_short();
+        let better = reports(sample, self.timeout).filter(|(_, report)| {
+            has_more(sample.room.memory, report.room.memory)
+                && has_more(sample.room.disk, report.room.disk)
+        });
         let nodes = verdict.reachable.len() + 1;
-        // The order of eviction takes memory at the leader, so the next leader would be just as short.
-        let is_passing = sample.room == Room::MemoryShort && sample.is_making_room;
-        let is_outlier = sample.room.is_short() && !is_passing && 2 * better.count() > nodes;
+        let is_outlier = sample.room.shortage().is_some() && 2 * better.count() > nodes;
         self.short.update(is_outlier, elapsed);
         penalize(verdict, &self.short, SHORT_PENALTY);
     }

@@ -10,7 +10,7 @@ use std::{
 use lockstep_model::{NodeId, ShardId, placement::planner::Penalty};
 use lockstep_proto::raft::v2 as pb;
 
-use crate::replica::room::Room;
+use crate::{process::headroom::Headroom, replica::room::Room};
 
 /// One node's report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,8 +21,6 @@ pub struct Report {
     pub write_latency: Duration,
     /// What it has left of disk space and memory.
     pub room: Room,
-    /// True if more log entries could make it run out of memory.
-    pub memory_exhausted: bool,
     /// The shards whose replicas on it are damaged.
     pub damaged: BTreeSet<ShardId>,
     /// The nodes that have just answered it, and that reach a majority.
@@ -43,18 +41,16 @@ fn millis(time: Duration) -> u64 {
 
 impl From<Report> for pb::GetHealthResponse {
     fn from(report: Report) -> Self {
-        let room = match report.room {
-            Room::Ample => pb::NodeRoom::Ample,
-            Room::Tight => pb::NodeRoom::Tight,
-            Room::MemoryShort => pb::NodeRoom::MemoryShort,
-            Room::MemoryLow => pb::NodeRoom::MemoryLow,
-            Room::DiskLow => pb::NodeRoom::DiskLow,
+        let headroom = |of: Headroom| pb::Headroom {
+            soft_bytes: of.soft,
+            hard_bytes: of.hard,
         };
         Self {
             penalty: report.penalty.0,
             write_latency_ms: millis(report.write_latency),
-            room: room.into(),
-            memory_exhausted: report.memory_exhausted,
+            memory: Some(headroom(report.room.memory)),
+            disk: Some(headroom(report.room.disk)),
+            memory_exhausted: report.room.is_exhausted,
             damaged: report.damaged.iter().map(|shard| shard.0).collect(),
             reaches: report.reaches.iter().map(|node| node.0).collect(),
             cut_from: report.cut_from.iter().map(|node| node.0).collect(),
@@ -72,18 +68,21 @@ impl From<Report> for pb::GetHealthResponse {
 
 impl From<pb::GetHealthResponse> for Report {
     fn from(wire: pb::GetHealthResponse) -> Self {
-        let room = match wire.room() {
-            pb::NodeRoom::Ample => Room::Ample,
-            pb::NodeRoom::Unspecified | pb::NodeRoom::Tight => Room::Tight,
-            pb::NodeRoom::MemoryShort => Room::MemoryShort,
-            pb::NodeRoom::MemoryLow => Room::MemoryLow,
-            pb::NodeRoom::DiskLow => Room::DiskLow,
+        let headroom = |of: Option<pb::Headroom>| {
+            of.map_or(Headroom::UNKNOWN, |of| Headroom {
+                soft: of.soft_bytes,
+                hard: of.hard_bytes,
+            })
+        };
+        let room = Room {
+            memory: headroom(wire.memory),
+            disk: headroom(wire.disk),
+            is_exhausted: wire.memory_exhausted,
         };
         Self {
             penalty: Penalty(wire.penalty),
             write_latency: Duration::from_millis(wire.write_latency_ms),
             room,
-            memory_exhausted: wire.memory_exhausted,
             damaged: wire.damaged.into_iter().map(ShardId).collect(),
             reaches: wire.reaches.into_iter().map(NodeId).collect(),
             cut_from: wire.cut_from.into_iter().map(NodeId).collect(),

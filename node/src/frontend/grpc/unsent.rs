@@ -19,7 +19,7 @@ use crate::{
     error::fault::Fault,
     frontend::buffered,
     net::transport::origin::Remote,
-    process::memory::{Buffers, CallSlot, ConsumerSlot},
+    process::memory::{Buffers, CallSlot, Permit},
 };
 
 /// The answers of a call.
@@ -31,7 +31,7 @@ pub(super) struct Unsent {
     pub(super) pool: Option<(Buffers, Remote)>,
     /// A call or a stream counts until its answer has gone.
     pub(super) _call: Option<Charge>,
-    pub(super) consumer: Option<ConsumerSlot>,
+    pub(super) consumer: Option<Permit>,
     pub(super) _slots: (Option<StreamSlot>, Option<CallSlot>),
 }
 

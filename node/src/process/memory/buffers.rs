@@ -26,26 +26,14 @@ use tokio::{sync::Notify, time::Instant};
 
 use self::transit::Transit;
 pub use self::{calls::CallSlot, charge::BufferCharge, outbox::Outbox, transit::ReceivedCharge};
-use super::Memory;
+use super::{Memory, Permit, PermitKind};
 
-/// The size of the pool, in percent of the limit. State may take 75 %.
-const POOL: usize = 12;
-/// The size where the node knows no limit.
-const POOL_WITHOUT_LIMIT: usize = 512 << 20;
 /// Charges of up to this size never queue behind larger ones, and have a quarter of the pool to themselves.
 const SMALL_BYTES: usize = 256 << 10;
-/// Below this share of the limit, memory beyond the pool can be lent without causing a refused write, in percent.
-const SPARE: usize = 60;
-/// Below this share it is still lent if the alternative is to drop an answer, in percent.
-const LAST_RESORT: usize = 85;
-/// Above this share what lasts long is held to its own share, such as [`CONNECTIONS`], in percent.
-const CROWDED: usize = 80;
 /// The share that each listener's connections may always take, in percent.
 const CONNECTIONS: usize = 2;
 /// What an idle connection takes, about.
 const CONNECTION_BYTES: usize = 32 << 10;
-/// The share that consumers may always take, in percent: a full node needs them to drain its queues.
-const CONSUMERS: usize = 10;
 /// What an idle consumer takes, about.
 const CONSUMER_BYTES: usize = 100 << 10;
 /// For how long a refusal makes slow clients give way: longer than the pause before a retry.
@@ -62,7 +50,6 @@ pub(super) struct Pool {
     ledger: Mutex<Ledger>,
     /// Outside the ledger, because they change with every published message.
     mailboxes: Arc<AtomicUsize>,
-    consumers: AtomicUsize,
     /// Each [`CallSlot`] holds a clone.
     calls: Arc<()>,
     transit: Transit,
@@ -109,16 +96,6 @@ impl Ledger {
 #[derive(Clone, Debug)]
 pub struct Buffers(pub(super) Arc<Memory>);
 
-/// Counts a consumer until it is dropped.
-#[derive(Debug)]
-pub struct ConsumerSlot(Buffers);
-
-impl Drop for ConsumerSlot {
-    fn drop(&mut self) {
-        self.0.pool().consumers.fetch_sub(1, Relaxed);
-    }
-}
-
 impl Buffers {
     /// An empty charge. Its holder must give way when [`BufferCharge::overstay`] returns.
     #[must_use]
@@ -142,7 +119,7 @@ impl Buffers {
     /// The size of the pool, in bytes.
     #[must_use]
     pub fn capacity(&self) -> usize {
-        self.share(POOL).unwrap_or(POOL_WITHOUT_LIMIT)
+        usize::try_from(self.0.budgets().buffers).unwrap_or(usize::MAX)
     }
 
     /// Bytes that are charged. They may exceed [`Self::capacity`].
@@ -167,41 +144,40 @@ impl Buffers {
     /// False if a listener that has so many connections must not get more.
     #[must_use]
     pub fn admits_connection(&self, open: usize) -> bool {
-        self.fits_below(CROWDED, 0) || self.share(CONNECTIONS) > Some(open * CONNECTION_BYTES)
+        self.admits(open * CONNECTION_BYTES, CONNECTION_BYTES, CONNECTIONS)
     }
 
     /// True if something outside the pool that holds so many bytes may take `more`. It may while the node has memory left,
     /// and always within its own share of the limit, in percent.
     #[must_use]
     pub fn admits(&self, held: usize, more: usize, percent: usize) -> bool {
-        self.fits_below(CROWDED, more) || self.share(percent) >= Some(held + more)
+        let share = self.0.budgets().share(percent as u64);
+        let excess = ((held + more) as u64).saturating_sub(share);
+        excess == 0 || excess < self.0.headroom().hard
     }
 
     /// True while the node refuses large queues. What lasts long should then stop growing too.
     #[must_use]
     pub fn is_node_full(&self) -> bool {
-        self.0.is_high()
+        self.0.headroom().is_short()
     }
 
-    /// True while the node is nearly full, or has just refused a charge. A client that has stalled then has to give way.
+    /// True while the fuse is blown, or the node has just refused a charge. A client that has stalled then has to give way.
     #[must_use]
     pub fn lacks_room(&self) -> bool {
         let refused = {
             let ledger = self.ledger();
             ledger.refused.max(ledger.small_refused)
         };
-        refused.is_some_and(|at| at.elapsed() < SHORTAGE) || !self.fits_below(CROWDED, 0)
+        refused.is_some_and(|at| at.elapsed() < SHORTAGE) || self.0.is_fuse_blown()
     }
 
     /// Counts one more consumer.
     ///
     /// # Errors
     /// If consumers have their share, and more would take memory from others' writes.
-    pub fn admit_consumer(&self) -> Result<ConsumerSlot, BuffersFull> {
-        let open = self.pool().consumers.fetch_add(1, Relaxed);
-        let slot = ConsumerSlot(self.clone());
-        let fits = self.fits_below(SPARE, 0) || self.share(CONSUMERS) > Some(open * CONSUMER_BYTES);
-        fits.then_some(slot).ok_or(BuffersFull)
+    pub fn admit_consumer(&self) -> Result<Permit, BuffersFull> {
+        self.permit(PermitKind::Consumers, CONSUMER_BYTES)
     }
 
     fn pool(&self) -> &Pool {
@@ -212,28 +188,15 @@ impl Buffers {
         self.pool().ledger.lock()
     }
 
-    /// None without a limit.
-    fn share(&self, percent: usize) -> Option<usize> {
-        let limit = usize::try_from(self.0.limit()).unwrap_or(usize::MAX);
-        (limit > 0).then_some(limit / 100 * percent)
-    }
-
-    /// True if the process stays below this share of its limit with so many more bytes.
-    fn fits_below(&self, percent: usize, bytes: usize) -> bool {
-        let used = usize::try_from(self.0.used()).unwrap_or(usize::MAX);
-        self.share(percent)
-            .is_none_or(|mark| used.saturating_add(bytes) <= mark)
-    }
-
-    /// True if the pool can hold `total` bytes, with a loan of memory below this share of the limit.
-    fn holds(&self, total: usize, percent: usize) -> bool {
-        // The part of the loan that is resident already counts twice. That covers what the last look has missed.
-        let loan = total.saturating_sub(self.capacity());
-        loan == 0 || (self.0.limit() > 0 && self.fits_below(percent, loan))
+    /// True if the pool can hold `total` bytes, with what the state can spare.
+    fn holds(&self, total: usize) -> bool {
+        let beyond = total.saturating_sub(self.capacity());
+        beyond == 0 || beyond as u64 <= self.0.spare()
     }
 
     /// True if a charge may pass the pool by so many more bytes.
     fn can_overdraw(&self, bytes: usize) -> bool {
-        !self.0.is_exhausted() && self.fits_below(100, bytes)
+        let left = self.0.budgets().total.saturating_sub(self.0.resident());
+        !self.0.is_fuse_blown() && bytes as u64 <= left
     }
 }

@@ -2,41 +2,53 @@
 //!
 //! Invariant: huge pages, once stopped, stay off.
 
-use std::hint::black_box;
+use super::{Memory, host};
 
-use super::host;
-
-/// Allocations at each look, and their size: see [`return_unused_pages`].
-const NUDGES: usize = 1_000;
-const NUDGE_BYTES: usize = 2 << 10;
+/// Unused pages are collected once in so many looks. mimalloc does it only for a thread that allocates much.
+const COLLECTION_LOOKS: u64 = 10;
 /// With so many shards, huge pages waste 64 MiB.
 const MAX_SHARDS_ON_HUGE_PAGES: usize = 32;
 /// With less memory, huge pages waste over a twentieth of it.
 const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
 /// A node that has grown beyond this gets no more huge pages. The kernel would keep filling the holes that the allocator
 /// makes in them, so memory would never come back after a peak.
-pub(super) const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
+const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
 /// Pages that a busy node has freed within the allocator's usual delay can take so many bytes, with what it adds
 /// between two looks.
 const UNPURGED_BYTES: u64 = 128 << 20;
 /// Prompt purging frees memory itself, so it goes on for so many looks after the last shortage.
-const PROMPT_LOOKS: u32 = 100;
+const PROMPT_LOOKS: u64 = 100;
 
-/// Decides when freed pages go back to the system at once. That can double the CPU time of large values, so a node with
-/// enough spare memory keeps them for reuse.
+/// Looks after the allocator.
 #[derive(Default)]
-pub(super) struct Purging {
-    looks_left: u32,
+pub(super) struct Pages {
+    looks: u64,
+    /// Until this look, freed pages go back to the system at once.
+    prompt_until: u64,
+    has_grown: bool,
 }
 
-impl Purging {
-    /// Takes a look at the node's [spare](super::Memory::spare) bytes.
-    pub(super) const fn is_urgent(&mut self, spare: u64) -> bool {
-        self.looks_left = match spare < UNPURGED_BYTES {
-            true => PROMPT_LOOKS,
-            false => self.looks_left.saturating_sub(1),
-        };
-        self.looks_left > 0
+impl Pages {
+    /// To be called at each look.
+    pub(super) fn tend(&mut self, memory: &Memory) {
+        let below_fuse = memory.budgets().fuse.saturating_sub(memory.resident());
+        lockstep_allocator::purge_promptly(self.must_purge(below_fuse));
+        if self.looks.is_multiple_of(COLLECTION_LOOKS) {
+            lockstep_allocator::collect();
+        }
+        if !self.has_grown && memory.resident() > MAX_BYTES_IN_HUGE_PAGES {
+            self.has_grown = true;
+            stop_huge_pages();
+        }
+    }
+
+    /// Purging at once can double the CPU time of large values, so only a node does it whose free pages could blow the fuse.
+    const fn must_purge(&mut self, below_fuse: u64) -> bool {
+        self.looks += 1;
+        if below_fuse < UNPURGED_BYTES {
+            self.prompt_until = self.looks + PROMPT_LOOKS;
+        }
+        self.looks < self.prompt_until
     }
 }
 
@@ -57,18 +69,10 @@ pub fn fit_pages_to_shards(shards: usize) {
 }
 
 /// Those that the process has stay, until the allocator returns a part of them.
-pub(super) fn stop_huge_pages() {
+fn stop_huge_pages() {
     #[cfg(target_os = "linux")]
     if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
         tracing::warn!(%error, "huge pages stay on: the node uses more memory");
-    }
-}
-
-/// Lets the allocator return unused pages to the system. mimalloc collects a thread's pages once in 10,000 allocations
-/// of over 1 KiB, which an idle node takes long to make; `mi_collect` would need `unsafe`.
-pub(super) fn return_unused_pages() {
-    for _ in 0..NUDGES {
-        drop(black_box(Vec::<u8>::with_capacity(NUDGE_BYTES)));
     }
 }
 
@@ -78,10 +82,10 @@ mod tests {
 
     #[test]
     fn prompt_purging_outlasts_the_shortage() {
-        let mut purging = Purging::default();
-        assert!(!purging.is_urgent(UNPURGED_BYTES));
-        assert!(purging.is_urgent(UNPURGED_BYTES - 1));
-        let end = (1..1_000).find(|_| !purging.is_urgent(u64::MAX));
+        let mut pages = Pages::default();
+        assert!(!pages.must_purge(UNPURGED_BYTES));
+        assert!(pages.must_purge(UNPURGED_BYTES - 1));
+        let end = (1..1_000).find(|_| !pages.must_purge(u64::MAX));
         assert_eq!(end, Some(PROMPT_LOOKS));
     }
 }

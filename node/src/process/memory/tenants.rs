@@ -108,10 +108,14 @@ impl Memory {
         let fetched = std::mem::take(&mut self.tenants.learned.lock().names);
         let users = {
             let before = self.users.read();
-            Users::new(shards.values(), |user| {
+            let mut users = Users::new(shards.values(), |user| {
                 let known = before.names.get(&user).or_else(|| fetched.get(&user));
                 known.cloned().or_else(|| name_of(user))
-            })
+            });
+            if self.headroom().is_short() {
+                users.count_growth(&before);
+            }
+            users
         };
         let mut learned = self.tenants.learned.lock();
         learned
@@ -203,7 +207,7 @@ impl Memory {
     pub fn unnamed_users(&self, most: usize) -> Vec<MemoryUser> {
         let learned = self.tenants.learned.lock();
         let users = self.users.read();
-        let unnamed = users.bytes.keys().copied().filter(|user| {
+        let unnamed = users.all().filter(|user| {
             *user != MemoryUser::Locks
                 && !users.names.contains_key(user)
                 && !learned.names.contains_key(user)
@@ -268,7 +272,7 @@ fn bytes_with_quota(
     if quotas.is_empty() {
         return sums;
     }
-    let data = sizes.users.iter().filter(|(_, bytes)| *bytes > 0);
+    let data = sizes.memory.iter().filter(|(_, bytes)| *bytes > 0);
     let data = data.filter_map(|(user, bytes)| Some((users.tenant_of(*user)?, *bytes)));
     let locks = sizes.tenant_locks.iter();
     let locks = locks.map(|(tenant, bytes)| (tenant.as_str(), *bytes));

@@ -1,237 +1,146 @@
-use lockstep_model::{
-    cache::{id::NamespaceId, memory::receipt::MAX_STORED_BYTES},
-    queue::id::QueueId,
-};
+use std::collections::BTreeMap;
 
-use super::{
-    measurement::{CALM_LOOKS, LOW_LOOKS},
-    *,
-};
+use lockstep_model::{ShardId, queue::id::QueueId};
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
 
 impl Memory {
-    /// Of a process that uses so many percent of its 100 MiB.
+    /// Of a process that uses so many percent of its 100 MiB, of which all but 25 are state. So memory is tight above 62.5, the
+    /// soft limit is at 75, the hard limit at 81.25, and the fuse is blown from 85.
     pub(crate) fn using(percent: u64) -> Arc<Self> {
         let memory = Self::default();
-        memory.limit.store(100 << 20, Ordering::Relaxed);
-        memory.learn(percent << 20, 0);
+        memory.limit.store(100 * MIB, Relaxed);
+        memory
+            .state
+            .store(percent.saturating_sub(25) * MIB, Relaxed);
+        memory.learn_resident(percent * MIB);
         Arc::new(memory)
     }
 
-    /// As [`Self::using`], where so many MiB of that are gaps, and these users have so many bytes.
-    pub(crate) fn with_gaps(percent: u64, gaps: u64, users: &[(MemoryUser, u64)]) -> Arc<Self> {
-        let memory = Self::using(0);
-        memory.learn(percent << 20, gaps << 20);
-        memory.users.write().bytes = users.iter().copied().collect();
-        memory
+    /// Takes in a measurement of a state with these users.
+    pub(crate) fn hold(&self, users: &[(MemoryUser, u64)]) {
+        self.state.store(users.iter().map(|it| it.1).sum(), Relaxed);
+        let sizes = ShardSizes {
+            memory: users.to_vec(),
+            ..ShardSizes::default()
+        };
+        let users = self.tally(&BTreeMap::from([(ShardId(1), sizes)]), |_| None);
+        *self.users.write() = users;
     }
 }
 
-fn of_a_thousand_bytes() -> Memory {
+#[test]
+fn the_budgets_are_those_of_the_manual() {
+    let mebibytes = |limit: u64| {
+        let it = Budgets::of(limit * MIB);
+        [it.copies, it.soft_limit, it.hard_limit, it.buffers, it.fuse]
+            .map(|it| (it + MIB / 2) / MIB)
+    };
+    assert_eq!(mebibytes(256), [96, 128, 144, 31, 218]);
+    assert_eq!(mebibytes(512), [224, 299, 336, 61, 435]);
+    assert_eq!(mebibytes(1_024), [480, 640, 720, 123, 870]);
+    assert_eq!(mebibytes(4_096), [2_016, 2_688, 3_024, 492, 3_482]);
+}
+
+#[test]
+fn a_node_without_a_limit_refuses_no_data() {
     let memory = Memory::default();
-    memory.limit.store(1_000, Ordering::Relaxed);
-    memory
+    memory.hold(&[(MemoryUser::Locks, 1 << 50)]);
+    memory.learn_resident(1 << 50);
+    assert!(memory.headroom().is_ample());
+    assert_eq!((memory.problem(), memory.soft_limit()), (None, 0));
 }
 
 #[test]
-fn the_mark_is_left_when_clearly_less_is_used() {
-    let memory = of_a_thousand_bytes();
-    let at = |used| {
-        memory.learn(used, 0);
-        memory.is_low()
-    };
-    assert_eq!([at(900), at(860)], [false, false]);
-    assert_eq!((1..100).find(|_| at(861)), Some(LOW_LOOKS));
-    assert_eq!([at(831), at(830), at(860)], [true, false, false]);
-    assert_eq!([at(901), at(830)], [true, false]);
-    assert!(at(930));
-    assert_eq!((1..100).find(|_| !at(850)), Some(CALM_LOOKS));
-    let short_at = |used| {
-        memory.learn(used, 0);
-        memory.is_short()
-    };
-    let short = [581, 580, 620, 621].map(short_at);
-    assert_eq!(short, [true, false, false, true]);
+fn a_deletion_makes_room_although_its_memory_stays_resident() {
+    let (memory, queue) = (Memory::using(80), MemoryUser::Queue(QueueId(1)));
+    assert!(memory.problem().unwrap().contains("delete data"));
+    memory.hold(&[(queue, 49 * MIB)]);
+    assert_eq!(memory.problem(), None);
 }
 
 #[test]
-fn gaps_make_room_until_resident_memory_nears_the_limit() {
-    let memory = of_a_thousand_bytes();
-    let at = |used, gaps| {
-        memory.learn(used, gaps);
-        (memory.live(), memory.is_short())
+fn a_blown_fuse_leaves_an_eighth_of_the_rest_to_small_users_once() {
+    let memory = Memory::using(0);
+    let left = |state: u64, resident: u64| {
+        memory.hold(&[(MemoryUser::Locks, state * MIB)]);
+        memory.learn_resident(resident * MIB);
+        let headroom = memory.headroom();
+        (
+            headroom.is_short(),
+            headroom.hard / 1_024,
+            memory.is_exhausted(),
+        )
     };
-    assert_eq!(at(630, 0), (630, true));
-    assert_eq!(at(630, 100), (530, false));
-    assert_eq!(at(750, 400), (640, true));
-    assert_eq!(at(880, 400), (880, true));
+    assert_eq!(left(20, 92), (true, 1_024, false));
+    assert!(memory.problem().unwrap().contains("fragmented"));
+    assert_eq!(left(21, 92), (true, 0, true));
+    assert_eq!(left(10, 92), (true, 1_024, false), "gaps may not fit");
+    assert_eq!(left(10, 96), (true, 512, false));
+    assert!(!left(10, 84).0);
 }
 
 #[test]
-fn a_large_deletion_makes_room_near_the_limit_while_new_values_fit() {
-    let memory = of_a_thousand_bytes();
-    memory.used_after_deletion.store(800, Ordering::Relaxed);
-    let at = |used| {
-        memory.learn(used, 400);
-        (memory.live(), memory.is_short())
-    };
-    assert_eq!([at(800), at(815)], [(400, false), (615, false)]);
-    assert_eq!(at(830), (800, true));
-    assert!(memory.problem().unwrap().contains("restart the nodes"));
+fn a_claim_counts_until_a_measurement_has_seen_its_write() {
+    let memory = Memory::using(25);
+    let mut claim = memory.claim();
+    claim.add(7);
+    memory.claims.settle(|| drop(claim));
+    assert_eq!(memory.counted(), 7, "it was applied during the measurement");
+    memory.claims.settle(|| memory.state.store(5, Relaxed));
+    assert_eq!(memory.counted(), 5);
 }
 
 #[test]
-fn draining_makes_room_although_it_has_raised_resident_memory() {
-    let (memory, mut gaps) = (of_a_thousand_bytes(), Gaps::default());
-    let mut is_high = |used, allocated| {
-        memory.measure(&mut gaps, used, allocated);
-        memory.is_high()
-    };
-    assert_eq!([is_high(760, 660), is_high(880, 750)], [true, true]);
-    assert_eq!([is_high(850, 400), is_high(855, 450)], [false, false]);
-    assert!(is_high(870, 470), "the new values do not fit");
-}
-
-#[test]
-fn values_that_never_fit_cannot_take_a_node_to_its_limit() {
-    for (peak, most) in [(630, 830), (850, 870), (930, 880)] {
-        let (memory, mut gaps) = (of_a_thousand_bytes(), Gaps::default());
-        memory.measure(&mut gaps, peak, peak - 100);
-        let mut used = peak.min(860);
-        for _ in 0..50 {
-            let mut allocated = 100;
-            memory.measure(&mut gaps, used, allocated);
-            while !memory.is_high() {
-                (used, allocated) = (used + 1, allocated + 1);
-                memory.measure(&mut gaps, used, allocated);
-            }
-            // A passing overhead, whose end counts as a large deletion.
-            memory.measure(&mut gaps, used, allocated + 200);
-        }
-        assert!(used <= most, "{used} after a peak of {peak}");
-    }
-}
-
-#[test]
-fn the_largest_users_are_refused_first_and_locks_last() {
-    let (large, small) = (MemoryUser::Queue(QueueId(1)), MemoryUser::Queue(QueueId(2)));
-    let [database, sessions] = [1, 2].map(|id| MemoryUser::Namespace(NamespaceId(id)));
-    let memory = of_a_thousand_bytes();
-    memory.users.write().bytes = [
-        (MemoryUser::Locks, 10),
-        (large, 300),
-        (small, 10),
-        (database, 250),
-        (sessions, 30),
-    ]
-    .into();
-    let refused_at = |used| {
-        memory.learn(used, 0);
-        memory.refused()
-    };
-    assert_eq!(refused_at(630), [database]);
-    assert_eq!(refused_at(760), [large, database]);
-    assert_eq!(refused_at(800), [large, database, sessions]);
-    assert_eq!(refused_at(840), [large, small, database, sessions]);
-    assert!(memory.admits(MemoryUser::Locks));
+fn copies_give_way_to_the_state_and_to_the_fuse() {
+    let room = [25, 45, 70].map(|percent| Memory::using(percent).room_for_copies() / 1_024);
+    assert_eq!(room, [38_400, 17_920, 1_023]);
+    let memory = Memory::using(25);
+    memory.learn_resident(90 * MIB);
     assert_eq!(
-        refused_at(100),
-        [database, sessions],
-        "only others are short"
+        (memory.room_for_copies() / 1_024, memory.spare()),
+        (1_023, 0)
     );
 }
 
 #[test]
-fn overhead_refuses_no_small_user() {
-    let (large, small) = (MemoryUser::Queue(QueueId(1)), MemoryUser::Queue(QueueId(2)));
-    let memory = of_a_thousand_bytes();
-    memory.users.write().bytes = [(large, 50), (small, 10)].into();
-    let at = |used, baseline| {
-        memory.baseline.store(baseline, Ordering::Relaxed);
-        memory.learn(used, 0);
-        (memory.admits_few_locks(), memory.refused())
-    };
-    assert_eq!(at(840, 840), (false, vec![large, small]));
-    assert_eq!(at(840, 760), (true, vec![large]));
-    assert_eq!(at(880, 800), (true, vec![large]));
+fn loans_share_what_the_state_and_the_buffers_leave() {
+    // 16.25 MiB of the state's budget, and 12 of the buffers'. The fuse leaves 20.
+    let memory = Memory::using(65);
+    let refusal = |mib: u64| memory.borrow(mib * MIB).err();
+    assert_eq!(
+        [29, 21, 19].map(refusal),
+        [Some(Shortage::Lasting), Some(Shortage::Passing), None]
+    );
+    let first = memory.borrow(10 * MIB).unwrap();
+    assert_eq!([10, 9].map(refusal), [Some(Shortage::Passing), None]);
+    assert!(memory.borrow_anyway(40 * MIB).is_err());
+    drop(first);
+    let alone = memory.borrow_anyway(40 * MIB).unwrap();
+    assert_eq!(refusal(1), Some(Shortage::Passing));
+    drop(alone);
+    let _charge = memory.buffers().in_transit(20 << 20);
+    assert_eq!([9, 8].map(refusal), [Some(Shortage::Passing), None]);
 }
 
 #[test]
-fn overhead_stops_everybody_only_at_the_emergency_stop() {
-    let memory = of_a_thousand_bytes();
-    let becomes_low = |used, baseline| {
-        memory.baseline.store(baseline, Ordering::Relaxed);
-        (0..CALM_LOOKS).for_each(|_| memory.learn(used, 0));
-        memory.is_low()
-    };
-    assert!(!becomes_low(890, 810));
-    assert!(becomes_low(901, 821));
-    assert!(!becomes_low(890, 810));
-    assert!(becomes_low(870, 861));
-}
-
-#[test]
-fn a_nearly_empty_queue_outlasts_small_ones_but_not_locks() {
-    let [small, tiny] = [1, 2].map(|id| MemoryUser::Queue(QueueId(id)));
-    let refused_at = |percent| {
+fn clients_have_their_share_and_beyond_it_count_as_a_user_of_the_state() {
+    let granted = |percent| {
         let memory = Memory::using(percent);
-        let sizes = [(MemoryUser::Locks, 0), (small, 300 << 10), (tiny, 10 << 10)];
-        memory.users.write().bytes = sizes.into();
-        memory.refused()
+        let permit = || memory.buffers().permit(PermitKind::Consumers, 1 << 19).ok();
+        let (before, permits) = (
+            memory.counted(),
+            std::iter::from_fn(permit).collect::<Vec<_>>(),
+        );
+        let found = (permits.len() / 2, memory.headroom().is_used_up());
+        drop(permits);
+        assert_eq!(memory.counted(), before);
+        found
     };
-    assert_eq!(refused_at(81), []);
-    assert_eq!(refused_at(84), [small]);
-    assert_eq!(refused_at(85), [small, tiny]);
-}
-
-#[test]
-fn locks_have_a_reserve_beyond_the_emergency_stop_while_they_are_small() {
-    let has_reserve = |(percent, mib): (u64, u64)| {
-        let memory = Memory::using(percent);
-        memory.users.write().bytes = [(MemoryUser::Locks, mib << 20)].into();
-        memory.has_lock_reserve()
-    };
-    let found = [(93, 2), (93, 3), (95, 0), (40, 0)].map(has_reserve);
-    assert_eq!(found, [true, false, false, false]);
-}
-
-#[test]
-fn many_nearly_empty_users_cannot_use_up_the_reserve_for_locks() {
-    let has_reserve = |count: u64| {
-        let memory = Memory::using(0);
-        memory.learn(91 << 20, 15 << 20);
-        let queues = (1..=count).map(|id| (MemoryUser::Queue(QueueId(id)), 64 << 10));
-        memory.users.write().bytes = queues.collect();
-        memory.has_reserve_for(MemoryUser::Queue(QueueId(1)), None)
-    };
-    assert_eq!([32, 33].map(has_reserve), [true, false]);
-}
-
-#[test]
-fn the_room_for_replies_shrinks_with_free_memory_to_a_floor() {
-    let room_mib = |percent| Memory::using(percent).room_for_replies() >> 20;
-    assert_eq!([19, 51, 59, 90].map(room_mib), [10, 2, 1, 1]);
-    assert!(Memory::default().room_for_replies() > 1 << 40);
-}
-
-#[test]
-fn a_node_of_a_gibibyte_stores_all_replies_until_it_refuses_writes() {
-    let memory = Memory::default();
-    memory.limit.store(1 << 30, Ordering::Relaxed);
-    let stores_all = |used| {
-        memory.learn(used, 0);
-        memory.room_for_replies() >= MAX_STORED_BYTES as u64
-    };
-    let used = [memory.watermark(), memory.mark(HIGH)];
-    assert_eq!(used.map(stores_all), [true, false]);
-}
-
-#[test]
-fn a_node_that_has_just_been_emptied_still_admits_small_namespaces() {
-    let (memory, user) = (Memory::using(30), MemoryUser::Namespace(NamespaceId(1)));
-    let admits = |is_half_full| {
-        memory.note_half_full(is_half_full);
-        memory.admits(user)
-    };
-    assert_eq!([false, true, false].map(admits), [false, true, true]);
-    assert!((0..100).any(|_| !admits(false)));
+    assert_eq!(
+        [25, 75, 84].map(granted),
+        [(60, false), (13, false), (9, true)]
+    );
 }

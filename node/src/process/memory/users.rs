@@ -1,4 +1,5 @@
-//! Who takes a node's memory: each queue, each namespace, locks and sessions, and the [tenants](tenant) that they belong to.
+//! Who takes a node's memory and disk: each queue, each namespace, locks and sessions, and the [tenants](tenant) that they
+//! belong to.
 //!
 //! Invariant: sizes are estimates of this node's replicas, and up to a few seconds old.
 
@@ -60,11 +61,13 @@ impl fmt::Display for NamedUser {
     }
 }
 
-/// What one replica holds.
+/// What one replica holds. A user may come more than once in a list.
 #[derive(Clone, Debug, Default)]
 pub struct ShardSizes {
-    /// Bytes by user. A user may come more than once.
-    pub users: Vec<(MemoryUser, u64)>,
+    /// Bytes of memory by user.
+    pub memory: Vec<(MemoryUser, u64)>,
+    /// Bytes of keys, values and bodies by user.
+    pub disk: Vec<(MemoryUser, u64)>,
     /// The tenants' parts of [`MemoryUser::Locks`].
     pub tenant_locks: BTreeMap<String, u64>,
 }
@@ -86,18 +89,58 @@ impl TenantSize {
     }
 }
 
+/// Who takes how many bytes of memory, or of the disk.
+#[derive(Clone, Debug, Default)]
+struct Sizes {
+    users: BTreeMap<MemoryUser, u64>,
+    tenants: BTreeMap<String, TenantSize>,
+}
+
+impl Sizes {
+    fn add(&mut self, sizes: &[(MemoryUser, u64)]) {
+        for (user, size) in sizes {
+            *self.users.entry(*user).or_default() += size;
+        }
+    }
+
+    fn add_up_tenants(&mut self, names: &BTreeMap<MemoryUser, Name>) {
+        for (user, &size) in self.users.iter().filter(|(_, size)| **size > 0) {
+            if let Some(owner) = names.get(user).and_then(|it| tenant::of_name(it.as_str())) {
+                let sum = self.tenants.entry(owner.to_owned()).or_default();
+                sum.total += size;
+                sum.largest = sum.largest.max(size);
+            }
+        }
+    }
+
+    fn of(&self, user: MemoryUser) -> u64 {
+        self.users.get(&user).copied().unwrap_or(0)
+    }
+
+    fn of_tenant(&self, tenant: Option<&str>) -> TenantSize {
+        let size = tenant.and_then(|name| self.tenants.get(name));
+        size.copied().unwrap_or_default()
+    }
+
+    /// Hundreds of small queues of one tenant stop together.
+    fn judged(&self, user: MemoryUser, tenant: Option<&str>) -> u64 {
+        self.of(user).max(self.of_tenant(tenant).without_largest())
+    }
+}
+
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
-    /// About how many bytes each takes.
-    pub bytes: BTreeMap<MemoryUser, u64>,
-    /// A few, the largest first.
+    /// A few users of memory, the largest first.
     pub largest: Vec<NamedUser>,
-    /// Of the queues and namespaces in `bytes`, as far as they are known.
+    /// Of the queues and namespaces, as far as they are known.
     pub(super) names: BTreeMap<MemoryUser, Name>,
-    tenants: BTreeMap<String, TenantSize>,
+    memory: Sizes,
+    disk: Sizes,
     /// Bytes of the locks that are judged by their tenant.
     separate_locks: u64,
+    /// While memory is short: the least that each user has taken since that began.
+    least: Option<BTreeMap<MemoryUser, u64>>,
 }
 
 impl Users {
@@ -106,45 +149,77 @@ impl Users {
         shards: impl Iterator<Item = &'a ShardSizes>,
         name_of: impl Fn(MemoryUser) -> Option<Name>,
     ) -> Self {
-        let mut bytes = BTreeMap::<MemoryUser, u64>::new();
-        let mut tenants = BTreeMap::<String, TenantSize>::new();
+        let mut users = Self::default();
         for shard in shards {
-            for (user, size) in &shard.users {
-                *bytes.entry(*user).or_default() += size;
-            }
+            users.memory.add(&shard.memory);
+            users.disk.add(&shard.disk);
             for (name, size) in &shard.tenant_locks {
-                let sum = tenants.entry(name.clone()).or_default();
+                let sum = users.memory.tenants.entry(name.clone()).or_default();
                 sum.total += size;
                 sum.locks += size;
             }
         }
-        let mut names = BTreeMap::new();
-        for (&user, &size) in &bytes {
-            let Some(name) = name_of(user) else {
-                continue;
-            };
-            if let Some(owner) = tenant::of_name(name.as_str()).filter(|_| size > 0) {
-                let sum = tenants.entry(owner.to_owned()).or_default();
-                sum.total += size;
-                sum.largest = sum.largest.max(size);
-            }
-            names.insert(user, name);
-        }
-        let mut users = Self {
-            bytes,
-            names,
-            tenants,
-            ..Self::default()
-        };
-        let locks = users.tenants.values().map(|size| size.locks);
-        let separate_locks = locks.filter(|locks| users.is_separate(*locks)).sum();
-        users.separate_locks = separate_locks;
+        let named = users.all().filter_map(|user| Some((user, name_of(user)?)));
+        users.names = named.collect();
+        users.memory.add_up_tenants(&users.names);
+        users.disk.add_up_tenants(&users.names);
+        let locks = users.memory.tenants.values().map(|size| size.locks);
+        users.separate_locks = locks.filter(|locks| users.is_separate(*locks)).sum();
         users.largest = users.name_largest();
         users
     }
 
-    fn size(&self, user: MemoryUser) -> u64 {
-        self.bytes.get(&user).copied().unwrap_or(0)
+    /// Memory is short, so the users' growth counts from the measurement `before`, or from this one if it was not short then.
+    pub(super) fn count_growth(&mut self, before: &Self) {
+        let mut least = self.memory.users.clone();
+        if let Some(before) = &before.least {
+            for (user, size) in &mut least {
+                *size = before.get(user).map_or(0, |least| *least.min(size));
+            }
+        }
+        self.least = Some(least);
+    }
+
+    /// All that have something in a replica.
+    pub fn all(&self) -> impl Iterator<Item = MemoryUser> {
+        self.memory.users.keys().copied()
+    }
+
+    /// Bytes of memory that a user takes itself.
+    #[must_use]
+    pub fn size(&self, user: MemoryUser) -> u64 {
+        self.memory.of(user)
+    }
+
+    /// Bytes of memory that a user has added since memory became short.
+    #[must_use]
+    pub fn growth(&self, user: MemoryUser) -> u64 {
+        let least = self.least.as_ref().and_then(|least| least.get(&user));
+        least.map_or(0, |least| self.size(user).saturating_sub(*least))
+    }
+
+    /// The size in memory by which a user is refused or not. A caller that knows the `tenant` passes it: a new queue or
+    /// namespace is not measured yet, and locks are judged by the tenant that asks.
+    #[must_use]
+    pub fn judged_memory(&self, user: MemoryUser, tenant: Option<&str>) -> u64 {
+        let tenant = tenant.or_else(|| self.tenant_of(user));
+        let locks = self.memory.of_tenant(tenant).locks;
+        match user {
+            MemoryUser::Locks if self.is_separate(locks) => locks,
+            MemoryUser::Locks => self.size(user).saturating_sub(self.separate_locks),
+            MemoryUser::Queue(_) | MemoryUser::Namespace(_) => self.memory.judged(user, tenant),
+        }
+    }
+
+    /// The same on the disk. Locks count as nothing there, since memory bounds them far sooner.
+    #[must_use]
+    pub fn judged_disk(&self, user: MemoryUser, tenant: Option<&str>) -> u64 {
+        match user {
+            MemoryUser::Locks => 0,
+            MemoryUser::Queue(_) | MemoryUser::Namespace(_) => self
+                .disk
+                .judged(user, tenant.or_else(|| self.tenant_of(user))),
+        }
     }
 
     fn is_separate(&self, locks: u64) -> bool {
@@ -158,21 +233,7 @@ impl Users {
 
     /// Bytes of a tenant's locks and sessions.
     pub(super) fn locks_of(&self, tenant: &str) -> u64 {
-        self.tenants.get(tenant).map_or(0, |size| size.locks)
-    }
-
-    /// The size by which a user of this tenant is refused or not.
-    pub(super) fn judged_size(&self, user: MemoryUser, tenant: Option<&str>) -> u64 {
-        let tenant = tenant.or_else(|| self.tenant_of(user));
-        let tenant = tenant.and_then(|name| self.tenants.get(name));
-        let tenant = tenant.copied().unwrap_or_default();
-        match user {
-            MemoryUser::Locks if self.is_separate(tenant.locks) => tenant.locks,
-            MemoryUser::Locks => self.size(user).saturating_sub(self.separate_locks),
-            MemoryUser::Queue(_) | MemoryUser::Namespace(_) => {
-                self.size(user).max(tenant.without_largest())
-            }
-        }
+        self.memory.of_tenant(Some(tenant)).locks
     }
 
     /// The user itself and its tenant, as far as they are large. Whoever adds to them knows these names.
@@ -183,8 +244,9 @@ impl Users {
     }
 
     fn name_largest(&self) -> Vec<NamedUser> {
-        let users = self.bytes.keys().filter_map(|user| self.name_user(*user));
-        let tenants = self.tenants.keys().filter_map(|it| self.name_tenant(it));
+        let users = self.all().filter_map(|user| self.name_user(user));
+        let tenants = self.memory.tenants.keys();
+        let tenants = tenants.filter_map(|it| self.name_tenant(it));
         let mut all: Vec<_> = users.chain(tenants).collect();
         all.sort_by_key(|user| Reverse(user.bytes));
         all.truncate(NAMED);
@@ -203,7 +265,7 @@ impl Users {
 
     /// None for a tenant that is little more than one queue or namespace: that one is named.
     fn name_tenant(&self, name: &str) -> Option<NamedUser> {
-        let size = self.tenants.get(name)?;
+        let size = self.memory.tenants.get(name)?;
         (size.without_largest() >= MIN_NAMED_TENANT_BYTES).then(|| NamedUser {
             kind: "tenant",
             name: name.to_owned(),

@@ -1,72 +1,91 @@
-//! The task that measures the node's memory and its users.
+//! The task that measures what a node holds.
 //!
-//! Invariant: above [`TARGET`], the users' sizes and the baseline are at most [`USERS_LOOKS`] looks old.
+//! Invariant: while memory or disk space is not ample, the users' sizes are at most [`USERS_LOOKS`] looks old.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use tokio_util::sync::CancellationToken;
 
-use super::{Memory, Share, TARGET, Users, baseline::Baseline, gaps::Gaps, pages};
+use super::{Memory, Users, host, pages::Pages};
 use crate::process::ticks::Ticks;
 
-/// How often memory is measured: little is taken on in that time beside what is left above the mark.
+/// How often memory is measured: little is taken on in that time beside what is left to small users.
 const LOOK: Duration = Duration::from_millis(100);
-/// Every so many looks, the limit and the users' sizes are read again, and log entries that were there the last time leave
-/// memory. They would hold on to pages that are otherwise free, long after the last write.
-const AGING_LOOKS: u64 = 50;
-/// Above [`TARGET`], or if there are quotas, the users' sizes are read every so many looks.
+/// Every so many looks, the limit and the users' sizes are read again, and what is unused is freed.
+const IDLE_LOOKS: u64 = 50;
+/// While they can decide a refusal, the users' sizes are read every so many looks.
 const USERS_LOOKS: u64 = 2;
+/// A shortage is logged at most once in so many looks: a full node can reach its soft limit many times a second.
+const LOG_LOOKS: u64 = 10;
 
-/// Measures memory now and then, until cancelled. After each look, the cache may `fit` itself into its share. Now and
-/// then, the shards are to `free_unused` memory, and to `measure` their users.
+/// What a node's replicas and its cache hold in memory.
+pub trait Holdings {
+    /// The logical size of all states, in bytes.
+    fn state(&mut self) -> u64;
+
+    /// Divides the states, as [`Self::state`] has last found them, among their users.
+    fn users(&mut self) -> Users;
+
+    /// False if the users' sizes can decide a refusal for lack of disk space.
+    fn is_disk_ample(&self) -> bool;
+
+    /// Holds the copies that can be dropped to so many bytes. Returns how many they take.
+    fn fit_copies(&mut self, room: u64) -> u64;
+
+    /// Frees what nobody needs any more.
+    fn free_unused(&self);
+}
+
+/// Measures now and then, until cancelled.
 pub async fn watch(
     memory: Arc<Memory>,
-    fit: impl Fn(&Memory, &mut Share),
-    free_unused: impl Fn(),
-    mut measure: impl FnMut() -> Users,
+    mut holdings: impl Holdings,
     ticks: Ticks,
     stop: CancellationToken,
 ) {
-    let (mut share, mut gaps) = (Share::default(), Gaps::default());
-    let mut baseline = Baseline::default();
-    let mut has_grown = false;
-    let mut purging = pages::Purging::default();
+    let (mut pages, mut was_short) = (Pages::default(), false);
     let mut looks = ticks.every(LOOK);
     for look in 0_u64.. {
         tokio::select! {
             () = stop.cancelled() => return,
             _ = looks.tick() => {}
         }
-        pages::return_unused_pages();
-        let is_aging = look.is_multiple_of(AGING_LOOKS);
-        if is_aging {
+        let is_due = look.is_multiple_of(IDLE_LOOKS);
+        if is_due {
             memory.read_limit();
         }
-        memory.look(&mut gaps);
-        lockstep_allocator::purge_promptly(purging.is_urgent(memory.spare()));
-        if !has_grown && memory.used() > pages::MAX_BYTES_IN_HUGE_PAGES {
-            has_grown = true;
-            pages::stop_huge_pages();
+        memory
+            .claims
+            .settle(|| memory.state.store(holdings.state(), Relaxed));
+        memory.learn_resident(host::resident().unwrap_or(0));
+        pages.tend(&memory);
+        if is_due || memory.is_tight() {
+            holdings.free_unused();
         }
-        let is_half_full = memory.used() > memory.mark(TARGET);
-        memory.note_half_full(is_half_full);
-        if is_aging || is_half_full {
-            free_unused();
-        }
-        let is_watched = is_half_full || memory.has_quotas();
-        if is_aging || (is_watched && look.is_multiple_of(USERS_LOOKS)) {
-            let users = measure();
-            let stored = users.bytes.values().sum();
-            let unusable = memory.unusable_gaps.load(Ordering::Relaxed);
-            let bytes = baseline.measure(memory.live(), unusable, stored, memory.limit());
-            memory.baseline.store(bytes, Ordering::Relaxed);
+        let is_decisive = memory.is_tight() || memory.has_quotas() || !holdings.is_disk_ample();
+        if is_due || (is_decisive && look.is_multiple_of(USERS_LOOKS)) {
+            let users = holdings.users();
             *memory.users.write() = users;
         }
-        fit(&memory, &mut share);
-        let is_tight = share.is_tight(memory.limit(), memory.used());
-        memory.tight.store(is_tight, Ordering::Relaxed);
+        let copies = holdings.fit_copies(memory.room_for_copies());
+        memory.copies.store(copies, Relaxed);
+        if look.is_multiple_of(LOG_LOOKS) {
+            log_change(&memory, &mut was_short);
+        }
+    }
+}
+
+fn log_change(memory: &Memory, was_short: &mut bool) {
+    let problem = memory.problem();
+    if std::mem::replace(was_short, problem.is_some()) != problem.is_some() {
+        let [data_mib, used_mib, limit_mib] =
+            [memory.counted(), memory.resident(), memory.limit()].map(|bytes| bytes >> 20);
+        match problem {
+            Some(problem) => tracing::warn!(data_mib, used_mib, limit_mib, "{problem}"),
+            None => tracing::info!(data_mib, used_mib, limit_mib, "there is memory again"),
+        }
     }
 }

@@ -23,7 +23,6 @@ pub mod read_streams;
 pub mod redis;
 pub mod reply_credit;
 pub mod reports;
-pub mod reserve;
 pub mod waiters;
 
 use std::{sync::Arc, time::Duration};

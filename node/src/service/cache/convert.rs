@@ -29,9 +29,9 @@ use crate::{
     cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
     process::memory::{Memory, MemoryUser},
+    replica::room::NoRoom,
     service::cache::coherence::{
         agent::{CallError, Identity, PATIENCE},
-        lease::NoRoom,
         redis::RESERVED,
     },
 };
@@ -502,7 +502,7 @@ pub fn no_room(memory: &Memory, record: &NamespaceRecord, shard: ShardId, why: N
     let user = MemoryUser::Namespace(record.namespace);
     let users = memory.explain(user, tenant::of_name(record.name.as_str()));
     let words = format!(
-        "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on. `lockstepctl status` names the largest namespaces and queues: delete from them, or give the nodes more memory, then try again{users}"
+        "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the largest namespaces and queues stop growing first, so that the others go on. `lockstepctl status` names the largest namespaces and queues: delete from them, or give the nodes more memory, then try again{users}"
     );
     let fault = Fault::new(Code::ResourceExhausted, Reason::MemoryLow, words);
     fault.with("shard", shard).retriable()

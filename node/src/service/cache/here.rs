@@ -29,14 +29,13 @@ use crate::{
     error::{fault::Fault, over_quota::OverQuota},
     process::memory::{MemoryUser, Shortage},
     raft::batch_bytes::LARGE_BYTES,
+    replica::{admission::Growth, room::NoRoom},
     service::{
         cache::coherence::{
             agent::{self, Pending},
-            lease::NoRoom,
             lines::Policy,
             namespaces::Namespace,
             now,
-            reserve::Reserve,
         },
         context::NodeContext,
     },
@@ -279,21 +278,25 @@ fn admit(
             return Err(OverQuota::new(user, &quota).fault());
         }
     }
-    let Some(no_room) = lease.refuses_growth() else {
+    if lease.refuses_growth().is_none() && !memory.is_tight() {
         return Ok(());
-    };
-    // A node that does not hold the shard cannot tell how large the namespace is there, so it goes by the home.
-    let is_small = || match context.replica(shard) {
-        Some(replica) => replica.room().spares(memory, user, tenant),
-        None => home_admits() && is_reported(),
-    };
-    let is_refused = match no_room {
-        NoRoom::Disk => stores,
-        NoRoom::Memory if is_small() => false,
-        NoRoom::Memory => !makes_room() && (stores || Reserve::Ttls.is_used_up(memory)),
-    };
-    if is_refused {
-        return Err(convert::no_room(memory, &namespace.record, shard, no_room));
     }
-    Ok(())
+    let why = if let Some(replica) = context.replica(shard) {
+        let (room, of) = (replica.room(), (user, tenant));
+        // A touch leaves an answer, and may add a TTL.
+        let drains =
+            || (!stores || makes_room()) && room.has_memory_for(memory, of, Growth::Drain(1));
+        match room.refuses_data(memory, of) {
+            Some(NoRoom::Disk) if !stores => None,
+            Some(NoRoom::Memory) if drains() => None,
+            why => why,
+        }
+    } else {
+        // A node that does not hold the shard cannot tell how large the namespace is there, so it goes by the home.
+        let is_admitted = !stores || (home_admits() && (is_reported() || namespace.evicts()));
+        lease.refuses_growth().filter(|_| !is_admitted)
+    };
+    why.map_or(Ok(()), |why| {
+        Err(convert::no_room(memory, &namespace.record, shard, why))
+    })
 }

@@ -19,11 +19,12 @@ use tonic::Status;
 use super::{read_leases, reporting};
 use crate::{
     net::peer::PeerClient,
+    replica::room::NoRoom,
     service::{
         cache::coherence::{
             downlink::agent_of,
             home::{LeaseKind, LeaseRequest, Renewed},
-            lease::{Lease, NoRoom},
+            lease::Lease,
         },
         context::NodeContext,
     },

@@ -32,6 +32,7 @@ impl MachineStore {
         let content = block_in_place_if(is_large, || core.content(&entry, &mut self.assembly))?;
         let batch = content.batch.as_ref();
         let work = batch.map_or(0, |batch| core.machine.read().work(batch));
+        core.captures.applies(work);
         let is_rollback = content.rollback.is_some();
         let is_heavy = is_large || is_rollback || work >= Machine::HEAVY_WORK;
         let heavy_since = is_heavy.then(BootTime::now);

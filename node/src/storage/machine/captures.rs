@@ -1,8 +1,8 @@
 //! The states that snapshots and digests are reading, and the memory that they keep from being freed.
 //!
 //! A captured state shares its pages with the machine, so each change meanwhile copies a page. Scattered writes, deletions
-//! or expirations can copy all of them within a second, and an encoder cannot be stopped. So on a node that is about to run
-//! out of memory, the next entry waits for the reader instead.
+//! or expirations can copy all of them within a second, and an encoder cannot be stopped. So while the node's fuse is
+//! blown, the next entry waits for the reader instead.
 //!
 //! Invariants: memory decides only when an entry is applied, never what it does. No reader waits for an entry, so the wait ends.
 
@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use super::Core;
 use crate::process::memory::Memory;
 
-/// Bytes of entries that wait only at the very limit. They copy a few mebibytes at most, and a shard with only some locks to serve goes on.
-const FREE_BYTES: u64 = 64 << 10;
+/// Twice what a change of one key, message or lock may copy, so that copies take at most half of the memory that is left.
+const COPY_BYTES: u64 = 8 << 10;
 /// How often an entry that waits checks again.
 pub(super) const RECHECK: Duration = Duration::from_millis(10);
 
@@ -29,7 +29,7 @@ pub(super) const RECHECK: Duration = Duration::from_millis(10);
 pub(super) struct Captures {
     /// Without it, nothing waits.
     memory: OnceLock<Arc<Memory>>,
-    /// Bytes of all entries so far.
+    /// The [work](lockstep_model::Machine::work) of all entries so far.
     applied: AtomicU64,
     /// For each reader, `applied` when it began.
     readers: Mutex<Vec<Weak<u64>>>,
@@ -56,23 +56,27 @@ impl Captures {
 
     /// True if the node has no memory for copies.
     pub(super) fn lacks_memory(&self) -> bool {
-        self.memory.get().is_some_and(|it| it.is_critical())
+        self.memory.get().is_some_and(|it| it.is_fuse_blown())
     }
 
     /// True if a reader may take its time.
     pub(super) fn has_room_for_a_copy(&self) -> bool {
-        self.memory.get().is_some_and(|it| it.has_room_for_a_copy())
+        self.memory
+            .get()
+            .is_some_and(|it| it.has_room_for_a_capture())
     }
 
-    /// True if the next entry has to [wait](Self::wait).
+    /// True if the next entry has to [wait](Self::wait). A shard with only some locks to serve goes on.
     pub(super) fn must_wait(&self) -> bool {
-        let forbids_copies = self.memory.get().is_some_and(|it| it.forbids_copies());
-        let free_bytes = if forbids_copies { 0 } else { FREE_BYTES };
+        let Some(memory) = self.memory.get().filter(|it| it.is_fuse_blown()) else {
+            return false;
+        };
+        let most = memory.limit().saturating_sub(memory.resident()) / COPY_BYTES;
         let is_outdated = |reader: &Weak<u64>| {
             let began = reader.upgrade();
-            began.is_some_and(|began| self.applied.load(Relaxed) > *began + free_bytes)
+            began.is_some_and(|began| self.applied.load(Relaxed) - *began > most)
         };
-        self.lacks_memory() && self.readers.lock().iter().any(is_outdated)
+        self.readers.lock().iter().any(is_outdated)
     }
 
     pub(super) async fn wait(&self) {
@@ -81,9 +85,10 @@ impl Captures {
         }
     }
 
-    /// An entry of this size is applied.
-    pub(super) fn applies(&self, bytes: u64) {
-        self.applied.fetch_add(bytes, Relaxed);
+    /// An entry is applied that changes about so many things. Where that is unknown, the model gives the greatest number.
+    pub(super) fn applies(&self, work: usize) {
+        self.applied
+            .fetch_add(work.min(u32::MAX as usize) as u64, Relaxed);
     }
 }
 
@@ -109,9 +114,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_busy_shard_of_a_nearly_full_node_waits_for_its_readers() {
         let captures = using(87);
-        captures.applies(10 * FREE_BYTES);
+        let most = ((13 << 20) / COPY_BYTES) as usize;
+        captures.applies(10 * most);
         let first = captures.begin();
-        captures.applies(FREE_BYTES);
+        captures.applies(most);
         assert!(!captures.must_wait());
         let _second = captures.begin();
         captures.applies(1);
@@ -123,7 +129,7 @@ mod tests {
 
     #[test]
     fn even_a_small_entry_waits_at_the_very_limit() {
-        let waits = [94, 95].map(|percent| {
+        let waits = [99, 100].map(|percent| {
             let captures = using(percent);
             let _reader = captures.begin();
             captures.applies(1);
@@ -133,14 +139,14 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_may_take_its_time_only_if_a_copy_would_evict_nothing() {
-        let has_room = [29, 30].map(|percent| using(percent).has_room_for_a_copy());
+    fn a_reader_may_take_its_time_only_if_the_state_fits_twice() {
+        let has_room = [49, 50].map(|percent| using(percent).has_room_for_a_copy());
         assert_eq!(has_room, [true, false]);
     }
 
     #[test]
     fn nothing_waits_on_a_node_with_room() {
-        let captures = using(86);
+        let captures = using(84);
         let _reader = captures.begin();
         captures.applies(1 << 30);
         assert!(!captures.must_wait());

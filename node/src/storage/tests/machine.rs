@@ -325,7 +325,7 @@ async fn a_shard_without_memory_does_not_wait_for_the_digest_of_another() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let (mut store, _) = machine(&storage, SHARD).await;
-    store.within(Memory::using(87), None);
+    store.within(Memory::using(97), None);
     apply(&mut store, [blank(1, 0)]).await.unwrap();
     let _of_another = Arc::clone(&storage.shared.hashing).lock_owned().await;
     let mut digest = Box::pin(storage.machine(SHARD).unwrap().digest(0));

@@ -20,7 +20,7 @@ const MIN_SHARD_LOG_BYTES: u64 = 4 * MIB;
 const SEGMENT_SHARE: u64 = 16;
 /// Bounds of a segment. A restart reads two of the upper one in a moment; the lower one holds the largest group of writes.
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 * MIB..=64 * MIB;
-/// Below this fraction of free space, commands that grow the state are refused.
+/// Below this fraction of free space, large users of the disk are refused.
 const LOW_SHARE: u64 = 10;
 /// Lower bound of that mark, in segments: four for a compaction (see `engine`), one for a flush, and one for the journal.
 const LOW_SEGMENTS: u64 = 6;

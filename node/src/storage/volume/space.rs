@@ -1,6 +1,6 @@
 //! Free space on the node's volume: how much there is, what follows from that, and a reserve.
 //!
-//! When free space falls below a mark, the node refuses commands that grow its state, so that
+//! When free space falls below a mark, the node refuses the largest users of the disk, and at half of it all, so that
 //! whatever frees space (releases, ended sessions, snapshots, purges) still fits. If a write finds
 //! no space all the same, the [ballast](super::ballast) is deleted, and the write is retried until
 //! there is space: nothing is lost, and nobody has to restart anything. The ballast is created
@@ -25,7 +25,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::{ballast::Ballast, budget::Budget};
-use crate::{process::blocking::spawn_blocking, storage::database::engine::EngineError};
+use crate::{
+    process::{blocking::spawn_blocking, headroom::Headroom},
+    storage::database::engine::EngineError,
+};
 
 /// How often a write that found no space is retried.
 const RETRY: Duration = Duration::from_millis(200);
@@ -37,7 +40,7 @@ const LOOK: Duration = Duration::from_secs(1);
 pub enum Level {
     /// Enough.
     Ample,
-    /// So little that commands that grow the state are refused.
+    /// So little that large users are refused.
     Low,
     /// None: writes wait.
     Full,
@@ -139,6 +142,18 @@ impl Space {
         }
     }
 
+    /// What the state may still take. The soft limit is [`Level::Low`].
+    #[must_use]
+    pub fn headroom(&self) -> Headroom {
+        let (free, low) = (self.free(), self.budget.low);
+        let (soft, hard) = match self.level() {
+            Level::Ample => (free.saturating_sub(low), free.saturating_sub(low / 2)),
+            Level::Low => (0, free.saturating_sub(low / 2)),
+            Level::Full => (0, 0),
+        };
+        Headroom { soft, hard }
+    }
+
     /// True while the logs could take their whole budget again, and space would stay ample. Freeing space is not urgent then.
     #[must_use]
     pub fn has_spare_room(&self) -> bool {
@@ -152,8 +167,8 @@ impl Space {
         match self.level() {
             Level::Ample => None,
             Level::Low => Some(format!(
-                "disk low: {} MiB are free on the volume of {dir}, and below {} MiB nothing is taken on that \
-                 needs more room: free some space there or enlarge it",
+                "disk low: {} MiB are free on the volume of {dir}, and below {} MiB large queues and \
+                 namespaces are refused, at half of that all: free some space there or enlarge it",
                 self.free() >> 20,
                 self.budget.low >> 20,
             )),

@@ -42,6 +42,14 @@ impl Memory {
         })
     }
 
+    /// Bytes of each namespace's keys and values, all of which lie in the log or in a snapshot.
+    pub fn disk_by_namespace(&self) -> impl Iterator<Item = (NamespaceId, u64)> {
+        self.index
+            .usage
+            .iter()
+            .map(|(id, usage)| (*id, usage.bytes))
+    }
+
     /// Namespaces that evict.
     pub fn evicting(&self) -> impl Iterator<Item = NamespaceId> {
         self.index.evicting.iter().copied()

@@ -12,8 +12,8 @@ pub enum Need {
     Nothing,
     /// So many bytes of a reserve: they begin with a removal or a delivery, replace data with as much, or only rename and set TTLs.
     Reserve(u64),
-    /// They add data.
-    Room,
+    /// They add so many bytes of data.
+    Room(u64),
 }
 
 impl View {
@@ -31,7 +31,7 @@ impl View {
         } else if !stores || removes_first || after <= before {
             Need::Reserve(after.saturating_sub(before))
         } else {
-            Need::Room
+            Need::Room(after - before)
         }
     }
 

@@ -308,12 +308,6 @@ impl View {
         self.cost.stores
     }
 
-    /// True if the present program has recorded deliveries that take memory.
-    #[must_use]
-    pub const fn has_delivered(&self) -> bool {
-        self.cost.delivered > 0
-    }
-
     /// By how many bytes the present program makes the namespace grow, as its limit counts them. Deliveries are left out,
     /// so that consumers can drain a namespace that is full.
     #[must_use]

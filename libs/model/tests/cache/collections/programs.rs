@@ -192,7 +192,7 @@ fn what_a_program_needs_of_a_full_node_follows_from_its_growth_and_its_first_wri
         push(view, 108);
         pop(view);
     };
-    assert_eq!(need(&push_and_pop), Need::Room);
+    assert!(matches!(need(&push_and_pop), Need::Room(100..)));
     let overwrite = |view: &mut View| view.put(b"c", Kind::Bytes, b"new", Ttl::Never).unwrap();
     assert_eq!(need(&overwrite), Need::Reserve(0));
     let expire = |view: &mut View| view.set_ttl(b"c", Ttl::After(Millis(9))).unwrap();

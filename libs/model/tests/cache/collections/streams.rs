@@ -340,25 +340,22 @@ fn consumers_need_no_room_but_producers_do() {
         assert_eq!(program.record_delivery(b"a", change), Ok(1));
     }
     assert!(matches!(program.memory_need(), Need::Reserve(1..)));
-    let admission = (
-        program.growth(),
-        program.needs_room(),
-        program.has_delivered(),
-    );
-    assert_eq!(admission, (0, false, true));
+    assert_eq!((program.growth(), program.needs_room()), (0, false));
     shard.commit(program);
 
     let (group, id) = (GROUP, StreamId::new(9, 0));
-    for (change, need) in [
-        (StreamEdit::Acknowledge { group, id }, Need::Nothing),
-        (StreamEdit::Delete { id }, Need::Nothing),
-        (trim(0, 1), Need::Nothing),
-        (add(101), Need::Room),
+    for (change, grows) in [
+        (StreamEdit::Acknowledge { group, id }, false),
+        (StreamEdit::Delete { id }, false),
+        (trim(0, 1), false),
+        (add(101), true),
     ] {
         let mut program = view(shard);
         assert_eq!(edit(&mut program, change), Ok(1));
-        assert_eq!(program.memory_need(), need, "{change:?}");
-        assert_eq!(program.growth() > 0, need == Need::Room, "{change:?}");
+        let need = program.memory_need();
+        let found = (matches!(need, Need::Room(1..)), need == Need::Nothing);
+        assert_eq!(found, (grows, !grows), "{change:?}");
+        assert_eq!(program.growth() > 0, grows, "{change:?}");
     }
 }
 

@@ -162,39 +162,48 @@ fn disks_that_stall_together_are_reported_late_and_alike() {
     assert_eq!(cluster.those(stalled), [0, 1, 2]);
 }
 
+fn with_disk(used: u64) -> Room {
+    Room {
+        disk: Headroom::new(used, 80, 90),
+        ..Room::default()
+    }
+}
+
 #[test]
 fn a_shortage_moves_leadership_only_while_most_nodes_have_room() {
     let mut cluster = Cluster::new(3);
     // Each notices up to a second after the others.
-    cluster.nodes[0].sample.room = Room::DiskLow;
+    cluster.nodes[0].sample.room = with_disk(85);
     cluster.run(1);
     for node in &mut cluster.nodes {
-        node.sample.room = Room::DiskLow;
+        node.sample.room = with_disk(85);
     }
     cluster.run(30);
     for node in &cluster.nodes {
         assert_eq!(node.verdict.problems, [Problem::DiskLow]);
         assert_eq!(node.judge.probation, Duration::ZERO, "it had a penalty");
     }
-    cluster.nodes[0].sample.room = Room::Ample;
+    cluster.nodes[0].sample.room = with_disk(10);
     cluster.run(30);
     assert_eq!(cluster.handing_over(), NOBODY);
-    cluster.nodes[1].sample.room = Room::Ample;
+    cluster.nodes[1].sample.room = with_disk(10);
     cluster.run(3);
     assert_eq!(cluster.handing_over(), [2]);
     assert_eq!(cluster.refusing(), NOBODY);
 }
 
 #[test]
-fn a_leader_that_evicts_to_end_its_shortage_keeps_its_shards() {
+fn a_node_that_reaches_its_limit_just_before_the_others_keeps_its_shards() {
     let mut cluster = Cluster::new(3);
-    cluster.nodes[0].sample.room = Room::MemoryShort;
-    cluster.nodes[0].sample.is_making_room = true;
-    cluster.run(30);
-    assert_eq!(cluster.handing_over(), NOBODY);
-    cluster.nodes[0].sample.is_making_room = false;
-    cluster.run(3);
-    assert_eq!(cluster.handing_over(), [0]);
+    let mut handing_over = |used: [u64; 3]| {
+        for (node, used) in cluster.nodes.iter_mut().zip(used) {
+            node.sample.room = with_disk(used);
+        }
+        cluster.run(30);
+        cluster.handing_over()
+    };
+    assert_eq!(handing_over([80, 79, 76]), NOBODY);
+    assert_eq!(handing_over([80, 70, 70]), [0]);
 }
 
 #[test]

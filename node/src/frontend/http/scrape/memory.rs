@@ -17,6 +17,7 @@ pub(super) struct Memory {
     used: Gauge<u64, AtomicU64>,
     live: Gauge<u64, AtomicU64>,
     limit: Gauge<u64, AtomicU64>,
+    soft_limit: Gauge<u64, AtomicU64>,
     users: Family<[(&'static str, String); 2], Gauge<u64, AtomicU64>>,
     quotas: Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>,
     quotas_used: Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>,
@@ -41,9 +42,15 @@ impl Memory {
         );
         registry.register_with_unit(
             "memory_live",
-            "Memory that counts against the thresholds: what is used, less what new data can reuse",
+            "Memory that the node's data takes, which counts against the soft and the hard limit",
             Unit::Bytes,
             self.live.clone(),
+        );
+        registry.register_with_unit(
+            "memory_soft_limit",
+            "With so much data, the node refuses writes to large queues and namespaces; 0: unknown",
+            Unit::Bytes,
+            self.soft_limit.clone(),
         );
         registry.register_with_unit(
             "memory_largest_user",
@@ -84,11 +91,13 @@ impl Memory {
 
     pub(super) fn look_up(&self, node: Option<&NodeContext>) {
         if let Some(node) = node {
-            self.used.set(node.memory.used());
+            self.used.set(node.memory.resident());
             self.limit.set(node.memory.limit());
-            self.live.set(node.memory.live());
+            self.soft_limit.set(node.memory.soft_limit());
+            self.live.set(node.memory.counted());
             self.users.clear();
-            for user in node.memory.largest_users() {
+            let largest = node.memory.users().largest.clone();
+            for user in largest {
                 let labels = [("kind", user.kind.to_owned()), ("name", user.name)];
                 self.users.get_or_create(&labels).set(user.bytes);
             }

@@ -79,7 +79,7 @@ impl Session {
             "Memory" => {
                 let node = self.services.entry.resources().unwrap_or_default();
                 let sizes = [
-                    size_lines("used_memory", node.memory_bytes),
+                    size_lines("used_memory", node.memory_data_bytes),
                     size_lines("used_memory_rss", node.memory_bytes),
                     size_lines("maxmemory", node.memory_watermark_bytes),
                 ];

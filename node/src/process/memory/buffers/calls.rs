@@ -37,7 +37,7 @@ impl Buffers {
         let of_node = &self.pool().calls;
         // The original stands for the new call.
         let (own, all) = (Arc::strong_count(of_connection), Arc::strong_count(of_node));
-        let few = match self.0.is_exhausted() {
+        let few = match self.0.is_fuse_blown() {
             true => FEW_WHEN_EXHAUSTED,
             false => FEW,
         };

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Buffers, BuffersFull, LAST_RESORT, Ledger, SHORTAGE, SMALL_BYTES, SPARE};
+use super::{Buffers, BuffersFull, Ledger, SHORTAGE, SMALL_BYTES};
 
 /// How often a wait checks what wakes nobody: the limit, the memory in use, and the mailboxes.
 const RECHECK: Duration = Duration::from_millis(100);
@@ -119,12 +119,20 @@ impl BufferCharge {
         })
     }
 
-    /// Grows to this size for work that cannot wait, but can be refused without harm.
+    /// Grows to this size for work that cannot wait. A refusal makes slow clients give way, as a wait in line does.
     ///
     /// # Errors
     /// If neither the pool nor spare memory has room.
     pub fn grow_now(&mut self, bytes: usize) -> Result<(), BuffersFull> {
-        self.borrow(bytes, SPARE)
+        self.grow_if(bytes, |charge, ledger| {
+            let may = charge.may_borrow(ledger, bytes);
+            match (may, bytes <= SMALL_BYTES) {
+                (true, _) => {}
+                (false, true) => ledger.small_refused = Some(Instant::now()),
+                (false, false) => ledger.refused = Some(Instant::now()),
+            }
+            may
+        })
     }
 
     /// Grows to this size for messages on their way through the node. It leaves a quarter of the pool to what only
@@ -136,7 +144,7 @@ impl BufferCharge {
         self.grow_if(bytes, |charge, ledger| {
             let buffers = &charge.buffers;
             let total = charge.total(ledger, bytes);
-            let may = buffers.holds(total.saturating_add(buffers.capacity() / 4), LAST_RESORT)
+            let may = buffers.holds(total.saturating_add(buffers.capacity() / 4))
                 || charge.may_overdraw(ledger, bytes);
             if !may {
                 ledger.refused = Some(Instant::now());
@@ -151,7 +159,7 @@ impl BufferCharge {
     /// If the node is in danger, so that the buffer has to be dropped.
     pub fn cover(&mut self, bytes: usize) -> Result<(), BuffersFull> {
         self.set(self.bytes.min(bytes));
-        self.borrow(bytes, LAST_RESORT)
+        self.grow_now(bytes)
     }
 
     /// Changes the size, and waits its turn to grow. Cancel safe.
@@ -261,16 +269,16 @@ impl BufferCharge {
     fn has_turn(&self, ledger: &Ledger, bytes: usize) -> bool {
         let total = self.total(ledger, bytes);
         if bytes <= SMALL_BYTES {
-            return self.fits_small_reserve(ledger, bytes) || self.buffers.holds(total, SPARE);
+            return self.fits_small_reserve(ledger, bytes) || self.buffers.holds(total);
         }
         let is_alone = ledger.running <= self.own_count();
         total <= self.buffers.capacity() / 4 * 3
             || (is_alone && self.buffers.can_overdraw(bytes - self.bytes))
     }
 
-    fn may_borrow(&self, ledger: &Ledger, bytes: usize, percent: usize) -> bool {
+    fn may_borrow(&self, ledger: &Ledger, bytes: usize) -> bool {
         self.fits_small_reserve(ledger, bytes)
-            || self.buffers.holds(self.total(ledger, bytes), percent)
+            || self.buffers.holds(self.total(ledger, bytes))
             || self.may_overdraw(ledger, bytes)
     }
 
@@ -279,19 +287,6 @@ impl BufferCharge {
         let is_alone =
             bytes > self.counted_above && ledger.running + ledger.passive <= self.own_count() + 1;
         is_alone && self.buffers.can_overdraw(bytes - self.bytes)
-    }
-
-    /// A refusal makes slow clients give way, as a wait in line does.
-    fn borrow(&mut self, bytes: usize, percent: usize) -> Result<(), BuffersFull> {
-        self.grow_if(bytes, |charge, ledger| {
-            let may = charge.may_borrow(ledger, bytes, percent);
-            match (may, bytes <= SMALL_BYTES) {
-                (true, _) => {}
-                (false, true) => ledger.small_refused = Some(Instant::now()),
-                (false, false) => ledger.refused = Some(Instant::now()),
-            }
-            may
-        })
     }
 
     fn grow_if(

@@ -10,9 +10,7 @@ const LONG: Duration = Duration::from_secs(3_600);
 
 /// A pool of 12 % of `limit`, in a process that uses `used`.
 fn pool(limit: usize, used: usize) -> Buffers {
-    let memory = Arc::new(Memory::new(Some(limit as u64)));
-    memory.learn(used as u64, 0);
-    memory.buffers()
+    Memory::using((100 * used / limit) as u64).buffers()
 }
 
 fn holding(buffers: &Buffers, bytes: usize) -> BufferCharge {
@@ -121,7 +119,7 @@ async fn messages_wait_in_order_but_not_for_ever() {
     held.push(waiting.await);
     held.push(buffers.reserve(MIB).await);
     assert_eq!((buffers.used(), buffers.waiting()), (10 * MIB, 0));
-    buffers.0.learn(91 * MIB as u64, 0);
+    buffers.0.learn_resident(91 * MIB as u64);
     assert!(timeout(LONG / 60, buffers.reserve(MIB)).await.is_err());
     assert_eq!(buffers.waiting(), 0);
 }

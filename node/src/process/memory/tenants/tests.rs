@@ -24,20 +24,34 @@ fn name_of(user: MemoryUser) -> Option<Name> {
     }
 }
 
-/// A node of 1,000 MiB that is 78 % full: 40 MiB are left for queues and namespaces, and 80 for locks.
+/// A node that has 40 MiB left for small users.
 fn nearly_full() -> Memory {
     let memory = Memory::default();
-    memory.limit.store(1_000 * MIB, Ordering::Relaxed);
-    memory.learn(780 * MIB, 0);
+    memory.limit.store(1_024 * MIB, Ordering::Relaxed);
+    memory.state.store(680 * MIB, Ordering::Relaxed);
     memory
+}
+
+impl Memory {
+    fn admits_of(&self, user: MemoryUser, tenant: Option<&str>) -> bool {
+        let size = || self.users().judged_memory(user, tenant);
+        self.headroom().admits(size, 0)
+    }
+
+    fn refused(&self) -> Vec<MemoryUser> {
+        let all: Vec<_> = self.users().all().collect();
+        let all = all.into_iter();
+        all.filter(|user| !self.admits_of(*user, None)).collect()
+    }
 }
 
 /// Measures shard 1, whose sizes are given in MiB.
 fn measure(memory: &Memory, users: &[(MemoryUser, u64)], locks: &[(&str, u64)]) {
     let locks = locks.iter().map(|(it, mib)| ((*it).to_owned(), mib * MIB));
     let sizes = ShardSizes {
-        users: users.iter().map(|(user, mib)| (*user, mib * MIB)).collect(),
+        memory: users.iter().map(|(user, mib)| (*user, mib * MIB)).collect(),
         tenant_locks: locks.collect(),
+        ..ShardSizes::default()
     };
     let users = memory.tally(&BTreeMap::from([(ShardId(1), sizes)]), name_of);
     *memory.users.write() = users;
@@ -52,7 +66,7 @@ fn a_tenant_of_small_queues_is_refused_as_a_whole() {
     assert_eq!(memory.refused(), (1..=100).map(queue).collect::<Vec<_>>());
     assert!(!memory.admits_of(NEW, SHOP) && memory.admits_of(NEW, Some("bank")));
     assert!(memory.admits_of(MemoryUser::Locks, SHOP));
-    let largest = memory.largest_users();
+    let largest = memory.users().largest.clone();
     assert_eq!(largest[0].to_string(), "tenant shop (500 MiB)");
 }
 
@@ -67,6 +81,24 @@ fn one_large_queue_does_not_stop_the_small_ones_of_its_tenant() {
         &[],
     );
     assert_eq!(memory.refused(), [queue(1), queue(2), queue(3)]);
+}
+
+#[test]
+fn the_disk_has_its_own_sizes_and_locks_take_none_of_it() {
+    let sizes = ShardSizes {
+        memory: [1, 2, 3, 200].map(|id| (queue(id), 1)).into(),
+        disk: vec![
+            (queue(1), 500),
+            (queue(2), 30),
+            (queue(3), 20),
+            (queue(200), 7),
+        ],
+        ..ShardSizes::default()
+    };
+    let users = nearly_full().tally(&BTreeMap::from([(ShardId(1), sizes)]), name_of);
+    let judged = [queue(1), queue(3), queue(200)].map(|user| users.judged_disk(user, None));
+    assert_eq!(judged, [500, 50, 7]);
+    assert_eq!(users.judged_disk(MemoryUser::Locks, SHOP), 0);
 }
 
 #[test]
@@ -140,7 +172,7 @@ fn a_tenant_far_over_a_new_quota_has_a_reserve_to_drain() {
 fn a_node_without_the_meta_shard_asks_for_each_name_once() {
     let memory = Memory::default();
     let sizes = ShardSizes {
-        users: vec![(MemoryUser::Locks, 1), (queue(1), 1)],
+        memory: vec![(MemoryUser::Locks, 1), (queue(1), 1)],
         ..ShardSizes::default()
     };
     let shards = BTreeMap::from([(ShardId(1), sizes)]);

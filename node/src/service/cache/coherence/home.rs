@@ -56,12 +56,12 @@ pub use self::{
     limits::EVICTED_KEYS,
     transactions::Reservation,
 };
-use super::{Cache, agent::Agent, downlink::Downlinks, lease::NoRoom, now};
+use super::{Cache, agent::Agent, downlink::Downlinks, now};
 use crate::{
     cluster::router::Router,
     net::directory::Directory,
     process::long_lock::LongMutex,
-    replica::{Replica, proposer::Proposer, room::Room},
+    replica::{Replica, proposer::Proposer},
     service::{broker::Broker, cache::coherence::message::Letter},
 };
 
@@ -560,15 +560,6 @@ impl ShardHome {
         }
         let lease = Timing::surely(self.timing.agent_lease);
         sleep(Duration::from_millis(lease.0)).await;
-    }
-
-    /// Why nothing is to be written here that needs more room.
-    fn no_room(&self) -> Option<NoRoom> {
-        match self.replica.room() {
-            Room::Ample | Room::Tight => None,
-            Room::MemoryShort | Room::MemoryLow => Some(NoRoom::Memory),
-            Room::DiskLow => Some(NoRoom::Disk),
-        }
     }
 
     /// For how long the oldest recall has waited for an answer, or for the end of its holder's lease.

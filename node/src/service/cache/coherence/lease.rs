@@ -20,7 +20,7 @@ use lockstep_model::{
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::{now as read_clock, outbox::Outbox, reports::Reports};
-use crate::service::cache::coherence::message::Letter;
+use crate::{replica::room::NoRoom, service::cache::coherence::message::Letter};
 
 /// See the module.
 pub struct Lease {
@@ -51,15 +51,6 @@ pub struct Present {
     cut_off: Vec<NamespaceId>,
     /// None until the home of this term has told its time.
     clock: Option<HomeClock>,
-}
-
-/// Why nothing is written that needs more room.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoRoom {
-    /// The disk of the home's node is nearly full.
-    Disk,
-    /// Its memory, or this node's, is short.
-    Memory,
 }
 
 impl Present {

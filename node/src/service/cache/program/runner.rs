@@ -18,6 +18,7 @@ use lockstep_model::{
         memory::{commit::Commit, definition::MAX_BYTES, receipt::ProgramStatus},
         view::{Finished, Need, View},
     },
+    meta::NamespaceRecord,
     tenant,
 };
 use parking_lot::Mutex;
@@ -40,8 +41,9 @@ use crate::{
     process::{
         blocking::{block_in_place, block_in_place_if, poll_blocking},
         long_lock::LongMutex,
-        memory::{MemoryReservation, MemoryUser, QuotaUse, Shortage},
+        memory::{Loan, MemoryUser, QuotaUse, Shortage, StateClaim},
     },
+    replica::{admission::Growth, room::NoRoom},
     service::{
         broker::{Broker, DatabaseId},
         cache::{
@@ -49,8 +51,6 @@ use crate::{
                 agent::CallError,
                 events::Events,
                 home::{Claim, Reservation, ShardHome},
-                lease::NoRoom,
-                reserve::Reserve,
             },
             convert,
         },
@@ -63,6 +63,8 @@ use crate::{
 const MAX_BATCH_BYTES: usize = 2 << 20;
 /// The same in time: others wait for its keys.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(50);
+/// While the shard has ample room, a program that writes less is not weighed: the next measurement comes soon enough.
+const WEIGHED_BYTES: usize = 64 << 10;
 /// A large write that still lacks memory so shortly before its deadline is refused, so that its client learns why.
 const LAST_ATTEMPT: Duration = Duration::from_secs(1);
 
@@ -83,13 +85,15 @@ struct Batch {
     execution: Execution,
     /// None in a namespace without a limit.
     budget: Option<Budget>,
-    no_room: Option<NoRoom>,
+    has_ample_room: bool,
+    /// What its programs add to the state.
+    claim: StateClaim,
     /// Set if its tenant has used up its quota.
     quota: Option<QuotaUse>,
     /// Written, or in replies.
     bytes: usize,
     /// For the copies of its large writes.
-    memory: Vec<MemoryReservation>,
+    loans: Vec<Loan>,
     held: Held,
     receipts: Receipts,
 }
@@ -207,10 +211,11 @@ impl Runner {
         }
         let batch = Batch {
             budget: (definition.max_bytes < MAX_BYTES).then(|| self.account.open(home)),
-            no_room: home.no_room_for(namespace, tenant),
+            has_ample_room: home.room().is_ample(),
+            claim: home.node_memory().claim(),
             quota: home.quota_stopping(namespace, tenant),
             bytes: 0,
-            memory: Vec::new(),
+            loans: Vec::new(),
             held: Held::new(self.database),
             receipts: Receipts::new(home.reply_room()),
             execution: Execution::new(source, reservation, Arc::clone(&self.commits), events),
@@ -290,17 +295,19 @@ pub(super) fn failure_of(proposed: Result<Reply, RequestError>) -> Option<Failur
     }
 }
 
-/// True if the present program is admitted although its shard has no room.
-fn fits(home: &ShardHome, no_room: NoRoom, view: &View) -> bool {
-    match (no_room, view.memory_need()) {
-        (NoRoom::Disk, _) => !view.needs_room(),
-        (NoRoom::Memory, Need::Nothing) => true,
-        (NoRoom::Memory, Need::Reserve(bytes)) if view.needs_room() || view.has_delivered() => {
-            home.has_reserve(Reserve::Workers, bytes)
-        }
-        (NoRoom::Memory, Need::Reserve(bytes)) => home.has_reserve(Reserve::Ttls, bytes),
-        (NoRoom::Memory, Need::Room) => false,
+/// The bytes of memory that the present program adds to a namespace, if its shard has room for them.
+fn weigh(home: &ShardHome, record: &NamespaceRecord, view: &View) -> Result<u64, NoRoom> {
+    let (namespace, tenant) = (record.namespace, tenant::of_name(record.name.as_str()));
+    if view.needs_room() && !home.has_disk_for(namespace, tenant) {
+        return Err(NoRoom::Disk);
     }
+    let (growth, bytes) = match view.memory_need() {
+        Need::Nothing => return Ok(0),
+        Need::Reserve(bytes) => (Growth::Drain(bytes), bytes),
+        Need::Room(bytes) => (Growth::Data(bytes), bytes),
+    };
+    let fits = home.has_memory_for(namespace, tenant, growth);
+    fits.then_some(bytes).ok_or(NoRoom::Memory)
 }
 
 /// What the present program adds to the log entry. Nothing if it only removes, which a full node must accept.
@@ -316,7 +323,7 @@ fn drains(quota: &QuotaUse, view: &View) -> bool {
     match view.memory_need() {
         Need::Nothing | Need::Reserve(0) => true,
         Need::Reserve(bytes) => quota.has_reserve(bytes),
-        Need::Room => false,
+        Need::Room(_) => false,
     }
 }
 
@@ -371,7 +378,7 @@ impl Batch {
     /// Patches take memory, so a program that is admitted only if it does not grow puts whole strings. Without `one_shard`,
     /// a namespace might get a Redis behind it, which is sent bodies as they are.
     fn may_patch(&self) -> bool {
-        self.execution.source.one_shard && self.no_room.is_none() && self.quota.is_none()
+        self.execution.source.one_shard && self.has_ample_room && self.quota.is_none()
     }
 
     /// The answer for a program that must not run. An attempt that is under way is not seen here: the state machine
@@ -431,14 +438,14 @@ impl Batch {
             let over = OverQuota::new(MemoryUser::Namespace(record.namespace), quota);
             return Err(Failure::Refused(over.fault()));
         }
-        let no_room = self.no_room.filter(|it| !fits(home, *it, view));
         let refuse = |why: NoRoom| {
             let fault = convert::no_room(home.node_memory(), record, home.shard(), why);
             Failure::Refused(fault)
         };
-        if let Some(why) = no_room {
-            return Err(refuse(why));
-        }
+        let growth = match self.has_ample_room && view.written_bytes() < WEIGHED_BYTES {
+            true => 0,
+            false => weigh(home, record, view).map_err(refuse)?,
+        };
         let reserved = match home.reserve_entry(stored_bytes(view)) {
             Ok(reserved) => reserved,
             Err(Shortage::Passing) if Instant::now() + LAST_ATTEMPT < task.deadline => {
@@ -446,12 +453,10 @@ impl Batch {
             }
             Err(Shortage::Passing | Shortage::Lasting) => return Err(refuse(NoRoom::Memory)),
         };
-        if !home.admit_copies(view.copied_bytes()) {
-            return Err(refuse(NoRoom::Memory));
-        }
         match self.budget.as_mut().map(|it| it.spend(view.growth())) {
             None | Some(Ok(())) => {
-                self.memory.extend(reserved);
+                self.loans.extend(reserved);
+                self.claim.add(growth);
                 Ok(())
             }
             Some(Err(Short::ForNow)) => Err(Failure::NotDone),

@@ -1,4 +1,4 @@
-//! Charges the heap of the running script to the node's pool of buffers, and reserves its memory.
+//! Charges the heap of the running script to the node's pool of buffers, and borrows its memory.
 //!
 //! One heap is bounded, but every database that a node leads may run a script at the same time.
 //!
@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use crate::process::memory::{BufferCharge, MemoryReservation};
+use crate::process::memory::{BufferCharge, Loan};
 
 /// A heap of up to this size is not charged. Ordinary scripts stay far below it.
 const FREE_BYTES: usize = 4 << 20;
@@ -18,7 +18,7 @@ pub(super) struct HeapCharge {
     /// None between two scripts, and where there is no pool.
     charge: RefCell<Option<BufferCharge>>,
     /// The pool lends memory that a full node does not have. None until the heap is large.
-    reservation: RefCell<Option<MemoryReservation>>,
+    loan: RefCell<Option<Loan>>,
     was_refused: Cell<bool>,
 }
 
@@ -33,9 +33,9 @@ impl HeapCharge {
             && let Some(charge) = self.charge.borrow_mut().as_mut()
         {
             let bytes = bytes.next_multiple_of(STEP_BYTES);
-            let mut reservation = self.reservation.borrow_mut();
-            let reservation = reservation.get_or_insert_with(|| charge.buffers().reservation());
-            if !reservation.grow((bytes - FREE_BYTES) as u64) || charge.cover(bytes).is_err() {
+            let mut loan = self.loan.borrow_mut();
+            let loan = loan.get_or_insert_with(|| charge.buffers().loan());
+            if loan.grow((bytes - FREE_BYTES) as u64).is_err() || charge.cover(bytes).is_err() {
                 self.was_refused.set(true);
             }
         }
@@ -45,7 +45,7 @@ impl HeapCharge {
     /// Ends the charge. True if the script was stopped for it.
     pub(super) fn end(&self) -> bool {
         *self.charge.borrow_mut() = None;
-        *self.reservation.borrow_mut() = None;
+        *self.loan.borrow_mut() = None;
         self.was_refused.take()
     }
 }

@@ -12,7 +12,7 @@ use lockstep_model::cache::{
 
 use super::{Agent, MAX_WAITING_BYTES, SEGMENTS};
 use crate::{
-    process::memory::{Memory, Share},
+    process::memory::Memory,
     service::cache::coherence::{
         lines::{Segment, Slot},
         now,
@@ -31,8 +31,8 @@ const WAITING_PART: u64 = 32;
 const LARGE_BYTES: usize = 1 << 10;
 
 impl Agent {
-    /// Fits the lines into what the node's memory leaves them, and drops those of deleted namespaces.
-    pub fn fit(self: &Arc<Self>, memory: &Memory, share: &mut Share) {
+    /// Fits the lines into so many bytes, and drops those of deleted namespaces. Returns how many they take.
+    pub fn fit(self: &Arc<Self>, memory: &Memory, room: u64) -> u64 {
         let mut lines = 0;
         for segment in &self.segments {
             let (count, is_purging) = {
@@ -46,18 +46,15 @@ impl Agent {
                 self.give_back(&mut segment, purged);
             }
         }
-        if memory.limit() == 0 {
-            return;
-        }
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-        let max_waiting = bytes(memory.limit() / WAITING_PART).min(MAX_WAITING_BYTES);
+        let max_waiting = bytes(memory.budgets().total / WAITING_PART).min(MAX_WAITING_BYTES);
         self.max_waiting.store(max_waiting, Ordering::Relaxed);
         self.unread.fit(memory);
         let used = self.room.used();
-        let capacity = bytes(share.capacity(memory.limit(), memory.used(), used as u64));
         let least = used.saturating_sub((used / lines.max(1)).saturating_mul(MAX_SHRUNK));
-        self.room.resize(capacity.max(least));
+        self.room.resize(bytes(room).max(least));
         self.sweep_to(self.room.capacity());
+        self.room.used() as u64
     }
 
     /// Bytes that lines may take now.

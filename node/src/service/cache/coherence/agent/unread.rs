@@ -50,10 +50,9 @@ impl Unread {
         }
     }
 
-    /// Allows half of the memory that would be left without them: encoding a value copies it.
+    /// Allows half of the memory that buffers may borrow: encoding a value copies it.
     pub(super) fn fit(&self, memory: &Memory) {
-        let left = memory.spare() + self.bytes.load(Relaxed) as u64;
-        let most = (left / 2).max(memory.limit() / PART);
+        let most = (memory.spare() / 2).max(memory.budgets().total / PART);
         self.most
             .store(usize::try_from(most).unwrap_or(usize::MAX), Relaxed);
     }

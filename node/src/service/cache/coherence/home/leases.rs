@@ -19,10 +19,7 @@ use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use tokio::time::{Instant, timeout_at};
 
 use super::ShardHome;
-use crate::{
-    replica::role::RoleWatch,
-    service::cache::coherence::{lease::NoRoom, now},
-};
+use crate::{replica::role::RoleWatch, replica::room::NoRoom, service::cache::coherence::now};
 
 /// How long the renewal of an open lease waits for the shard's usual traffic to confirm the leader. So all agents together
 /// cause at most eight extra heartbeats a second.
@@ -115,7 +112,7 @@ impl ShardHome {
             term,
             is_renewed,
             time: self.replica.time.now(),
-            no_room: self.no_room(),
+            no_room: self.replica.room().shortage(),
             full: self.full(known),
             cut_off: self.savers.cut_off(known),
             ..Renewed::default()

@@ -23,16 +23,16 @@ use super::ShardHome;
 use crate::{
     process::{
         long_lock::LongMutex,
-        memory::{MemoryReservation, MemoryUser, QuotaUse, Shortage},
+        memory::{Loan, MemoryUser, QuotaUse, Shortage},
     },
-    replica::room::Room,
-    service::cache::coherence::{lease::NoRoom, now, reserve::Reserve},
+    replica::{admission::Growth, room::Room},
+    service::cache::coherence::now,
 };
 
 /// Percent of the node's memory that the patches of a shard may take. It is small, because only a write of a string frees them.
 const PATCH_PERCENT: u64 = 1;
-/// The same on a node whose limit is unknown.
-const PATCH_BYTES_WITHOUT_LIMIT: u64 = 16 << 20;
+/// A shard's stored replies take one part in so many of the state's headroom: the log and snapshots copy each several times.
+const REPLIES_PARTS: u64 = 4;
 
 /// Keys that the homes on this node have evicted, since the start.
 pub static EVICTED_KEYS: AtomicU64 = AtomicU64::new(0);
@@ -113,12 +113,7 @@ impl ShardHome {
             let mut victims = Vec::new();
             for namespace in memory.evicting() {
                 if let Some(lru) = state.lru(memory, namespace) {
-                    let pressure = self.pressure(namespace);
-                    // A small namespace evicts only for its quota, which ends no shortage of the node.
-                    if pressure == Pressure::Short && !self.is_small(namespace, None) {
-                        self.node_memory().note_eviction();
-                    }
-                    lru.set_pressure(memory, pressure);
+                    lru.set_pressure(memory, self.pressure(namespace));
                     lru.shrink(memory);
                 }
                 victims.extend(state.victims(memory, namespace));
@@ -143,23 +138,17 @@ impl ShardHome {
         });
     }
 
-    /// False if this node has no memory for copies of so many bytes. One short command could otherwise end every replica.
-    #[must_use]
-    pub fn admit_copies(&self, bytes: u64) -> bool {
-        bytes == 0 || self.replica.node_memory().claim(bytes)
-    }
-
     /// Reserves memory for the log entry of a program that has stored so many bytes.
     ///
     /// # Errors
     /// If the entry is large, and does not fit.
-    pub fn reserve_entry(&self, bytes: usize) -> Result<Option<MemoryReservation>, Shortage> {
+    pub fn reserve_entry(&self, bytes: usize) -> Result<Option<Loan>, Shortage> {
         self.replica.reserve_entry(bytes)
     }
 
     /// This node's memory.
     #[must_use]
-    pub fn node_memory(&self) -> &crate::process::memory::Memory {
+    pub fn node_memory(&self) -> &Arc<crate::process::memory::Memory> {
         self.replica.node_memory()
     }
 
@@ -172,36 +161,41 @@ impl ShardHome {
     /// Bytes by which the patches of this shard's strings may grow.
     #[must_use]
     pub fn patch_room(&self) -> u64 {
-        let most = match self.node_memory().limit() {
-            _ if self.saves_memory() => return 0,
-            0 => PATCH_BYTES_WITHOUT_LIMIT,
-            limit => limit / 100 * PATCH_PERCENT,
-        };
+        if self.saves_memory() {
+            return 0;
+        }
+        let most = self.node_memory().budgets().share(PATCH_PERCENT);
         most.saturating_sub(self.memory(Memory::patch_bytes).unwrap_or(most))
     }
 
-    /// Bytes by which this shard's stored replies may grow.
+    /// Bytes by which this shard's stored replies may grow. Small databases get some on a full node too.
     #[must_use]
     pub fn reply_room(&self) -> usize {
-        let most = usize::try_from(self.node_memory().room_for_replies()).unwrap_or(usize::MAX);
+        let memory = self.node_memory();
+        let most = (memory.headroom().soft / REPLIES_PARTS).max(memory.budgets().share(1));
+        let most = usize::try_from(most).unwrap_or(usize::MAX);
         most.saturating_sub(self.memory(Memory::reply_bytes).unwrap_or(most))
     }
 
-    /// True if a namespace takes so little memory that it may grow while others may not.
-    fn is_small(&self, namespace: NamespaceId, tenant: Option<&str>) -> bool {
-        let (memory, user) = (self.replica.node_memory(), MemoryUser::Namespace(namespace));
-        self.replica.room().spares(memory, user, tenant)
+    /// What the shard's voters have left.
+    #[must_use]
+    pub fn room(&self) -> Room {
+        self.replica.room()
     }
 
     pub(super) fn pressure(&self, namespace: NamespaceId) -> Pressure {
-        let memory = self.replica.node_memory();
-        let of_node = match self.no_room() {
-            _ if self.is_small(namespace, None) => Pressure::None,
-            Some(NoRoom::Memory) => Pressure::Short,
-            // A home needs more than other replicas, so it can be short alone.
-            _ if memory.is_short() => Pressure::Short,
-            _ if memory.demands_eviction() => Pressure::Scarce,
-            Some(NoRoom::Disk) | None => Pressure::None,
+        let (memory, headroom) = (self.replica.node_memory(), self.room().memory);
+        let size = || {
+            memory
+                .users()
+                .judged_memory(MemoryUser::Namespace(namespace), None)
+        };
+        let of_node = if !headroom.admits(size, 0) {
+            Pressure::Short
+        } else if !headroom.looking_ahead().admits(size, 0) {
+            Pressure::Scarce
+        } else {
+            Pressure::None
         };
         let quota = memory.quota_of(MemoryUser::Namespace(namespace), None);
         let has_reached = |percent| quota.as_ref().is_some_and(|it| it.has_reached(percent));
@@ -214,17 +208,30 @@ impl ShardHome {
         }
     }
 
-    /// Why a namespace must not store more. One that makes up for its writes by evicting needs no memory.
+    /// True if a namespace may grow in memory. One that makes up for its writes by evicting counts as draining.
     #[must_use]
-    pub fn no_room_for(&self, namespace: NamespaceId, tenant: Option<&str>) -> Option<NoRoom> {
-        let has_memory = || {
-            let is_short = self.replica.room() == Room::MemoryShort;
-            self.is_small(namespace, tenant)
-                || (self.evicts_for_memory(namespace, is_short)
-                    && !self.replica.node_memory().is_exhausted())
-        };
-        self.no_room()
-            .filter(|why| *why != NoRoom::Memory || !has_memory())
+    pub fn has_memory_for(
+        &self,
+        namespace: NamespaceId,
+        tenant: Option<&str>,
+        growth: Growth,
+    ) -> bool {
+        let (room, of) = (self.room(), (MemoryUser::Namespace(namespace), tenant));
+        let admits = |growth| room.has_memory_for(self.node_memory(), of, growth);
+        admits(growth)
+            || match growth {
+                Growth::Data(bytes) => {
+                    admits(Growth::Drain(bytes.max(1))) && self.evicts_for_memory(namespace, true)
+                }
+                Growth::Drain(_) => false,
+            }
+    }
+
+    /// True if a namespace may store more on the disk.
+    #[must_use]
+    pub fn has_disk_for(&self, namespace: NamespaceId, tenant: Option<&str>) -> bool {
+        let of = (MemoryUser::Namespace(namespace), tenant);
+        self.room().has_disk_for(self.node_memory(), of)
     }
 
     /// The quota that stops a namespace, unless it makes up for its writes by evicting.
@@ -251,24 +258,18 @@ impl ShardHome {
     }
 
     /// Those of these namespaces whose agents are to store nothing: they are at their limit, or they are refused for
-    /// their memory. An agent can tell by itself whether a quota stops one that does not evict.
+    /// their size. An agent can tell by itself whether a quota stops one that does not evict.
     pub(super) fn full(&self, namespaces: &[NamespaceId]) -> HashSet<NamespaceId> {
         let is_full = |namespace: &NamespaceId| {
             let read = |memory: &Memory| (memory.evicts(*namespace), memory.is_full(*namespace));
-            let no_room = self.no_room_for(*namespace, None);
+            let has_room = self.has_disk_for(*namespace, None)
+                && self.has_memory_for(*namespace, None, Growth::Data(0));
             match self.memory(read).unwrap_or_default() {
-                (true, _) => no_room.is_some() || self.quota_stopping(*namespace, None).is_some(),
-                (false, is_full) => is_full || no_room == Some(NoRoom::Memory),
+                (true, _) => !has_room || self.quota_stopping(*namespace, None).is_some(),
+                (false, is_full) => is_full || !has_room,
             }
         };
         namespaces.iter().copied().filter(is_full).collect()
-    }
-
-    /// True if a write that is no plain addition may take so many more bytes, although memory is short.
-    #[must_use]
-    pub fn has_reserve(&self, reserve: Reserve, bytes: u64) -> bool {
-        self.replica.room() == Room::MemoryShort
-            && reserve.covers(self.replica.node_memory(), bytes)
     }
 
     /// An agent has used keys, in this order.
