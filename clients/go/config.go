@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"os"
@@ -18,6 +19,8 @@ const (
 	defaultPort           = "7402"
 	defaultGRPCPort       = "7400"
 	defaultRequestTimeout = 10 * time.Second
+	// maxFileBytes bounds the files of certificates, keys and tokens, as in lockstepctl.
+	maxFileBytes = 16 << 20
 )
 
 // Config says how to reach a cluster.
@@ -85,7 +88,7 @@ func httpEndpoints(grpc []string) (endpoints []string) {
 // LoadTLS makes a TLS configuration of PEM files. certFile and keyFile may both be empty; otherwise they are read for
 // each new connection, so the certificate can be renewed.
 func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
-	pem, err := os.ReadFile(caFile)
+	pem, err := readFile(caFile)
 	if err != nil {
 		return nil, fmt.Errorf("lockstep: cannot read the cluster's CA: %w", err)
 	}
@@ -97,7 +100,7 @@ func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 		return config, nil
 	}
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(certFile, keyFile)
+		pair, err := loadKeyPair(certFile, keyFile)
 		if err != nil {
 			return nil, fmt.Errorf("lockstep: cannot load the client's certificate and key: %w", err)
 		}
@@ -109,6 +112,32 @@ func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	return config, nil
 }
 
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	certificate, err := readFile(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readFile(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certificate, key)
+}
+
+// readFile is os.ReadFile with a limit, which also holds for a pipe or a device.
+func readFile(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	data, err := io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	if len(data) > maxFileBytes {
+		return nil, fmt.Errorf("%q is larger than the limit of %d MiB: check that it is the right file", path, maxFileBytes>>20)
+	}
+	return data, err
+}
+
 // token returns the bearer token, or "" if there is none. No error shows it.
 func (c *Config) token() (string, error) {
 	token, source := strings.TrimSpace(c.Token), "Token"
@@ -116,7 +145,7 @@ func (c *Config) token() (string, error) {
 	case c.Token != "" && c.TokenFile != "":
 		return "", errors.New("lockstep: set either Token or TokenFile, not both")
 	case c.TokenFile != "":
-		text, err := os.ReadFile(c.TokenFile)
+		text, err := readFile(c.TokenFile)
 		if err != nil {
 			return "", fmt.Errorf("lockstep: cannot read the token: %w", err)
 		}

@@ -43,6 +43,19 @@ func TestEndpointsAreChecked(t *testing.T) {
 	}
 }
 
+func TestAFileWithoutAnEndIsRefused(t *testing.T) {
+	empty := write(filepath.Join(t.TempDir(), "empty"), "")
+	_, token := NewClient(Config{Endpoints: []string{"node-1"}, TokenFile: "/dev/zero"})
+	_, authority := LoadTLS("/dev/zero", "", "")
+	_, certificate := loadKeyPair("/dev/zero", empty)
+	_, key := loadKeyPair(empty, "/dev/zero")
+	for _, err := range []error{token, authority, certificate, key} {
+		if err == nil || !strings.Contains(err.Error(), `"/dev/zero" is larger than the limit of 16 MiB`) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
 func TestHTTPEndpointsFollowFromThoseOfGRPC(t *testing.T) {
 	t.Setenv("LOCKSTEP_HTTP_ENDPOINTS", "")
 	t.Setenv("LOCKSTEP_CA", "")

@@ -1,9 +1,13 @@
 //! The command line of `lockstep-node`: runs a node, or asks one for its health.
 
-use std::{io::Write as _, process::ExitCode, time::Duration};
+use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
+use lockstep_text_io::{
+    log::{EscapedFields, EscapedJson},
+    stderr,
+};
 use rustix::fs::Mode;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -71,7 +75,8 @@ enum Command {
 #[must_use]
 pub fn main(commit: &str) -> ExitCode {
     build_info::set_commit(commit);
-    let result = match Arguments::parse().command {
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| stderr::exit_with_usage(&error));
+    let result = match arguments.command {
         Command::Serve(flags) => serve(&flags),
         Command::Health(flags) => health(&flags),
         Command::Recover(asked) => recover(&asked),
@@ -81,8 +86,7 @@ pub fn main(commit: &str) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // If this write fails, there is nowhere left to report it.
-            let _ = writeln!(std::io::stderr(), "lockstep-node: {error:#}");
+            stderr::say(format_args!("lockstep-node: {error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -112,13 +116,19 @@ fn start_logging(config: &Config) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(&config.log)
         .with_context(|| format!("log: {:?} is not a valid tracing filter", config.log))?;
     let filter = filter.and(Thinned::default());
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer();
     let lines = match config.log_format {
         LogFormat::Text => lines
-            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .fmt_fields(EscapedFields)
+            .with_writer(io::stderr)
+            .with_ansi(io::IsTerminal::is_terminal(&io::stderr()))
             .with_filter(filter)
             .boxed(),
-        LogFormat::Json => lines.json().with_filter(filter).boxed(),
+        LogFormat::Json => lines
+            .json()
+            .with_writer(|| EscapedJson(io::stderr()))
+            .with_filter(filter)
+            .boxed(),
     };
     tracing_subscriber::registry().with(lines).init();
     Ok(())

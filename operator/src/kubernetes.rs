@@ -3,11 +3,13 @@
 //! Invariant: a request is sent once. Whatever fails is decided anew from what is there by then: an eviction that was
 //! repeated for minutes could take a pod after its shard has lost another.
 
-use std::env;
+use std::{env, io, os::unix::fs::FileTypeExt as _, path::Path};
 
+use anyhow::bail;
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
-use kube::{Client, Config};
+use kube::{Client, Config, config::Kubeconfig};
+use lockstep_text_io::file;
 
 /// A client that retries nothing.
 ///
@@ -16,6 +18,35 @@ use kube::{Client, Config};
 pub fn client(mut config: Config) -> kube::Result<Client> {
     config.default_retry = false;
     Client::try_from(config)
+}
+
+/// Reads a kubeconfig, which may be a pipe. kube alone would read a file of any size.
+///
+/// # Errors
+/// If it is missing, too large or malformed.
+pub fn read_kubeconfig(path: &Path) -> anyhow::Result<Kubeconfig> {
+    let text = file::read(path)?;
+    Ok(match path.is_file() {
+        // Only this resolves the relative paths in it.
+        true => Kubeconfig::read_from(path)?,
+        false => Kubeconfig::from_yaml(&text)?,
+    })
+}
+
+/// Checks the files of `KUBECONFIG` before kube reads them. A pipe can be read only once, so it is left to kube.
+///
+/// # Errors
+/// If one is too large.
+pub fn check_kubeconfig_sizes() -> anyhow::Result<()> {
+    for path in env::split_paths(&env::var_os("KUBECONFIG").unwrap_or_default()) {
+        if path.metadata().is_ok_and(|it| !it.file_type().is_fifo())
+            && let Err(error) = file::read_bytes(&path, file::MAX_MIB)
+            && error.kind() == io::ErrorKind::FileTooLarge
+        {
+            bail!("KUBECONFIG: {} cannot be read: {error}", path.display());
+        }
+    }
+    Ok(())
 }
 
 /// An error for conditions and events. kube would add the API server's whole answer in Rust's debug format.

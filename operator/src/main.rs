@@ -9,6 +9,7 @@ use lockstep_operator::{
     telemetry::{self, Telemetry},
     transfer,
 };
+use lockstep_text_io::stderr;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -47,7 +48,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let result = match Arguments::parse().command {
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| stderr::exit_with_usage(&error));
+    let result = match arguments.command {
         Command::Run { options, telemetry } => serve(*options, &telemetry),
         Command::Crd {
             reference: true, ..
@@ -58,8 +60,7 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Nowhere is left to report a failure of this write.
-            let _ = writeln!(std::io::stderr(), "lockstep-operator: {error:#}");
+            stderr::say(format_args!("lockstep-operator: {error:#}"));
             ExitCode::FAILURE
         }
     }

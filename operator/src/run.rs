@@ -77,6 +77,7 @@ pub async fn run(options: Options, stop: CancellationToken) -> anyhow::Result<()
         .with_context(|| format!("cannot listen on {} for health checks", options.http_listen))?;
     let health = Arc::new(Health::default());
     let server = tokio::spawn(http::serve(listener, Arc::clone(&health), stop.clone()));
+    kubernetes::check_kubeconfig_sizes()?;
     let config = Config::infer()
         .await
         .context("no Kubernetes API server is configured")?;

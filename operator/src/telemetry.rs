@@ -7,6 +7,7 @@
 use std::{io::IsTerminal as _, time::Duration};
 
 use anyhow::Context as _;
+use lockstep_text_io::log::{EscapedFields, EscapedJson};
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::{SpanExporter, WithExportConfig as _};
 use opentelemetry_sdk::{
@@ -77,11 +78,13 @@ impl Telemetry {
                 .with_tracer(provider.tracer(OURS))
                 .with_filter(Targets::new().with_target(OURS, tracing::Level::INFO))
         });
-        let lines = tracing_subscriber::fmt::layer::<Registry>().with_writer(std::io::stderr);
+        let lines = tracing_subscriber::fmt::layer::<Registry>();
         let lines = if options.log_json {
             let lines = lines.json().with_current_span(false).with_span_list(false);
+            let lines = lines.with_writer(|| EscapedJson(std::io::stderr()));
             lines.with_filter(filter).boxed()
         } else {
+            let lines = lines.fmt_fields(EscapedFields).with_writer(std::io::stderr);
             let lines = lines.with_ansi(std::io::stderr().is_terminal());
             lines.with_filter(filter).boxed()
         };

@@ -105,7 +105,8 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
                     let words = format!("{path} holds no backup, so the cluster starts empty");
                     return Ok(writeln!(std::io::stdout(), "{words}")?);
                 };
-                writeln!(std::io::stdout(), "the latest backup is {found}")?;
+                let name = lockstep_model::text::printable(found.as_ref());
+                writeln!(std::io::stdout(), "the latest backup is {name}")?;
                 path = found;
             }
             restore(

@@ -34,6 +34,17 @@ const CONTENT: u8 = 1;
 /// Largest record, compressed or not: a page of keys, of which the last has the largest value.
 const MAX_RECORD_BYTES: u32 = 20 << 20;
 
+/// Copies a backup. Of anything else it copies only the start, by which a [`Reader`] refuses it: the rest may be endless.
+pub(crate) fn copy_if_backup(mut input: impl Read, output: &mut impl Write) -> io::Result<()> {
+    let (mut start, length) = (Vec::new(), sealed::MAGIC.len() as u64);
+    input.by_ref().take(length).read_to_end(&mut start)?;
+    output.write_all(&start)?;
+    if start.starts_with(&MAGIC) || start == sealed::MAGIC {
+        io::copy(&mut input, output)?;
+    }
+    Ok(())
+}
+
 /// What a file is made of.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Record {

@@ -54,8 +54,7 @@ fn main() -> ExitCode {
                 let words = words.trim_start_matches("error: ").trim_end();
                 Output::new(Format::Json).error(&Failure::Usage(words.to_owned()));
             } else {
-                // Nothing can be done about a standard error that is closed.
-                let _unwritten = error.print();
+                lockstep_text_io::stderr::print_usage(&error);
             }
             return if asked_for {
                 ExitCode::SUCCESS

@@ -9,7 +9,8 @@ use std::{
     io::{self, IsTerminal as _, Write as _},
 };
 
-use lockstep_model::text::{is_control, printable};
+use lockstep_model::text::{excerpt, is_control, printable_json};
+use lockstep_text_io::log::json_line;
 use serde::Serialize;
 use serde_json::json;
 
@@ -70,7 +71,7 @@ impl Output {
             return self.write_bytes(data);
         }
         let text = String::from_utf8_lossy(data).replace("\r\n", "\n");
-        self.write(&escape(&text, |c| c.escape_default().to_string()))
+        self.write(&escape(&text))
     }
 
     fn write_bytes(&self, bytes: &[u8]) -> Result<(), Failure> {
@@ -130,8 +131,8 @@ impl Output {
     /// Writes one line to standard error.
     fn tell(&self, words: &str, document: &serde_json::Value) {
         let line = match self.format {
-            Format::Table => format!("lockstepctl: {}\n", printable(words)),
-            Format::Json => json_text(&document.to_string()),
+            Format::Table => format!("lockstepctl: {}\n", excerpt(words)),
+            Format::Json => json_line(&document.to_string()),
         };
         // Nothing can be done about a standard error that is closed.
         let _unwritten = io::stderr().lock().write_all(line.as_bytes());
@@ -140,15 +141,15 @@ impl Output {
 
 /// The same JSON with a final newline, and with the control characters escaped that JSON allows as they are.
 fn json_text(json: &str) -> String {
-    escape(json, |c| format!("\\u{:04x}", u32::from(c))) + "\n"
+    printable_json(json) + "\n"
 }
 
 /// Escapes control characters other than newline and tab.
-fn escape(text: &str, escaped: fn(char) -> String) -> String {
+fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len() + 1);
     for c in text.chars() {
         if is_control(c) && !matches!(c, '\n' | '\t') {
-            safe.push_str(&escaped(c));
+            safe.extend(c.escape_default());
         } else {
             safe.push(c);
         }

@@ -1,14 +1,15 @@
 //! Reads the text files that people give this program: passwords, certificates and keys.
 //!
-//! Invariant: how an editor saved a file makes no difference; see [`lockstep_model::text`].
+//! Invariants: those of [`lockstep_text_io::file`].
 
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
 use lockstep_model::text;
+use lockstep_text_io::file::{MAX_MIB, read_bytes};
 
 /// The text of a file. One with PEM blocks is tidied as their parsers need it.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
-    let bytes = fs::read(path)?;
+    let bytes = read_bytes(path, MAX_MIB)?;
     let pem = text::decode_pem(&bytes).map_err(io::Error::other)?;
     if pem.contains("-----BEGIN ") {
         return Ok(pem);

@@ -115,6 +115,9 @@ def test_a_wrong_file_is_named(secure: Cluster, pki: Path) -> None:
         ({"token_file": pki / "ca.crt"}, "must have one token"),
         ({"certificate": pki / "ops/tls.crt", "key": pki / "ops/tls.crt"}, "has no private key"),
         ({"certificate": pki / "ops/tls.crt", "key": pki / "node-1/tls.key"}, "do not fit"),
+        ({"authority": "/dev/zero"}, "/dev/zero is larger than the limit of 16 MiB"),
+        ({"token_file": "/dev/zero"}, "/dev/zero is larger than the limit of 16 MiB"),
+        ({"certificate": pki / "ops/tls.crt", "key": "/dev/zero"}, "/dev/zero is larger than the limit of 16 MiB"),
     ]:
         with pytest.raises(lockstep.InvalidArgumentError, match=words):
             lockstep.connect(*secure.endpoints, **{"authority": pki / "ca.crt", **files})

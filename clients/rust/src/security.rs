@@ -4,14 +4,14 @@
 //! need no restart. A secret is never shown.
 
 use std::{
-    fmt, fs, io,
+    fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
-use lockstep_model::text::{self, NotText};
+use lockstep_text_io::file as text_file;
 use parking_lot::Mutex;
 use rustls::{
     CertificateError, RootCertStore,
@@ -117,7 +117,8 @@ impl Security {
         let mut config = match &self.own {
             None => builder.with_no_client_auth(),
             Some((path, key)) => {
-                let secret = PrivateKeyDer::from_pem_slice(read(key, text::decode_pem)?.as_bytes());
+                let secret =
+                    PrivateKeyDer::from_pem_slice(read(key, text_file::read_pem)?.as_bytes());
                 let secret = secret.map_err(|_| SecurityError::Lacks {
                     path: key.clone(),
                     what: "private key in PEM",
@@ -196,19 +197,15 @@ impl Security {
 }
 
 /// The text of a file, however an editor has saved it.
-fn read(
-    path: &Path,
-    decode: fn(&[u8]) -> Result<String, NotText>,
-) -> Result<String, SecurityError> {
-    let text = fs::read(path).and_then(|bytes| decode(&bytes).map_err(io::Error::other));
-    text.map_err(|error| SecurityError::Unreadable {
+fn read(path: &Path, read: fn(&Path) -> io::Result<String>) -> Result<String, SecurityError> {
+    read(path).map_err(|error| SecurityError::Unreadable {
         path: path.to_owned(),
         why: error.to_string(),
     })
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
-    let pem = read(path, text::decode_pem)?;
+    let pem = read(path, text_file::read_pem)?;
     let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     found
         .ok()
@@ -293,7 +290,7 @@ impl Interceptor for Bearer {
 const MAX_TOKEN_BYTES: usize = 16_000;
 
 fn token(file: &Path) -> Result<MetadataValue<Ascii>, SecurityError> {
-    let text = read(file, text::decode)?;
+    let text = read(file, text_file::read)?;
     if text.trim().len() > MAX_TOKEN_BYTES {
         return Err(SecurityError::Lacks {
             path: file.to_owned(),

@@ -12,12 +12,11 @@ mod access_key;
 mod pages;
 
 use std::{
-    fmt, fs, io, iter,
+    fmt, io, iter,
     path::{Path, PathBuf},
     str::FromStr,
 };
 
-use lockstep_model::text;
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, Nonce},
     digest::{SHA256, digest},
@@ -135,8 +134,7 @@ impl Keyring {
     /// # Errors
     /// If it is missing or malformed.
     pub fn read(path: &Path) -> Result<Self, KeyFileError> {
-        let decode = |bytes: Vec<u8>| text::decode(&bytes).map_err(io::Error::other);
-        let text = fs::read(path).and_then(decode);
+        let text = lockstep_text_io::file::read(path);
         text.map_err(|source| KeyFileError::Unreadable {
             path: path.to_owned(),
             source,

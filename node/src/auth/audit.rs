@@ -2,7 +2,7 @@
 //!
 //! Invariants: no call waits for it; a line that finds no room is dropped and counted. A caller uses up its own share
 //! of the queue and nobody else's, and administration has room that other events cannot use up. No line has a value, a
-//! message or a secret.
+//! message, a secret or a control character.
 
 mod file;
 
@@ -17,6 +17,7 @@ use std::{
 
 use governor::{DefaultDirectRateLimiter, RateLimiter};
 use lockstep_model::rule::{Service, What};
+use lockstep_text_io::log::json_line;
 use serde::Serialize;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -196,7 +197,7 @@ impl Audit {
 
     fn enqueue(&self, line: &Line<'_>, share: &Share) -> Option<()> {
         let is_refusal = line.event.is_refusal();
-        let bytes = serde_json::to_vec(line).ok()?;
+        let bytes = json_line(&serde_json::to_string(line).ok()?).into_bytes();
         if is_refusal {
             let cost = u32::try_from(bytes.len().div_ceil(REFUSAL_BYTES)).ok()?;
             share.refusals.check_n(NonZeroU32::new(cost)?).ok()?.ok()?;
@@ -232,8 +233,7 @@ impl Sink {
         while let Some(message) = waiting.blocking_recv() {
             match message {
                 Message::Flush(done) => drop(done),
-                Message::Line(mut line, _room) => {
-                    line.push(b'\n');
+                Message::Line(line, _room) => {
                     let Err(error) = self.write(&line) else {
                         continue;
                     };
@@ -288,5 +288,31 @@ mod tests {
         assert!((1..SHARE_BYTES / 2).contains(&flood(line("InvalidArgument"))));
         while flood(line("InvalidArgument")) > 0 {}
         assert!(flood(line(OK)) > SHARE_BYTES / 2);
+    }
+
+    #[test]
+    fn a_name_is_escaped_for_terminals_and_decodes_to_itself() {
+        const NAME: &str = "é\n\u{1b}\u{7f}\u{9b}\u{202e}";
+        let (queue, mut written) = mpsc::channel(1);
+        let audit = Audit {
+            queue,
+            waiting_bytes: Arc::default(),
+            prefixes: Vec::new(),
+        };
+        let (method, from) = ("Test", None);
+        let denied = Event::Denied(Right {
+            service: "lock",
+            verb: "use",
+            names: Some(NAME.to_owned()),
+        });
+        audit.record(Call { method, from }, None, &Share::default(), denied);
+        let Ok(Message::Line(line, _)) = written.try_recv() else {
+            panic!("nothing was recorded");
+        };
+        let line = String::from_utf8(line).unwrap();
+        let line = line.strip_suffix('\n').unwrap();
+        assert!(!line.contains(lockstep_model::text::is_control), "{line:?}");
+        let line: serde_json::Value = serde_json::from_str(line).unwrap();
+        assert_eq!(line["names"], NAME);
     }
 }

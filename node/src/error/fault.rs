@@ -49,8 +49,8 @@ impl Fault {
     pub fn new(code: Code, reason: Reason, message: impl Into<String>) -> Self {
         let mut message = message.into();
         // The words quote what other users wrote, and end up on terminals and in logs.
-        if message.contains(text::is_control) {
-            message = text::printable(&message);
+        if message.len() > text::MAX_LINE_CHARS || message.contains(text::is_control) {
+            message = text::excerpt(&message);
         }
         Self {
             code,

@@ -3,13 +3,14 @@
 //! Invariant: a [`Config`] is valid. It is checked once, and all problems are reported together,
 //! each with its key and the remedy.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
 use lockstep_model::{
     Millis,
     queue::definition::{
         DEFAULT_MESSAGE_BYTES, MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
     },
+    text::excerpt,
 };
 use lockstep_proto::cache::v1::WritePolicy;
 
@@ -182,13 +183,13 @@ pub enum LogFormat {
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A source could not be read, or has unknown keys or values of the wrong type; all that is wrong.
-    #[error("the configuration cannot be read:\n  {}", .0.join("\n  "))]
+    #[error("the configuration cannot be read:{}", list(.0))]
     Unreadable(Vec<String>),
     /// A value names this machine by a placeholder, and its name is not known.
     #[error("{{host}} in the configuration cannot be replaced: {0}")]
     Host(#[from] HostError),
     /// Values are out of bounds; all of them.
-    #[error("the configuration is not valid:\n{}", .0.iter().map(|p| format!("  {}: {}", p.key, p.remedy)).collect::<Vec<_>>().join("\n"))]
+    #[error("the configuration is not valid:{}", list(.0))]
     Invalid(Vec<Problem>),
 }
 
@@ -199,6 +200,18 @@ pub struct Problem {
     pub key: &'static str,
     /// What is wrong and what would be right.
     pub remedy: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.key, self.remedy)
+    }
+}
+
+/// One line for each mistake, whatever it quotes.
+fn list(mistakes: &[impl ToString]) -> String {
+    let lines = mistakes.iter().map(|it| excerpt(&it.to_string()));
+    lines.fold(String::new(), |all, line| all + "\n  " + &line)
 }
 
 /// Reads and checks the configuration. If it has placeholders, asks DNS for this machine's name.
@@ -213,8 +226,7 @@ pub fn load(flags: &Flags) -> Result<Config, ConfigError> {
         return checked;
     }
     if let Err(ConfigError::Invalid(problems)) = checked {
-        let words = |problem: &Problem| format!("{}: {}", problem.key, problem.remedy);
-        mistakes.extend(problems.iter().map(words));
+        mistakes.extend(problems.iter().map(Problem::to_string));
     }
     Err(ConfigError::Unreadable(mistakes))
 }

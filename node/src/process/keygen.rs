@@ -13,6 +13,7 @@ use std::{
 use anyhow::Context as _;
 use lockstep_authority::{Certificate, PrivateKey};
 use lockstep_envelope::Keyring;
+use lockstep_text_io::stderr::say;
 
 use crate::process::text_file;
 
@@ -55,7 +56,7 @@ impl Keygen {
             keys.insert(0, PrivateKey::generate()?);
             if let Err(error) = self.save(&seal, &keys) {
                 // A full disk must not keep a node from starting: it goes on with its old key, if it has one.
-                writeln!(io::stderr(), "no new key is stored: {error:#}")?;
+                say(format_args!("no new key is stored: {error:#}"));
                 keys = keys.pop().into_iter().collect();
             }
         }
@@ -67,14 +68,14 @@ impl Keygen {
 
     /// The stored keys, the newest first. Those that do not open are given up: that costs only a certificate.
     fn load(&self, seal: &Keyring) -> anyhow::Result<Vec<PrivateKey>> {
-        let sealed = match fs::read(&self.store) {
+        let sealed = match text_file::read_bytes(&self.store, text_file::MAX_MIB) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             read => read.with_context(|| cannot("read", &self.store))?,
         };
         match seal.open(CONTEXT, &sealed) {
             Ok((pem, _)) => Ok(PrivateKey::read_all(&pem).collect()),
             Err(error) => {
-                writeln!(io::stderr(), "replacing {}: {error}", self.store.display())?;
+                say(format_args!("replacing {}: {error}", self.store.display()));
                 Ok(Vec::new())
             }
         }

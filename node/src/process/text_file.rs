@@ -1,22 +1,12 @@
 //! Reads the text files that people give a node: configuration, rights, tokens, certificates and keys.
 //!
-//! Invariant: how an editor saved a file makes no difference; see [`lockstep_model::text`].
+//! Invariant: no file is read beyond a limit; see [`lockstep_text_io::file`].
 
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
-use lockstep_model::text;
+pub(crate) use lockstep_text_io::file::{MAX_MIB, read, read_bytes, read_pem};
 
-/// The text of a file.
-pub(crate) fn read(path: &Path) -> io::Result<String> {
-    text::decode(&fs::read(path)?).map_err(io::Error::other)
-}
-
-/// The text of a PEM file.
-pub(crate) fn read_pem(path: &Path) -> io::Result<String> {
-    text::decode_pem(&fs::read(path)?).map_err(io::Error::other)
-}
-
-/// Runs one of the two off the runtime's threads.
+/// Runs [`read`] or [`read_pem`] off the runtime's threads.
 pub(crate) async fn spawn(
     read: fn(&Path) -> io::Result<String>,
     path: &Path,

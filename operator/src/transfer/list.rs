@@ -64,7 +64,7 @@ pub(super) async fn print(
             jiff::Timestamp::from_second(saved.timestamp())?,
             path.to_string(),
         );
-        let file = path.strip_prefix(&prefix).unwrap_or(&path);
+        let file = lockstep_model::text::printable(path.strip_prefix(&prefix).unwrap_or(&path));
         writeln!(out, "{saved}  {bytes:>12}  {file}")?;
     }
     Ok(())

@@ -24,7 +24,7 @@ pub(crate) use self::verify::verify;
 use crate::{
     args::{BackupAction, Format},
     backup_file::{
-        FileError, Reader, Record, Writer,
+        FileError, Reader, Record, Writer, copy_if_backup,
         replay::{Content, Replay},
         sealed::Sealed,
     },
@@ -287,13 +287,13 @@ fn interrupted(mut error: RequestError) -> Failure {
 fn open(name: &Path) -> io::Result<File> {
     let mut copy = tempfile::tempfile()?;
     if is_dash(name) {
-        io::copy(&mut io::stdin().lock(), &mut copy)?;
+        copy_if_backup(io::stdin().lock(), &mut copy)?;
     } else {
-        let mut file = File::open(name)?;
+        let file = File::open(name)?;
         if file.metadata()?.is_file() {
             return Ok(file);
         }
-        io::copy(&mut file, &mut copy)?;
+        copy_if_backup(file, &mut copy)?;
     }
     copy.rewind()?;
     Ok(copy)

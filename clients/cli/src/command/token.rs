@@ -3,7 +3,7 @@
 //! Invariant: the nodes get only its hash. The token has 256 random bits, and is written once, to standard output.
 
 use std::{
-    fs::{self, OpenOptions},
+    fs::OpenOptions,
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
@@ -13,6 +13,7 @@ use std::{
 use lockstep_client::{Client, Token};
 use lockstep_envelope::AccessKeyId;
 use lockstep_model::text;
+use lockstep_text_io::file::{MAX_MIB, read_bytes};
 
 use super::accounts::find_user;
 use crate::{
@@ -105,7 +106,7 @@ pub(crate) fn add_to_file(name: &str, file: &Path) -> Result<Token, Failure> {
     let hash = hex::encode(token.hash().0);
     let added = || {
         // A last line that was written by hand may lack its end.
-        let before = match fs::read(file) {
+        let before = match read_bytes(file, MAX_MIB) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             before => before?,
         };

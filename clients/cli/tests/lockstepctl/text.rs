@@ -63,6 +63,40 @@ async fn errors_are_one_harmless_line_or_json() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn errors_shorten_and_escape_what_they_repeat() {
+    let fake = FakeCluster::start(1).await;
+    let word = format!("\u{9b}\u{202e}{}", "x".repeat(100_000));
+    for format in ["table", "json"] {
+        for args in [&[word.as_str()][..], &["--token-file", &word, "whoami"]] {
+            let output = run(&fake, &[&["-o", format], args].concat()).await;
+            let said = text(&output.stderr);
+            assert!(said.contains("x…x") && said.len() < 5_000, "{said}");
+            assert!(!said.contains(['\u{9b}', '\u{202e}']), "{said:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_without_an_end_is_refused_by_its_name() {
+    let fake = FakeCluster::start(1).await;
+    run(&fake, &["queue", "create", "q"]).await;
+    for (command, why) in [
+        ("--token-file /dev/zero whoami", "16 MiB"),
+        ("--ca /dev/zero whoami", "16 MiB"),
+        ("--token-file /dev/zero token access-key", "16 MiB"),
+        ("token new a --add-to /dev/zero", "16 MiB"),
+        ("backup verify - --encryption-key-file /dev/zero", "16 MiB"),
+        ("backup restore /dev/zero", "not a Lockstep backup"),
+        ("queue publish q --file /dev/zero", "1 MiB"),
+    ] {
+        let output = run(&fake, &command.split(' ').collect::<Vec<_>>()).await;
+        let said = text(&output.stderr);
+        let is_named = said.contains("/dev/zero") && said.contains(why);
+        assert!(is_named && !output.status.success(), "{command}: {said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_help_lists_a_commands_own_options_first() {
     let fake = FakeCluster::start(1).await;
     let help = text(&run(&fake, &["queue", "publish", "--help"]).await.stdout);

@@ -3,6 +3,10 @@
 //! Invariant: a file gives the same text whatever its byte order mark and line endings, or an error that names the
 //! cause. Message bodies and values are bytes, and are never decoded here.
 
+use std::{borrow::Cow, fmt::Write as _};
+
+/// Most characters of a line of an error, and of a text in a log: room for several names of the greatest length.
+pub const MAX_LINE_CHARS: usize = 4_096;
 /// The byte order mark.
 const BOM: char = '\u{feff}';
 
@@ -117,4 +121,38 @@ pub fn printable(text: &str) -> String {
         }
     }
     safe
+}
+
+/// The same JSON, with the [control characters](is_control) escaped that JSON allows in its strings.
+#[must_use]
+pub fn printable_json(json: &str) -> String {
+    let mut safe = String::with_capacity(json.len() + 1);
+    for c in json.chars() {
+        // Those below a space can only stand between the values.
+        if is_control(c) && c > ' ' {
+            let _infallible = write!(safe, "\\u{:04x}", u32::from(c));
+        } else {
+            safe.push(c);
+        }
+    }
+    safe
+}
+
+/// Text with `…` for its middle, if it has over `max_chars` characters. An error's remedy is at its end.
+#[must_use]
+pub fn shorten(text: &str, max_chars: usize) -> Cow<'_, str> {
+    if text.len() <= max_chars || text.chars().nth(max_chars).is_none() {
+        return Cow::Borrowed(text);
+    }
+    let end: Vec<_> = text.chars().rev().take(max_chars / 2).collect();
+    let start = text.chars().take(max_chars / 2);
+    Cow::Owned(start.chain(['…']).chain(end.into_iter().rev()).collect())
+}
+
+/// Text as a line of an error or a log: [`printable`], and [shortened](shorten) to [`MAX_LINE_CHARS`].
+#[must_use]
+pub fn excerpt(text: &str) -> String {
+    // Escapes make it longer again.
+    let escaped = printable(&shorten(text, MAX_LINE_CHARS));
+    shorten(&escaped, MAX_LINE_CHARS).into_owned()
 }

@@ -161,7 +161,8 @@ async fn keep_current(place: String, keys: watch::Sender<Keys>, refresh: Arc<Not
 
 async fn read_keys(place: &str) -> io::Result<KeySet> {
     if !place.starts_with("https://") {
-        let keys = text_file::spawn(text_file::read, place.as_ref()).await?;
+        let keys = text_file::spawn(text_file::read, place.as_ref()).await;
+        let keys = keys.map_err(|error| io::Error::other(format!("{place}: {error}")))?;
         return Ok(serde_json::from_str(&keys)?);
     }
     let authorities = env::var_os("SSL_CERT_FILE").unwrap_or_else(|| AUTHORITIES.into());

@@ -7,12 +7,12 @@ use std::{env, io, path::Path, sync::Arc};
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use serde_json::{Value, json};
-use tokio::fs;
 
 use super::{https, jwt::Jwt, unreachable};
 use crate::{
     auth::gate::{Identity, Proof},
     error::fault::Fault,
+    process::text_file,
 };
 
 /// Where a pod has its own token and the API server's authority.
@@ -54,7 +54,7 @@ impl ServiceAccounts {
 
     async fn ask(&self, token: &str) -> io::Result<Value> {
         let credentials = Path::new(CREDENTIALS);
-        let own = fs::read_to_string(credentials.join("token")).await?;
+        let own = text_file::spawn(text_file::read, &credentials.join("token")).await?;
         let request = http::Request::post(&self.url)
             .header(AUTHORIZATION, format!("Bearer {}", own.trim()))
             .header(CONTENT_TYPE, "application/json");

@@ -1,6 +1,6 @@
 //! Merges the sources of the configuration: defaults < file < environment < flags.
 //!
-//! Invariant: every unknown key and every value of the wrong type is reported, not only the first.
+//! Invariant: every unknown key and every value of the wrong type is reported, up to [`MAX_MISTAKES`].
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -9,9 +9,15 @@ use figment::{
     providers::{Format as _, Serialized, Toml},
     value::{Dict, Map},
 };
+use lockstep_model::text;
 
 use super::{Environment, Flags, Raw};
 use crate::process::text_file;
+
+/// The largest file, in MiB: twenty times one that names 512 nodes. Parsing takes a multiple of it.
+const MAX_FILE_MIB: u32 = 1;
+/// Mistakes after which the search for more ends. A file that has so many is probably another program's.
+const MAX_MISTAKES: usize = 20;
 
 /// The settings, and what is wrong with those that were left at their defaults.
 ///
@@ -37,7 +43,7 @@ pub(super) fn read(flags: &Flags) -> Result<(Raw, Vec<String>), Vec<String>> {
         };
         mistakes.push(error.to_string());
         let key = error.path.first();
-        if !key.is_some_and(|key| wrong.insert(key.clone())) {
+        if mistakes.len() == MAX_MISTAKES || !key.is_some_and(|key| wrong.insert(key.clone())) {
             return Err(mistakes);
         }
     }
@@ -46,14 +52,29 @@ pub(super) fn read(flags: &Flags) -> Result<(Raw, Vec<String>), Vec<String>> {
 /// The TOML file.
 struct File<'a> {
     path: &'a Path,
-    text: String,
+    settings: Map<Profile, Dict>,
 }
 
 impl<'a> File<'a> {
     fn read(path: &'a Path) -> Result<Self, String> {
-        let text = text_file::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(Self { path, text })
+        let named = |why: String| format!("{}: {why}", path.display());
+        let bytes = text_file::read_bytes(path, MAX_FILE_MIB);
+        let bytes = bytes.map_err(|error| named(error.to_string()))?;
+        let text = text::decode(&bytes).map_err(|error| named(error.to_string()))?;
+        let settings = Toml::string(&text).data();
+        let settings = settings.map_err(|error| named(without_source(&error.to_string())))?;
+        Ok(Self { path, settings })
     }
+}
+
+/// The parser's words in one line, without the line that it quotes: that may be long, or a secret in the wrong file.
+fn without_source(error: &str) -> String {
+    let is_quote = |line: &str| {
+        let rest = line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit());
+        rest.starts_with('|')
+    };
+    let words: Vec<_> = error.lines().filter(|line| !is_quote(line)).collect();
+    words.join(": ")
 }
 
 impl Provider for File<'_> {
@@ -62,7 +83,7 @@ impl Provider for File<'_> {
     }
 
     fn data(&self) -> Result<Map<Profile, Dict>, Error> {
-        Toml::string(&self.text).data()
+        Ok(self.settings.clone())
     }
 }
 

@@ -209,3 +209,36 @@ fn placeholders_name_this_machine_and_are_looked_up_only_where_they_are() {
         .name_host(|| panic!("nothing asks for a name"))
         .unwrap();
 }
+
+#[test]
+fn a_wrong_file_is_refused_in_a_few_harmless_lines() {
+    let refusal = |path: &std::path::Path| {
+        let config = Some(path.to_owned());
+        let words = load(&Flags { config, ..flags() }).unwrap_err().to_string();
+        assert!(words.contains(path.file_name().unwrap().to_str().unwrap()));
+        words
+    };
+    assert!(refusal("/dev/zero".as_ref()).contains("limit of 1 MiB"));
+    let long = "secret".repeat(30_000);
+    let many: Vec<_> = (0..10_000).map(|at| format!("key{at} = 1")).collect();
+    for (content, lines, words) in [
+        (long.clone(), 2, "line 1, column"),
+        (format!("{long} = 1"), 2, "secret"),
+        (
+            r#""a\u001b\n\u009b\u202e" = 1"#.to_owned(),
+            2,
+            r"a\u{1b}\n\u{9b}\u{202e}",
+        ),
+        (many.join("\n"), 21, "key0"),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), &content).unwrap();
+        let said = refusal(file.path());
+        assert_eq!(said.lines().count(), lines, "{said}");
+        assert!(said.contains(words), "{said}");
+        assert_eq!(said.contains("secret"), words.contains("secret"), "{said}");
+        for line in said.lines() {
+            assert!(line.len() < 5_000 && !line.contains(lockstep_model::text::is_control));
+        }
+    }
+}

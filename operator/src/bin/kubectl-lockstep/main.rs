@@ -26,6 +26,7 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
 };
 use lockstep_operator::kubernetes;
+use lockstep_text_io::stderr;
 use tokio::net::TcpListener;
 
 use arguments::{Arguments, Own};
@@ -41,7 +42,8 @@ const FAILED: u8 = 1;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match Box::pin(run(Arguments::parse())).await {
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| stderr::exit_with_usage(&error));
+    match Box::pin(run(arguments)).await {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             say(&describe(&error));
@@ -71,15 +73,14 @@ fn describe(error: &anyhow::Error) -> String {
 
 /// Tells people something.
 fn say(words: &str) {
-    // Nowhere is left to report a failure of this write.
-    let _ = writeln!(std::io::stderr(), "kubectl-lockstep: {words}");
+    stderr::say(format_args!("kubectl-lockstep: {words}"));
 }
 
 async fn run(arguments: Arguments) -> anyhow::Result<u8> {
     let own = arguments
         .own()
         .transpose()
-        .unwrap_or_else(|error| error.exit());
+        .unwrap_or_else(|error| stderr::exit_with_usage(&error));
     let config = Box::pin(configuration(&arguments)).await?;
     let namespace = arguments.namespace.as_deref();
     let namespace = namespace.unwrap_or(&config.default_namespace).to_owned();
@@ -173,11 +174,14 @@ async fn lockstepctl(
 
 async fn configuration(arguments: &Arguments) -> anyhow::Result<Config> {
     let nowhere = "no Kubernetes is configured: set KUBECONFIG, or give --kubeconfig";
+    if arguments.kubeconfig.is_none() {
+        kubernetes::check_kubeconfig_sizes()?;
+    }
     if arguments.kubeconfig.is_none() && arguments.context.is_none() {
         return Config::infer().await.context(nowhere);
     }
     let file = match &arguments.kubeconfig {
-        Some(path) => Kubeconfig::read_from(path)
+        Some(path) => kubernetes::read_kubeconfig(path)
             .with_context(|| format!("{} is no kubeconfig", path.display()))?,
         None => Kubeconfig::read().context(nowhere)?,
     };

@@ -19,6 +19,8 @@ __all__ = ["Credentials"]
 File = Path | str | None
 # A node takes 16 KiB of headers. Beyond that HTTP/2 refuses the call, which looks like an outage.
 _MAX_TOKEN_BYTES = 16_000
+# As in lockstepctl: far more than any bundle of certificates has.
+_MAX_FILE_MIB = 16
 
 
 class _MissingFileError(InvalidArgumentError, FileNotFoundError):
@@ -78,7 +80,7 @@ class Credentials:
             context.load_cert_chain(self.certificate, self.key, password=self._refuse_password)
         except ssl.SSLError as error:
             # OpenSSL reads the files themselves, and not in every form; then only the handshake can tell.
-            is_clean = (certificate, key) == (self.certificate.read_bytes(), self.key.read_bytes())
+            is_clean = (certificate, key) == (_read_bytes(self.certificate), _read_bytes(self.key))
             if is_clean or error.reason == "KEY_VALUES_MISMATCH":
                 raise InvalidArgumentError(f"{self.certificate} and {self.key} do not fit: {error}") from None
         return authority, key, certificate
@@ -107,10 +109,24 @@ def _variable(name: str) -> str:
     return os.environ.get(name, "").strip()
 
 
+def _read_bytes(path: Path) -> bytes:
+    """The bytes of a file, up to a limit that also holds for a pipe or a device."""
+    data = bytearray()
+    with path.open("rb", buffering=0) as file:
+        # In pieces, because a read allocates all that it asks for, and a token is read for every call.
+        while piece := file.read(1 << 16):
+            data += piece
+            if len(data) > _MAX_FILE_MIB << 20:
+                raise InvalidArgumentError(
+                    f"{path} is larger than the limit of {_MAX_FILE_MIB} MiB: check that it is the right file"
+                )
+    return bytes(data)
+
+
 def _read(path: Path, named_by: str) -> str:
     """The text of a file, without byte order marks: joined files have several."""
     try:
-        data = path.read_bytes()
+        data = _read_bytes(path)
     except FileNotFoundError:
         raise _MissingFileError(f"there is no file {path}, which {named_by} names") from None
     encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"

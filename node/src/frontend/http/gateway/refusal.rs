@@ -8,6 +8,7 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
+use lockstep_model::text::{printable, shorten};
 use serde::Serialize;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -19,19 +20,7 @@ const EXCERPT_CHARS: usize = 100;
 
 /// A caller's text as a refusal quotes it: without its middle if it is long, and with control characters escaped.
 pub(crate) fn excerpt(text: &str) -> String {
-    let length = text.chars().count();
-    let omitted = EXCERPT_CHARS..length.saturating_sub(EXCERPT_CHARS);
-    let mut shown = String::new();
-    for (at, symbol) in text.chars().enumerate() {
-        if omitted.contains(&at) {
-            shown.extend((at == omitted.start).then_some('…'));
-        } else if symbol.is_control() {
-            shown.extend(symbol.escape_default());
-        } else {
-            shown.push(symbol);
-        }
-    }
-    shown
+    printable(&shorten(text, 2 * EXCERPT_CHARS))
 }
 
 /// A refusal.

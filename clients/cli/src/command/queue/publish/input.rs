@@ -108,7 +108,9 @@ fn message(data: Vec<u8>) -> io::Result<Input> {
 }
 
 fn too_long() -> io::Error {
-    io::Error::other("a message is longer than 1 MiB, the maximum")
+    io::Error::other(
+        "a message is longer than 1 MiB, the maximum: split it, or store it elsewhere and publish where it is",
+    )
 }
 
 #[cfg(test)]

@@ -144,7 +144,7 @@ impl RedisError {
         let words = words
             .trim_end_matches('.')
             .chars()
-            .filter(|symbol| !symbol.is_control());
+            .filter(|symbol| !lockstep_model::text::is_control(*symbol));
         let words = words.take(MAX_QUOTED).collect();
         Self::Refuses { address, words }
     }
