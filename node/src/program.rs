@@ -101,6 +101,7 @@ fn serve(flags: &Flags) -> anyhow::Result<()> {
     create_private_files();
     let config = config::load(flags)?;
     start_logging(&config)?;
+    memory::warn_if_unknown(config.memory);
     memory::fit_pages_to_limit(config.memory);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

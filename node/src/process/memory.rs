@@ -27,7 +27,7 @@ pub use self::{
     budgets::Budgets,
     buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, Outbox, ReceivedCharge},
     claim::StateClaim,
-    host::limit,
+    host::{limit, warn_if_unknown},
     loan::{Loan, Shortage},
     pages::{fit_pages_to_limit, fit_pages_to_shards},
     permit::{Permit, PermitKind},

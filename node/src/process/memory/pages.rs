@@ -10,6 +10,8 @@ const COLLECTION_LOOKS: u64 = 10;
 const MAX_SHARDS_ON_HUGE_PAGES: usize = 32;
 /// With less memory, huge pages waste over a twentieth of it.
 const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
+/// Larger huge pages are never used. On arm64 they can have 32 or 512 MiB.
+const MAX_HUGE_PAGE_BYTES: u64 = 2 << 20;
 /// A node that has grown beyond this gets no more huge pages. The kernel would keep filling the holes that the allocator
 /// makes in them, so memory would never come back after a peak.
 const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
@@ -52,10 +54,11 @@ impl Pages {
     }
 }
 
-/// Turns huge pages off for this process if it has little memory. Call it before any thread starts, because the first
-/// allocations of each thread would make several of them resident.
+/// Turns huge pages off for this process if it has little memory, or they are large. Call it before any thread starts,
+/// because the first allocations of each thread would make several of them resident.
 pub fn fit_pages_to_limit(configured: Option<u64>) {
-    if host::limit(configured).is_some_and(|limit| limit < MIN_BYTES_ON_HUGE_PAGES) {
+    let is_small = host::limit(configured).is_some_and(|limit| limit < MIN_BYTES_ON_HUGE_PAGES);
+    if is_small || host::huge_page_bytes().is_some_and(|bytes| bytes > MAX_HUGE_PAGE_BYTES) {
         stop_huge_pages();
     }
 }

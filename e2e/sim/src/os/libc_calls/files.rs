@@ -25,6 +25,7 @@ const RECOVERY_POLL: Duration = Duration::from_millis(50);
 fn proc_file(kernel: &mut Kernel, path: &str) -> Option<String> {
     match path {
         "/proc/self/status" => Some(format!("RssAnon: {} kB\n", kernel.host().used_memory >> 10)),
+        "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size" => Some("2097152\n".to_owned()),
         "/proc/sys/kernel/hostname" => Some(kernel.process().host.to_string()),
         _ => path.starts_with("/proc/").then(String::new),
     }
