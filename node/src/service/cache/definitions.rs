@@ -14,19 +14,17 @@ use lockstep_model::{
     meta::{NamespaceRecord, UntoldNamespace},
 };
 use tokio::time::timeout;
+use tokio_util::sync::DropGuard;
 
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
     service::{
-        cache::coherence::namespaces::Namespace,
+        cache::coherence::{namespaces::Namespace, now},
         context::NodeContext,
         propagate::{MAX_AT_ONCE, Told},
     },
 };
-
-/// How long a request waits for fresh settings. Reads must go on while the meta shard is away.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The namespace of a name.
 ///
@@ -37,29 +35,23 @@ pub async fn find(context: &Arc<NodeContext>, text: &str) -> Result<Arc<Namespac
     let Some(known) = namespaces.get(text) else {
         return Box::pin(current(context, text)).await;
     };
-    if namespaces.may_be_gone(&known) {
-        // Without a lease nothing is answered from memory anyway.
-        let is_due = known.begin_check();
-        let checking = Box::pin(check(Arc::clone(context), known));
-        if is_due {
-            // It outlives the request, or a slow cluster would keep old settings for ever.
-            let _late = timeout(CHECK_TIMEOUT, tokio::spawn(checking)).await;
-        } else {
-            let _late = timeout(CHECK_TIMEOUT, checking).await;
-        }
-        return match namespaces.get(text) {
-            Some(known) => Ok(known),
-            None => Box::pin(current(context, text)).await,
-        };
+    let Some(due) = namespaces.join_check(&known, now()) else {
+        return Ok(known);
+    };
+    if due.is_new {
+        // It outlives the request, or a slow cluster would keep old settings for ever.
+        let ended = due.ended.clone().drop_guard();
+        tokio::spawn(check(Arc::clone(context), Arc::clone(&known), ended));
     }
-    if known.begin_check() {
-        let checked = tokio::spawn(check(Arc::clone(context), Arc::clone(&known)));
-        // Only a request starts the check, so after a quiet time the settings may be of any age.
-        if known.was_idle() && timeout(CHECK_TIMEOUT, checked).await.is_ok() {
-            return Ok(namespaces.get(text).unwrap_or(known));
-        }
+    if due.wait.0 == 0 {
+        return Ok(known);
     }
-    Ok(known)
+    let wait = Duration::from_millis(due.wait.0);
+    let _late = Box::pin(timeout(wait, due.ended.cancelled())).await;
+    match namespaces.get(text) {
+        Some(known) => Ok(known),
+        None => Box::pin(current(context, text)).await,
+    }
 }
 
 /// The namespace that has a name now, for requests that no shard would refuse if it were an earlier one.
@@ -95,7 +87,7 @@ pub async fn names(context: &NodeContext, after: &str) -> Result<Vec<String>, Fa
 }
 
 /// Looks at a namespace again.
-async fn check(context: Arc<NodeContext>, known: Arc<Namespace>) {
+async fn check(context: Arc<NodeContext>, known: Arc<Namespace>, _ended: DropGuard) {
     let namespaces = &context.cache.namespaces;
     match look_up(&context, &known.record.name).await {
         Ok(record) => {
@@ -104,7 +96,7 @@ async fn check(context: Arc<NodeContext>, known: Arc<Namespace>) {
         Err(fault) if fault.reason == Reason::NamespaceNotFound => {
             namespaces.forget(&known.record.name);
         }
-        Err(_) => known.fail_check(),
+        Err(_) => known.fail_check(now()),
     }
 }
 
