@@ -1,5 +1,6 @@
 //! Collections that keep much state cheaply.
 
+pub(crate) mod allocation;
 pub(crate) mod cow_map;
 pub(crate) mod cow_tree;
 pub mod live_bodies;

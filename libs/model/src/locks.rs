@@ -16,6 +16,7 @@ pub mod change;
 pub mod command;
 mod conversion;
 pub mod deadlock;
+mod footprint;
 mod forget;
 pub mod hold_limit;
 mod job;
@@ -56,7 +57,7 @@ use self::{
     wait::{Goal, WaitKey, WaitingRequest},
 };
 use crate::{
-    collections::{cow_map::CowMap, rows::Rows},
+    collections::{allocation::Tally, cow_map::CowMap, rows::Rows},
     types::id::{
         FencingToken, LockName, Owner, Revision, Serial, SessionId, ShardTime, Timestamp, WaitEpoch,
     },
@@ -94,6 +95,8 @@ pub(crate) struct Locks {
     changed: VecDeque<LockName>,
     /// The holder changes of the current batch; empty between batches.
     changes: VecDeque<Change>,
+    /// What the entries of these maps point to: see [`footprint`].
+    allocated: Tally,
 }
 
 /// The numbers of locks, holders and waiters.
@@ -136,6 +139,7 @@ impl Locks {
             deadlocks: VecDeque::new(),
             changed: VecDeque::new(),
             changes: VecDeque::new(),
+            allocated: Tally(0),
         }
     }
 
@@ -224,7 +228,7 @@ impl Locks {
         for (session, serial) in waits {
             self.withdraw(kernel, session, serial);
         }
-        for ((name, _), token) in self.holdings.remove(&session).unwrap_or_default() {
+        for ((name, _), token) in self.take_holdings(session) {
             let removed = self.remove_uncontended(kernel, &name, token, |_| true);
             if removed.is_none() {
                 self.remove_hold(kernel, &name, token);

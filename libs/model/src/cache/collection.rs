@@ -25,13 +25,14 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::{form::Form, leaf::Record, packed::Packed, tree::Tree};
 use super::id::Kind;
+use crate::collections::allocation::{ARC_BYTES, average_block, shared};
 
 /// Most elements that are searched linearly. Redis keeps as many fields in order of insertion, and programs rely on it.
 /// Part of the stored format.
 const MAX_SMALL: usize = 512;
-/// Memory that a collection's trees take without their elements, about.
+/// What a collection counts towards limits without its elements.
 const FIXED_BYTES: usize = 192;
-/// Memory that a record takes beside its bytes: its header, and its share of the nodes.
+/// What a record counts towards limits beside its bytes.
 const RECORD_BYTES: usize = 24;
 /// Most bytes in a page of a scan, unless it has only one element.
 const PAGE_BYTES: usize = 4 << 20;
@@ -125,12 +126,29 @@ impl Collection {
         }
     }
 
-    /// About the memory that it takes as a tree. A small one takes less, but counts the same.
+    /// Its size for limits, which is roughly the memory that it takes as a tree. A small one counts the same.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let trees = if self.kind() == Kind::SortedSet { 2 } else { 1 };
         let own = FIXED_BYTES + trees * (self.0.bytes() + self.len() * RECORD_BYTES);
         own as u64 + self.ttls().map_or(0, Self::bytes)
+    }
+
+    /// About how many bytes of memory it takes, after [`Self::compact`].
+    pub(super) fn memory(&self) -> u64 {
+        match self.packed_len() {
+            Some(len) => average_block((ARC_BYTES + len) as u64),
+            None => self.memory_as_trees(),
+        }
+    }
+
+    fn memory_as_trees(&self) -> u64 {
+        let (len, bytes) = (self.len(), self.0.bytes());
+        let index = self.0.index();
+        shared(size_of::<Trees>())
+            + tree::memory(len, bytes)
+            + index.map_or(0, |it| tree::memory(len, it.bytes()))
+            + self.ttls().map_or(0, Self::memory)
     }
 
     /// The element with this name.

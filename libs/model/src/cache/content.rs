@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
+    collections::allocation::{grown_list, list},
     types::id::Serial,
 };
 
@@ -147,6 +148,11 @@ impl Answers {
     pub const fn bytes(&self) -> usize {
         self.kept.capacity() * size_of::<KeptAnswer>()
             + self.dropped.capacity() * size_of::<Dropped>()
+    }
+
+    /// As [`Self::bytes`], for those of a row. It follows from the answers alone, so replicas agree on it.
+    pub(super) fn memory(&self) -> u64 {
+        list::<KeptAnswer>(self.kept.len()) + grown_list::<Dropped>(self.dropped.len())
     }
 
     /// Keeps those of a later write too.

@@ -90,6 +90,17 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         }
     }
 
+    /// The map's own copy of a key.
+    pub(crate) fn stored_key(&self, key: &K) -> Option<&K> {
+        match self {
+            Self::Plain(map) => map.get_key_value(key).map(|it| it.0),
+            Self::Layered(layers) => {
+                let of_base = layers.base.get_key_value(key).map(|it| it.0);
+                of_base.or_else(|| layers.delta.get_key_value(key).map(|it| it.0))
+            }
+        }
+    }
+
     /// True if the key has a value.
     pub(crate) fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()

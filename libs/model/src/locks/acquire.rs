@@ -3,8 +3,6 @@
 //! Invariants: an acquisition ends with all its locks granted or with none of them taken by it;
 //! an owner has at most one hold of a lock, which it may take again, past every queue.
 
-use std::collections::btree_map::Entry;
-
 use super::{
     Holdings, Locks, Step,
     once::{Kind, fingerprint},
@@ -190,11 +188,9 @@ impl Locks {
                         mode,
                         since: kernel.wall(),
                     };
-                    match self
-                        .table
-                        .get_mut(name)
-                        .and_then(|lock| lock.enqueue(waiter))
-                    {
+                    let enqueue = |lock: &mut Lock| lock.enqueue(waiter);
+                    let (lock, allocated) = (self.table.get_mut(name), &mut self.allocated);
+                    match lock.and_then(|lock| lock.change(name, allocated, enqueue)) {
                         Some(arrival) => {
                             return Step::Wait(Goal::Acquire {
                                 acquisition,
@@ -228,48 +224,42 @@ impl Locks {
         turn: Turn,
     ) -> Taking {
         let Acquisition { owner, value, .. } = acquisition;
-        let holdings = self.holdings.entry(session).or_default();
-        match holdings.entry((name.clone(), owner.clone())) {
-            Entry::Occupied(own) if self.limits.is_limited(*own.get()) => {
-                Taking::Refused(ReentryError::Limited.of(name))
+        let key = (self.shared_name(name), owner.clone());
+        if let Some(&own) = self.holdings.get(&session).and_then(|it| it.get(&key)) {
+            if self.limits.is_limited(own) {
+                return Taking::Refused(ReentryError::Limited.of(name));
             }
-            Entry::Occupied(own) => match self.table.get_mut(name) {
-                Some(lock) => match lock.reenter(*own.get(), mode) {
-                    Ok(()) => Taking::Taken,
-                    Err(error) => Taking::Refused(error.of(name)),
-                },
+            return match self.table.get_mut(name).map(|it| it.reenter(own, mode)) {
+                Some(Ok(())) => Taking::Taken,
+                Some(Err(error)) => Taking::Refused(error.of(name)),
                 None => Taking::Blocked,
-            },
-            Entry::Vacant(slot) => {
-                let lock = self.table.get_or_default(name);
-                let is_free = match turn {
-                    Turn::Arriving => lock.is_open_to(mode),
-                    Turn::Head => lock.held.admits(mode),
-                };
-                let token = self.last_token.next();
-                let owner = owner.clone();
-                let hold = Hold {
-                    session,
-                    owner,
-                    since: kernel.wall(),
-                    granted: 0,
-                    pending: 1,
-                    permits: match mode {
-                        Mode::Permits { count, .. } => count,
-                        Mode::Shared | Mode::Exclusive | Mode::Meet { .. } | Mode::Lead => 1,
-                    },
-                    value: value.clone(),
-                };
-                if is_free && lock.held.add(mode, token, hold) {
-                    self.last_token = token;
-                    slot.insert(token);
-                    self.note(kernel, ChangeKind::Acquired, name, token);
-                    Taking::Taken
-                } else {
-                    Taking::Blocked
-                }
-            }
+            };
         }
+        let lock = self.table.get_or_default(name);
+        let is_free = match turn {
+            Turn::Arriving => lock.is_open_to(mode),
+            Turn::Head => lock.held.admits(mode),
+        };
+        let token = self.last_token.next();
+        let hold = Hold {
+            session,
+            owner: owner.clone(),
+            since: kernel.wall(),
+            granted: 0,
+            pending: 1,
+            permits: match mode {
+                Mode::Permits { count, .. } => count,
+                Mode::Shared | Mode::Exclusive | Mode::Meet { .. } | Mode::Lead => 1,
+            },
+            value: value.clone(),
+        };
+        if !(is_free && lock.add_hold(name, &mut self.allocated, mode, token, hold)) {
+            return Taking::Blocked;
+        }
+        self.last_token = token;
+        self.add_holding(session, key, token);
+        self.note(kernel, ChangeKind::Acquired, name, token);
+        Taking::Taken
     }
 
     /// Makes what an acquisition has taken its client's: the end of a successful one.

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     locks::{
         change::ChangeKind,
-        lock::{Hold, Upgrader},
+        lock::{Hold, Lock, Upgrader},
         mode::Mode,
         reply::{Grant, Kernel, LockRefusal, LockReply, Outcome, Refusal, Reply},
         wait::Goal,
@@ -96,8 +96,9 @@ impl Locks {
     /// must not pass for the exclusive holder.
     pub(super) fn promote(&mut self, kernel: &Kernel, name: &LockName, old: FencingToken) -> Reply {
         let token = self.last_token.next();
+        let promote = |lock: &mut Lock| lock.held.promote(token, kernel.wall()).cloned();
         let lock = self.table.get_mut(name);
-        let Some(hold) = lock.and_then(|lock| lock.held.promote(token, kernel.wall())) else {
+        let Some(hold) = lock.and_then(|it| it.change(name, &mut self.allocated, promote)) else {
             return Reply::Refused(Refusal::Lock(LockRefusal::StaleToken {
                 name: name.to_string(),
                 token: old,
@@ -105,9 +106,7 @@ impl Locks {
         };
         self.last_token = token;
         self.limits.transfer(old, token);
-        if let Some(holdings) = self.holdings.get_mut(&hold.session) {
-            holdings.insert((name.clone(), hold.owner.clone()), token);
-        }
+        self.add_holding(hold.session, (name.clone(), hold.owner), token);
         let (mode, holds) = (Mode::Exclusive, hold.granted);
         self.note(kernel, ChangeKind::Converted, name, token);
         let name = name.clone();
@@ -146,7 +145,7 @@ impl Locks {
                         return Step::refused(refusal);
                     }
                     if let Some(lock) = locks.table.get_mut(&name) {
-                        lock.held.demote();
+                        lock.change(&name, &mut locks.allocated, |it| it.held.demote());
                     }
                     locks.note(kernel, ChangeKind::Converted, &name, token);
                     locks.changed.push_back(name);

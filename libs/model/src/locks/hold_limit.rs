@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, sections},
-    collections::cow_map::CowMap,
+    collections::{allocation::map, cow_map::CowMap},
     session::kernel::LAST_COUNT,
     types::id::{FencingToken, LockName, Millis},
 };
@@ -72,6 +72,11 @@ impl HoldLimits {
         self.by_id.len()
     }
 
+    /// About how many bytes of memory they take. Each shares the name of its lock.
+    pub(super) fn memory(&self) -> u64 {
+        map::<LimitId, HoldLimit>(self.count()) + map::<FencingToken, LimitId>(self.count())
+    }
+
     pub(super) fn is_limited(&self, token: FencingToken) -> bool {
         self.by_token.contains_key(&token)
     }
@@ -122,6 +127,7 @@ impl Locks {
             let name = name.to_string();
             return Err(LockRefusal::LimitedReentry { name }.into());
         }
+        let name = self.shared_name(&name);
         let limits = &mut self.limits;
         if !limits.is_limited(token) {
             limits.last = LimitId(limits.last.0.saturating_add(1));

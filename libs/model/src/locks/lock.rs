@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 pub(crate) use held::{Held, Hold, ReentryError};
 
 use crate::{
+    collections::allocation::free_if_empty,
     locks::mode::{Mode, Usage},
     types::id::{FencingToken, Owner, Serial, SessionId, Timestamp},
 };
@@ -128,12 +129,15 @@ impl Lock {
 
     /// Takes a waiter out, wherever it stands.
     pub(crate) fn dequeue(&mut self, arrival: Arrival) -> Option<Waiter> {
-        self.queue.remove(&arrival)
+        let waiter = self.queue.remove(&arrival);
+        free_if_empty(&mut self.queue);
+        waiter
     }
 
     /// Takes the head of the queue out.
     pub(crate) fn pop(&mut self) -> Option<Waiter> {
-        self.queue.pop_first().map(|(_, waiter)| waiter)
+        let (arrival, _) = self.head()?;
+        self.dequeue(arrival)
     }
 
     /// The head of the queue.

@@ -49,7 +49,7 @@ impl Locks {
             mode,
             since: kernel.wall(),
         };
-        match lock.enqueue(waiter) {
+        match lock.change(&name, &mut self.allocated, |it| it.enqueue(waiter)) {
             Some(arrival) => Step::Wait(Goal::Acquire {
                 acquisition,
                 arrival,
@@ -71,7 +71,9 @@ impl Locks {
             token,
             holds: 0,
         }]));
-        while let Some(waiter) = self.table.get_mut(name).and_then(Lock::pop) {
+        while let Some(lock) = self.table.get_mut(name)
+            && let Some(waiter) = lock.change(name, &mut self.allocated, Lock::pop)
+        {
             let Waiter {
                 session, serial, ..
             } = waiter;

@@ -86,9 +86,10 @@ impl Locks {
         name: &LockName,
         token: FencingToken,
     ) -> Option<Hold> {
-        let held = &mut self.table.get_mut(name)?.held;
-        let mode = held.mode_of(held.get(token)?)?;
-        let hold = held.remove(token)?;
+        let lock = self.table.get_mut(name)?;
+        let mode = lock.held.mode_of(lock.held.get(token)?)?;
+        let hold = lock.change(name, &mut self.allocated, |it| it.held.remove(token))?;
+        self.allocated.subtract(hold.memory());
         self.limits.remove(token);
         let change = self.change(kernel, ChangeKind::Released, name, token, &hold, mode);
         self.publish(change);

@@ -81,6 +81,7 @@ impl Locks {
             self.deadlines.remove(&(deadline, session, serial));
         }
         self.waiting.remove(&wait.epoch);
+        self.allocated.subtract(wait.memory());
         Some(wait)
     }
 
@@ -105,6 +106,7 @@ impl Locks {
         self.waiting.insert(wait.epoch, (session, serial));
         self.deadlines
             .extend(deadline.map(|deadline| (deadline, session, serial)));
+        self.allocated.add(wait.memory());
         self.waits.insert((session, serial), wait);
         self.break_cycles_of_wait(kernel, session, serial);
     }

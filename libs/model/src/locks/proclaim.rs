@@ -35,7 +35,10 @@ impl Locks {
             |locks, kernel| match locks.granted_hold(request.session, &name, token) {
                 Err(refusal) => Step::refused(refusal),
                 Ok((hold, _)) => {
+                    let old = hold.memory();
                     hold.value = value;
+                    let new = hold.memory();
+                    locks.allocated.resize(old, new);
                     locks.note(kernel, ChangeKind::Proclaimed, &name, token);
                     Step::Done(Reply::Done)
                 }

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     codec::{DecodeError, Reader, Sink, sections},
+    collections::allocation::small_text,
     types::{id::LockName, page::Page},
 };
 
@@ -38,12 +39,19 @@ impl Locks {
                 return Err(LockRefusal::TooManyRecords { limit: MAX_RECORDS }.into());
             }
             (Some(_) | None, _) => {
-                self.records.insert(name.clone(), record);
+                self.insert_record(name, record);
                 return Ok(());
             }
         };
         let name = name.to_string();
         Err(LockRefusal::OtherRecord { name, present }.into())
+    }
+
+    fn insert_record(&mut self, name: &LockName, record: LockRecord) {
+        if !self.records.contains_key(name) {
+            self.allocated.add(small_text(name.as_str()));
+        }
+        self.records.insert(name.clone(), record);
     }
 
     /// Only of a free name: a semaphore's users may have named different sizes, and a run could not be completed.
@@ -52,7 +60,9 @@ impl Locks {
             let name = name.to_string();
             return Err(LockRefusal::Unavailable { name }.into());
         }
-        self.records.remove(name);
+        if self.records.remove(name).is_some() {
+            self.allocated.subtract(small_text(name.as_str()));
+        }
         Ok(Reply::Done)
     }
 
@@ -79,7 +89,7 @@ impl Locks {
             if self.records.contains_key(&name) {
                 continue;
             }
-            self.records.insert(name.clone(), record);
+            self.insert_record(&name, record);
             if let LockRecord::Semaphore { size } = record {
                 self.apply_size(kernel, &name, size);
             }
@@ -98,6 +108,7 @@ impl Locks {
     pub(crate) fn decode_records(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
         let records: BTreeMap<LockName, LockRecord> = sections::decode(SECTION, input)?;
         self.records = records.into();
+        self.recount_memory();
         self.restore_sizes()
     }
 }

@@ -61,7 +61,9 @@ impl Locks {
         grants: &[GiveBack],
         refusal: Refusal,
     ) -> Reply {
-        let abandoned = match kernel.abandon(session, serial, Reply::Refused(refusal.clone())) {
+        let is_grant = |reply: &Reply| matches!(reply, Reply::Lock(LockReply::Granted(_)));
+        let refused = Reply::Refused(refusal.clone());
+        let abandoned = match kernel.abandon(session, serial, refused, is_grant) {
             Ok(abandoned) => abandoned,
             Err(absent) => return absent,
         };
@@ -90,8 +92,6 @@ impl Locks {
                 let Reply::Lock(LockReply::Granted(grants)) = reply else {
                     return Reply::Done;
                 };
-                let grants = std::mem::take(grants);
-                *reply = Reply::Refused(refusal);
                 for Grant { name, token, .. } in &grants {
                     self.give_one_back(kernel, session, name, *token);
                 }
@@ -186,10 +186,8 @@ impl Locks {
         if !lock.held.get(token).is_some_and(Hold::is_unused) {
             return;
         }
-        if let Some(hold) = self.remove_hold(kernel, name, token)
-            && let Some(holdings) = self.holdings.get_mut(&hold.session)
-        {
-            holdings.remove(&(name.clone(), hold.owner));
+        if let Some(hold) = self.remove_hold(kernel, name, token) {
+            self.remove_holding(hold.session, &(name.clone(), hold.owner));
         }
         self.changed.push_back(name.clone());
     }

@@ -5,6 +5,7 @@
 use super::mode::{Mode, Usage};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
+    collections::allocation::{block, list, small_text},
     session::{SessionRefusal, kernel},
     types::id::{FencingToken, LockName, Millis, ShardId, Timestamp},
 };
@@ -38,7 +39,25 @@ pub enum Refusal {
     Lock(LockRefusal),
 }
 
-impl kernel::Stored for Reply {}
+impl kernel::Stored for Reply {
+    fn memory(&self) -> u64 {
+        match self {
+            Self::Lock(LockReply::Granted(grants)) => {
+                let names = grants.iter().map(|it| small_text(it.name.as_str()));
+                list::<Grant>(grants.len()) + names.sum::<u64>()
+            }
+            Self::Refused(Refusal::Malformed { what }) => block(what.len()),
+            Self::Refused(Refusal::Lock(refusal)) => refusal.memory(),
+            Self::Done
+            | Self::Refused(Refusal::WrongShard | Refusal::Session(_))
+            | Self::Lock(
+                LockReply::Released { .. }
+                | LockReply::Downgraded { .. }
+                | LockReply::NextRun { .. },
+            ) => 0,
+        }
+    }
+}
 
 impl From<SessionRefusal> for Reply {
     fn from(refusal: SessionRefusal) -> Self {
@@ -252,6 +271,33 @@ pub enum LockRefusal {
         /// The job.
         name: String,
     },
+}
+
+impl LockRefusal {
+    /// Of its texts.
+    const fn memory(&self) -> u64 {
+        match self {
+            Self::NoSuchWait | Self::NotEmpty { .. } | Self::TooManyRecords { .. } => 0,
+            Self::Deadlock { name, cycle } => block(name.len()) + block(cycle.len()),
+            Self::Unavailable { name }
+            | Self::WaitTimedOut { name }
+            | Self::WaitCancelled { name }
+            | Self::TooManyWaiters { name, .. }
+            | Self::UpgradeDeadlock { name }
+            | Self::OtherUsage { name, .. }
+            | Self::OtherPermits { name }
+            | Self::UpgradeRequired { name }
+            | Self::StaleToken { name, .. }
+            | Self::WrongMode { name, .. }
+            | Self::HeldAgain { name, .. }
+            | Self::UpgradePending { name }
+            | Self::TooManyHolds { name, .. }
+            | Self::LimitedReentry { name }
+            | Self::TooFewPermits { name, .. }
+            | Self::OtherRecord { name, .. }
+            | Self::RunNotBegun { name } => block(name.len()),
+        }
+    }
 }
 
 // Logs and snapshots have these with the tags of `crate::Reply` and `crate::Refusal`.

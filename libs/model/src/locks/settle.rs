@@ -69,7 +69,10 @@ impl Locks {
             return Some(Next::Upgrade(upgrader));
         }
         match arrival {
-            Some(arrival) if may_go => lock.dequeue(arrival).map(Next::Head),
+            Some(arrival) if may_go => {
+                let head = lock.change(name, &mut self.allocated, |it| it.dequeue(arrival));
+                head.map(Next::Head)
+            }
             Some(_) | None => None,
         }
     }

@@ -33,11 +33,13 @@ impl Locks {
 
     /// The locks of the succeeding shard: none are held.
     pub(crate) fn successor(&self, above: FencingToken) -> Self {
-        Self {
+        let mut successor = Self {
             last_token: above.max(self.last_token),
             records: self.records.clone(),
             ..Self::new()
-        }
+        };
+        successor.recount_memory();
+        successor
     }
 
     /// Jumps over the tokens and revisions that were given after this state.
@@ -65,6 +67,7 @@ impl Locks {
     /// Drops the records that an abandoned restore has imported, and raises the tokens. No lock is held.
     pub(crate) fn restart_above(&mut self, above: FencingToken) {
         self.records = CowMap::new();
+        self.recount_memory();
         self.last_token = self.last_token.max(above);
     }
 }

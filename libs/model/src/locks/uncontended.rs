@@ -43,12 +43,11 @@ impl Locks {
         };
         let change = self.change(kernel, ChangeKind::Acquired, name, token, &hold, mode);
         let lock = self.table.get_or_default(name);
-        if !(lock.is_idle() && lock.held.add(mode, token, hold)) {
+        if !(lock.is_idle() && lock.add_hold(name, &mut self.allocated, mode, token, hold)) {
             return None;
         }
         self.last_token = token;
-        let holdings = self.holdings.entry(session).or_default();
-        holdings.insert((name.clone(), owner.clone()), token);
+        self.add_holding(session, (name.clone(), owner.clone()), token);
         self.publish(change);
         Some(Grant {
             name: name.clone(),
@@ -71,9 +70,7 @@ impl Locks {
         let Some(owner) = self.remove_uncontended(kernel, name, token, is_last) else {
             return false;
         };
-        if let Some(holdings) = self.holdings.get_mut(&session) {
-            holdings.remove(&(name.clone(), owner));
-        }
+        self.remove_holding(session, &(name.clone(), owner));
         true
     }
 
@@ -92,10 +89,11 @@ impl Locks {
                 && lock.upgrader.is_none()
                 && lock.held.get(token).is_some_and(condition)
         };
-        let Lock { held, .. } = self.table.remove_if(name, becomes_idle)?;
+        let lock = self.table.remove_if(name, becomes_idle)?;
         self.limits.remove(token);
-        let hold = held.get(token)?;
-        let mode = held.mode_of(hold)?;
+        let hold = lock.held.get(token)?;
+        self.allocated.subtract(lock.memory(name) + hold.memory());
+        let mode = lock.held.mode_of(hold)?;
         let change = self.change(kernel, ChangeKind::Released, name, token, hold, mode);
         self.publish(change);
         Some(hold.owner.clone())

@@ -81,12 +81,6 @@ impl Locks {
         waits.map(|(key, wait)| (*key, names(&wait.goal))).collect()
     }
 
-    /// The name of one in so many locks.
-    pub(crate) fn sample_names(&self, step: usize) -> impl Iterator<Item = &str> {
-        let locks = self.table.iter().step_by(step);
-        locks.map(|(name, _)| name.as_str())
-    }
-
     fn is_valid(&self, name: &LockName, token: FencingToken, session: Option<SessionId>) -> bool {
         let hold = self.table.get(name).and_then(|lock| lock.held.get(token));
         hold.is_some_and(|hold| session.is_none_or(|session| session == hold.session))

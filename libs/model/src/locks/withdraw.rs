@@ -62,7 +62,7 @@ impl Locks {
             } => {
                 let name = acquisition.next()?.name.clone();
                 if let Some(lock) = self.table.get_mut(&name) {
-                    lock.dequeue(arrival);
+                    lock.change(&name, &mut self.allocated, |it| it.dequeue(arrival));
                 }
                 self.give_back(kernel, session, &acquisition);
                 name

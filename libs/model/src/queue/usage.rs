@@ -9,11 +9,15 @@
 use std::collections::BTreeSet;
 
 use super::{
-    MAX_IDS, MAX_ROWS, QueueReply, Queues,
-    id::{PartitionId, QueueId},
+    Definition, Known, MAX_IDS, MAX_ROWS, QueueReply, Queues,
+    id::{PartitionId, PartitionNumber, QueueId},
+    partition::Partition,
     row::Row,
 };
-use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, sections};
+use crate::{
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, sections},
+    collections::allocation::{entry, map, shared},
+};
 
 /// The tag of the [`RowLimits`] in a snapshot.
 const ROW_LIMITS_SECTION: u8 = 120;
@@ -34,6 +38,14 @@ pub(super) const ID_BYTES: u64 = 220;
 const LEASE_BYTES: u64 = 250;
 /// Memory of a message's place in the order.
 const MESSAGE_BYTES: u64 = 6;
+/// Memory of the first nodes of a partition's trees, which it has from its first message on.
+const ROOT_BYTES: u64 = 430;
+/// What these trees take more while it has a message.
+const FIRST_BLOCK_BYTES: u64 = 360;
+/// Memory of a consumer of a partition.
+const CONSUMER_BYTES: u64 = 290;
+/// The same of a producer.
+const PRODUCER_BYTES: u64 = 630;
 
 /// Which queues may take no more memory for their deliveries. A plain message whose delivery fails gets no row, and is
 /// delivered again at once. A partition has at most [`MAX_LIMITED_LEASES`], and the time of a first receive ends with its lease.
@@ -58,16 +70,35 @@ pub(super) fn row_bytes(row: &Row) -> u64 {
     ROW_BYTES + key + if row.is_small() { 0 } else { LARGE_ROW_BYTES }
 }
 
+/// What a partition takes beside its messages.
+const fn fixed_bytes(partition: &Partition) -> u64 {
+    let (counts, was_used) = (partition.counts, partition.last_sequence.0 > 0);
+    let clients = counts.consumers * CONSUMER_BYTES + counts.producers * PRODUCER_BYTES;
+    let trees = match (was_used, counts.length()) {
+        (false, _) => 0,
+        (true, 0) => ROOT_BYTES,
+        (true, _) => ROOT_BYTES + FIRST_BLOCK_BYTES,
+    };
+    entry::<PartitionId, Partition>() + clients + trees
+}
+
 impl Queues {
     /// About how many bytes of memory the queues take. A queue may come more than once: add its sizes up.
     pub fn memory_by_queue(&self) -> impl Iterator<Item = (QueueId, u64)> + '_ {
         let places = self.partitions.iter().map(|(id, partition)| {
             let counts = partition.counts;
             let bytes = counts.length() * MESSAGE_BYTES + counts.leased * LEASE_BYTES;
-            (id.queue, bytes)
+            (id.queue, bytes + fixed_bytes(partition))
         });
         let rows = self.index.bytes.iter();
-        places.chain(rows.map(|(queue, bytes)| (*queue, *bytes)))
+        let definitions = self.definitions.iter().map(|(queue, known)| {
+            let hosted = map::<PartitionNumber, ()>(known.definition.hosted.len());
+            let own = entry::<QueueId, Known>() + shared(size_of::<Definition>());
+            (*queue, own + hosted)
+        });
+        definitions
+            .chain(places)
+            .chain(rows.map(|(queue, bytes)| (*queue, *bytes)))
     }
 
     /// True if the leader is to log these limits: they differ from the present ones, or the shared bounds come near.

@@ -22,6 +22,7 @@
 //! How long tombstones are kept decides only how often an attach has to be asked for twice.
 
 mod acked;
+mod footprint;
 mod home;
 mod home_session;
 mod lifecycle;
@@ -44,7 +45,10 @@ pub use requests::{MAX_ABANDONED, MAX_IN_FLIGHT, MAX_NOTED};
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds},
-    collections::rows::{Rows, Scope, decode_rows},
+    collections::{
+        allocation::Tally,
+        rows::{Rows, Scope, decode_rows},
+    },
     session::{SessionCommand, reply::Reply},
     types::id::{Millis, Priority, SessionId, ShardId, ShardTime, Timestamp, TouchNumber},
 };
@@ -77,6 +81,8 @@ pub(crate) struct Kernel<R> {
     floors: BTreeMap<ShardId, TouchNumber>,
     /// The effects of the current batch; empty between batches.
     effects: Vec<Effect<R>>,
+    /// What the sessions take beside their rows: see [`footprint`].
+    allocated: Tally,
 }
 
 /// The number of sessions and of their requests.
@@ -102,6 +108,7 @@ impl<R: Stored> Kernel<R> {
             last_touch: TouchNumber(0),
             floors: BTreeMap::new(),
             effects: Vec::new(),
+            allocated: Tally(0),
         }
     }
 
@@ -220,7 +227,7 @@ impl<R: Stored> Kernel<R> {
                         Some(_) => counts.home += 1,
                         None => counts.attached += 1,
                     }
-                    counts.answers += member.requests.answers.len();
+                    counts.answers += member.requests.answer_count();
                 }
                 Presence::Ending { .. } => counts.ending += 1,
                 Presence::Ended { .. } => counts.tombstones += 1,
@@ -264,14 +271,6 @@ impl<R: Stored> Kernel<R> {
             Presence::Ending { .. } | Presence::Ended { .. } => None,
         }
     }
-
-    /// A session that may act here, to change it.
-    fn member_mut(&mut self, session: SessionId) -> Option<&mut Member<R>> {
-        match self.sessions.get_mut(&session)? {
-            Presence::Open(member) => Some(member),
-            Presence::Ending { .. } | Presence::Ended { .. } => None,
-        }
-    }
 }
 
 /// Only what cannot be derived is written: tombstones and releases follow from the sessions.
@@ -306,6 +305,7 @@ impl<R: Stored> Kernel<R> {
         })?;
         kernel.sessions = sessions.into();
         for (session, presence) in &*kernel.sessions {
+            kernel.allocated.add(presence.memory());
             match presence {
                 Presence::Open(_) => {}
                 Presence::Ended { until, .. } => {

@@ -241,9 +241,7 @@ impl Shard {
     /// About how many bytes of memory its sessions and locks take.
     #[must_use]
     pub fn lock_memory(&self) -> u64 {
-        /// A session or a held lock, with its entries in the indexes.
-        const ROW_BYTES: u64 = 800;
-        (self.kernel.rows() + self.locks.rows()) as u64 * ROW_BYTES
+        self.kernel.memory() + self.locks.memory()
     }
 
     /// How many holds and waiting requests a session has here.

@@ -147,8 +147,8 @@ fn a_namespace_that_is_short_of_memory_shrinks_by_what_is_written_to_it() {
     for nth in 0..40_000 {
         write(&mut memory, 1, nth);
     }
-    // 98 bytes for each row, and 48 for its place in the order.
-    assert_eq!(memory.memory_of(NAMESPACE), 40_000 * 146);
+    // 88 bytes for each row, and 46 for its place in the order.
+    assert_eq!(memory.memory_of(NAMESPACE) / 40_000, 134);
     let lru = &mut Lru::new(NAMESPACE);
     let cap_after_a_write = |lru: &mut Lru, memory: &Memory, pressure| {
         lru.set_pressure(memory, pressure);

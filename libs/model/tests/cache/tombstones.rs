@@ -209,11 +209,15 @@ fn tombstones_and_answers_that_are_due_together_go_in_the_order_of_their_keys() 
 }
 
 #[test]
-fn a_namespace_has_an_estimate_of_its_memory_until_its_last_row_is_gone() {
+fn a_namespace_has_an_estimate_of_its_memory_until_it_is_removed_and_swept() {
     let (mut shard, keys) = (Shard::new(), keys(1_000, 16));
     shard.transact(&keys, PUT);
     let estimates = |shard: &Shard| shard.memory().memory_by_namespace().collect::<Vec<_>>();
-    assert_eq!(estimates(&shard), [(NAMESPACE, 112_000)]);
+    let bytes = shard.memory().memory_of(NAMESPACE);
+    assert_eq!(
+        (estimates(&shard), bytes / 1_000),
+        (vec![(NAMESPACE, bytes)], 103)
+    );
     shard.transact(&keys[..500], ValueWrite::Remove);
     shard.write(&keys[500], PUT);
     shard.restart();
@@ -225,9 +229,11 @@ fn a_namespace_has_an_estimate_of_its_memory_until_its_last_row_is_gone() {
 
 #[test]
 fn the_estimate_counts_a_long_name_once_while_its_write_is_remembered() {
-    let (mut shard, keys) = (Shard::new(), keys(1, 1_000));
+    let (mut shard, keys) = (Shard::new(), keys(2, 1_000));
     shard.write(&keys[0], PUT);
-    assert!((1_000..1_500).contains(&shard.memory().memory_of(NAMESPACE)));
+    let first = shard.memory().memory_of(NAMESPACE);
+    shard.write(&keys[1], PUT);
+    assert!((1_000..1_500).contains(&(shard.memory().memory_of(NAMESPACE) - first)));
 }
 
 #[test]
@@ -252,7 +258,8 @@ fn archived_answers_take_little_memory_and_last_as_long_as_their_rows_would() {
     assert!(found.eq(answers));
     shard.now += REPEAT_LIFE.0 / 3;
     shard.apply(CacheCommand::Forget);
-    assert_eq!(shard.memory().memory_by_namespace().count(), 0);
+    let empty = Shard::new().memory().memory_of(NAMESPACE);
+    assert_eq!(shard.memory().memory_of(NAMESPACE), empty);
     assert_eq!(shard.memory().next_due(), None);
 }
 

@@ -517,6 +517,8 @@ impl Run {
             self.restored = Machine::restore(&snapshot).unwrap();
             prop_assert_eq!(&snapshot, &self.restored.snapshot());
         }
+        let memory = |machine| shard(machine).lock_memory();
+        prop_assert_eq!(memory(&self.plain), memory(&self.restored));
         self.check_checkpoints(&snapshot)?;
         self.check_points(snapshot)?;
         self.check_completions(&batch, &applied, &completed)?;

@@ -1,12 +1,10 @@
 //! Whose locks and sessions take a shard's memory.
 
-use std::collections::BTreeMap;
-
 use lockstep_model::{
     Command, Millis, Priority, SessionCommand, SessionId, request::Wait, tenant::OWNER_LABEL,
 };
 
-use crate::world::{A, World, X, acquire, request};
+use crate::world::{A, B, World, X, acquire, request};
 
 fn hold(world: &mut World, name: &str) {
     world.serial += 1;
@@ -21,18 +19,36 @@ fn a_lock_counts_by_its_name_and_a_session_by_its_owner() {
     for name in ["shop.a", "shop.b", "bank.a", "nobody"] {
         hold(&mut world, name);
     }
+    let before = world.shard.lock_memory_by_tenant();
+    assert!(before.keys().eq(["bank", "shop"]));
+    assert_eq!(before["shop"] / 2, before["bank"]);
+    let owner = (OWNER_LABEL.to_owned(), "bank.web".to_owned());
     world.apply(Command::Session(SessionCommand::Open {
         session: SessionId(1),
         ttl: Millis(10_000),
         priority: Priority(0),
-        labels: [(OWNER_LABEL.to_owned(), "shop.web".to_owned())].into(),
+        labels: [owner].into(),
     }));
-    // Four locks, and four sessions.
-    let row = world.shard.lock_memory() / 8;
-    let expected = BTreeMap::from([("bank".to_owned(), row), ("shop".to_owned(), 3 * row)]);
-    assert_eq!(world.shard.lock_memory_by_tenant(), expected);
+    let after = world.shard.lock_memory_by_tenant();
+    assert!(after["bank"] > after["shop"], "{after:?}");
     let counts = [A, SessionId(1)].map(|it| world.shard.locks_of_session(it));
     assert_eq!(counts, [4, 0]);
+}
+
+#[test]
+fn one_lock_with_many_waiters_counts_for_all_of_them() {
+    let mut world = World::new();
+    for nth in 0..3_000 {
+        hold(&mut world, &format!("shop.{nth}"));
+    }
+    hold(&mut world, "bank.a");
+    let before = world.shard.lock_memory();
+    for serial in 1..=3_000 {
+        world.apply(acquire(request(B, serial), &[("bank.a", X)], Wait::Forever));
+    }
+    let added = world.shard.lock_memory() - before;
+    let bank = world.shard.lock_memory_by_tenant()["bank"];
+    assert!(bank.abs_diff(added) < added / 5, "{bank} of {added}");
 }
 
 #[test]

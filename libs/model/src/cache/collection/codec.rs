@@ -207,7 +207,7 @@ impl Decode for Collection {
             let ttls = Self::take(input, kind, flags)?;
             let are_own = ttls.iter().all(|it| collection.get(it.name).is_some());
             require(kind == Kind::SortedSet && are_own, "the TTLs of fields")?;
-            collection.0.trees_mut().ttls = Some(ttls);
+            collection.0.trees_mut().ttls = Some(ttls.compact());
         }
         Ok(collection)
     }

@@ -4,6 +4,11 @@
 
 use std::ops::Range;
 
+use crate::collections::allocation::shrink;
+
+/// Memory of a record beside its bytes.
+pub(super) const HEADER_BYTES: usize = size_of::<Header>();
+
 /// What a tree stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Record<'a> {
@@ -91,7 +96,7 @@ impl Leaf {
         headers.position(|header| is_wanted(header.tag, self.name(header)))
     }
 
-    /// Replaces records by one or none. It keeps no spare capacity, which limits would not count.
+    /// Replaces records by one or none. It keeps no larger blocks than it needs, which limits would not count.
     pub(super) fn splice(&mut self, range: Range<usize>, record: Option<Record<'_>>) {
         let (from, to) = (self.start(range.start), self.start(range.end));
         let (added, old_len) = (record.map_or(0, |it| it.bytes()), self.buffer.len());
@@ -101,7 +106,7 @@ impl Leaf {
             self.buffer.resize(new_len.max(old_len), 0);
             self.buffer.copy_within(to..old_len, from + added);
             self.buffer.truncate(new_len);
-            self.buffer.shrink_to_fit();
+            shrink(&mut self.buffer);
             for header in self.headers.iter_mut().skip(range.end) {
                 header.start = header.start - (to - from) as u32 + added as u32;
             }
@@ -119,7 +124,7 @@ impl Leaf {
             self.headers.reserve_exact(1);
             self.headers.insert(range.start, header);
         }
-        self.headers.shrink_to_fit();
+        shrink(&mut self.headers);
     }
 
     /// Appends some records of another leaf.

@@ -8,7 +8,8 @@ mod bulk;
 use std::{cmp::Ordering, ops::Range, sync::Arc};
 
 pub(super) use self::bulk::Builder;
-use super::leaf::{Leaf, Record};
+use super::leaf::{HEADER_BYTES, Leaf, Record};
+use crate::collections::allocation::average_block;
 
 /// Most records of a leaf: an edit moves half of them.
 const MAX_LEAF_RECORDS: usize = 64;
@@ -16,6 +17,18 @@ const MAX_LEAF_RECORDS: usize = 64;
 const MAX_LEAF_BYTES: usize = 4 << 10;
 /// Most children of a branch: copying it touches the reference count of each.
 const MAX_CHILDREN: usize = 16;
+
+/// Memory of a leaf beside its records, with its share of the branches.
+const LEAF_BYTES: u64 = 120;
+
+/// About how many bytes of memory a tree of so many records takes, whose names and values have so many bytes. Replicas may
+/// differ in its shape, so this assumes leaves that are three quarters full.
+pub(super) fn memory(len: usize, bytes: usize) -> u64 {
+    let by_len = len as u64 * LEAF_BYTES / (MAX_LEAF_RECORDS * 3 / 4) as u64;
+    let by_bytes = bytes as u64 * LEAF_BYTES / (MAX_LEAF_BYTES * 3 / 4) as u64;
+    let leaves = by_len.max(by_bytes).min(len as u64 * LEAF_BYTES);
+    leaves + average_block((bytes + len * HEADER_BYTES) as u64)
+}
 
 /// A node with its totals, so that a search reads only the nodes on its path.
 #[derive(Clone)]

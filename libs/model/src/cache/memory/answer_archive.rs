@@ -14,14 +14,21 @@ use std::{collections::BTreeMap, iter, ops::Bound};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Due, Memory, RowRef, WritePolicy, command::MAX_FORGOTTEN, footprint::Footprint};
+use super::{
+    Due, Memory, RowRef, WritePolicy,
+    command::MAX_FORGOTTEN,
+    footprint::{DUE_BYTES, Footprint},
+};
 use crate::{
     cache::{
         content::Answers,
         id::{CacheKey, NamespaceId},
     },
     codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put_count, sections},
-    collections::cow_map::CowMap,
+    collections::{
+        allocation::{average_block, entry},
+        cow_map::CowMap,
+    },
     types::id::{Millis, ShardTime},
 };
 
@@ -31,7 +38,7 @@ const BUCKETS: u64 = 512;
 /// Due times are rounded up to this, so a lookup reads at most five buckets.
 const ROUNDING_MS: u64 = 16_384;
 /// Memory of a bucket beside its records.
-const BUCKET_BYTES: u64 = 160;
+const BUCKET_BYTES: u64 = entry::<BucketId, Bucket>() + DUE_BYTES;
 /// Rows that take less memory than this, in bytes, are not worth a search.
 const MIN_DELETED_BYTES: u64 = 1 << 20;
 /// Neither are those that take less than one part in so many of their namespace's.
@@ -97,7 +104,7 @@ impl Bucket {
     fn footprint(&self) -> Footprint {
         let rows = match self.0.len() {
             0 => 0,
-            len => BUCKET_BYTES + len as u64,
+            len => BUCKET_BYTES + average_block(len as u64),
         };
         Footprint {
             rows,

@@ -1,28 +1,44 @@
 //! Estimates of the memory that keys take on a replica.
 //!
-//! Invariant: an estimate follows from the replicated state alone, but is no part of it, and no command depends on it.
+//! Invariants: an estimate follows from the replicated state alone, but is no part of it, and no command depends on it.
+//! That of a value grows with every byte of it that stays in memory.
 
-use super::{ALWAYS_INLINE_BYTES, Memory, packed::MAX_PACKED_NAME_BYTES};
-use crate::cache::{collection::Collection, id::NamespaceId, lru::order::MAX_SHORT_NAME_BYTES};
+use super::{
+    ALWAYS_INLINE_BYTES, Due, Known, Memory, Usage,
+    packed::{EXTENDED_BYTES, MAX_PACKED_NAME_BYTES, Tombstone},
+    redis::Redis,
+    row::Remembered,
+};
+use crate::{
+    cache::{
+        collection::Collection,
+        id::{CacheKey, Change, NamespaceId, Version},
+        lru::order::MAX_SHORT_NAME_BYTES,
+        patches::Patches,
+    },
+    collections::allocation::{ARC_BYTES, average_block, block, entry, shared},
+    types::id::ShardTime,
+};
 
-/// Bytes of a row beside its name and value: its numbers, and its share of the tree.
-const ROW_BYTES: u64 = 88;
-/// Bytes of the end of a TTL in its row.
-const TTL_BYTES: u64 = 4;
-/// Bytes that a row needs to refer to a collection's trees.
-const COLLECTION_BYTES: u64 = 64;
-/// Bytes of a hash's entry in the index of fields' TTLs, with a name of the usual length.
-const FIELD_INDEX_BYTES: u64 = 112;
-/// Bytes of the answers beside a value, and of their entry in the index.
-const ANSWERS_BYTES: u64 = 300;
-/// The same for an answer that is packed into its row, beside the index's copy of the name. A long name is shared.
-const PACKED_ANSWER_BYTES: u64 = 100;
-/// Bytes of a tombstone's entry in its index.
-pub(super) const TOMBSTONE_BYTES: u64 = 40;
-/// Bytes of a key with a short name in the leader's order of eviction.
-const LRU_BYTES: u64 = 48;
-/// Bytes that a longer name takes there beside its own.
-const NAME_BYTES: u64 = 24;
+/// Bytes of a row's place in its tree.
+const PLACE_BYTES: u64 = 41;
+/// The same of a key in the leader's order of eviction.
+const LRU_BYTES: u64 = 46;
+/// A tree's branches have a copy of one name in so many.
+const NAMES_PER_LEAF: u64 = 40;
+/// Usual bytes of a row's flags, version and place in the log.
+const NUMBER_BYTES: u64 = 13;
+/// The same of a time.
+const TIME_BYTES: u64 = 4;
+/// The same of an answer that is packed into its row.
+const PACKED_ANSWER_BYTES: u64 = 18;
+/// Bytes of the root of a namespace's tree.
+const ROOT_BYTES: u64 = 520;
+/// Bytes of an entry in the index of what is due.
+pub(super) const DUE_BYTES: u64 = entry::<(ShardTime, Due), ()>();
+/// What a namespace takes while it has rows.
+const USED_NAMESPACE_BYTES: u64 =
+    ROOT_BYTES + entry::<NamespaceId, Footprint>() + 2 * entry::<NamespaceId, Usage>();
 
 /// Bytes of memory that one key takes, or all of a namespace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,45 +51,129 @@ pub(super) struct Footprint {
     pub(super) deleted: u64,
 }
 
-/// Of a value in the log. A longer one stays in memory only while there is room.
-pub(in crate::cache) fn of_bytes(length: u64) -> u64 {
-    length.min(ALWAYS_INLINE_BYTES as u64)
+/// Bytes of memory that a value takes. The default is that of one which is only in the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::cache) struct ValueFootprint {
+    /// Among the bytes of its row.
+    inline: u64,
+    /// In allocations of its own.
+    apart: u64,
+    has_field_ttls: bool,
 }
 
-pub(in crate::cache) fn of_collection(collection: &Collection) -> u64 {
-    let packed = collection.packed_len();
-    let own = packed.map_or_else(|| COLLECTION_BYTES + collection.bytes(), |len| len as u64);
-    own + collection.ttls().map_or(0, |_| FIELD_INDEX_BYTES)
-}
-
-/// Of a row whose value takes so many bytes.
-pub(in crate::cache) const fn of_row(name: &[u8], value: u64, has_ttl: bool) -> u64 {
-    ROW_BYTES + name.len() as u64 + value + if has_ttl { TTL_BYTES } else { 0 }
-}
-
-pub(super) const fn of_answers(name: &[u8], is_packed: bool) -> u64 {
-    match is_packed {
-        true if name.len() > MAX_PACKED_NAME_BYTES => PACKED_ANSWER_BYTES,
-        true => PACKED_ANSWER_BYTES + name.len() as u64,
-        false => ANSWERS_BYTES,
+impl ValueFootprint {
+    /// A longer string stays in memory only while there is room.
+    pub(in crate::cache) fn of_string(length: u64) -> Self {
+        let is_kept = length <= ALWAYS_INLINE_BYTES as u64;
+        Self {
+            inline: if is_kept { length } else { 0 },
+            ..Self::default()
+        }
     }
+
+    pub(in crate::cache) fn of_patches(patches: &Patches) -> Self {
+        Self {
+            apart: patches.0.memory(),
+            ..Self::default()
+        }
+    }
+
+    pub(in crate::cache) fn of_collection(collection: &Collection) -> Self {
+        match collection.packed_len() {
+            Some(len) => Self {
+                inline: len as u64,
+                ..Self::default()
+            },
+            None => Self {
+                inline: 0,
+                apart: collection.memory(),
+                has_field_ttls: collection.ttls().is_some(),
+            },
+        }
+    }
+}
+
+/// Of a row without answers.
+pub(in crate::cache) fn of_row(name: &[u8], value: ValueFootprint, has_ttl: bool) -> u64 {
+    let numbers = NUMBER_BYTES + if has_ttl { TIME_BYTES } else { 0 };
+    let len = name.len() as u64;
+    let (packed_name, long_name) = match name.len() > MAX_PACKED_NAME_BYTES {
+        true => (0, shared(name.len())),
+        false => (len, 0),
+    };
+    let bytes = packed_name + numbers + value.inline;
+    let own = match long_name + value.apart {
+        0 => average_block(ARC_BYTES as u64 + bytes),
+        apart => EXTENDED_BYTES + average_block(bytes) + apart,
+    };
+    let field_index = match value.has_field_ttls {
+        true => entry::<(ShardTime, CacheKey), ()>() + in_index(name),
+        false => 0,
+    };
+    PLACE_BYTES + len / NAMES_PER_LEAF + own + field_index
+}
+
+/// What answers add to a row of this version.
+pub(super) fn of_answers(name: &[u8], remembered: &Remembered, version: Version) -> u64 {
+    let own = match remembered.packed_answer(version) {
+        Some(_) => PACKED_ANSWER_BYTES,
+        None => {
+            let parts = block(size_of::<Remembered>()) + remembered.answers.memory();
+            EXTENDED_BYTES - ARC_BYTES as u64 + parts
+        }
+    };
+    own + DUE_BYTES + in_index(name)
+}
+
+/// Of the row of a deleted key, which holds even a long name itself.
+pub(super) fn of_tombstone(name: &[u8], has_answer: bool) -> u64 {
+    let answer = if has_answer { PACKED_ANSWER_BYTES } else { 0 };
+    let len = name.len() as u64;
+    let own = average_block(ARC_BYTES as u64 + len + NUMBER_BYTES + answer);
+    PLACE_BYTES + len / NAMES_PER_LEAF + own + entry::<Tombstone, ()>()
 }
 
 /// Of a key in the order of eviction.
 pub(super) const fn in_order(name: &[u8]) -> u64 {
     match name.len() > MAX_SHORT_NAME_BYTES {
-        true => LRU_BYTES + NAME_BYTES + name.len() as u64,
+        true => LRU_BYTES + shared(name.len()) + name.len() as u64 / NAMES_PER_LEAF,
         false => LRU_BYTES,
     }
 }
 
+/// Of a key in the list of what Redis may lack.
+pub(super) fn of_unsaved(name: &[u8]) -> Footprint {
+    let entries = entry::<CacheKey, Change>() + entry::<(NamespaceId, Change), (CacheKey, u64)>();
+    Footprint {
+        rows: entries + shared(name.len()),
+        ..Footprint::default()
+    }
+}
+
+/// Of an index's copy of a name. A long name is shared with its row.
+const fn in_index(name: &[u8]) -> u64 {
+    match name.len() > MAX_PACKED_NAME_BYTES {
+        true => 0,
+        false => shared(name.len()),
+    }
+}
+
+impl Known {
+    fn memory(&self) -> u64 {
+        let redis = self.definition.redis.as_ref();
+        entry::<NamespaceId, Self>() + redis.map_or(0, Redis::memory)
+    }
+}
+
 impl Memory {
-    /// About how many bytes of memory a namespace's keys take. Values that can stay on disk do not count.
+    /// About how many bytes of memory a namespace takes with its keys. Values that can stay on disk do not count.
     #[must_use]
     pub fn memory_of(&self, namespace: NamespaceId) -> u64 {
-        let total = self.index.footprints.get(&namespace).copied();
-        let Footprint { rows, order, .. } = total.unwrap_or_default();
-        rows + if self.evicts(namespace) { order } else { 0 }
+        let keys = self.index.footprints.get(&namespace).map_or(0, |total| {
+            let evicts = self.evicts(namespace);
+            USED_NAMESPACE_BYTES + total.rows + if evicts { total.order } else { 0 }
+        });
+        keys + self.namespaces.get(&namespace).map_or(0, Known::memory)
     }
 
     /// About how many bytes of memory the patches of all strings take.
@@ -82,9 +182,11 @@ impl Memory {
         self.index.patch_bytes
     }
 
-    /// [`Self::memory_of`] each namespace that has rows here. A removed one is among them until it is swept.
+    /// [`Self::memory_of`] each namespace. A removed one is among them until it is swept.
     pub fn memory_by_namespace(&self) -> impl Iterator<Item = (NamespaceId, u64)> {
-        let namespaces = self.index.footprints.keys();
-        namespaces.map(|namespace| (*namespace, self.memory_of(*namespace)))
+        let used = self.index.footprints.keys();
+        let removed = used.filter(|it| !self.namespaces.contains_key(it));
+        let all = self.namespaces.iter().map(|(id, _)| id).chain(removed);
+        all.map(|namespace| (*namespace, self.memory_of(*namespace)))
     }
 }

@@ -23,7 +23,10 @@ use crate::{
         id::{CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
         patches::Patches,
     },
-    collections::cow_tree::{Keyed, NO_PRIORITY},
+    collections::{
+        allocation::shared,
+        cow_tree::{Keyed, NO_PRIORITY},
+    },
     types::{
         body::BodyRef,
         id::{LogIndex, Serial, ShardTime},
@@ -32,6 +35,9 @@ use crate::{
 
 /// A longer name is not copied into its row, but shared with the indexes of answers and of eviction.
 pub(super) const MAX_PACKED_NAME_BYTES: usize = 128;
+
+/// Memory of a row with parts that do not fit into its bytes, without these and the bytes.
+pub(super) const EXTENDED_BYTES: u64 = shared(size_of::<Extended>());
 
 type SharedName = Arc<[u8]>;
 

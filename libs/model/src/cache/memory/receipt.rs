@@ -7,11 +7,14 @@
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
-use super::{Due, Memory, REPEAT_LIFE};
+use super::{Due, Memory, REPEAT_LIFE, footprint::DUE_BYTES};
 use crate::{
     cache::id::CacheValue,
     codec::{Decode, DecodeError, Encode, Reader, Sink, fields, sections},
-    collections::cow_map::CowMap,
+    collections::{
+        allocation::{Tally, entry, shared},
+        cow_map::CowMap,
+    },
     types::id::{Millis, ShardTime},
 };
 
@@ -68,7 +71,10 @@ pub enum ProgramStatus {
 pub(super) struct Receipts {
     /// Each with the time at which its reply goes, or else it does.
     slots: CowMap<SlotId, (Receipt, ShardTime)>,
+    /// Of the replies. Part of the rules of applying.
     bytes: usize,
+    /// What the replies take in memory.
+    allocated: Tally,
 }
 
 impl Receipt {
@@ -83,6 +89,10 @@ impl Receipt {
     pub(super) fn bytes(&self) -> usize {
         self.reply.as_ref().map_or(0, |it| it.as_bytes().len())
     }
+
+    fn memory(&self) -> u64 {
+        self.reply.as_ref().map_or(0, |_| shared(self.bytes()))
+    }
 }
 
 impl Receipts {
@@ -92,8 +102,8 @@ impl Receipts {
     }
 
     pub(super) fn freeze(&mut self) -> Self {
-        let (slots, bytes) = (self.slots.freeze(), self.bytes);
-        Self { slots, bytes }
+        let slots = self.slots.freeze();
+        Self { slots, ..*self }
     }
 
     pub(super) fn are_new(&self, receipts: &BTreeMap<SlotId, Receipt>) -> bool {
@@ -105,10 +115,12 @@ impl Receipts {
 }
 
 impl Memory {
-    /// Bytes of all stored replies.
+    /// About how many bytes of memory the stored replies take, with their slots.
     #[must_use]
-    pub const fn reply_bytes(&self) -> usize {
-        self.receipts.bytes
+    pub fn reply_bytes(&self) -> usize {
+        let slot_bytes = entry::<SlotId, (Receipt, ShardTime)>() + DUE_BYTES;
+        let slots = self.receipts.slots.len() as u64 * slot_bytes;
+        (slots + self.receipts.allocated.0) as usize
     }
 
     /// Whether a program has run.
@@ -130,6 +142,7 @@ impl Memory {
     pub(super) fn store_receipt(&mut self, now: ShardTime, slot: SlotId, mut receipt: Receipt) {
         let old = self.receipts.slots.get(&slot);
         let old_until = old.map(|(_, until)| *until);
+        let old_memory = old.map_or(0, |(old, _)| old.memory());
         self.receipts.bytes -= old.map_or(0, |(old, _)| old.bytes());
         let room = MAX_STORED_BYTES.saturating_sub(self.receipts.bytes);
         if receipt.bytes() > room.max(SHORT_REPLY_BYTES) {
@@ -147,6 +160,7 @@ impl Memory {
             self.index.set_due(until, Due::Receipt(slot), true);
         }
         self.receipts.bytes += receipt.bytes();
+        self.receipts.allocated.resize(old_memory, receipt.memory());
         self.receipts.slots.insert(slot, (receipt, until));
     }
 
@@ -157,6 +171,7 @@ impl Memory {
         };
         self.index.set_due(until, Due::Receipt(slot), false);
         self.receipts.bytes -= receipt.bytes();
+        self.receipts.allocated.subtract(receipt.memory());
         if receipt.reply.take().is_some() && self.receipts.slots.len() < MAX_SLOTS / 2 {
             self.store_receipt(now, slot, receipt);
         }
@@ -171,6 +186,7 @@ impl Memory {
         let slots: BTreeMap<SlotId, (Receipt, ShardTime)> = sections::decode(SECTION, input)?;
         for (slot, (receipt, until)) in &slots {
             self.receipts.bytes += receipt.bytes();
+            self.receipts.allocated.add(receipt.memory());
             self.index.set_due(*until, Due::Receipt(*slot), true);
         }
         self.receipts.slots = slots.into();

@@ -4,8 +4,9 @@
 
 use std::fmt;
 
-use crate::codec::{
-    Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put, put_text,
+use crate::{
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put, put_text},
+    collections::allocation::block,
 };
 
 /// Longest URL, password, prefix, identity or list of authorities in bytes: some certificates.
@@ -33,6 +34,15 @@ pub struct Redis {
 impl Redis {
     /// Bytes that it is encoded in, about.
     pub(super) fn weight(&self) -> usize {
+        self.lengths().sum()
+    }
+
+    /// Bytes of memory that its texts take.
+    pub(super) fn memory(&self) -> u64 {
+        self.lengths().map(block).sum()
+    }
+
+    fn lengths(&self) -> impl Iterator<Item = usize> {
         let texts = [
             &self.url,
             &self.password.0,
@@ -40,7 +50,7 @@ impl Redis {
             &self.identity.0,
             &self.prefix,
         ];
-        texts.iter().map(|text| text.0.len()).sum()
+        texts.into_iter().map(|text| text.0.len())
     }
 
     /// The same, with a mark in the place of the password and of the identity, if it has them.

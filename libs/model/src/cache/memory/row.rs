@@ -7,7 +7,7 @@ use super::{
     Due, Index, Memory, REPEAT_LIFE, RowRef, Usage,
     commit::Garbage,
     define::AT_ONCE,
-    footprint::{self, Footprint},
+    footprint::{self, Footprint, ValueFootprint},
     inline::Inline,
 };
 use crate::{
@@ -126,12 +126,12 @@ impl Row {
         if let Some(remembered) = self.as_tombstone() {
             return Indexed::of_tombstone(name, !remembered.answers.is_empty());
         }
-        let memory = self.value.as_ref().map_or(0, |value| match value {
-            Stored::Bytes(body) | Stored::Patched(body, _) | Stored::FlatHash(body) => {
-                footprint::of_bytes(body.length.into())
-            }
-            Stored::Collection(collection, _) => footprint::of_collection(collection),
-        });
+        let memory = match &self.value {
+            Some(Stored::Bytes(body)) => ValueFootprint::of_string(body.length.into()),
+            Some(Stored::Patched(_, patches)) => ValueFootprint::of_patches(patches),
+            Some(Stored::Collection(collection, _)) => ValueFootprint::of_collection(collection),
+            Some(Stored::FlatHash(_)) | None => ValueFootprint::default(),
+        };
         let remembered = self.remembered.as_deref().map(|it| (it, self.version));
         let value_bytes = self.value.as_ref().map(Stored::bytes);
         let indexed = Indexed::new(name, self.expires, remembered, (value_bytes, memory));
@@ -189,11 +189,10 @@ impl Indexed {
         name: &[u8],
         expires: Option<ShardTime>,
         remembered: Option<(&Remembered, Version)>,
-        (value_bytes, memory): (Option<u64>, u64),
+        (value_bytes, memory): (Option<u64>, ValueFootprint),
     ) -> Self {
-        let answers = remembered.map_or(0, |(it, version)| {
-            footprint::of_answers(name, it.packed_answer(version).is_some())
-        });
+        let answers =
+            remembered.map_or(0, |(it, version)| footprint::of_answers(name, it, version));
         let rows = footprint::of_row(name, memory, expires.is_some()) + answers;
         let is_deleted = value_bytes.is_none()
             && remembered.is_some_and(|(it, version)| !it.answers.is_loading(version));
@@ -212,7 +211,6 @@ impl Indexed {
     }
 
     const fn with_patches(mut self, bytes: u64) -> Self {
-        self.footprint.rows += bytes;
         self.patch_bytes = bytes;
         self
     }
@@ -223,7 +221,7 @@ impl Indexed {
     }
 
     fn of_tombstone(name: &[u8], has_answer: bool) -> Self {
-        let rows = footprint::of_row(name, 0, false) + footprint::TOMBSTONE_BYTES;
+        let rows = footprint::of_tombstone(name, has_answer);
         Self {
             footprint: Footprint {
                 rows,
@@ -390,13 +388,18 @@ impl RowRef<'_> {
         if let Some(tombstone) = self.tombstone() {
             return Indexed::of_tombstone(self.name, tombstone.has_answer());
         }
-        let in_log = self.body.map(|it| footprint::of_bytes(it.length.into()));
-        let collection = self.collection();
-        let memory = in_log.or_else(|| collection.as_ref().map(footprint::of_collection));
-        let value = (self.value_bytes(), memory.unwrap_or(0));
+        let (collection, patches) = (self.collection(), self.patches());
+        let string = self.body.filter(|_| self.kind == Kind::Bytes);
+        let memory = match (&collection, &patches, string) {
+            (Some(collection), ..) => ValueFootprint::of_collection(collection),
+            (_, Some(patches), _) => ValueFootprint::of_patches(patches),
+            (.., Some(body)) => ValueFootprint::of_string(body.length.into()),
+            (None, None, None) => ValueFootprint::default(),
+        };
+        let value = (self.value_bytes(), memory);
         let remembered = self.remembered();
         let remembered = remembered.as_deref().map(|it| (it, self.version));
-        let patch_bytes = self.patches().map_or(0, |it| it.bytes());
+        let patch_bytes = patches.map_or(0, |it| it.bytes());
         let indexed = Indexed::new(self.name, self.expires, remembered, value);
         match collection {
             Some(collection) => indexed.with_fields(&collection),

@@ -13,6 +13,7 @@ use std::ops::Bound;
 use super::{
     CacheReply, Memory, Place, RowRef, Usage,
     command::{Load, MAX_FORGOTTEN},
+    footprint::{self, Footprint},
     redis::Redis,
     row::{Row, Stored},
 };
@@ -183,6 +184,9 @@ impl Memory {
         let Some((_, bytes)) = self.index.unsaved.remove(&(namespace, change)) else {
             return;
         };
+        let footprint = footprint::of_unsaved(key.name());
+        self.index
+            .resize(namespace, footprint, Footprint::default());
         let usage = self.index.unsaved_usage.entry(namespace).or_default();
         usage.keys -= 1;
         usage.bytes -= bytes;
@@ -195,6 +199,9 @@ impl Memory {
     fn note_unsaved(&mut self, key: CacheKey, change: Change, length: u32) -> bool {
         let namespace = key.namespace();
         let bytes = key.name().len() as u64 + u64::from(length);
+        let footprint = footprint::of_unsaved(key.name());
+        self.index
+            .resize(namespace, Footprint::default(), footprint);
         let usage = self.index.unsaved_usage.entry(namespace).or_default();
         usage.keys += 1;
         usage.bytes += bytes;

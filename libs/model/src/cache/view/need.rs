@@ -3,7 +3,10 @@
 //! Invariant: a program that takes more memory than it frees never counts as [`Need::Nothing`].
 
 use super::{State, Value, View};
-use crate::cache::{collection::flat_hash, id::Version, memory::footprint};
+use crate::cache::{
+    id::{Kind, Version},
+    memory::footprint::{self, ValueFootprint},
+};
 
 /// How much memory a program's writes need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,22 +38,21 @@ impl View {
         }
     }
 
-    /// A deleted key counts too, for its tombstone.
+    /// A deleted key counts too, for its tombstone. Its entry in their index does not, so that a deletion needs nothing.
     fn footprint(&self, name: &[u8], state: &State) -> u64 {
         let found = &state.found;
         let value = match &found.value {
             None if found.version == Version::NONE => return 0,
-            None => 0,
+            None => ValueFootprint::default(),
             Some(Value::Collection(hash)) if self.stays_on_disk(state, hash) => {
-                footprint::of_bytes(flat_hash::length(hash) as u64)
+                ValueFootprint::default()
             }
-            Some(Value::Collection(collection)) => footprint::of_collection(collection),
-            Some(Value::Patched(base, patches)) => {
-                footprint::of_bytes(base.bytes()) + patches.bytes()
+            Some(Value::Collection(collection)) => ValueFootprint::of_collection(collection),
+            Some(Value::Patched(_, patches)) => ValueFootprint::of_patches(patches),
+            Some(value @ (Value::Loaded(_) | Value::Stored(..))) if value.kind() == Kind::Bytes => {
+                ValueFootprint::of_string(value.bytes())
             }
-            Some(value @ (Value::Loaded(_) | Value::Stored(..))) => {
-                footprint::of_bytes(value.bytes())
-            }
+            Some(Value::Loaded(_) | Value::Stored(..)) => ValueFootprint::default(),
         };
         footprint::of_row(name, value, found.expires.is_some())
     }

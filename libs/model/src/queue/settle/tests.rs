@@ -169,10 +169,13 @@ fn a_queue_counts_as_much_memory_as_it_still_holds() {
     let plain = memory(&world);
     assert_eq!(world.offer(100), 4);
     world.settle(5, 8, Settlement::Nack { delay: Millis(0) });
-    assert!(plain > 0 && memory(&world) > 10 * plain);
+    assert!(memory(&world) > plain + 4 * 100);
     assert_eq!(world.offer(100), 4);
     world.settle(9, 12, Settlement::Ack);
-    assert_eq!(memory(&world), 0);
+    let mut without_failures = with_leases(4);
+    without_failures.settle(1, 4, Settlement::Ack);
+    assert_eq!(memory(&world), memory(&without_failures));
+    assert!(memory(&world) < plain);
 }
 
 #[test]

@@ -9,9 +9,12 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use crate::types::{
-    id::Serial,
-    request::{AckedRanges, SerialRange},
+use crate::{
+    collections::allocation::free_if_empty,
+    types::{
+        id::Serial,
+        request::{AckedRanges, SerialRange},
+    },
 };
 
 /// Most ranges kept for a session: between two of them lies a request without an answer, and a
@@ -43,6 +46,11 @@ impl Acked {
     /// The ranges above the floor: from and below.
     pub(crate) const fn ranges(&self) -> &BTreeMap<Serial, Serial> {
         &self.ranges
+    }
+
+    /// See [`free_if_empty`].
+    pub(crate) fn free_empty_map(&mut self) {
+        free_if_empty(&mut self.ranges);
     }
 
     /// True if the client has this answer.

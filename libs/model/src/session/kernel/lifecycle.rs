@@ -86,10 +86,12 @@ impl<R: Stored> Kernel<R> {
             Err(refusal) => Reply::Refused(refusal),
             Ok(home) => {
                 // The home itself releases at once when the session ends.
+                let old = home.touched_memory();
                 if shard != touch.home {
                     home.touched.insert(shard);
                 }
-                let (priority, opened) = (home.priority, home.opened);
+                let (priority, opened, new) = (home.priority, home.opened, home.touched_memory());
+                self.allocated.resize(old, new);
                 self.last_touch = touch.number;
                 Reply::Session(SessionReply::Touched {
                     touch,
@@ -156,7 +158,7 @@ impl<R: Stored> Kernel<R> {
             } else {
                 let shards = home.touched.iter();
                 self.releases.extend(shards.map(|shard| (*shard, session)));
-                self.sessions.insert(
+                self.put_session(
                     session,
                     Presence::Ending {
                         home,
@@ -180,7 +182,9 @@ impl<R: Stored> Kernel<R> {
                 ended,
                 touch,
             }) => {
+                let old = home.touched_memory();
                 home.touched.remove(&shard);
+                self.allocated.resize(old, home.touched_memory());
                 self.releases.remove(&(shard, session));
                 if home.touched.is_empty() {
                     let (reason, ended, touch) = (*reason, *ended, *touch);
@@ -246,8 +250,7 @@ impl<R: Stored> Kernel<R> {
 
     /// From now on the session may act here.
     fn admit(&mut self, session: SessionId, role: Role) {
-        self.sessions
-            .insert(session, Presence::Open(Member::new(role)));
+        self.put_session(session, Presence::Open(Member::new(role)));
     }
 
     /// Forgets the ends that are old enough.
@@ -262,7 +265,7 @@ impl<R: Stored> Kernel<R> {
     /// From now on the floor keeps the session out.
     fn forget_oldest_tombstone(&mut self) {
         if let Some((_, session)) = self.tombstones.pop_first()
-            && let Some(Presence::Ended { touch, .. }) = self.sessions.remove(&session)
+            && let Some(Presence::Ended { touch, .. }) = self.take_session(session)
         {
             self.raise_floor(touch);
         }
@@ -314,7 +317,7 @@ impl<R: Stored> Kernel<R> {
         let Some(Presence::Open(_)) = self.sessions.get(&session) else {
             return None;
         };
-        let Some(Presence::Open(member)) = self.sessions.remove(&session) else {
+        let Some(Presence::Open(member)) = self.take_session(session) else {
             return None;
         };
         for serial in member.requests.pending.keys() {
@@ -338,7 +341,7 @@ impl<R: Stored> Kernel<R> {
             touch,
         };
         self.tombstones.insert((until, session));
-        self.sessions.insert(session, presence);
+        self.put_session(session, presence);
         self.forget_tombstones();
         while self.tombstones.len() > MAX_TOMBSTONES {
             self.forget_oldest_tombstone();

@@ -46,33 +46,25 @@ impl<R: Stored> Kernel<R> {
             acked_below,
             acked,
         } = request;
-        let admission = match self.sessions.get_mut(&session) {
-            Some(Presence::Open(member)) => {
-                let may_wait = wait != Wait::Try;
-                let requests = &mut member.requests;
-                requests.admit(serial, acked_below, acked, fingerprint, may_wait)
-            }
-            Some(Presence::Ending { .. } | Presence::Ended { .. }) | None => {
-                Admission::Answered(self.absent(session))
-            }
-        };
-        match admission {
+        let may_wait = wait != Wait::Try;
+        let admission = self.change_requests(session, |requests| {
+            requests.admit(serial, acked_below, acked, fingerprint, may_wait)
+        });
+        match admission.unwrap_or_else(|| Admission::Answered(self.absent(session))) {
             Admission::Answered(reply) => return Outcome::Done(reply),
             Admission::Waiting => return Outcome::Pending,
             Admission::New => {}
         }
         let outcome = operation(self);
-        if let (Outcome::Done(reply), Some(member)) = (&outcome, self.member_mut(session)) {
-            member.requests.keep(serial, fingerprint, reply);
+        if let Outcome::Done(reply) = &outcome {
+            self.change_requests(session, |it| it.keep(serial, fingerprint, reply));
         }
         outcome
     }
 
     /// Marks a request as waiting until it is completed.
     pub(crate) fn pend(&mut self, session: SessionId, serial: Serial, fingerprint: u64) {
-        if let Some(member) = self.member_mut(session) {
-            member.requests.pending.insert(serial, fingerprint);
-        }
+        self.change_requests(session, |it| it.pending.insert(serial, fingerprint));
     }
 
     /// True while this request waits.
@@ -83,11 +75,11 @@ impl<R: Stored> Kernel<R> {
 
     /// Answers a request that waited.
     pub(crate) fn complete(&mut self, session: SessionId, serial: Serial, reply: R) {
-        if let Some(member) = self.member_mut(session)
-            && let Some(fingerprint) = member.requests.pending.remove(&serial)
-        {
-            member.requests.keep(serial, fingerprint, &reply);
-        }
+        self.change_requests(session, |requests| {
+            if let Some(fingerprint) = requests.pending.remove(&serial) {
+                requests.keep(serial, fingerprint, &reply);
+            }
+        });
         self.effects.push(Effect::Complete {
             session,
             serial,
@@ -103,9 +95,7 @@ impl<R: Stored> Kernel<R> {
         serial: Serial,
         tokens: Vec<FencingToken>,
     ) {
-        if let Some(member) = self.member_mut(session) {
-            member.requests.note(serial, tokens);
-        }
+        self.change_requests(session, |it| it.note(serial, tokens));
     }
 
     /// Records that an operation was abandoned, and returns how far it had come: see [`Abandoned`].
@@ -115,14 +105,10 @@ impl<R: Stored> Kernel<R> {
         session: SessionId,
         serial: Serial,
         refusal: R,
-    ) -> Result<Abandoned<'_, R>, R> {
-        if !self.is_open(session) {
-            return Err(self.absent(session));
-        }
-        Ok(match self.member_mut(session) {
-            Some(member) => member.requests.abandon(serial, refusal),
-            None => Abandoned::Over,
-        })
+        needs_undo: impl FnOnce(&R) -> bool,
+    ) -> Result<Abandoned<R>, R> {
+        self.change_requests(session, |it| it.abandon(serial, refusal, needs_undo))
+            .ok_or_else(|| self.absent(session))
     }
 
     /// Makes room for a request of a session, by forgetting old answers: last those that are `needed`. Returns
@@ -132,19 +118,16 @@ impl<R: Stored> Kernel<R> {
         session: SessionId,
         needed: impl Fn(&R) -> bool,
     ) -> Option<R> {
-        let Some(member) = self.member_mut(session) else {
+        let Some(has_room) = self.change_requests(session, |it| it.make_room(needed)) else {
             return Some(self.absent(session));
         };
         let limit = MAX_IN_FLIGHT;
-        let has_room = member.requests.make_room(needed);
         (!has_room).then(|| R::from(SessionRefusal::TooManyInFlight { limit }))
     }
 
     /// Refuses a serial from now on. It must not be waiting.
     pub(crate) fn forget(&mut self, session: SessionId, serial: Serial) {
-        if let Some(member) = self.member_mut(session) {
-            member.requests.forget_each([serial]);
-        }
+        self.change_requests(session, |it| it.forget_each([serial]));
     }
 
     /// The answer to a session that may not act here.

@@ -7,7 +7,10 @@ use crate::{
 };
 
 /// A reply that the kernel keeps for repetitions, in snapshots too.
-pub(crate) trait Stored: Clone + Encode + Decode + From<SessionRefusal> {}
+pub(crate) trait Stored: Clone + Encode + Decode + From<SessionRefusal> {
+    /// Bytes of memory that it takes beside the value itself.
+    fn memory(&self) -> u64;
+}
 
 /// The outcome of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]

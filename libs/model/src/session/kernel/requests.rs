@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 use super::{Stored, acked::Acked};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields},
+    collections::allocation::{Tally, free_if_empty, grown_list, list, map},
     session::SessionRefusal,
     types::{
         id::{FencingToken, Serial},
@@ -34,13 +35,17 @@ pub(crate) struct Requests<R> {
     pub(crate) acked: Acked,
     /// Requests that a service still has to answer, with the fingerprints of their contents.
     pub(crate) pending: BTreeMap<Serial, u64>,
-    pub(crate) answers: BTreeMap<Serial, Answered<R>>,
+    answers: BTreeMap<Serial, Answered<R>>,
     /// Abandoned acquisitions with serials that nodes assigned, latest last.
     pub(crate) abandoned: VecDeque<Serial>,
     /// What owners with a name were granted under serials that nodes assigned, latest last. It is part of
     /// the session's encoding.
-    pub(crate) noted: VecDeque<(Serial, Vec<FencingToken>)>,
+    noted: VecDeque<Noted>,
+    /// What the answers and the noted grants point to.
+    allocated: Tally,
 }
+
+type Noted = (Serial, Vec<FencingToken>);
 
 /// A request whose answer is kept.
 #[derive(Clone, Debug)]
@@ -51,7 +56,7 @@ pub(crate) struct Answered<R> {
 }
 
 /// How far an operation had come when it was abandoned.
-pub(crate) enum Abandoned<'a, R> {
+pub(crate) enum Abandoned<R> {
     /// Nothing to undo: its client has the answer, or it was already refused or abandoned.
     Over,
     /// It had not arrived, and will be refused. For a serial that a node assigned, its earlier
@@ -61,8 +66,8 @@ pub(crate) enum Abandoned<'a, R> {
     Waiting,
     /// Under a serial that a node assigned it was granted these.
     Noted(Vec<FencingToken>),
-    /// It has this answer, which its service may replace with the refusal.
-    Answered(&'a mut R),
+    /// It had this answer, which the refusal has replaced.
+    Answered(R),
     /// No room is left to remember it.
     NoRoom,
 }
@@ -77,6 +82,12 @@ pub(crate) enum Admission<R> {
     Answered(R),
 }
 
+impl<R> Requests<R> {
+    pub(super) const fn noted(&self) -> &VecDeque<Noted> {
+        &self.noted
+    }
+}
+
 impl<R: Stored> Requests<R> {
     pub(crate) fn new() -> Self {
         Self {
@@ -85,7 +96,41 @@ impl<R: Stored> Requests<R> {
             answers: BTreeMap::new(),
             abandoned: VecDeque::new(),
             noted: VecDeque::new(),
+            allocated: Tally(0),
         }
+    }
+
+    pub(super) fn answer_count(&self) -> usize {
+        self.answers.len()
+    }
+
+    /// About how many bytes of memory they take beside the session's row.
+    pub(super) fn memory(&self) -> u64 {
+        map::<Serial, Serial>(self.acked.ranges().len())
+            + map::<Serial, u64>(self.pending.len())
+            + map::<Serial, Answered<R>>(self.answers.len())
+            + grown_list::<Serial>(self.abandoned.len())
+            + grown_list::<Noted>(self.noted.len())
+            + self.allocated.0
+    }
+
+    /// See [`free_if_empty`].
+    pub(super) fn free_empty_maps(&mut self) {
+        self.acked.free_empty_map();
+        free_if_empty(&mut self.pending);
+        free_if_empty(&mut self.answers);
+    }
+
+    fn remove_answer(&mut self, serial: Serial) {
+        if let Some(answered) = self.answers.remove(&serial) {
+            self.allocated.subtract(answered.reply.memory());
+        }
+    }
+
+    fn remove_noted(&mut self, at: usize) -> Option<Vec<FencingToken>> {
+        let (_, tokens) = self.noted.remove(at)?;
+        self.allocated.subtract(list::<FencingToken>(tokens.len()));
+        Some(tokens)
     }
 
     /// Decides about a request, and forgets the answers that it acknowledges. `may_wait`: whether
@@ -137,19 +182,24 @@ impl<R: Stored> Requests<R> {
     /// Keeps an answer for repetitions, unless its serial is ephemeral or already acknowledged.
     pub(crate) fn keep(&mut self, serial: Serial, fingerprint: u64, reply: &R) {
         if !serial.is_ephemeral() && !self.acked.contains(serial) {
-            self.answers.insert(
-                serial,
-                Answered {
-                    fingerprint: Some(fingerprint),
-                    reply: reply.clone(),
-                },
-            );
+            let answered = Answered {
+                fingerprint: Some(fingerprint),
+                reply: reply.clone(),
+            };
+            let old = self.answers.insert(serial, answered);
+            let old = old.map_or(0, |it| it.reply.memory());
+            self.allocated.resize(old, reply.memory());
         }
     }
 
     /// Records that an operation is over, and returns how far it had come. From now on a repetition
-    /// gets `refusal`. The service has to end the wait or undo the answer.
-    pub(crate) fn abandon(&mut self, serial: Serial, refusal: R) -> Abandoned<'_, R> {
+    /// gets `refusal`. The service has to end the wait or undo the answer. An answer stays unless it `needs_undo`.
+    pub(crate) fn abandon(
+        &mut self,
+        serial: Serial,
+        refusal: R,
+        needs_undo: impl FnOnce(&R) -> bool,
+    ) -> Abandoned<R> {
         if self.pending.contains_key(&serial) {
             return Abandoned::Waiting;
         }
@@ -159,22 +209,28 @@ impl<R: Stored> Requests<R> {
         if self.acked.contains(serial) {
             return Abandoned::Over;
         }
-        let is_full = self.is_full();
+        let (is_full, bytes) = (self.is_full(), refusal.memory());
         match self.answers.entry(serial) {
-            Entry::Occupied(answered) => Abandoned::Answered(&mut answered.into_mut().reply),
+            Entry::Occupied(answered) if needs_undo(&answered.get().reply) => {
+                let old = std::mem::replace(&mut answered.into_mut().reply, refusal);
+                self.allocated.resize(old.memory(), bytes);
+                Abandoned::Answered(old)
+            }
+            Entry::Occupied(_) => Abandoned::Over,
             Entry::Vacant(_) if is_full => Abandoned::NoRoom,
             Entry::Vacant(place) => {
                 place.insert(Answered {
                     fingerprint: None,
                     reply: refusal,
                 });
+                self.allocated.add(bytes);
                 Abandoned::Unknown
             }
         }
     }
 
     /// No answers are kept for these; only the latest serials and grants are remembered.
-    fn abandon_ephemeral(&mut self, serial: Serial) -> Abandoned<'_, R> {
+    fn abandon_ephemeral(&mut self, serial: Serial) -> Abandoned<R> {
         if self.abandoned.contains(&serial) {
             return Abandoned::Over;
         }
@@ -183,17 +239,16 @@ impl<R: Stored> Requests<R> {
         }
         self.abandoned.push_back(serial);
         let noted = self.noted.iter().position(|(of, _)| *of == serial);
-        match noted.and_then(|at| self.noted.remove(at)) {
-            Some((_, tokens)) => Abandoned::Noted(tokens),
-            None => Abandoned::Unknown,
-        }
+        let tokens = noted.and_then(|at| self.remove_noted(at));
+        tokens.map_or(Abandoned::Unknown, Abandoned::Noted)
     }
 
     /// Notes what was granted under a serial that a node assigned.
     pub(crate) fn note(&mut self, serial: Serial, tokens: Vec<FencingToken>) {
         if self.noted.len() >= MAX_NOTED {
-            self.noted.pop_front();
+            self.remove_noted(0);
         }
+        self.allocated.add(list::<FencingToken>(tokens.len()));
         self.noted.push_back((serial, tokens));
     }
 
@@ -219,7 +274,7 @@ impl<R: Stored> Requests<R> {
     /// Treats these serials as acknowledged. None of them may be waiting.
     pub(crate) fn forget_each(&mut self, serials: impl IntoIterator<Item = Serial>) {
         for serial in serials {
-            self.answers.remove(&serial);
+            self.remove_answer(serial);
             self.acked.insert(serial);
         }
         self.acked.close_gaps(|gap| {
@@ -236,13 +291,13 @@ impl<R: Stored> Requests<R> {
             while let Some(oldest) = self.answers.first_entry()
                 && *oldest.key() < self.acked.below
             {
-                oldest.remove();
+                self.allocated.subtract(oldest.remove().reply.memory());
             }
             return;
         }
         for SerialRange { from, below } in self.acked.acknowledge(below, ranges) {
             while let Some((&serial, _)) = self.answers.range(from..below).next() {
-                self.answers.remove(&serial);
+                self.remove_answer(serial);
             }
         }
     }
@@ -261,7 +316,7 @@ impl<R: Encode> Encode for Requests<R> {
     }
 }
 
-impl<R: Decode> Decode for Requests<R> {
+impl<R: Stored> Decode for Requests<R> {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let below = Decode::decode_from(input)?;
         let ranges = Decode::decode_from(input)?;
@@ -269,7 +324,7 @@ impl<R: Decode> Decode for Requests<R> {
             what: "ranges of acknowledged serials",
         })?;
         let pending: BTreeMap<_, _> = Decode::decode_from(input)?;
-        let answers: BTreeMap<_, _> = Decode::decode_from(input)?;
+        let answers: BTreeMap<_, Answered<R>> = Decode::decode_from(input)?;
         let count = pending.len().saturating_add(answers.len());
         check_bounds("number of requests", count as u64, 0, MAX_IN_FLIGHT as u64)?;
         if pending.keys().any(|serial| answers.contains_key(serial)) {
@@ -279,6 +334,7 @@ impl<R: Decode> Decode for Requests<R> {
         }
         let abandoned = bounded_list(input, "number of abandoned", 0, MAX_ABANDONED)?;
         Ok(Self {
+            allocated: Tally(answers.values().map(|it| it.reply.memory()).sum()),
             acked,
             pending,
             answers,

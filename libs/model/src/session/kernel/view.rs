@@ -13,7 +13,6 @@ use crate::{
     types::{
         id::{SessionId, ShardId},
         page::Page,
-        tenant::OWNER_LABEL,
     },
 };
 
@@ -28,18 +27,6 @@ impl<R: Stored> Kernel<R> {
                 SessionAnswer::Touched(self.view_touched(sessions))
             }
         }
-    }
-
-    /// The owners of one in so many sessions, of those that are open and at home here.
-    pub(crate) fn sample_owners(&self, step: usize) -> impl Iterator<Item = &str> {
-        let sessions = self.sessions.values().step_by(step);
-        sessions.filter_map(|presence| match presence {
-            Presence::Open(member) => {
-                let labels = &member.role.home()?.labels;
-                labels.get(OWNER_LABEL).map(String::as_str)
-            }
-            Presence::Ending { .. } | Presence::Ended { .. } => None,
-        })
     }
 
     fn view_touched(&self, sessions: &[SessionId]) -> Vec<(SessionId, Vec<ShardId>)> {

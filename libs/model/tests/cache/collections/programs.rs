@@ -186,7 +186,7 @@ fn what_a_program_needs_of_a_full_node_follows_from_its_growth_and_its_first_wri
     };
     assert_eq!(
         [7, 108].map(pop_and_push),
-        [Need::Nothing, Need::Reserve(100)]
+        [Need::Nothing, Need::Reserve(113)]
     );
     let push_and_pop = |view: &mut View| {
         push(view, 108);
@@ -198,7 +198,7 @@ fn what_a_program_needs_of_a_full_node_follows_from_its_growth_and_its_first_wri
     let expire = |view: &mut View| view.set_ttl(b"c", Ttl::After(Millis(9))).unwrap();
     assert_eq!(need(&expire), Need::Reserve(4));
     let rename = |view: &mut View| assert_eq!(view.rename(b"a", b"d"), Ok(true));
-    assert_eq!(need(&rename), Need::Reserve(89));
+    assert_eq!(need(&rename), Need::Reserve(79));
     let delete = |view: &mut View| assert_eq!(view.delete(b"c"), Ok(true));
     assert_eq!(need(&delete), Need::Nothing);
 }

@@ -5,23 +5,35 @@
 use super::{Home, Member, Presence, Role};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, fields, tagged},
-    session::kernel::requests::MAX_NOTED,
+    session::kernel::{Stored, requests::MAX_NOTED},
     types::id::{FencingToken, Serial},
 };
 
-fields!(Member<R> { role, requests });
+impl<R: Encode> Encode for Member<R> {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        self.role.encode_into(out);
+        self.requests.encode_into(out);
+    }
+}
+
+impl<R: Stored> Decode for Member<R> {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (role, requests) = Decode::decode_from(input)?;
+        Ok(Self { role, requests })
+    }
+}
 
 impl<R: Encode> Encode for Presence<R> {
     fn encode_into(&self, out: &mut dyn Sink) {
         match self {
-            Self::Open(member) if member.requests.noted.is_empty() => {
+            Self::Open(member) if member.requests.noted().is_empty() => {
                 out.push(1);
                 member.encode_into(out);
             }
             Self::Open(member) => {
                 out.push(4);
                 member.encode_into(out);
-                let noted = member.requests.noted.iter().cloned();
+                let noted = member.requests.noted().iter().cloned();
                 noted.collect::<Vec<_>>().encode_into(out);
             }
             Self::Ending {
@@ -50,7 +62,7 @@ impl<R: Encode> Encode for Presence<R> {
     }
 }
 
-impl<R: Decode> Decode for Presence<R> {
+impl<R: Stored> Decode for Presence<R> {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match input.byte()? {
             1 => Self::Open(Decode::decode_from(input)?),
@@ -69,7 +81,9 @@ impl<R: Decode> Decode for Presence<R> {
                 let mut member = Member::<R>::decode_from(input)?;
                 let noted: Vec<(Serial, Vec<FencingToken>)> =
                     bounded_list(input, "number of noted grants", 1, MAX_NOTED)?;
-                member.requests.noted = noted.into();
+                for (serial, tokens) in noted {
+                    member.requests.note(serial, tokens);
+                }
                 Self::Open(member)
             }
             tag => {

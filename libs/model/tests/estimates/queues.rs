@@ -1,0 +1,157 @@
+//! Queues, their partitions, consumers and producers, and messages without keys.
+
+use lockstep_model::{
+    Millis, QueueCommand,
+    queue::{
+        Definition,
+        command::{NewMessage, Numbering, Offer},
+        id::{
+            ConsumerEpoch, ConsumerId, MessagePriority, OfferNumber, PartitionId, PartitionNumber,
+            ProducerEpoch, ProducerId, ProducerSequence, QueueId, Sequence,
+        },
+    },
+};
+
+use crate::{
+    table::{Band, ONE_TREE, Table, USUAL},
+    world::{World, body, scattered},
+};
+
+/// Defines so many queues with so many partitions each, and returns these.
+fn define(world: &mut World, queues: u64, partitions: u32) -> Vec<PartitionId> {
+    let mut all = Vec::new();
+    for queue in (1..=queues).map(QueueId) {
+        let numbers = (0..partitions).map(PartitionNumber);
+        all.extend(numbers.clone().map(|number| PartitionId { queue, number }));
+        let definition = Definition {
+            partitions,
+            hosted: numbers.collect(),
+            ..Definition::default()
+        };
+        world.apply(QueueCommand::Set {
+            queue,
+            revision: 1,
+            definition,
+        });
+    }
+    all
+}
+
+fn message(delay: u64) -> NewMessage {
+    NewMessage {
+        body: body(200),
+        key: None,
+        priority: MessagePriority::default(),
+        delay: Millis(delay),
+        ttl: None,
+        id: None,
+        number: None,
+    }
+}
+
+/// Each message comes in a log entry of its own.
+fn publish(world: &mut World, partition: PartitionId, count: u32, delay: u64) {
+    for _ in 0..count {
+        world.apply(QueueCommand::Publish {
+            partition,
+            producer: None,
+            messages: vec![message(delay)],
+        });
+    }
+}
+
+fn attach(world: &mut World, partition: PartitionId, nth: u64) {
+    world.apply(QueueCommand::Attach {
+        partition,
+        consumer: ConsumerId(scattered(nth)),
+        received: None,
+    });
+}
+
+#[test]
+fn fixed_costs() {
+    let mut table = Table::new();
+    for (queues, partitions) in [(1_000, 1), (100, 256)] {
+        let shape = format!("queues, {partitions} unused partitions");
+        table.check(&shape, ONE_TREE, |it| drop(define(it, queues, partitions)));
+    }
+    table.check("partitions, a message each", USUAL, |world| {
+        for partition in define(world, 250, 4) {
+            publish(world, partition, 1, 0);
+        }
+    });
+    // A restored partition lacks the roots of its empty trees.
+    let emptied = Band {
+        most_restored: 300,
+        ..USUAL
+    };
+    table.check("partitions, emptied", emptied, |world| {
+        for partition in define(world, 250, 4) {
+            publish(world, partition, 1, 0);
+            let below = Sequence(2);
+            world.apply(QueueCommand::Purge { partition, below });
+        }
+    });
+    for (queues, each) in [(1_000, 1), (4, 500)] {
+        table.check(&format!("consumers, {each} of a queue"), USUAL, |world| {
+            for partition in define(world, queues, 1) {
+                (0..each).for_each(|nth| attach(world, partition, nth));
+            }
+        });
+    }
+    table.check("producers", USUAL, |world| {
+        for partition in define(world, 4, 1) {
+            for nth in 1..=500 {
+                let producer = ProducerId(scattered(nth));
+                world.apply(QueueCommand::OpenProducer {
+                    partition,
+                    producer,
+                });
+                let producer = Some(Numbering {
+                    producer: ProducerEpoch(nth),
+                    answered_below: ProducerSequence(1),
+                });
+                let number = Some(ProducerSequence(1));
+                world.apply(QueueCommand::Publish {
+                    partition,
+                    producer,
+                    messages: vec![NewMessage {
+                        number,
+                        ..message(0)
+                    }],
+                });
+            }
+        }
+    });
+    table.finish();
+}
+
+#[test]
+fn messages() {
+    let mut table = Table::new();
+    // The place of a plain message takes more if its log entry follows others after a while, and less in a batch.
+    let plain = Band { most: 145, ..USUAL };
+    for (shape, band, count, delay) in [
+        ("plain", plain, 20_000, 0),
+        ("delayed", USUAL, 4_000, 3_600_000),
+    ] {
+        table.check(&format!("messages, {shape}"), band, |world| {
+            let partition = define(world, 1, 1)[0];
+            publish(world, partition, count, delay);
+        });
+    }
+    // All three trees of leases get ascending keys.
+    let leased = Band { least: 80, ..USUAL };
+    table.check("messages, leased", leased, |world| {
+        let partition = define(world, 1, 1)[0];
+        publish(world, partition, 4_000, 0);
+        attach(world, partition, 0);
+        let offers = vec![Offer {
+            consumer: ConsumerEpoch(1),
+            number: OfferNumber(1),
+            credit: 4_000,
+        }];
+        world.apply(QueueCommand::Offer { partition, offers });
+    });
+    table.finish();
+}
