@@ -14,6 +14,7 @@ import traceback
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+import backlog
 import churn
 import databases
 import native
@@ -112,6 +113,13 @@ def run_churn(asked: argparse.Namespace, whole: Report) -> None:
         churn.churn(cluster, mib, asked.minutes, report)
 
 
+def run_backlog(asked: argparse.Namespace, whole: Report) -> None:
+    """Store and drain messages that have their own keys."""
+    report, mib = whole.about("backlog"), asked.mib[0] if asked.mib else 512
+    with scratch(report) as directory, limited(directory, mib, {}, report) as cluster:
+        backlog.measure(cluster, mib, asked.messages, report)
+
+
 def measure_sizes(asked: argparse.Namespace, whole: Report) -> None:
     """Measure the sizing table."""
     version = sizes.redis_version()
@@ -131,7 +139,7 @@ def mebibytes(argument: str) -> int:
 
 def main() -> None:
     """Run what the command line asks for."""
-    drills = {"fill": fill, "churn": run_churn, "sizes": measure_sizes}
+    drills = {"fill": fill, "churn": run_churn, "backlog": run_backlog, "sizes": measure_sizes}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("drill", nargs="?", choices=drills, default="fill")
     parser.add_argument(
@@ -143,6 +151,7 @@ def main() -> None:
         "--ballast", type=int, default=0, help="for `fill`: percent of memory that is used before clients come"
     )
     parser.add_argument("--minutes", type=float, default=60, help="for `churn`")
+    parser.add_argument("--messages", type=int, default=backlog.MESSAGES, help="for `backlog`")
     parser.add_argument("--items", nargs="+", choices=sizes.ITEMS, default=list(sizes.ITEMS), help="for `sizes`")
     asked = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -159,8 +159,19 @@ class DelayedMessages(Messages):
         return [{"data": b"x" * 50, "delay_ms": 24 * _HOUR_MS}] * 4_096
 
 
+class OrderedMessages(Messages):
+    """Messages that each have a key of their own."""
+
+    def messages(self) -> list[dict[str, Any]]:
+        """With keys of the greatest length."""
+        return [{"data": b"x" * 50, "key": f"{self.count + nth:0256}"} for nth in range(2 * BATCH)]
+
+
 class KeyedMessages(Messages):
-    """Messages that each have a key of their own, and that workers lease all at once."""
+    """Messages that each have a key of their own and a TTL, and that workers lease all at once.
+
+    Without the TTL it would take ten million to fill 512 MiB: see `backlog.py`.
+    """
 
     def __init__(self, access: Access) -> None:
         """Create the queue."""
@@ -169,8 +180,8 @@ class KeyedMessages(Messages):
         self._leased: list[list[bytes]] = []
 
     def messages(self) -> list[dict[str, Any]]:
-        """With keys of the greatest length."""
-        return [{"data": b"x" * 50, "key": f"{next(self._keys):0256}"} for _ in range(2 * BATCH)]
+        """For a day."""
+        return [{"data": b"x" * 50, "key": str(next(self._keys)), "ttl_ms": 24 * _HOUR_MS} for _ in range(2 * BATCH)]
 
     def work(self) -> None:
         """Lease messages until there are no more, or the cluster refuses."""
@@ -190,7 +201,7 @@ class KeyedMessages(Messages):
             self._consume()
 
     def work_beside_backup(self) -> bool:
-        """Consume messages. Keys are served by their hashes, so that changes the queue all over."""
+        """Consume messages. With TTLs they are served by their keys' hashes, which changes the queue all over."""
         self._consume()
         return True
 

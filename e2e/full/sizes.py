@@ -17,7 +17,7 @@ from cluster import Cluster, until
 from databases import EvictingKeys, Jobs, Keys, KeysWithTtls, Pages
 from kind import Access, Kind
 from limited import resident_bytes
-from native import DelayedMessages, Messages, NativeKeys
+from native import DelayedMessages, Messages, NativeKeys, OrderedMessages
 from report import Report
 from resp import Batch, Connection, Exchange, Outcome, value
 
@@ -103,6 +103,7 @@ ITEMS = {
     "large_hash": Item(LargeHashes),
     "list_element": Item(Jobs),
     "message": Item(Messages, room_mib=None, most=5_000_000),
+    "keyed_message": Item(OrderedMessages, most=3_000_000, goal_bytes=60),
     "delayed_message": Item(DelayedMessages, goal_bytes=200),
     "consumer": Item(Consumers, room_mib=350, most=2_000),
     "connection": Item(PlainConnections, room_mib=309, most=5_000),

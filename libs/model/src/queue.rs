@@ -14,10 +14,11 @@
 //!
 //! # Order
 //! The highest priority first. Within one, messages without a key by their sequence, and those with keys
-//! in turn: each open key once in a round, its first message. A key's order beats priority: a key ranks
-//! as its first message does. A message that failed keeps its place, and one with a key holds back the
-//! others of its key until it is tried again. One that was published for later has no place until it is
-//! due, and then the one of its sequence; within [`QueueCommand::HoldingKeys`] it has that place at once.
+//! in turn: each open key once in a round, its first message. Rows and plain messages have rounds of their own, and
+//! alternate. A key's order beats priority: a key ranks as its first message does. A message that failed keeps its
+//! place, and one with a key holds back the others of its key until it is tried again. One that was published for later
+//! has no place until it is due, and then the one of its sequence; within [`QueueCommand::HoldingKeys`] it has that
+//! place at once.
 //!
 //! # Time
 //! That of the shard's [expiry clock](crate::types::clock). TTLs and delays end when it advances. Leases run out only by
@@ -41,6 +42,8 @@ mod former_ids;
 pub mod id;
 mod import;
 mod index;
+mod key_hashes;
+mod key_order;
 pub mod labels;
 mod lease;
 mod message;
@@ -48,6 +51,7 @@ mod message_set;
 mod offer;
 mod order;
 mod partition;
+mod plain;
 mod publish;
 mod purge;
 pub mod query;
@@ -96,6 +100,7 @@ use attempt::ReceiveAttempt;
 use failure::Failures;
 use id::{ConsumerEpoch, MessageId, PartitionId, QueueId};
 use index::Index;
+use key_hashes::KeyHashes;
 use lease::{Consumer, Lease};
 use order::Order;
 use partition::Partition;
@@ -125,6 +130,8 @@ pub struct Queues {
     gone: SequenceSet,
     partitions: CowMap<PartitionId, Partition>,
     rows: Rows,
+    /// The keys of plain messages.
+    hashes: KeyHashes,
     /// None until the leader first logs them.
     row_limits: Option<RowLimits>,
     leases: CowMap<MessageAt, Lease>,

@@ -338,6 +338,7 @@ impl Shard {
         sections::encode(FENCE_SECTION, fence, out);
         queues.encode_row_limits(out);
         queues.encode_attempts(out);
+        queues.encode_plain_keys(out);
         sections::encode(ROLLBACK_SECTION, awaits_old_sessions, out);
     }
 
@@ -368,6 +369,7 @@ impl Shard {
         let fence = sections::decode(FENCE_SECTION, input)?;
         queues.decode_row_limits(input)?;
         queues.decode_attempts(input)?;
+        queues.decode_plain_keys(input)?;
         let awaits_old_sessions = sections::decode(ROLLBACK_SECTION, input)?;
         Ok(Self {
             kernel,

@@ -385,6 +385,72 @@ async fn a_backlog_outlives_its_log() -> anyhow::Result<()> {
     .await
 }
 
+/// The keys are only in the bodies, and their hashes in snapshots. A blocked key comes first, and holds up no other.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_keeps_its_keys_and_their_order_through_kills() -> anyhow::Result<()> {
+    const KEYS: usize = 1_000;
+    let options = ClusterOptions::new("keys").with_env("LOCKSTEP_SNAPSHOT_ENTRIES", 20);
+    with_cluster(options, LIMIT, async |cluster| {
+        let mut client = raw(cluster, 0)?;
+        let settings = pb::QueueSettings {
+            visibility_ms: 3_600_000,
+            ..pb::QueueSettings::default()
+        };
+        create(&mut client, "orders", settings).await?;
+        publish(&mut client, "orders", vec![message("", "blocked"); 4_000]).await?;
+        let first = pb::ReceiveRequest {
+            queue: "orders".to_owned(),
+            max_messages: 1,
+            wait_ms: 10_000,
+        };
+        ensure!(client.receive(first).await?.into_inner().deliveries.len() == 1);
+        let mut expected: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        // Each node is killed in turn, so each partition loses its leader. The last one also loses its disk.
+        for at in 0..cluster.size() {
+            let mut client = raw(cluster, at)?;
+            for batch in 0..30 {
+                let all = (100 * batch..100 * (batch + 1))
+                    .map(|nth| (format!("{at}-{nth}"), format!("key-{}", nth % KEYS)));
+                let all: Vec<_> = all.collect();
+                let messages = all.iter().map(|(data, key)| message(data, key));
+                publish(&mut client, "orders", messages.collect()).await?;
+                for (data, key) in all {
+                    expected.entry(key).or_default().push(data);
+                }
+            }
+            cluster.kill(at).await?;
+            if at + 1 == cluster.size() {
+                cluster.wipe(at)?;
+            }
+            cluster.spawn(at)?;
+            cluster.wait_all_ready().await?;
+        }
+        cluster
+            .compare_replicas()
+            .await
+            .map_err(anyhow::Error::msg)?;
+        cluster.kill_all().await?;
+        cluster.spawn_all()?;
+        cluster.wait_all_ready().await?;
+        let mut client = raw(cluster, 2)?;
+        let peek = pb::PeekQueueRequest {
+            queue: "orders".to_owned(),
+            limit: 1,
+            ..pb::PeekQueueRequest::default()
+        };
+        let oldest = client.peek_queue(peek).await?.into_inner().messages.pop();
+        let key = oldest.and_then(|it| it.message).map(|it| it.key);
+        ensure!(key.as_deref() == Some("blocked"), "{key:?}");
+        let got = drain(&mut client, "orders").await?;
+        let wrong = got
+            .iter()
+            .find(|(key, all)| expected.get(*key) != Some(all));
+        ensure!(got == expected, "{} keys, among them {wrong:?}", got.len());
+        Ok(())
+    })
+    .await
+}
+
 /// Nothing is published while the disk is low, and a purge adds next to nothing to the log: the space has to come back
 /// without either.
 #[tokio::test(flavor = "multi_thread")]

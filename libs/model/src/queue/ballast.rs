@@ -1,7 +1,7 @@
 //! Memory that is set aside for the index entries which stored messages may still need.
 //!
 //! A delayed message with a key takes more memory once it is due, and a dead one once it is redriven. Neither can be
-//! refused. So each message holds the most that it may need from when it is stored, and the node measures that like any
+//! refused. So each row holds the most that it may need from when it is stored, and the node measures that like any
 //! other memory.
 //!
 //! Invariant: the ballast is no part of the state, and decides nothing.
@@ -9,11 +9,11 @@
 use super::row::{Row, Standing, State};
 
 /// Memory of an entry in an index of keys, with its share of the tree's nodes.
-pub(super) const KEY_ENTRY_BYTES: u64 = 96;
+pub(super) const KEY_ENTRY_BYTES: u64 = 60;
 /// The same of a timer, a move, or a ready row without a key.
-const ENTRY_BYTES: u64 = 66;
+pub(super) const ENTRY_BYTES: u64 = 66;
 /// The same of a row that can be redriven.
-const REDRIVABLE_BYTES: u64 = 55;
+pub(super) const REDRIVABLE_BYTES: u64 = 55;
 
 /// The ballast grows and shrinks by so many bytes.
 const BLOCK_BYTES: usize = 4 << 10;

@@ -23,6 +23,9 @@ const BLOCK: u64 = 128;
 /// Blocks of a group, which a change copies once after the state was set aside: 4 KiB of pointers.
 const GROUP: u64 = 512;
 
+/// Memory of a block beside its bytes, with its entry in its group.
+const BLOCK_BYTES: u64 = 90;
+
 /// What is kept of a plain message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Plain {
@@ -54,6 +57,8 @@ impl Arrival {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Bodies {
     groups: BTreeMap<u64, Arc<Group>>,
+    /// The sum of [`Block::size`].
+    size: u64,
 }
 
 type Group = BTreeMap<u64, Arc<Block>>;
@@ -94,6 +99,11 @@ impl Default for Lengths {
 }
 
 impl Bodies {
+    /// About how many bytes of memory it takes.
+    pub(crate) const fn size(&self) -> u64 {
+        self.size
+    }
+
     /// Keeps the places of messages. Their sequences are the greatest so far; they are alive.
     pub(crate) fn append(&mut self, arrival: &Arrival) {
         let mut sequence = arrival.first.0;
@@ -109,6 +119,7 @@ impl Bodies {
             let group = Arc::make_mut(self.groups.entry(at / GROUP).or_default());
             let block = Arc::make_mut(group.entry(at).or_default());
             block.alive += count as u16;
+            self.size -= block.size();
             block.append(&Span {
                 offset,
                 index: arrival.index.0,
@@ -117,6 +128,7 @@ impl Bodies {
                 count,
                 lengths: Lengths::of(lengths),
             });
+            self.size += block.size();
             sequence += count;
             ordinal += count;
         }
@@ -144,7 +156,7 @@ impl Bodies {
         match group.get_mut(&at) {
             Some(block) if block.alive > 1 => Arc::make_mut(block).alive -= 1,
             Some(_) | None => {
-                group.remove(&at);
+                self.size -= group.remove(&at).map_or(0, |block| block.size());
             }
         }
         if group.is_empty() {
@@ -203,6 +215,14 @@ impl Bodies {
 }
 
 impl Block {
+    /// Its memory in bytes, once it has a span.
+    const fn size(&self) -> u64 {
+        match self.bytes.len() {
+            0 => 0,
+            len => BLOCK_BYTES + len as u64,
+        }
+    }
+
     fn spans(&self) -> impl Iterator<Item = Span> + '_ {
         let mut input = Reader::new(&self.bytes);
         let mut before = Span::default();
@@ -385,6 +405,7 @@ impl Decode for Bodies {
             check_block(&bytes)?;
             let group = bodies.groups.entry(at / GROUP).or_default();
             let block = Block { alive: 0, bytes };
+            bodies.size += block.size();
             Arc::make_mut(group).insert(at, Arc::new(block));
         }
         Ok(bodies)

@@ -61,18 +61,17 @@ impl Queues {
         if !waits || !was_delivered {
             return false;
         }
+        let has_key = self.row(at).is_some_and(|row| row.key.is_some());
         let delay = match settlement {
             Settlement::Ack => return self.drop_message(at, End::Acked),
-            Settlement::Extend { by }
-                if self.first_received(at).is_some() && row.is_none_or(|row| row.key.is_none()) =>
-            {
+            Settlement::Extend { by } if self.first_received(at).is_some() && !has_key => {
                 return self.resume_lease(definition, at, by);
             }
             Settlement::Nack { delay } | Settlement::Extend { by: delay } => delay,
             Settlement::Reject | Settlement::GiveBack => return false,
         };
         // A plain message would need a row, for which there may be no room; another message may hold its key.
-        if row.is_none_or(|row| row.key.is_some()) {
+        if row.is_none() || has_key {
             return false;
         }
         let standing = match delay.0 {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    id::{PartitionNumber, QueueId},
+    id::{MAX_KEY_BYTES, OrderingKey, PartitionNumber, QueueId},
     labels::Labels,
 };
 use crate::{
@@ -123,6 +123,15 @@ const REQUIRE_ENCRYPTION: u8 = 2;
 const EXTENDED: u8 = 4;
 
 impl Definition {
+    /// The largest body of a message with this key. That of a hashed key holds its text, which does not count.
+    #[must_use]
+    pub fn max_body_bytes(&self, key: Option<&OrderingKey>) -> u32 {
+        /// The longest key, with a tag and a length.
+        const KEY_BYTES: u32 = MAX_KEY_BYTES as u32 + 3;
+        let allowance = u32::from(key.is_some_and(OrderingKey::is_hashed)) * KEY_BYTES;
+        self.max_message_bytes.saturating_add(allowance)
+    }
+
     const fn is_extended(&self) -> bool {
         self.retention.is_some() || self.count_timeouts || !self.labels.is_empty()
     }

@@ -7,10 +7,12 @@ use std::{collections::BTreeMap, iter, ops::Bound};
 
 use super::{
     Queues, Totals,
+    bodies::Plain,
     command::MAX_MESSAGES,
     failure::ErrorText,
     id::{
-        ConsumerEpoch, MessageId, MoveNumber, PartitionId, ProducerEpoch, QueueId, Rank, Sequence,
+        ConsumerEpoch, KeyHash, MessageId, MoveNumber, PartitionId, ProducerEpoch, QueueId, Rank,
+        Sequence,
     },
     partition::{Partition, Round},
     row::{Row, Standing},
@@ -72,6 +74,13 @@ pub(super) enum Saved {
         since: ShardTime,
         body: BodyRef,
     },
+    /// A plain message with a key.
+    Keyed {
+        sequence: Sequence,
+        since: ShardTime,
+        body: BodyRef,
+        key: KeyHash,
+    },
     Row {
         sequence: Sequence,
         row: Row,
@@ -116,6 +125,7 @@ impl Item {
             | Saved::Id { .. }
             | Saved::IdOf { .. }
             | Saved::Plain { .. }
+            | Saved::Keyed { .. }
             | Saved::FirstReceived { .. }
             | Saved::Counters(_) => {}
         }
@@ -125,7 +135,7 @@ impl Item {
     #[must_use]
     pub const fn body(&self) -> Option<BodyRef> {
         match &self.saved {
-            Saved::Plain { body, .. } => Some(*body),
+            Saved::Plain { body, .. } | Saved::Keyed { body, .. } => Some(*body),
             Saved::Row { row, .. } => Some(row.body),
             Saved::Window { .. }
             | Saved::Id { .. }
@@ -138,7 +148,7 @@ impl Item {
     /// When its TTL or its queue's retention ends, if it is a message. Dead and moving ones do not expire.
     pub(crate) fn expiry(&self, retention: Option<Millis>) -> Option<ShardTime> {
         let (since, ttl) = match &self.saved {
-            Saved::Plain { since, .. } => (*since, None),
+            Saved::Plain { since, .. } | Saved::Keyed { since, .. } => (*since, None),
             Saved::Row { row, .. } => match row.standing {
                 Standing::Ready
                 | Standing::Delayed(_)
@@ -311,11 +321,19 @@ impl Queues {
                     error: self.last_error(at).cloned(),
                 },
                 None => {
-                    let plain = core.bodies.get(sequence)?;
-                    Saved::Plain {
-                        sequence,
-                        since: plain.since,
-                        body: plain.body,
+                    let Plain { body, since } = core.bodies.get(sequence)?;
+                    match self.hashes.get(at) {
+                        Some(key) => Saved::Keyed {
+                            sequence,
+                            since,
+                            body,
+                            key,
+                        },
+                        None => Saved::Plain {
+                            sequence,
+                            since,
+                            body,
+                        },
                     }
                 }
             };
@@ -352,4 +370,5 @@ tagged!(Saved, "saved part of a partition", {
     5 => Counters(counters),
     80 => IdOf { id, until, sequence },
     81 => FirstReceived { sequence, time },
+    82 => Keyed { sequence, since, body, key },
 });

@@ -3,7 +3,7 @@
 //! Invariant: a value of a validated type ([`OrderingKey`], [`MessageId`], [`MessagePriority`]) is
 //! within its bounds wherever it is found.
 
-use std::{cmp::Ordering, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 pub use crate::types::name::Name as QueueName;
 
@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// Longest ordering key in bytes: it is kept in memory with each message that has one.
+/// Longest ordering key in bytes: it is stored with each message that has one.
 pub const MAX_KEY_BYTES: usize = 256;
 /// Longest message id in bytes: each is kept in memory for as long as its window lasts.
 pub const MAX_MESSAGE_ID_BYTES: usize = 256;
@@ -109,13 +109,33 @@ pub enum BadId {
     },
 }
 
+/// What tells the keys of a partition apart. Two keys with one hash would only wait for each other: each keeps its order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct KeyHash(pub(crate) u64);
+
+impl Encode for KeyHash {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        out.extend_from_slice(&self.0.to_le_bytes());
+    }
+}
+
+impl Decode for KeyHash {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        input.array().map(u64::from_le_bytes).map(Self)
+    }
+}
+
 /// Messages of one key are delivered in order, one at a time: 1 to [`MAX_KEY_BYTES`] bytes. Cheap to
 /// clone.
 ///
+/// Nodes put the text into a message's body, and give the machine a [hashed](Self::hashed) key. What earlier releases
+/// stored has its text here.
+///
 /// Keys are ordered by their hash, so that a round over them favours no part of the alphabet.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OrderingKey {
-    hash: u64,
+    hash: KeyHash,
+    /// Empty if it is hashed. An `Option` would make every row larger.
     text: Arc<str>,
 }
 
@@ -127,47 +147,58 @@ impl OrderingKey {
     pub fn new(text: &str) -> Result<Self, BadId> {
         match text.len() {
             1..=MAX_KEY_BYTES => Ok(Self {
-                hash: hash(Kind::OrderingKey, &[text.as_bytes()]),
+                hash: KeyHash(hash(Kind::OrderingKey, &[text.as_bytes()])),
                 text: text.into(),
             }),
             len => Err(BadId::Key { len }),
         }
     }
 
-    /// The text.
+    pub(crate) fn of_hash(hash: KeyHash) -> Self {
+        let text = Arc::default();
+        Self { hash, text }
+    }
+
+    /// The same key without its text, for a message whose body has that.
+    #[must_use]
+    pub fn hashed(&self) -> Self {
+        Self::of_hash(self.hash)
+    }
+
+    /// True if it lacks its text.
+    #[must_use]
+    pub fn is_hashed(&self) -> bool {
+        self.text.is_empty()
+    }
+
+    /// The text; empty if it is hashed.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Where it is on the ring of partitions.
-    pub(crate) const fn hash(&self) -> u64 {
+    /// Also where it is on the ring of partitions.
+    pub(crate) const fn hash(&self) -> KeyHash {
         self.hash
     }
 }
 
-impl Ord for OrderingKey {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let text = || self.text.cmp(&other.text);
-        self.hash.cmp(&other.hash).then_with(text)
-    }
-}
-
-impl PartialOrd for OrderingKey {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
+/// Its text. An empty one, which no key has, is followed by the hash.
 impl Encode for OrderingKey {
     fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, &self.text);
+        if self.is_hashed() {
+            self.hash.encode_into(out);
+        }
     }
 }
 
 impl Decode for OrderingKey {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let text = input.text()?;
+        if text.is_empty() {
+            return KeyHash::decode_from(input).map(Self::of_hash);
+        }
         let len = text.len() as u64;
         check_bounds("ordering key's length", len, 1, MAX_KEY_BYTES as u64)?;
         let Self { hash, text } = Self::new(text).map_err(|_| DecodeError::Inconsistent {

@@ -7,10 +7,11 @@ use super::{
     MAX_IDS, MAX_ROWS, PRODUCER_LIFE, QueueRefusal, Queues,
     bodies::Arrival,
     export::{Counters, Item, Saved},
-    id::{MessageId, PartitionId, Sequence},
+    failure::ErrorText,
+    id::{KeyHash, MessageId, PartitionId, Sequence},
     index::Due,
     message::Lifted,
-    row::{Row, Standing, State},
+    row::{Row, Standing},
     succeed::GAP,
     window::{Numberer, RememberedId, Window},
 };
@@ -36,7 +37,7 @@ impl Queues {
                     Numberer::Source(_) => window.id.is_none(),
                 },
                 Saved::Id { .. } | Saved::IdOf { .. } | Saved::FirstReceived { .. } => true,
-                Saved::Plain { sequence, .. } => follows(*sequence),
+                Saved::Plain { sequence, .. } | Saved::Keyed { sequence, .. } => follows(*sequence),
                 Saved::Row { sequence, row, .. } => {
                     let order = row.order((id, *sequence));
                     follows(*sequence) && order.is_none_or(|order| order.number.0 <= MAX_NUMBER)
@@ -69,7 +70,7 @@ impl Queues {
         self.definition(id)?;
         self.check_room(&items)?;
         self.touched.insert(id);
-        let (index, now) = (self.entry.index, self.entry.at);
+        let index = self.entry.index;
         let mut place = |body: BodyRef| {
             let next = ordinal.saturating_add(1);
             BodyRef {
@@ -95,8 +96,17 @@ impl Queues {
                     since,
                     body,
                 } => {
-                    let since = convert(since).min(now);
-                    self.import_plain((id, sequence), since, place(body), &mut arrivals);
+                    let (at, since) = ((id, sequence), convert(since));
+                    self.import_plain(at, None, since, place(body), &mut arrivals);
+                }
+                Saved::Keyed {
+                    sequence,
+                    since,
+                    body,
+                    key,
+                } => {
+                    let (at, since) = ((id, sequence), convert(since));
+                    self.import_plain(at, Some(key), since, place(body), &mut arrivals);
                 }
                 Saved::Row {
                     sequence,
@@ -104,15 +114,7 @@ impl Queues {
                     error,
                 } => {
                     row.body = place(row.body);
-                    row.since = convert(row.since).min(now);
-                    row.expires = row.expires.map(&convert);
-                    if let Some(due) = row.standing.due_mut() {
-                        *due = convert(*due);
-                    }
-                    self.import_row((id, sequence), row);
-                    if let Some(error) = error {
-                        self.note_error((id, sequence), error);
-                    }
+                    self.import_row((id, sequence), row, error, &convert);
                 }
                 Saved::FirstReceived { sequence, time } => {
                     self.first_received.insert((id, sequence), time);
@@ -180,15 +182,15 @@ impl Queues {
     fn import_plain(
         &mut self,
         (id, sequence): (PartitionId, Sequence),
+        key: Option<KeyHash>,
         since: ShardTime,
         body: BodyRef,
         arrivals: &mut Vec<Arrival>,
     ) {
+        self.add_plain((id, sequence), key, body.length);
+        let since = since.min(self.entry.at);
         let core = self.partition(id);
         core.last_sequence = sequence;
-        core.ready.insert(sequence.0);
-        core.counts.add(State::Ready);
-        core.counts.bytes += u64::from(body.length);
         // Plain messages are stored in the order of their times, and each page has read the clocks anew.
         let before = arrivals.last().map(|arrival| arrival.since);
         let before = before.or_else(|| core.bodies.last().map(|(_, since)| since));
@@ -207,12 +209,23 @@ impl Queues {
         }
     }
 
-    fn import_row(&mut self, at: (PartitionId, Sequence), row: Row) {
+    fn import_row(
+        &mut self,
+        at: (PartitionId, Sequence),
+        mut row: Row,
+        error: Option<ErrorText>,
+        convert: impl Fn(ShardTime) -> ShardTime,
+    ) {
         let (id, sequence) = at;
+        row.since = convert(row.since).min(self.entry.at);
+        row.expires = row.expires.map(&convert);
+        if let Some(due) = row.standing.due_mut() {
+            *due = convert(*due);
+        }
         let is_key_busy = row
             .key
             .as_ref()
-            .is_some_and(|key| self.index.is_busy(id, key));
+            .is_some_and(|key| self.index.keys.is_busy(id, key.hash()));
         let standing = match row.standing {
             // An earlier page shows another message of its key in this state. It waits behind that one.
             Standing::Retrying(_) if is_key_busy => Standing::Ready,
@@ -233,6 +246,9 @@ impl Queues {
         core.last_sequence = sequence;
         core.counts.bytes += u64::from(row.body.length);
         self.stand(Lifted { at, row }, standing);
+        if let Some(error) = error {
+            self.note_error(at, error);
+        }
     }
 
     /// The old cluster went on after the backup. Its receipts, producers and moves must name nothing here.

@@ -1,21 +1,17 @@
 //! What is derived from rows, leases, consumers and windows, so that nothing is searched.
 //!
-//! Invariants: all of it follows from what is encoded, and is rebuilt from it. A key is *open* if its first
-//! message could be delivered: it is due, and none of its messages is leased, or waits to be tried again. So one hot
-//! key, or one that waits, costs no search for the next.
+//! Invariant: all of it follows from what is encoded, and is rebuilt from it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     ballast::{Ballast, KEY_ENTRY_BYTES, possible_growth},
     command::MAX_EXPIRED,
     id::{
-        ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MoveNumber, OrderingKey, PartitionId,
+        ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MoveNumber, PartitionId,
         ProducerEpoch, ProducerId, QueueId, Rank, Sequence,
     },
+    key_order::KeyOrder,
     message_set::MessageSet,
     row::{MessageAt, Row, Standing, State},
     timer::Timers,
@@ -64,7 +60,7 @@ pub(crate) struct Index {
     pub(crate) producers: BTreeMap<(PartitionId, ProducerId), ProducerEpoch>,
     /// Rows that are ready or delayed.
     waiting: MessageSet,
-    /// About how much memory each queue's rows and remembered ids take. Never 0.
+    /// About how much memory each queue's rows, keys and remembered ids take. Never 0.
     pub(crate) bytes: BTreeMap<QueueId, u64>,
     /// Rows that are dead, and ready ones that were given up elsewhere.
     pub(crate) redrivable: BTreeSet<MessageAt>,
@@ -77,12 +73,7 @@ pub(crate) struct Index {
     pub(crate) moving: BTreeMap<(PartitionId, MoveNumber), Sequence>,
     /// Rows without a key that are ready.
     unkeyed: BTreeSet<(PartitionId, Rank, Sequence)>,
-    /// Messages with keys that have a place in their key's order. One that is not due yet has no rank.
-    keyed: BTreeMap<(PartitionId, OrderingKey, Sequence), Option<Rank>>,
-    /// Those of them that are leased, or wait to be tried again.
-    busy: BTreeSet<(PartitionId, OrderingKey, Sequence)>,
-    /// Always some key: none is where a range begins.
-    open: BTreeSet<(PartitionId, Rank, Option<OrderingKey>)>,
+    pub(crate) keys: KeyOrder,
     /// The [`possible_growth`] of all rows.
     possible_growth: u64,
     pub(super) ballast: Ballast,
@@ -136,6 +127,11 @@ impl Index {
         }
     }
 
+    /// A queue takes so much more memory, or less.
+    pub(crate) fn count_bytes(&mut self, queue: QueueId, bytes: u64, is_in: bool) {
+        count(&mut self.bytes, queue, bytes, is_in);
+    }
+
     /// What is due first, of any kind.
     pub(crate) fn first_due(&self) -> Option<(ShardTime, Due)> {
         let due = self.due.first().cloned();
@@ -149,7 +145,7 @@ impl Index {
 
     /// Sets as much memory aside as the entries of the present rows may still take.
     pub(crate) fn resize_ballast(&mut self) {
-        let taken = self.open.len() as u64 * KEY_ENTRY_BYTES;
+        let taken = self.keys.open_row_count() as u64 * KEY_ENTRY_BYTES;
         self.ballast
             .resize(self.possible_growth.saturating_sub(taken));
     }
@@ -189,19 +185,20 @@ impl Index {
             (Standing::Ready, None) | (Standing::Dead(_), _) => {}
             (Standing::Ready, Some(key)) => {
                 let is_busy = state == State::Leased;
-                is_sound &= self.note_key(at, key, Some(rank), is_busy, is_in);
+                self.keys
+                    .set_row(at, key.hash(), Some(rank), is_busy, is_in);
             }
             (Standing::Delayed(due), _) => self.set_due(*due, Due::Delay(at), is_in),
             (Standing::Holding(due), key) => {
                 self.set_due(*due, Due::Delay(at), is_in);
                 if let Some(key) = key {
-                    is_sound &= self.note_key(at, key, None, false, is_in);
+                    self.keys.set_row(at, key.hash(), None, false, is_in);
                 }
             }
             (Standing::Retrying(due), key) => {
                 self.set_due(*due, Due::Delay(at), is_in);
                 if let Some(key) = key {
-                    is_sound &= self.note_key(at, key, Some(rank), true, is_in);
+                    self.keys.set_row(at, key.hash(), Some(rank), true, is_in);
                 }
             }
             (Standing::Moving { number, .. }, _) => {
@@ -209,65 +206,6 @@ impl Index {
             }
         }
         is_sound
-    }
-
-    fn note_key(
-        &mut self,
-        (id, sequence): MessageAt,
-        key: &OrderingKey,
-        rank: Option<Rank>,
-        is_busy: bool,
-        is_in: bool,
-    ) -> bool {
-        let before = self.open_rank(id, key);
-        let at = (id, key.clone(), sequence);
-        let mut is_sound = change_map(&mut self.keyed, at, rank, is_in);
-        if is_busy {
-            is_sound &= change(&mut self.busy, (id, key.clone(), sequence), is_in);
-        }
-        let after = self.open_rank(id, key);
-        if before != after {
-            if let Some(rank) = before {
-                self.open.remove(&(id, rank, Some(key.clone())));
-            }
-            if let Some(rank) = after {
-                self.open.insert((id, rank, Some(key.clone())));
-            }
-        }
-        is_sound
-    }
-
-    /// The rank of a key's first message; none unless the key is open.
-    fn open_rank(&self, id: PartitionId, key: &OrderingKey) -> Option<Rank> {
-        let ((of, found, _), rank) = self.keyed.range((id, key.clone(), Sequence(0))..).next()?;
-        rank.filter(|_| *of == id && found == key && !self.is_busy(id, key))
-    }
-
-    /// True if a message of the key is leased, or waits to be tried again.
-    pub(crate) fn is_busy(&self, id: PartitionId, key: &OrderingKey) -> bool {
-        self.first_busy(id, key).is_some()
-    }
-
-    /// The first such message.
-    pub(crate) fn first_busy(&self, id: PartitionId, key: &OrderingKey) -> Option<Sequence> {
-        let (of, found, sequence) = self.busy.range((id, key.clone(), Sequence(0))..).next()?;
-        (*of == id && found == key).then_some(*sequence)
-    }
-
-    /// The message after this one in the order of its key, unless that is not due yet.
-    pub(crate) fn next_of_key(&self, at: MessageAt, key: &OrderingKey) -> Option<Sequence> {
-        let ((of, found, sequence), rank) = self
-            .keyed
-            .range((at.0, key.clone(), at.1.next())..)
-            .next()?;
-        (*of == at.0 && found == key && rank.is_some()).then_some(*sequence)
-    }
-
-    /// The message before this one in the order of its key.
-    pub(crate) fn previous_of_key(&self, at: MessageAt, key: &OrderingKey) -> Option<Sequence> {
-        let ((of, found, sequence), _) =
-            self.keyed.range(..(at.0, key.clone(), at.1)).next_back()?;
-        (*of == at.0 && found == key).then_some(*sequence)
     }
 
     /// True if a lease or a delay in a partition is over, and among the next to be ended.
@@ -284,29 +222,5 @@ impl Index {
         let from = (id, Rank::default(), Sequence(0));
         let (of, rank, sequence) = self.unkeyed.range(from..).next()?;
         (*of == id).then_some((*rank, *sequence))
-    }
-
-    /// The highest priority of the keys that are open.
-    pub(crate) fn first_open(&self, id: PartitionId) -> Option<Rank> {
-        let (of, rank, _) = self.open.range((id, Rank::default(), None)..).next()?;
-        (*of == id).then_some(*rank)
-    }
-
-    /// The open key of this priority that comes after another one, round and round; and its first message.
-    pub(crate) fn open_after(
-        &self,
-        id: PartitionId,
-        rank: Rank,
-        last: Option<&OrderingKey>,
-    ) -> Option<(OrderingKey, Sequence)> {
-        let after = Bound::Excluded((id, rank, last.cloned()));
-        let from_there = self.open.range((after, Bound::Unbounded)).next();
-        let is_its = |of: &&(PartitionId, Rank, Option<OrderingKey>)| (of.0, of.1) == (id, rank);
-        let from_start = || self.open.range((id, rank, None)..).next();
-        let next = from_there.filter(is_its).or_else(from_start).filter(is_its);
-        let key = next?.2.clone()?;
-        let first = (id, key.clone(), Sequence(0));
-        let ((_, _, sequence), _) = self.keyed.range(first..).next()?;
-        Some((key, *sequence))
     }
 }

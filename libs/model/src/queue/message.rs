@@ -49,7 +49,7 @@ impl Queues {
 
     /// Takes a message out of all places, its lease too.
     pub(super) fn lift(&mut self, at: MessageAt) -> Option<Lifted> {
-        let (id, sequence) = at;
+        let id = at.0;
         let is_leased = self.end_lease(at);
         let row = if let Some(row) = self.rows.remove(&at) {
             let state = row.state(is_leased);
@@ -57,16 +57,7 @@ impl Queues {
             self.partition(id).counts.subtract(state);
             row
         } else {
-            let partition = self.partitions.get_mut(&id)?;
-            let plain = partition.bodies.get(sequence)?;
-            let is_ready = partition.ready.remove(sequence.0);
-            if !is_ready && !is_leased {
-                return None;
-            }
-            partition.bodies.forget(sequence);
-            let row = Row::of_plain(plain);
-            partition.counts.subtract(row.state(is_leased));
-            row
+            self.lift_plain(at, is_leased)?
         };
         self.touched.insert(id);
         Some(Lifted { at, row })
@@ -79,6 +70,9 @@ impl Queues {
         self.index.note(at, &row, state, true);
         self.partition(at.0).counts.add(state);
         self.touched.insert(at.0);
+        if let Some(key) = &row.key {
+            self.leave_round_if_closed(at.0, key.hash());
+        }
         self.rows.insert(at, row);
     }
 
@@ -120,6 +114,8 @@ impl Queues {
         if let Some(row) = self.rows.get(&at) {
             self.index.note(at, &row, State::Ready, false);
             self.index.note(at, &row, State::Leased, true);
+        } else {
+            self.set_plain_leased(at, true);
         }
         let partition = self.partitions.get_or_default(&id);
         partition.ready.remove(sequence.0);
@@ -137,13 +133,10 @@ impl Queues {
 
     /// What a consumer is sent of a message that it has leased.
     pub(super) fn delivery(&self, at: MessageAt, lease: Lease) -> Option<Delivery> {
-        let row = match self.rows.get(&at) {
-            Some(row) => row.into_owned(),
-            None => Row::of_plain(self.partitions.get(&at.0)?.bodies.get(at.1)?),
-        };
+        let row = self.row(at)?.into_owned();
         let first_received = self.first_received(at);
         let batch_key = row.key.as_ref().filter(|_| first_received.is_some());
-        let previous = batch_key.and_then(|key| self.index.previous_of_key(at, key));
+        let previous = batch_key.and_then(|key| self.index.keys.previous(at, key.hash()));
         Some(Delivery {
             number: lease.number,
             sequence: at.1,
@@ -212,6 +205,7 @@ impl Queues {
         if partition.ready.insert(sequence.0) {
             partition.counts.subtract(State::Leased);
             partition.counts.add(State::Ready);
+            self.set_plain_leased(at, false);
         }
     }
 

@@ -9,7 +9,7 @@ use super::{
     Definition, Delivery, Offered, Oldest, QueueEffect, QueueRefusal, QueueReply, Queues,
     command::{Head, MAX_MESSAGES, Offer, SqsConsumers, SqsMode},
     id::{ConsumerEpoch, OrderingKey, PartitionId, Rank, Sequence},
-    partition::Round,
+    partition::{Partition, Round},
 };
 use crate::types::id::ShardTime;
 
@@ -19,6 +19,8 @@ struct Pick {
     rank: Rank,
     /// As whose first; none for a message without a key.
     key: Option<OrderingKey>,
+    /// True if it is the turn of the plain messages with keys.
+    is_plain_round: bool,
 }
 
 impl Queues {
@@ -156,9 +158,8 @@ impl Queues {
 
     /// The next message of the same key, unless it has to be delivered alone.
     fn pick_after(&self, id: PartitionId, pick: Pick) -> Option<Pick> {
-        let sequence = self
-            .index
-            .next_of_key((id, pick.sequence), pick.key.as_ref()?)?;
+        let key = pick.key.as_ref()?.hash();
+        let sequence = self.index.keys.next((id, pick.sequence), key)?;
         let is_isolated = self.is_isolated((id, sequence), self.entry.at);
         (!is_isolated).then_some(Pick { sequence, ..pick })
     }
@@ -200,12 +201,13 @@ impl Queues {
 
     fn pick(&self, id: PartitionId) -> Option<Pick> {
         let partition = self.partitions.get(&id)?;
-        let plain = partition.ready.first();
+        let keys = &self.index.keys;
+        let plain = keys.unkeyed(id).unwrap_or(&partition.ready).first();
         let plain = plain.map(|sequence| (Rank::LAST, Sequence(sequence)));
         let row = self.index.first_unkeyed(id);
         let unkeyed = [plain, row].into_iter().flatten().min();
-        let keyed = self.index.first_open(id);
-        let is_keyed = match (unkeyed, keyed) {
+        let keyed = self.pick_keyed(id, partition);
+        let is_keyed = match (unkeyed, keyed.as_ref().map(|pick| pick.rank)) {
             (None, None) => return None,
             (Some(_), None) => false,
             (None, Some(_)) => true,
@@ -215,33 +217,62 @@ impl Queues {
                 round.is_none_or(|round| round.keyed)
             }
         };
-        if let (true, Some(rank)) = (is_keyed, keyed) {
-            let last = partition.rounds.get(&rank).map(|round| &round.last);
-            let (key, sequence) = self.index.open_after(id, rank, last)?;
-            let key = Some(key);
-            return Some(Pick {
-                sequence,
-                rank,
-                key,
-            });
+        if is_keyed {
+            return keyed;
         }
         unkeyed.map(|(rank, sequence)| Pick {
             sequence,
             rank,
             key: None,
+            is_plain_round: false,
+        })
+    }
+
+    /// The next message among those with keys.
+    fn pick_keyed(&self, id: PartitionId, partition: &Partition) -> Option<Pick> {
+        let (keys, round) = (&self.index.keys, &partition.plain_round);
+        let of_rows = keys.first_open_rank(id);
+        let plain = round.left.first();
+        let plain = plain.or_else(|| keys.open_plain(id)?.first());
+        if let Some(sequence) = plain.map(Sequence)
+            && of_rows.is_none_or(|rank| rank == Rank::LAST && !round.yields)
+        {
+            return Some(Pick {
+                sequence,
+                rank: Rank::LAST,
+                key: self.hashes.get((id, sequence)).map(OrderingKey::of_hash),
+                is_plain_round: true,
+            });
+        }
+        let rank = of_rows?;
+        let last = partition.rounds.get(&rank).map(|round| round.last.hash());
+        let sequence = keys.open_row_after(id, rank, last)?;
+        Some(Pick {
+            sequence,
+            rank,
+            key: self.rows.get(&(id, sequence))?.key.clone(),
+            is_plain_round: false,
         })
     }
 
     /// Whose turn it is after this message.
     fn take_turn(&mut self, id: PartitionId, pick: &Pick) {
-        let rounds = &mut self.partition(id).rounds;
-        match (&pick.key, rounds.get_mut(&pick.rank)) {
+        let partition = self.partitions.get_or_default(&id);
+        match (&pick.key, partition.rounds.get_mut(&pick.rank)) {
+            (Some(_), Some(round)) if pick.is_plain_round => round.keyed = false,
             (Some(key), _) => {
                 let (last, keyed) = (key.clone(), false);
-                rounds.insert(pick.rank, Round { last, keyed });
+                partition.rounds.insert(pick.rank, Round { last, keyed });
             }
             (None, Some(round)) => round.keyed = true,
             (None, None) => {}
+        }
+        let round = &mut partition.plain_round;
+        if pick.key.is_some() && pick.rank == Rank::LAST {
+            round.yields = pick.is_plain_round;
+        }
+        if pick.is_plain_round && round.left.len() == 0 {
+            round.left = self.index.keys.open_plain(id).cloned().unwrap_or_default();
         }
     }
 }

@@ -29,6 +29,8 @@ pub(crate) struct Partition {
     pub(crate) bodies: Bodies,
     /// Whose turn it is, of each priority that had messages with keys.
     pub(crate) rounds: BTreeMap<Rank, Round>,
+    /// Whose turn it is among the plain messages with keys. It is in an optional section of a snapshot.
+    pub(crate) plain_round: PlainRound,
     /// Which consumer got the last message.
     pub(crate) served: ConsumerEpoch,
     pub(crate) totals: Totals,
@@ -39,13 +41,31 @@ pub(crate) struct Partition {
 /// Whose turn it is among the messages of one priority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Round {
-    /// The key that was served last: the next one after it is next.
+    /// The key whose row was served last: the next one after it is next.
     pub(crate) last: OrderingKey,
     /// True if messages with keys are next, false if those without.
     pub(crate) keyed: bool,
 }
 
 fields!(Round { last, keyed });
+
+/// Whose turn it is among the plain messages with keys.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PlainRound {
+    /// Those that the round has yet to serve.
+    pub(crate) left: SequenceSet,
+    /// True if a row with a key and the same priority goes before the next of them. They alternate.
+    pub(crate) yields: bool,
+}
+
+impl PlainRound {
+    /// False if it is the default.
+    pub(crate) const fn is_used(&self) -> bool {
+        self.yields || self.left.len() > 0
+    }
+}
+
+fields!(PlainRound { left, yields });
 
 /// What became of a partition's messages, ever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -148,7 +168,7 @@ impl Counts {
 
 fields!(Partition {
     last_sequence, last_consumer, last_producer, last_move, ready, bodies, rounds, served, totals;
-    counts: Counts::default()
+    plain_round: PlainRound::default(), counts: Counts::default()
 } check check_counters);
 
 fn check_counters(partition: &Partition) -> Result<(), DecodeError> {

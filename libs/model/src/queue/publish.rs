@@ -12,12 +12,12 @@ use super::{
     command::{MoveCause, MovedMessage, NewMessage, Numbering},
     effect::Origin,
     id::{
-        MessageId, MoveNumber, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, QueueId,
-        Sequence,
+        KeyHash, MessageId, MoveNumber, OrderingKey, PartitionId, ProducerEpoch, ProducerId,
+        ProducerSequence, QueueId, Sequence,
     },
     index::Due,
     message::End,
-    row::{Row, Standing, State},
+    row::{Row, Standing},
     window::{
         Known, MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, Numberer, PRODUCER_LIFE, PRODUCER_SILENCE,
         RememberedId, Window,
@@ -117,7 +117,7 @@ impl Queues {
         }
         let length = message.body.length;
         let limit = storing.definition.max_message_bytes;
-        if length > limit {
+        if length > storing.definition.max_body_bytes(message.key.as_ref()) {
             return Err(QueueRefusal::TooLarge { length, limit });
         }
         if message.id.is_some() && self.exceeds_shared(self.ids.len() + 1, MAX_IDS) {
@@ -178,14 +178,15 @@ impl Queues {
         message: NewMessage,
     ) -> Result<Sequence, QueueRefusal> {
         let at = self.entry.at;
-        let is_plain = message.key.is_none()
+        let is_plain = message.key.as_ref().is_none_or(OrderingKey::is_hashed)
             && message.priority.get() == 0
             && message.delay.0 == 0
             && message.ttl.is_none();
         let length = message.body.length;
         self.make_room(storing, length, !is_plain)?;
         if is_plain {
-            return Ok(self.store_plain(storing, ordinal, length));
+            let key = message.key.as_ref().map(OrderingKey::hash);
+            return Ok(self.store_plain(storing, ordinal, length, key));
         }
         let standing = self.first_standing(message.delay, message.key.is_some());
         let row = Row {
@@ -258,7 +259,13 @@ impl Queues {
         [row, plain].into_iter().flatten().min()
     }
 
-    fn store_plain(&mut self, storing: &mut Storing, ordinal: u32, length: u32) -> Sequence {
+    fn store_plain(
+        &mut self,
+        storing: &mut Storing,
+        ordinal: u32,
+        length: u32,
+        key: Option<KeyHash>,
+    ) -> Sequence {
         let sequence = self.next_sequence(storing.id);
         if let Some(arrival) = &mut storing.arrival
             && arrival.follows(sequence, ordinal)
@@ -274,11 +281,8 @@ impl Queues {
                 lengths: vec![length],
             });
         }
-        let partition = self.partition(storing.id);
-        partition.ready.insert(sequence.0);
-        partition.counts.add(State::Ready);
-        partition.counts.bytes += u64::from(length);
-        partition.totals.published += 1;
+        self.add_plain((storing.id, sequence), key, length);
+        self.partition(storing.id).totals.published += 1;
         sequence
     }
 
@@ -345,7 +349,6 @@ impl Queues {
             Known::NoRoom => return Err(QueueRefusal::WindowFull { limit: MAX_WINDOW }),
         }
         let length = message.body.length;
-        self.make_room(storing, length, true)?;
         let origin = match message.cause {
             MoveCause::Dead { .. } => Some(Origin {
                 source,
@@ -358,6 +361,20 @@ impl Queues {
             MoveCause::Task { delay } => self.first_standing(delay, message.key.is_some()),
             MoveCause::Dead { .. } | MoveCause::Redrive => Standing::Ready,
         };
+        // Stored entries have given a row to each message without a key, so these still get one.
+        let plain_key = message.key.as_ref().filter(|key| {
+            key.is_hashed()
+                && message.priority.get() == 0
+                && origin.is_none()
+                && standing == Standing::Ready
+        });
+        let plain_key = plain_key.map(OrderingKey::hash);
+        self.make_room(storing, length, plain_key.is_none())?;
+        self.remember_number(id, Some((of, number)));
+        if plain_key.is_some() {
+            let sequence = self.store_plain(storing, ordinal, length, plain_key);
+            return Ok(Published::Stored(sequence));
+        }
         let row = Row {
             body: self.body(ordinal, length),
             key: message.key,
@@ -368,9 +385,7 @@ impl Queues {
             origin,
             standing,
         };
-        let sequence = self.store_row(storing, row);
-        self.remember_number(id, Some((of, number)));
-        Ok(Published::Stored(sequence))
+        Ok(Published::Stored(self.store_row(storing, row)))
     }
 
     pub(super) fn open_producer(

@@ -40,7 +40,7 @@ impl PartitionRing {
     /// Where messages of a key are kept in order.
     #[must_use]
     pub fn partition_of_key(&self, key: &OrderingKey) -> PartitionNumber {
-        let hash = key.hash();
+        let hash = key.hash().0;
         let next = self.points.partition_point(|(at, _)| *at < hash);
         let point = self.points.get(next).or_else(|| self.points.first());
         // There is always a point, so the default never serves.

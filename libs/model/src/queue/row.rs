@@ -1,4 +1,4 @@
-//! A message that has more to it than its place in the order: a key, a priority, a time, a failed try.
+//! A message that has more to it than its place in the order and a key's hash: a priority, a time, a failed try.
 //!
 //! Invariant: a plain message has no row until a try of it fails; one that has a row is not among the
 //! plain ones.
@@ -7,7 +7,7 @@ use super::{
     bodies::Plain,
     command::{DeathReason, MoveCause},
     effect::{MoveOrder, Origin},
-    id::{MessagePriority, MoveNumber, OrderingKey, PartitionId, QueueId, Sequence},
+    id::{KeyHash, MessagePriority, MoveNumber, OrderingKey, PartitionId, QueueId, Sequence},
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
@@ -76,10 +76,10 @@ pub(crate) enum State {
 
 impl Row {
     /// Of a plain message.
-    pub(crate) fn of_plain(plain: Plain) -> Self {
+    pub(crate) fn of_plain(plain: Plain, key: Option<KeyHash>) -> Self {
         Self {
             body: plain.body,
-            key: None,
+            key: key.map(OrderingKey::of_hash),
             priority: MessagePriority::default(),
             since: plain.since,
             attempts: 0,

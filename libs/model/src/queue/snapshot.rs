@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, mem, ops::Bound, sync::Arc};
 use super::{
     Known, Queues,
     define::AT_ONCE,
-    id::{PartitionId, Sequence},
+    id::{KeyHash, PartitionId, Sequence},
     index::Due,
     lease::Lease,
     row::{MessageAt, Standing, State},
@@ -79,6 +79,7 @@ impl Queues {
         self.definitions.merge();
         self.partitions.merge();
         self.rows.merge();
+        self.hashes.merge();
         self.leases.merge();
         self.consumers.merge();
         self.windows.merge();
@@ -97,6 +98,7 @@ impl Queues {
             gone: self.gone.clone(),
             partitions: self.partitions.freeze(),
             rows: self.rows.freeze(),
+            hashes: self.hashes.freeze(),
             row_limits: self.row_limits.clone(),
             leases: self.leases.freeze(),
             consumers: self.consumers.freeze(),
@@ -245,15 +247,22 @@ impl Queues {
             if !self.index.note(at, &row, state, true) {
                 return wrong("two messages in one place");
             }
-            if let (Some(lease), Some(key)) = (self.leases.get(&at), &row.key)
-                && let Some(first) = self.index.first_busy(at.0, key)
-                && let Some(other) = self.leases.get(&(at.0, first))
-                && other.consumer != lease.consumer
+            // Earlier releases told two keys with one hash apart by their texts.
+            if let Some(key) = &row.key
+                && let Some(other) = self.leased_elsewhere(at, key.hash())
+                && self.rows.get(&other).is_some_and(|it| it.key == row.key)
             {
                 return wrong("messages of one key with two consumers");
             }
         }
         Ok(())
+    }
+
+    /// The first busy message of a leased message's key, if another consumer has it.
+    pub(super) fn leased_elsewhere(&self, at: MessageAt, key: KeyHash) -> Option<MessageAt> {
+        let consumer = self.leases.get(&at)?.consumer;
+        let first = (at.0, self.index.keys.first_busy(at.0, key)?);
+        (self.leases.get(&first)?.consumer != consumer).then_some(first)
     }
 
     /// A plain message is ready or leased.

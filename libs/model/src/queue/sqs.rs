@@ -47,10 +47,10 @@ impl Queues {
         id: PartitionId,
         key: &OrderingKey,
     ) {
-        if self.index.is_busy(id, key) {
+        if self.index.keys.is_busy(id, key.hash()) {
             return;
         }
-        while let Some(first) = self.index.next_of_key((id, Sequence(0)), key) {
+        while let Some(first) = self.index.keys.next((id, Sequence(0)), key.hash()) {
             if !self.give_up_if_exhausted(definition, (id, first)) {
                 break;
             }

@@ -25,10 +25,10 @@ impl Queues {
                     && row
                         .key
                         .as_ref()
-                        .is_none_or(|key| self.index.previous_of_key(at, key).is_none())
+                        .is_none_or(|key| self.index.keys.previous(at, key.hash()).is_none())
             };
             if !self.leases.contains_key(&at)
-                && self.rows.get(&at).as_deref().is_none_or(is_next)
+                && self.row(at).as_deref().is_some_and(is_next)
                 && let Some(lifted) = self.lift(at)
             {
                 self.forget_failures(at);

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Definition, Known, MAX_IDS, MAX_ROWS, QueueReply, Queues,
+    ballast::{ENTRY_BYTES, KEY_ENTRY_BYTES, REDRIVABLE_BYTES},
     id::{PartitionId, PartitionNumber, QueueId},
     partition::Partition,
     row::Row,
@@ -26,18 +27,20 @@ pub const MAX_LIMITED_QUEUES: usize = 100_000;
 /// A partition of such a queue leases no message while it has so many leases: a quarter of a MiB, and enough to drain it.
 pub const MAX_LIMITED_LEASES: u64 = 1_024;
 
-/// Memory of a row with its entries in the indexes, in bytes.
-const ROW_BYTES: u64 = 120;
-/// What a key, a TTL or an origin adds.
-const LARGE_ROW_BYTES: u64 = 210;
-/// What a key adds beyond that and its text.
-const KEY_BYTES: u64 = 200;
+/// Memory of a row in its chunk, in bytes.
+const ROW_BYTES: u64 = 52;
+/// What a key, a TTL or an origin adds: the row is boxed.
+const BOX_BYTES: u64 = 160;
+/// Memory of a key's text beside its bytes.
+const TEXT_BYTES: u64 = 32;
+/// Memory of a plain message's key: its hash, and its entry in the order of that key.
+pub(super) const PLAIN_KEY_BYTES: u64 = 27;
+/// Memory of a block of such hashes beside them.
+pub(super) const HASH_BLOCK_BYTES: u64 = 150;
 /// Memory of a remembered id, without its text.
-pub(super) const ID_BYTES: u64 = 220;
+pub(super) const ID_BYTES: u64 = 230;
 /// Memory of a lease.
-const LEASE_BYTES: u64 = 250;
-/// Memory of a message's place in the order.
-const MESSAGE_BYTES: u64 = 6;
+const LEASE_BYTES: u64 = 280;
 /// Memory of the first nodes of a partition's trees, which it has from its first message on.
 const ROOT_BYTES: u64 = 430;
 /// What these trees take more while it has a message.
@@ -64,10 +67,16 @@ fn check_count(limits: &RowLimits) -> Result<(), DecodeError> {
     check_bounds("number of limited queues", count, 0, most)
 }
 
+/// Memory of a row with its entries in the indexes, or the ballast for them.
 pub(super) fn row_bytes(row: &Row) -> u64 {
-    let key = row.key.as_ref();
-    let key = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
-    ROW_BYTES + key + if row.is_small() { 0 } else { LARGE_ROW_BYTES }
+    let key = row.key.as_ref().map_or(0, |key| match key.as_str().len() {
+        0 => 2 * KEY_ENTRY_BYTES,
+        len => 2 * KEY_ENTRY_BYTES + TEXT_BYTES + len as u64,
+    });
+    let boxed = if row.is_small() { 0 } else { BOX_BYTES };
+    let timer = row.expires.map_or(0, |_| ENTRY_BYTES);
+    let origin = row.origin.map_or(0, |_| REDRIVABLE_BYTES);
+    ROW_BYTES + ENTRY_BYTES + boxed + key + timer + origin
 }
 
 /// What a partition takes beside its messages.
@@ -86,8 +95,7 @@ impl Queues {
     /// About how many bytes of memory the queues take. A queue may come more than once: add its sizes up.
     pub fn memory_by_queue(&self) -> impl Iterator<Item = (QueueId, u64)> + '_ {
         let places = self.partitions.iter().map(|(id, partition)| {
-            let counts = partition.counts;
-            let bytes = counts.length() * MESSAGE_BYTES + counts.leased * LEASE_BYTES;
+            let bytes = partition.bodies.size() + partition.counts.leased * LEASE_BYTES;
             (id.queue, bytes + fixed_bytes(partition))
         });
         let rows = self.index.bytes.iter();

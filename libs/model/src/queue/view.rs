@@ -8,7 +8,7 @@ use super::{
     Known, QueueAnswer, QueueQuery, Queues,
     id::{ConsumerEpoch, PartitionId, QueueId, Sequence},
     query::{ConsumerView, MessageState, MessageView, PartitionView, QueueView},
-    row::{MessageAt, Row, Standing},
+    row::{MessageAt, Standing},
 };
 use crate::types::{
     body::BodyRef,
@@ -149,10 +149,7 @@ impl Queues {
 
     pub(super) fn view_message(&self, at: MessageAt) -> Option<MessageView> {
         let lease = self.leases.get(&at);
-        let row = match self.rows.get(&at) {
-            Some(row) => row.into_owned(),
-            None => Row::of_plain(self.partitions.get(&at.0)?.bodies.get(at.1)?),
-        };
+        let row = self.row(at)?.into_owned();
         let state = match row.standing {
             Standing::Ready => lease.map_or(MessageState::Ready, |lease| MessageState::Leased {
                 consumer: lease.consumer,

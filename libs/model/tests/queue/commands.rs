@@ -73,9 +73,14 @@ pub(crate) fn definition() -> impl Strategy<Value = Definition> {
     })
 }
 
+/// Hashed, or with its text as earlier releases have stored it.
 fn key() -> impl Strategy<Value = Option<OrderingKey>> {
-    let some = select(vec!["a", "b", "c"]).prop_map(|key| Some(OrderingKey::new(key).unwrap()));
-    prop_oneof![Just(None), some]
+    let some = || select(vec!["a", "b", "c", "d"]).prop_map(|key| OrderingKey::new(key).unwrap());
+    prop_oneof![
+        2 => Just(None),
+        1 => some().prop_map(Some),
+        3 => some().prop_map(|key| Some(key.hashed())),
+    ]
 }
 
 fn priority() -> impl Strategy<Value = MessagePriority> {
@@ -90,9 +95,9 @@ fn body() -> impl Strategy<Value = Body> {
 }
 
 fn message() -> impl Strategy<Value = NewMessage> {
-    let plain = body().prop_map(|body| NewMessage {
+    let plain = (body(), key()).prop_map(|(body, key)| NewMessage {
         body,
-        key: None,
+        key,
         priority: MessagePriority::default(),
         delay: Millis(0),
         ttl: None,

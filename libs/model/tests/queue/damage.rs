@@ -4,20 +4,24 @@ use lockstep_model::{
     Batch, LogIndex, Machine, Query, QueueCommand, QueueQuery, ShardId, ShardTime, Timestamp,
     codec::put_varint,
     queue::{
-        command::Offer,
-        id::{ConsumerEpoch, ConsumerId, OfferNumber},
+        command::{NewMessage, Offer},
+        id::{ConsumerEpoch, ConsumerId, OfferNumber, OrderingKey},
     },
 };
 
 use crate::rules::{HERE, definition, plain};
 
-/// Publishes two messages, and leases one.
+/// Publishes messages with and without keys, and leases one of each.
 fn work(machine: &mut Machine, index: u64, at: u64) {
     let partition = HERE;
     let offer = Offer {
         consumer: ConsumerEpoch(1),
         number: OfferNumber(index),
-        credit: 1,
+        credit: 2,
+    };
+    let keyed = |key| NewMessage {
+        key: Some(OrderingKey::new(key).unwrap().hashed()),
+        ..plain()
     };
     let commands = [
         QueueCommand::Set {
@@ -28,7 +32,7 @@ fn work(machine: &mut Machine, index: u64, at: u64) {
         QueueCommand::Publish {
             partition,
             producer: None,
-            messages: vec![plain(), plain()],
+            messages: vec![plain(), plain(), keyed("a"), keyed("b")],
         },
         QueueCommand::Attach {
             partition,

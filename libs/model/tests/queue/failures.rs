@@ -15,6 +15,7 @@ use lockstep_model::{
 use crate::rules::{HERE, definition, plain};
 
 mod for_sqs;
+mod plain_keys;
 
 const CONSUMER: ConsumerEpoch = ConsumerEpoch(1);
 const VISIBILITY: Millis = Millis(1_000);
@@ -57,14 +58,18 @@ impl World {
         self.queues.encode_failures(&mut bytes);
         self.queues.encode_id_sequences(&mut bytes);
         self.queues.encode_first_receives(&mut bytes);
+        self.queues.encode_row_limits(&mut bytes);
         self.queues.encode_attempts(&mut bytes);
+        self.queues.encode_plain_keys(&mut bytes);
         let input = &mut Reader::new(&bytes);
         assert_eq!(QueueCommand::decode_from(input).unwrap(), command);
         self.queues = Queues::decode_from(input).unwrap();
         self.queues.decode_failures(input).unwrap();
         self.queues.decode_id_sequences(input).unwrap();
         self.queues.decode_first_receives(input).unwrap();
+        self.queues.decode_row_limits(input).unwrap();
         self.queues.decode_attempts(input).unwrap();
+        self.queues.decode_plain_keys(input).unwrap();
         assert_eq!(input.remaining(), 0);
         self.index += 1;
         self.queues.begin(Entry {

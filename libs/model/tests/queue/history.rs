@@ -40,12 +40,16 @@ fn step() -> impl Strategy<Value = Step> {
 fn encoded(queues: &Queues) -> Vec<u8> {
     let mut bytes = Vec::new();
     queues.encode_into(&mut bytes);
+    queues.encode_plain_keys(&mut bytes);
     bytes
 }
 
 fn restored(bytes: &[u8]) -> Queues {
     let mut input = Reader::new(bytes);
-    let queues = Queues::decode_from(&mut input).expect("what was written is read");
+    let mut queues = Queues::decode_from(&mut input).expect("what was written is read");
+    queues
+        .decode_plain_keys(&mut input)
+        .expect("and so are its keys");
     input.finish().expect("nothing follows");
     queues
 }
@@ -177,6 +181,11 @@ impl Run {
             self.other = restored(&bytes);
             prop_assert_eq!(encoded(&self.other), bytes);
         }
+        prop_assert!(
+            self.other
+                .memory_by_queue()
+                .eq(self.model.memory_by_queue())
+        );
         Ok(())
     }
 
@@ -285,10 +294,10 @@ impl Run {
 
 /// Never two of one key with consumers.
 fn check_keys<'a>(messages: impl Iterator<Item = &'a Message>) -> TestCaseResult {
-    let mut leased: BTreeMap<&OrderingKey, usize> = BTreeMap::new();
+    let mut leased: BTreeMap<OrderingKey, usize> = BTreeMap::new();
     for message in messages {
         if let (Some(key), Stand::Leased(..)) = (&message.key, &message.stand) {
-            *leased.entry(key).or_default() += 1;
+            *leased.entry(key.hashed()).or_default() += 1;
         }
     }
     prop_assert!(leased.values().all(|count| *count == 1), "{leased:?}");

@@ -40,6 +40,15 @@ pub(crate) struct Message {
     pub(crate) expires: Option<ShardTime>,
     pub(crate) origin: Option<Origin>,
     pub(crate) stand: Stand,
+    /// True if it came with nothing but a hashed key, and has never failed.
+    is_plain_keyed: bool,
+}
+
+impl Message {
+    /// A key is the same with and without its text.
+    fn hashed_key(&self) -> Option<OrderingKey> {
+        self.key.as_ref().map(OrderingKey::hashed)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -72,6 +81,10 @@ pub(crate) struct Part {
     served: ConsumerEpoch,
     /// By priority: the key that was served last, and whether keys are next.
     turns: BTreeMap<u8, (OrderingKey, bool)>,
+    /// The plain messages with keys that have yet to get their turn in this round.
+    round: BTreeSet<Sequence>,
+    /// True if one of them was the last to be served, of the messages with a key and no priority.
+    yields: bool,
     pub(crate) totals: Totals,
 }
 
@@ -122,27 +135,67 @@ impl Part {
         self.consumers.iter_mut().find(|c| c.epoch == epoch)
     }
 
-    /// Which message is next: its priority, its sequence, and its key.
-    pub(crate) fn pick(&self) -> Option<&Message> {
-        let mut candidates: Vec<&Message> = Vec::new();
-        let mut keys: BTreeSet<&OrderingKey> = BTreeSet::new();
-        for message in &self.messages {
-            match &message.key {
-                None if message.stand == Stand::Ready => candidates.push(message),
-                None => {}
-                Some(key) => {
-                    keys.insert(key);
-                }
-            }
-        }
-        for key in keys {
-            let of_key = || self.messages.iter().filter(|m| m.key.as_ref() == Some(key));
+    /// The first message of each key, if that could be delivered.
+    fn firsts(&self) -> Vec<&Message> {
+        let keys: BTreeSet<_> = self
+            .messages
+            .iter()
+            .filter_map(Message::hashed_key)
+            .collect();
+        let mut firsts = Vec::new();
+        for key in keys.into_iter().map(Some) {
+            let of_key = || self.messages.iter().filter(|m| m.hashed_key() == key);
             let blocks = |m: &Message| matches!(m.stand, Stand::Leased(..) | Stand::Again(_));
             if !of_key().any(blocks) {
                 let ready = of_key().filter(|m| m.stand == Stand::Ready);
-                candidates.extend(ready.min_by_key(|m| m.sequence));
+                firsts.extend(ready.min_by_key(|m| m.sequence));
             }
         }
+        firsts
+    }
+
+    fn plain_firsts(&self) -> BTreeSet<Sequence> {
+        let plain = self.firsts().into_iter().filter(|m| m.is_plain_keyed);
+        plain.map(|m| m.sequence).collect()
+    }
+
+    /// Takes those out of the round that could not be delivered.
+    fn trim_round(&mut self) {
+        self.round = &self.round & &self.plain_firsts();
+    }
+
+    fn give_back(&mut self, sequence: Sequence) {
+        let message = self.get(sequence);
+        message.stand = Stand::Ready;
+        self.round.insert(sequence);
+        self.trim_round();
+    }
+
+    fn take_turn(&mut self, message: &Message) {
+        let priority = message.priority.get();
+        match (message.hashed_key(), self.turns.get_mut(&priority)) {
+            (Some(_), Some(turn)) if message.is_plain_keyed => turn.1 = false,
+            (Some(key), _) => {
+                self.turns.insert(priority, (key, false));
+            }
+            (None, Some(turn)) => turn.1 = true,
+            (None, None) => {}
+        }
+        if message.key.is_some() && priority == 0 {
+            self.yields = message.is_plain_keyed;
+        }
+        self.trim_round();
+        if message.is_plain_keyed && self.round.is_empty() {
+            self.round = self.plain_firsts();
+        }
+        self.round.remove(&message.sequence);
+    }
+
+    /// Which message is next: its priority, its sequence, and its key.
+    pub(crate) fn pick(&self) -> Option<&Message> {
+        let mut candidates = self.firsts();
+        let is_free = |m: &&Message| m.key.is_none() && m.stand == Stand::Ready;
+        candidates.extend(self.messages.iter().filter(is_free));
         let best = candidates.iter().map(|m| m.priority).max()?;
         candidates.retain(|m| m.priority == best);
         let (keyed, plain): (Vec<&Message>, Vec<&Message>) =
@@ -152,10 +205,16 @@ impl Part {
         if keyed.is_empty() || (plain.is_some() && turn.is_some_and(|(_, keyed)| !keyed)) {
             return plain;
         }
+        let (in_rounds, keyed): (Vec<&Message>, Vec<&Message>) =
+            keyed.into_iter().partition(|m| m.is_plain_keyed);
+        if !in_rounds.is_empty() && (keyed.is_empty() || !self.yields) {
+            let place = |m: &&Message| (!self.round.contains(&m.sequence), m.sequence);
+            return in_rounds.into_iter().min_by_key(place);
+        }
         let after = turn.map(|(last, _)| last);
         let next = keyed
             .iter()
-            .filter(|m| m.key.as_ref() > after)
+            .filter(|m| m.hashed_key().as_ref() > after)
             .min_by_key(|m| m.key.clone());
         let first = keyed.iter().min_by_key(|m| m.key.clone());
         next.or(first).copied()
@@ -293,9 +352,9 @@ impl Naive {
                 consumer,
             } => self.open(partition).map(|_| {
                 if let Some(part) = self.parts.get_mut(&partition) {
-                    for message in &mut part.messages {
+                    for message in part.messages.clone() {
                         if matches!(message.stand, Stand::Leased(by, ..) if by == consumer) {
-                            message.stand = Stand::Ready;
+                            part.give_back(message.sequence);
                         }
                     }
                     part.consumers.retain(|c| c.epoch != consumer);
@@ -382,6 +441,7 @@ impl Naive {
                             expires: None,
                             origin: (message.cause != MoveCause::Redrive).then_some(origin),
                             stand: Stand::Ready,
+                            is_plain_keyed: false,
                         };
                         answers.push(match self.append(partition, &definition, moved) {
                             Ok(sequence) => {
@@ -518,7 +578,9 @@ impl Naive {
             return Ok(Published::Duplicate);
         }
         let (length, limit) = (message.body.length, definition.max_message_bytes);
-        if length > limit {
+        let has_key_in_body = message.key.as_ref().is_some_and(OrderingKey::is_hashed);
+        // Histories have no body that would be too large beside a key.
+        if length > limit && !has_key_in_body {
             return Err(QueueRefusal::TooLarge { length, limit });
         }
         let now = self.now;
@@ -537,6 +599,7 @@ impl Naive {
             } else {
                 Stand::Ready
             },
+            is_plain_keyed: false,
         };
         let sequence = self.append(id, definition, new)?;
         let part = self.parts.get_mut(&id).expect("it was just used");
@@ -586,6 +649,11 @@ impl Naive {
         }
         part.last += 1;
         message.sequence = Sequence(part.last);
+        message.is_plain_keyed = message.key.as_ref().is_some_and(OrderingKey::is_hashed)
+            && message.priority.get() == 0
+            && message.stand == Stand::Ready
+            && message.expires.is_none()
+            && message.origin.is_none();
         part.messages.push(message);
         part.totals.published += 1;
         Ok(Sequence(part.last))
@@ -626,7 +694,7 @@ impl Naive {
             });
         }
         let mut given: BTreeMap<ConsumerEpoch, Vec<Delivery>> = BTreeMap::new();
-        while let Some(pick) = part.pick() {
+        while let Some(pick) = part.pick().cloned() {
             let with_room = || room.iter().filter(|(_, room)| **room > 0).map(|(c, _)| *c);
             // The next one after the one that was served last, round and round.
             let next = with_room().find(|c| *c > part.served);
@@ -634,14 +702,8 @@ impl Naive {
                 break;
             };
             *room.get_mut(&to).expect("it has room") -= 1;
-            let (sequence, priority, key) = (pick.sequence, pick.priority.get(), pick.key.clone());
-            match (key, part.turns.get_mut(&priority)) {
-                (Some(key), _) => {
-                    part.turns.insert(priority, (key, false));
-                }
-                (None, Some(turn)) => turn.1 = true,
-                (None, None) => {}
-            }
+            let sequence = pick.sequence;
+            part.take_turn(&pick);
             let consumer = part.consumer(to).expect("it was counted");
             let number = consumer.next;
             consumer.next = DeliveryNumber(number.0 + 1);
@@ -695,10 +757,11 @@ impl Naive {
                 Settlement::Nack { delay } => self.fail(id, Some(definition), *sequence, delay),
                 Settlement::Reject => {
                     part.get(*sequence).attempts += 1;
+                    part.get(*sequence).is_plain_keyed = false;
                     part.totals.failed += 1;
                     self.die(id, definition, *sequence, DeathReason::Rejected);
                 }
-                Settlement::GiveBack => part.get(*sequence).stand = Stand::Ready,
+                Settlement::GiveBack => part.give_back(*sequence),
                 Settlement::Extend { by } => {
                     let message = part.get(*sequence);
                     if let Stand::Leased(.., deadline) = &mut message.stand {
@@ -727,6 +790,7 @@ impl Naive {
         part.totals.failed += 1;
         let message = part.get(sequence);
         message.attempts += 1;
+        message.is_plain_keyed = false;
         if message.attempts >= definition.max_deliveries {
             self.die(id, definition, sequence, DeathReason::MaxDeliveries);
         } else if delay == Millis(0) {
@@ -854,7 +918,10 @@ impl Naive {
                 self.fail(id, definition.as_ref(), sequence, Millis(0));
                 self.events.push(Event::Lapsed(id, consumer, number));
             }
-            2 => part.get(sequence).stand = Stand::Ready,
+            2 => {
+                part.get(sequence).stand = Stand::Ready;
+                part.trim_round();
+            }
             3 => {
                 part.take(sequence);
                 part.totals.expired += 1;

@@ -137,7 +137,11 @@ fn filled() -> Node {
     for nth in 0..60_u32 {
         let message = NewMessage {
             body: body(100_000 + nth),
-            key: (nth % 5 == 0).then(|| OrderingKey::new("key").unwrap()),
+            key: match nth % 5 {
+                0 => OrderingKey::new("key").ok(),
+                1 => Some(OrderingKey::new("key").unwrap().hashed()),
+                _ => None,
+            },
             priority: MessagePriority::new(u8::from(nth % 7 == 0)).unwrap(),
             delay: Millis(if nth % 11 == 0 { 200 * DAY } else { 0 }),
             ttl: (nth % 13 == 0).then_some(Millis(300 * DAY)),

@@ -565,6 +565,7 @@ pub struct PartitionDelivery {
     /// An envelope and the data: see `MessageEnvelope`.
     #[prost(bytes = "bytes", tag = "3")]
     pub body: ::prost::bytes::Bytes,
+    /// Empty if the envelope has it.
     #[prost(string, tag = "4")]
     pub key: ::prost::alloc::string::String,
     #[prost(uint32, tag = "5")]
@@ -616,6 +617,9 @@ pub struct MessageEnvelope {
     pub checksum: ::core::option::Option<u32>,
     #[prost(string, tag = "4")]
     pub id: ::prost::alloc::string::String,
+    /// The shard keeps only its hash. Empty in messages that earlier releases have stored, of whose keys it keeps the text.
+    #[prost(string, tag = "5")]
+    pub key: ::prost::alloc::string::String,
     /// In a dead-letter queue: the name of the queue that gave the message up, and its last error text there.
     #[prost(string, tag = "45")]
     pub source: ::prost::alloc::string::String,

@@ -94,10 +94,7 @@ async fn deliver(
     let Ok(mut message) = content::unpack(body.clone()) else {
         return Ok(None);
     };
-    message.key = view
-        .key
-        .map(|key| key.as_str().to_owned())
-        .unwrap_or_default();
+    content::restore_key(&mut message, view.key.as_ref());
     message.priority = view.priority.get().into();
     let receipt = Receipt {
         partition,

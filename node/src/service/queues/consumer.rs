@@ -446,7 +446,11 @@ impl Consumer {
         let public = pb::Delivery {
             receipt: receipt.encode(),
             message: Some(pb::Message {
-                key: delivery.key,
+                key: if delivery.key.is_empty() {
+                    message.key
+                } else {
+                    delivery.key
+                },
                 priority: delivery.priority,
                 ..message
             }),

@@ -1,4 +1,4 @@
-//! A message's body, as it is stored: an envelope with its headers, and the data.
+//! A message's body, as it is stored: an envelope with its headers and its key, and the data.
 //!
 //! ```text
 //! length of the envelope u32, little-endian | envelope | data
@@ -7,7 +7,11 @@
 //! Invariant: the data is handed on as it came; only the envelope is ever decoded.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use lockstep_model::{Timestamp, body::Body, queue::id::QueueName};
+use lockstep_model::{
+    Timestamp,
+    body::Body,
+    queue::id::{OrderingKey, QueueName},
+};
 use lockstep_proto::{
     queue::v1 as pb,
     raft::v2::{MessageEnvelope, MovedFrom},
@@ -24,7 +28,7 @@ const LENGTH: usize = 4;
 #[error("the body of a stored message has no envelope that this version can read")]
 pub struct Unreadable;
 
-/// Takes a message's data, headers, content type, checksum and id: its body, and what the machine knows of it.
+/// Takes a message's data, headers, content type, checksum, id and key: its body, and what the machine knows of it.
 #[must_use]
 pub fn pack(message: &mut pb::Message) -> (Body, Bytes) {
     let envelope = MessageEnvelope {
@@ -32,6 +36,7 @@ pub fn pack(message: &mut pb::Message) -> (Body, Bytes) {
         content_type: std::mem::take(&mut message.content_type),
         checksum: message.checksum,
         id: message.id.clone(),
+        key: message.key.clone(),
         ..MessageEnvelope::default()
     };
     join(&envelope, &std::mem::take(&mut message.data))
@@ -65,8 +70,16 @@ pub fn unpack(bytes: Bytes) -> Result<pb::Message, Unreadable> {
         content_type: envelope.content_type,
         checksum: envelope.checksum,
         id: envelope.id,
+        key: envelope.key,
         ..pb::Message::default()
     })
+}
+
+/// Gives an unpacked message the key that its shard knows. Earlier releases kept the text there, and not in the body.
+pub fn restore_key(message: &mut pb::Message, key: Option<&OrderingKey>) {
+    if let Some(key) = key.filter(|key| !key.is_hashed()) {
+        key.as_str().clone_into(&mut message.key);
+    }
 }
 
 fn split(mut bytes: Bytes) -> Result<(MessageEnvelope, Bytes), Unreadable> {
@@ -146,6 +159,7 @@ mod tests {
             content_type: "text/plain".to_owned(),
             checksum: Some(7),
             id: "id".to_owned(),
+            key: "key".to_owned(),
             ..pb::Message::default()
         };
         let (body, bytes) = pack(&mut message.clone());

@@ -14,7 +14,7 @@ use lockstep_model::{
     Answer, Query, QueueAnswer, QueueQuery, ShardId, ShardTime,
     queue::{
         ErrorText, Origin,
-        id::{PartitionId, PartitionNumber, QueueId, QueueName, Sequence},
+        id::{OrderingKey, PartitionId, PartitionNumber, QueueId, QueueName, Sequence},
         query::{MessageState, MessageView},
     },
 };
@@ -131,15 +131,19 @@ impl Peek<'_> {
     ) -> Result<Option<pb::PeekedMessage>, Fault> {
         let mut message = pb::Message::default();
         let mut origin = None;
-        if self.with_data || view.origin.is_some() {
+        let has_key_in_body = view.key.as_ref().is_some_and(OrderingKey::is_hashed);
+        if self.with_data || has_key_in_body || view.origin.is_some() {
             let Some(body) = self.router.read_body(shard, &view.body).await? else {
                 return Ok(None);
             };
             if let Some(from) = &view.origin {
                 origin = Some(self.origin(from, body.clone(), names).await?);
             }
+            let stored = content::unpack(body).unwrap_or_default();
             if self.with_data {
-                message = content::unpack(body).unwrap_or_default();
+                message = stored;
+            } else {
+                message.key = stored.key;
             }
         }
         // What is left of both.
@@ -148,11 +152,7 @@ impl Peek<'_> {
         }
         let left = view.expires.map(|expires| expires.since(now).0.max(1));
         message.ttl_ms = left.unwrap_or_default();
-        message.key = view
-            .key
-            .as_ref()
-            .map(|key| key.as_str().to_owned())
-            .unwrap_or_default();
+        content::restore_key(&mut message, view.key.as_ref());
         message.priority = view.priority.get().into();
         let last_error = match (error, &origin) {
             (Some(text), _) => text.as_str().to_owned(),

@@ -22,7 +22,8 @@ use lockstep_model::{
         Published,
         command::{MAX_MESSAGES, NewMessage, Numbering},
         id::{
-            MessageId, PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence,
+            MessageId, OrderingKey, PartitionId, PartitionNumber, ProducerEpoch, ProducerId,
+            ProducerSequence,
         },
         route::{partition_of_id, partition_of_producer},
     },
@@ -98,6 +99,13 @@ struct Incoming {
 }
 
 impl Incoming {
+    /// The body has the text of its key, so the shard needs only the hash.
+    fn for_shard(&self) -> NewMessage {
+        let mut message = self.message.clone();
+        message.key = message.key.as_ref().map(OrderingKey::hashed);
+        message
+    }
+
     /// The shard cannot tell data from headers, and allows for both; so the data's own limit is checked here.
     fn too_large(&self, queue: &Queue) -> Option<QueueRefusal> {
         let (length, limit) = (
@@ -400,7 +408,7 @@ impl Publisher {
             let command = QueueCommand::Publish {
                 partition: id,
                 producer: numbering,
-                messages: group.iter().map(|one| one.message.clone()).collect(),
+                messages: group.iter().map(Incoming::for_shard).collect(),
             };
             let mut command = QueueCommand::InOrder(Box::new(command), after);
             if group.iter().any(|one| one.former_id.is_some()) {

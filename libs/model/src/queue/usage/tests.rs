@@ -143,11 +143,11 @@ fn messages_with_keys_hold_the_memory_that_their_later_states_need() {
         delay: Millis(1),
         ..plain()
     }));
-    assert_eq!(ballast(&world.queues), 190, "delayed");
+    assert_eq!(ballast(&world.queues), 120, "delayed");
     let mut bytes = Vec::new();
     world.queues.encode_into(&mut bytes);
     let restored = Queues::decode_from(&mut Reader::new(&bytes)).unwrap();
-    assert_eq!(ballast(&restored), 190, "after a restart");
+    assert_eq!(ballast(&restored), 120, "after a restart");
     world.apply(QueueCommand::ExpireDue);
     assert_eq!(ballast(&world.queues), 70, "ready");
     world.receive();
@@ -156,7 +156,7 @@ fn messages_with_keys_hold_the_memory_that_their_later_states_need() {
     world.apply(QueueCommand::ExpireDue);
     world.receive();
     world.settle_all(Settlement::Reject);
-    assert_eq!(ballast(&world.queues), 200, "dead");
+    assert_eq!(ballast(&world.queues), 130, "dead");
     let (partition, below) = (HERE, Sequence(u64::MAX));
     world.apply(QueueCommand::Redrive { partition, below });
     assert_eq!(world.counts().ready, COUNT as u64);

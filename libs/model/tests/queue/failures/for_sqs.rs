@@ -14,7 +14,7 @@ use lockstep_model::{
 
 use super::*;
 
-fn counting(max_deliveries: u32) -> Definition {
+pub(super) fn counting(max_deliveries: u32) -> Definition {
     Definition {
         count_timeouts: true,
         max_deliveries,
@@ -24,7 +24,11 @@ fn counting(max_deliveries: u32) -> Definition {
 
 impl World {
     /// Whether it was settled, and the deliveries whose consumers were told that they are over.
-    fn by_sequence(&mut self, delivery: &Delivery, settlement: Settlement) -> (bool, Vec<u64>) {
+    pub(super) fn by_sequence(
+        &mut self,
+        delivery: &Delivery,
+        settlement: Settlement,
+    ) -> (bool, Vec<u64>) {
         let (reply, effects) = self.apply(QueueCommand::SettleBySequence {
             partition: HERE,
             verdicts: vec![MessageVerdict {
@@ -38,7 +42,7 @@ impl World {
     }
 
     /// An offer for a client of SQS, whose wall clock reads the shard's time.
-    fn receive(&mut self, mode: SqsMode, credit: u32) -> Vec<Delivery> {
+    pub(super) fn receive(&mut self, mode: SqsMode, credit: u32) -> Vec<Delivery> {
         let (_, effects) = self.apply(QueueCommand::OfferWithSqs {
             partition: HERE,
             head: Head::Plain,
@@ -74,7 +78,7 @@ impl World {
     }
 }
 
-fn lapsed(effects: &[QueueEffect]) -> Vec<u64> {
+pub(super) fn lapsed(effects: &[QueueEffect]) -> Vec<u64> {
     let numbers = effects.iter().filter_map(|effect| match effect {
         QueueEffect::Lapsed { number, .. } => Some(number.0),
         _ => None,

@@ -264,7 +264,9 @@ impl Run<'_> {
         let message = body.and_then(|body| content::unpack(body).ok());
         // One that is gone meanwhile is no failure.
         Ok(message.is_none_or(|mut message| {
-            let max_body = queue.max_bytes.min(queue.max_message_bytes.into());
+            let max_body = queue
+                .max_bytes
+                .min(queue.max_body_bytes(view.key.as_ref()).into());
             message.data.len() <= max_data as usize
                 && u64::from(content::pack(&mut message).0.length) <= max_body
         }))
