@@ -1,4 +1,4 @@
-"""The kinds of client that take a node's memory. They all crowd the first node, which the drill never stops.
+"""The kinds of client that take a node's memory. Most crowd the first node, which the drill never stops.
 
 A node lets some kinds wait, or disconnects them, instead of refusing. Those ask for at least all of its memory.
 
@@ -248,6 +248,78 @@ class Patterns(Clients):
         with ThreadPoolExecutor() as threads:
             list(threads.map(lambda redis: self.access.insist(redis, batch), publishers))
         self._first.skip_to([b"pmessage", b"*:999:mail", b"app:user:999:mail", b"m"])
+
+
+class BlockedReaders(Clients):
+    """Clients of all nodes that each wait in `XREAD` on many streams of their own. The leader holds them all."""
+
+    STREAMS = 1_000
+    AT_ONCE = 12
+
+    def __init__(self, access: Access) -> None:
+        """Create the database."""
+        super().__init__(access)
+        self._redis = access.redis()
+        access.insist(self._redis, Batch([(("SET", "small", "v"), "+OK")]))
+        self._waiting: dict[int, Connection] = {}
+        self._numbers = itertools.count()
+
+    def add(self) -> Outcome:
+        """Let some more wait."""
+        for nth in itertools.islice(self._numbers, self.AT_ONCE):
+            reader = self._waiting[nth] = self.access.redis(nth % len(self.access.cluster.pids))
+            streams = [f"stream:{nth}:{stream}" for stream in range(self.STREAMS)]
+            reader.send("XREAD", "BLOCK", 0, "STREAMS", *streams, *"$" * self.STREAMS)
+        arrived = len(self._waiting)
+        self.access.wait("all wait or are refused", self._have_settled)
+        self.count = len(self._waiting)
+        return Outcome.DONE if self.count == arrived else Outcome.REFUSED
+
+    def work(self) -> None:
+        """Some get an entry."""
+        for nth in list(self._waiting)[: self.AT_ONCE]:
+            stream = f"stream:{nth}:0"
+            self.access.insist(self._redis, Batch([(("DEL", stream), ANY), (("XADD", stream, 1, "f", "v"), b"1-0")]))
+            self._waiting.pop(nth).skip_to([b"f", b"v"])
+
+    def empty(self) -> None:
+        """Disconnect them all."""
+        super().empty()
+        self._waiting.clear()
+
+    def _have_settled(self) -> bool:
+        for nth, reader in list(self._waiting.items()):
+            poller = select.poll()
+            poller.register(reader.open(), select.POLLIN)
+            if poller.poll(0):
+                # A node that restarts closes its connections.
+                with contextlib.closing(self._waiting.pop(nth)), contextlib.suppress(OSError):
+                    reply = reader.ask("PING")[0]
+                    assert is_error(reply, "-OOM", "-TRYAGAIN"), f"XREAD gave {reply!r:.100}"
+        return b"blocked_clients:%d\r" % len(self._waiting) in self._redis.ask("INFO", "clients")[0]
+
+
+class TrackingClients(Crowd):
+    """Clients that hear of all keys and do not read, and one `MSET` of many keys."""
+
+    # The ports share the limit of open files evenly.
+    settings: ClassVar[Mapping[str, str]] = {"SQS_LISTEN": ""}
+    KEYS = 4_000
+
+    def arrive(self) -> int:
+        """A copy of the names for each would take all of the node's memory."""
+        keys, count = [b"%036d" % nth for nth in range(self.KEYS)], min(7 * self.access.mib, _most_sockets())
+        reader = self.access.redis()
+        reader.ask("CLIENT", "TRACKING", "ON", "BCAST", "REDIRECT", reader.ask("CLIENT", "ID")[0])
+        reader.ask("SUBSCRIBE", "__redis__:invalidate")
+        for _ in range(count):
+            client = self.access.redis()
+            assert client.ask("CLIENT", "TRACKING", "ON", "BCAST") == ["+OK"]
+            client.send("HELLO", 3)
+        write = ("MSET", *(word for key in keys for word in (key, "v")))
+        self.access.insist(self.access.redis(node=-1), Batch([(write, "+OK")]))
+        reader.skip_to(keys)
+        return count
 
 
 class Consumers(Clients):

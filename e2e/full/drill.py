@@ -51,6 +51,8 @@ CLIENTS: dict[str, type[Kind]] = {
     "consumers": clients.Consumers,
     "long_polls": clients.LongPolls,
     "scripts": clients.Scripts,
+    "blocked": clients.BlockedReaders,
+    "tracking": clients.TrackingClients,
 }
 KINDS: dict[str, type[Kind]] = {**STATE, **CLIENTS, "large": databases.LargeLists, "lru": databases.Lru}
 GROUPS = {"state": list(STATE), "clients": list(CLIENTS)}

@@ -16,7 +16,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "tenant {tenant} has used up its memory quota ({} of {} MiB): delete its keys, consume its messages or release its locks, or ask the cluster's owner for a larger quota",
+    "tenant {tenant} has used up its memory quota ({} of {} MiB): delete its keys, acknowledge its pending stream entries, consume its messages or release its locks, or ask the cluster's owner for a larger quota",
     .used_bytes.div_ceil(1 << 20),
     .quota_bytes.div_ceil(1 << 20)
 )]

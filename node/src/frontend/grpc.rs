@@ -4,7 +4,6 @@ mod bounded;
 mod dispatch;
 mod health;
 mod methods;
-mod stream_slot;
 mod unsent;
 
 use tokio_util::sync::CancellationToken;
@@ -14,6 +13,7 @@ use tonic_health::pb::health_server::HealthServer;
 use self::{dispatch::Dispatcher, health::Readiness, methods::Methods};
 use crate::{
     net::transport::{self, Acceptor, MAX_OPEN_MESSAGE_BYTES},
+    process::memory::PermitKind,
     service::Services,
 };
 
@@ -39,7 +39,10 @@ pub async fn serve(
     let for_anyone = Routes::new(health.max_decoding_message_size(MAX_OPEN_MESSAGE_BYTES))
         .add_service(v1.max_decoding_message_size(MAX_OPEN_MESSAGE_BYTES))
         .add_service(v1alpha.max_decoding_message_size(MAX_OPEN_MESSAGE_BYTES));
-    let listener = listener.within(services.entry.memory().buffers());
+    let listener = listener.within(
+        services.entry.memory().buffers(),
+        PermitKind::GrpcConnections,
+    );
     let dispatcher = Dispatcher::new(Methods::of(&services)?, for_anyone.prepare(), services);
     let (incoming, stopped) = (transport::incoming(listener), stop.cancelled_owned());
     let serving = transport::server().serve_with_incoming_shutdown(dispatcher, incoming, stopped);

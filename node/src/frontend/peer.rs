@@ -111,7 +111,7 @@ impl PeerService for PeerServer {
     type ExecuteStream = Repoll<Served<pb::ExecuteResponse>>;
     type FreezeShardStream = framing::Bypassed<pb::FreezeShardResponse>;
     type ReadShardStream = shard_state::Parts;
-    type WatchShardStream = BoxStream<'static, Result<pb::WatchShardResponse, Status>>;
+    type WatchShardStream = framing::Bypassed<pb::WatchShardResponse>;
     type FollowStream = ReceiverStream<Result<pb::FollowResponse, Status>>;
 
     async fn replicate(
@@ -591,7 +591,7 @@ impl PeerService for PeerServer {
         let after = request.after.map(Revision);
         let floor = Revision(request.at_least);
         let news = relay::serve(self.router()?, replica, target, after, floor);
-        Ok(Response::new(news))
+        Ok(framing::bypass(framing::encode(news)))
     }
 }
 

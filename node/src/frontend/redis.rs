@@ -18,7 +18,11 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::{net::transport::Acceptor, process::crowd::Crowd, service::Services};
+use crate::{
+    net::transport::Acceptor,
+    process::{crowd::Crowd, memory::PermitKind},
+    service::Services,
+};
 
 /// Serves Redis's clients until the node stops. Then, and while it cannot serve, connections finish the commands that
 /// are running and are closed: clients take that for its death, and connect to another.
@@ -31,7 +35,10 @@ pub async fn serve(
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let (mut connections, services) = (JoinSet::new(), Arc::new(services));
-    let mut acceptor = acceptor.within(services.entry.memory().buffers());
+    let mut acceptor = acceptor.within(
+        services.entry.memory().buffers(),
+        PermitKind::RedisConnections,
+    );
     let (clients, drain) = (clients::Clients::new(), services.entry.drain());
     let connected = services.entry.connected();
     connected.set_redis(Arc::<clients::Clients>::clone(&clients));

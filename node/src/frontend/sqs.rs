@@ -55,7 +55,7 @@ use crate::{
     net::transport::{Acceptor, origin::Remote},
     process::{
         clock,
-        memory::{BufferCharge, Buffers},
+        memory::{BufferCharge, Buffers, PermitKind},
     },
     service::{
         Services,
@@ -119,7 +119,7 @@ pub async fn serve(
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let buffers = services.entry.memory().buffers();
-    let listener = listener.within(buffers.clone());
+    let listener = listener.within(buffers.clone(), PermitKind::SqsConnections);
     let server = Server {
         host_check: HostCheck::new(services.entry.clone(), services.authorizer.clone()),
         services,

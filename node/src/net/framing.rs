@@ -23,6 +23,7 @@ use http::{
     header::{CONTENT_TYPE, TE},
 };
 use http_body::Frame;
+use http_body_util::{BodyStream, StreamBody};
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::{
@@ -36,6 +37,7 @@ use tonic_prost::ProstEncoder;
 use tower::ServiceExt as _;
 
 use super::transport::MAX_PEER_MESSAGE_BYTES;
+use crate::process::memory::Buffers;
 
 /// Before each message: whether it is compressed, and its length.
 const HEAD_BYTES: usize = 5;
@@ -141,6 +143,21 @@ pub fn decode_responses<M: Message + Default + 'static>(body: Body) -> Streaming
     let most = MAX_PEER_MESSAGE_BYTES;
     let (decoder, body) = split::<M>(body, most);
     Streaming::new_response(decoder, body, StatusCode::OK, None, Some(most))
+}
+
+/// The same, read only while the node has room. Flow control then slows the sender down.
+#[must_use]
+pub fn decode_paced<M: Message + Default + 'static>(body: Body, buffers: Buffers) -> Streaming<M> {
+    let frames = BodyStream::new(body).then(move |frame| {
+        let buffers = buffers.clone();
+        let data = frame.as_ref().ok().and_then(|frame| frame.data_ref());
+        let bytes = data.map_or(0, Bytes::len);
+        async move {
+            buffers.room_to_receive(bytes).await;
+            frame
+        }
+    });
+    decode_responses(Body::new(StreamBody::new(frames)))
 }
 
 fn split<M>(body: Body, most: usize) -> (SlotDecoder<M>, Split) {
@@ -310,7 +327,7 @@ pub fn restore_body(mut response: http::Response<Body>) -> http::Response<Body> 
 
 #[cfg(test)]
 mod tests {
-    use http_body_util::{BodyExt as _, StreamBody};
+    use http_body_util::BodyExt as _;
 
     use super::*;
 

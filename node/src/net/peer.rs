@@ -210,7 +210,7 @@ impl Peer {
         self.quick_client.clone()
     }
 
-    /// The connection for consumers' streams. It opens when the first one needs it.
+    /// The connection for the streams of consumers and watches. It opens when the first one needs it.
     #[must_use]
     pub fn consumers(&self) -> Channel {
         self.consumers.clone()

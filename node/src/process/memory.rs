@@ -25,12 +25,12 @@ use parking_lot::{RwLock, RwLockReadGuard};
 
 pub use self::{
     budgets::Budgets,
-    buffers::{BufferCharge, Buffers, BuffersFull, CallSlot, Outbox, ReceivedCharge},
+    buffers::{BufferCharge, Buffers, BuffersFull, MessageCharge, Outbox, StreamRoom},
     claim::StateClaim,
     host::{limit, warn_if_unknown},
     loan::{Loan, Shortage},
     pages::{fit_pages_to_limit, fit_pages_to_shards},
-    permit::{Permit, PermitKind},
+    permit::{Allowance, Permit, PermitKind},
     tenants::{QuotaUse, TenantBytes},
     users::{MemoryUser, NamedUser, ShardSizes, Users},
     watch::{Holdings, watch},
@@ -109,7 +109,7 @@ impl Memory {
     /// What counts against the state's limits: the state, admitted writes, and what clients hold beyond their shares.
     #[must_use]
     pub fn counted(&self) -> u64 {
-        self.state.load(Relaxed) + self.claims.bytes() + self.permits.excess()
+        self.state.load(Relaxed) + self.claims.bytes() + self.permits.excess(&self.budgets())
     }
 
     /// What the state may still take. A blown fuse leaves little, and that only to small users.

@@ -56,7 +56,11 @@ use self::{
 };
 use crate::{
     net::directory::Directory,
-    process::{blocking::block_in_place_if, long_lock::LongMutex, memory::Buffers},
+    process::{
+        blocking::block_in_place_if,
+        long_lock::LongMutex,
+        memory::{BufferCharge, Buffers},
+    },
     telemetry::metrics,
 };
 
@@ -68,6 +72,8 @@ const MAJORITY_WAITS: u32 = 5;
 const MAX_AWAITED_BYTES: usize = backlog::MAX_BYTES / 2;
 /// Messages whose patterns are matched on threads of their own at once. More would starve the runtime's workers.
 const MAX_HEAVY_MATCHES: usize = 2;
+/// The matches of a batch of messages are charged to the pool in such steps, so few are never refused.
+const MATCHES_STEP_BYTES: usize = 256 << 10;
 
 /// A message to publish.
 #[derive(Clone, Debug)]
@@ -187,8 +193,11 @@ impl Broker {
     }
 
     /// Finds this node's patterns that match the messages among the events. It holds neither the lock nor a worker for long.
-    async fn matches(&self, events: Vec<&Event>) -> Matches {
+    ///
+    /// The subscribers of matches that do not fit into the pool are closed: their deliveries would not fit either.
+    async fn matches(&self, events: Vec<&Event>) -> (Matches, BufferCharge) {
         let (mut matches, mut steps) = (Matches::new(), 0);
+        let (mut charge, mut bytes) = (self.buffers.load_charge(), 0);
         for event in events {
             let Event::Message(pb::BrokerMessage {
                 topic: Some(topic), ..
@@ -199,31 +208,43 @@ impl Broker {
             if topic.is_sharded || topic.is_tracking || matches.contains_key(&topic.name) {
                 continue;
             }
-            let candidates = self.state.lock().subscriptions.candidates(&topic.name);
-            let cost = candidates.steps();
-            let find = move || {
+            let collect = || self.state.lock().subscriptions.candidates(&topic.name);
+            let find = |candidates: Candidates<()>| {
                 // `collect` would reuse the allocation of all candidates, and keep it for the whole batch.
                 let mut found = Vec::new();
                 found.extend(candidates.matching().map(|(name, ())| name));
                 found
             };
+            let candidates = collect();
+            let cost = candidates.steps();
             let found: Vec<Bytes> = if cost == 0 {
                 continue;
             } else if cost > MAX_WORKER_STEPS {
+                // Any number of publishers may wait here.
+                drop(candidates);
                 let _turn = self.heavy_matches.acquire().await;
+                let candidates = collect();
                 // It fails only when the runtime stops.
-                spawn_blocking(find).await.unwrap_or_default()
+                spawn_blocking(move || find(candidates))
+                    .await
+                    .unwrap_or_default()
             } else {
                 steps += cost;
-                find()
+                find(candidates)
             };
-            matches.insert(topic.name.clone(), found);
+            let total = bytes + found.capacity() * size_of::<Bytes>();
+            if charge.cover(total - total % MATCHES_STEP_BYTES).is_ok() {
+                bytes = total;
+                matches.insert(topic.name.clone(), found);
+            } else {
+                self.state.lock().subscriptions.close_patterns(topic, found);
+            }
             if steps > MAX_WORKER_STEPS {
                 steps = 0;
                 yield_now().await;
             }
         }
-        matches
+        (matches, charge)
     }
 
     /// How many connections that the viewer sees have subscribed to exactly this, in the cluster.
@@ -303,7 +324,7 @@ impl Broker {
 
     /// As [`Self::broadcast`], for events that no client waits for. Returns the number after the last.
     pub async fn emit(&self, events: Vec<Event>) -> u64 {
-        let matches = self.matches(events.iter().collect()).await;
+        let (matches, _charge) = self.matches(events.iter().collect()).await;
         for event in events {
             let mut state = self.state.lock();
             let me = state.me;

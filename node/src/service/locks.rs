@@ -38,6 +38,7 @@ mod sessions;
     reason = "a command has its kinds of reply; every other one is a peer's mistake"
 )]
 pub mod stream;
+mod unanswered;
 mod waiter;
 pub mod watch;
 pub mod withdrawal;

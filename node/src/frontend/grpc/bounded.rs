@@ -337,8 +337,8 @@ mod tests {
     async fn a_half_sent_request_is_refused_only_if_it_is_charged_and_the_node_lacks_room() {
         for (percent, length, is_refused) in [
             (50, 100_000_u32, false),
-            (81, 100, false),
-            (81, 100_000, true),
+            (86, 100, false),
+            (86, 100_000, true),
         ] {
             let mut head = vec![0_u8];
             head.extend(length.to_be_bytes());

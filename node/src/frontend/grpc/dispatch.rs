@@ -23,14 +23,13 @@ use tower::{Service, ServiceExt as _};
 use super::{
     bounded::Bounded,
     methods::{Method, Methods},
-    stream_slot::StreamSlot,
     unsent::Unsent,
 };
 use crate::{
     auth::{Caller, Declaration, Urgency},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
-    process::memory::{Buffers, BuffersFull, CallSlot},
+    process::memory::{Buffers, BuffersFull, Permit, PermitKind},
     service::{Services, context::is_administrative},
     telemetry::{metrics, traces::Span},
 };
@@ -42,6 +41,11 @@ const MAX_CALLS: usize = 65_536;
 const MAX_DISCARDED_BYTES: usize = 1 << 20;
 /// How long its refusal waits for that: clients send head and message together.
 const DISCARD_LIMIT: Duration = Duration::from_secs(1);
+
+/// What a call takes, with a request that is too short to be charged to the pool.
+const CALL_BYTES: usize = 32 << 10;
+/// What an idle stream takes.
+const STREAM_BYTES: usize = 16 << 10;
 
 /// The one stream that takes much more memory than its call.
 const CONSUME: &str = "Consume";
@@ -61,10 +65,6 @@ struct Shared {
     services: Services,
     buffers: Buffers,
     running: AtomicUsize,
-    /// See [`StreamSlot::take`].
-    streams: Arc<()>,
-    /// See [`StreamSlot::for_receive`].
-    receives: Arc<()>,
 }
 
 impl Dispatcher {
@@ -75,8 +75,6 @@ impl Dispatcher {
             buffers: services.entry.memory().buffers(),
             services,
             running: AtomicUsize::new(0),
-            streams: Arc::default(),
-            receives: Arc::default(),
         }))
     }
 }
@@ -129,28 +127,18 @@ impl Shared {
     }
 
     /// Counts a call among those of its kind. Any call can last long: its request may never arrive in full.
-    fn slots(
-        &self,
-        declaration: &Declaration,
-        remote: &Remote,
-    ) -> Result<(Option<StreamSlot>, Option<CallSlot>), BuffersFull> {
+    fn permit(&self, declaration: &Declaration, remote: &Remote) -> Result<Permit, BuffersFull> {
         let (budget, buffers) = (&remote.budget, &self.buffers);
         let is_stream = declaration.shape.streams_responses;
-        let of_connection = match (declaration.method, is_stream, declaration.is_paced) {
-            (CONSUME, _, _) => return Ok((None, None)),
-            (RECEIVE, _, _) => {
-                let slot = StreamSlot::for_receive(&self.receives, buffers)?;
-                return Ok((Some(slot), None));
-            }
-            (_, true, true) => {
-                let slot = StreamSlot::take(&budget.counted_streams, &self.streams, buffers)?;
-                return Ok((Some(slot), None));
-            }
-            (_, true, false) => &budget.counted_sessions,
-            (_, false, true) => &budget.counted_calls,
-            (_, false, false) => &budget.counted_unpaced_calls,
+        let (few, kind, bytes) = match (declaration.method, is_stream, declaration.is_paced) {
+            (CONSUME, _, _) => return buffers.permit(PermitKind::Consumers, STREAM_BYTES),
+            (RECEIVE, _, _) => return buffers.permit(PermitKind::Receives, STREAM_BYTES),
+            (_, true, true) => (&budget.few_streams, PermitKind::Streams, STREAM_BYTES),
+            (_, true, false) => (&budget.few_sessions, PermitKind::Calls, STREAM_BYTES),
+            (_, false, true) => (&budget.few_calls, PermitKind::Calls, CALL_BYTES),
+            (_, false, false) => (&budget.few_releases, PermitKind::Calls, CALL_BYTES),
         };
-        Ok((None, Some(buffers.admit_call(of_connection)?)))
+        buffers.permit_within(&[few], kind, bytes)
     }
 
     async fn serve(
@@ -167,12 +155,12 @@ impl Shared {
             true => Ok(()),
             false => self.services.entry.admit_client(remote),
         };
-        let slots = serves.and_then(|()| self.slots(declaration, remote).map_err(Fault::from));
+        let permit = serves.and_then(|()| self.permit(declaration, remote).map_err(Fault::from));
         let admit = match is_optional(declaration, &head.headers) {
             true => Caller::admit_optional,
             false => Caller::admit,
         };
-        let (slots, open) = match slots.and_then(|it| Ok((it, admit(&caller, declaration)?))) {
+        let (permit, open) = match permit.and_then(|it| Ok((it, admit(&caller, declaration)?))) {
             Ok(admitted) => admitted,
             Err(fault) => {
                 if !declaration.shape.streams_requests {
@@ -181,8 +169,6 @@ impl Shared {
                 return Err(fault);
             }
         };
-        let consumer = (declaration.method == CONSUME).then(|| self.buffers.admit_consumer());
-        let consumer = consumer.transpose()?;
         let payer = authorizer.authenticates().then(|| caller.clone());
         let kind = method.request.clone();
         let room = Arc::new(Mutex::new(self.buffers.passive_charge()));
@@ -207,8 +193,8 @@ impl Shared {
                     .is_paced
                     .then(|| (self.buffers.clone(), remote.clone())),
                 _call: open,
-                consumer,
-                _slots: slots,
+                is_consumer: declaration.method == CONSUME,
+                _permit: permit,
             })
         }))
     }

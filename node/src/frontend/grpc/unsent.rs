@@ -13,13 +13,12 @@ use http::HeaderMap;
 use http_body::Frame;
 use tonic::{Status, body::Body};
 
-use super::stream_slot::StreamSlot;
 use crate::{
     auth::{Caller, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
     error::fault::Fault,
     frontend::buffered,
     net::transport::origin::Remote,
-    process::memory::{Buffers, CallSlot, Permit},
+    process::memory::{Buffers, Permit},
 };
 
 /// The answers of a call.
@@ -31,8 +30,8 @@ pub(super) struct Unsent {
     pub(super) pool: Option<(Buffers, Remote)>,
     /// A call or a stream counts until its answer has gone.
     pub(super) _call: Option<Charge>,
-    pub(super) consumer: Option<Permit>,
-    pub(super) _slots: (Option<StreamSlot>, Option<CallSlot>),
+    pub(super) _permit: Permit,
+    pub(super) is_consumer: bool,
 }
 
 impl Unsent {
@@ -42,7 +41,7 @@ impl Unsent {
             answer = charged(answer, charge);
         }
         match &self.pool {
-            Some((buffers, remote)) if self.consumer.is_some() => {
+            Some((buffers, remote)) if self.is_consumer => {
                 buffered::deliveries(buffers, remote, answer)
             }
             Some((buffers, remote)) => buffered::answer(buffers, remote, answer),
@@ -87,7 +86,19 @@ mod tests {
     use http_body_util::{BodyExt as _, Full};
 
     use super::*;
-    use crate::{auth::tests::limited, process::config::CallerLimits};
+    use crate::{
+        auth::tests::limited,
+        process::{
+            config::CallerLimits,
+            memory::{Memory, PermitKind},
+        },
+    };
+
+    fn permit() -> Permit {
+        Memory::using(0)
+            .buffers()
+            .permit_anyway(PermitKind::Calls, 0)
+    }
 
     /// Else gRPC's own libraries report a broken stream, and not the refusal.
     #[test]
@@ -99,8 +110,8 @@ mod tests {
             payer: None,
             pool: None,
             _call: None,
-            consumer: None,
-            _slots: (None, None),
+            _permit: permit(),
+            is_consumer: false,
         };
         assert!(http_body::Body::is_end_stream(&refusal));
     }
@@ -119,8 +130,8 @@ mod tests {
                 payer: Some(greedy.clone()),
                 pool: None,
                 _call: None,
-                consumer: None,
-                _slots: (None, None),
+                _permit: permit(),
+                is_consumer: false,
             };
             body.frame().await.unwrap().unwrap()
         };

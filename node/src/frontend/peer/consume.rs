@@ -9,7 +9,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Status, Streaming, body::Body};
 
 use super::PeerServer;
-use crate::{auth::charged, net::framing, service::queues::partition};
+use crate::{auth::charged, net::framing, process::memory::PermitKind, service::queues::partition};
 
 /// Answers to a consumer that wait for the connection: few, because they hold messages.
 const ANSWERS_AHEAD: usize = 16;
@@ -21,7 +21,9 @@ pub(super) fn serve(
 ) -> Body {
     let buffers = server.entry.memory().buffers();
     let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+    let permit = buffers.permit_anyway(PermitKind::PeersClients, partition::CONSUMER_BYTES);
     tokio::spawn(async move {
+        let _permit = permit;
         let served = async {
             let first = requests.message().await?.and_then(|first| first.request);
             let Some(Request::Attach(mut attach)) = first else {

@@ -110,7 +110,8 @@ impl Session {
     /// The bytes of commands that are parsed, and have not run.
     pub(super) fn held(&self) -> usize {
         let deferred = self.deferred.as_ref().map_or(0, |(it, _)| it.bytes());
-        self.batch.bytes() + deferred + self.transaction.bytes()
+        let blocked = self.blocked.as_ref().map_or(0, |it| it.bytes());
+        self.batch.bytes() + deferred + blocked + self.transaction.bytes()
     }
 
     /// Answers a command, adds it to the batch, or defers it. Only while [`Self::takes_commands`].

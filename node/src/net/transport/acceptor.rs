@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{Arc, OnceLock, atomic::AtomicUsize},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -30,7 +30,10 @@ use super::{
     tls::{Port, Tls},
 };
 use crate::{
-    process::{crowd::Crowd, memory::Buffers},
+    process::{
+        crowd::Crowd,
+        memory::{Buffers, Permit, PermitKind},
+    },
     telemetry::{metrics, throttle::Throttle},
 };
 
@@ -40,6 +43,8 @@ const LEAVING: usize = 32;
 /// connections end.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// What an idle connection takes, about.
+const CONNECTION_BYTES: usize = 32 << 10;
 /// Silence after which TCP probes a connection, as in Redis. HTTP's own checks come sooner.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
@@ -76,8 +81,6 @@ pub(super) struct Room {
     most: usize,
     /// Of a listener that takes fewer connections when memory is nearly used up.
     pub(super) buffers: OnceLock<Buffers>,
-    /// Bytes in the receive windows of its connections.
-    pub(super) unread: Arc<AtomicUsize>,
     present: Mutex<Present>,
     full: Throttle,
     pub(super) failed: Throttle,
@@ -87,6 +90,8 @@ pub(super) struct Room {
 struct Present {
     /// Including those that were told to close.
     count: usize,
+    /// For them all; none if memory does not bound them.
+    permit: Option<Permit>,
     arrivals: u64,
     /// Those that may be told to close, longest silent first.
     silent: BTreeMap<Place, Arc<Order>>,
@@ -97,6 +102,14 @@ struct Present {
 pub(super) struct Place(u64);
 
 impl Present {
+    fn set_count(&mut self, count: usize, listener: &'static str) {
+        self.count = count;
+        if let Some(permit) = &mut self.permit {
+            permit.resize_anyway(count * CONNECTION_BYTES);
+        }
+        metrics::get().connections.present(listener, count);
+    }
+
     fn place(&mut self, order: Arc<Order>) -> Place {
         let place = Place(self.arrivals);
         self.arrivals += 1;
@@ -112,7 +125,6 @@ impl Room {
             policy,
             most,
             buffers: OnceLock::new(),
-            unread: Arc::default(),
             present: Mutex::default(),
             full: Throttle::new(),
             failed: Throttle::new(),
@@ -122,9 +134,9 @@ impl Room {
     /// A place for a connection, if necessary that of a silent one; `None` if there is none.
     pub(super) fn enter(&self, order: &Arc<Order>) -> Option<Place> {
         let mut present = self.present.lock();
-        let buffers = self.buffers.get();
-        let is_full = present.count >= self.most
-            || buffers.is_some_and(|it| !it.admits_connection(present.count));
+        let count = present.count + 1;
+        let lacks_memory = |it: &mut Permit| it.resize(count * CONNECTION_BYTES).is_err();
+        let is_full = count > self.most || present.permit.as_mut().is_some_and(lacks_memory);
         if is_full {
             self.say_full();
             if present.count >= self.most + LEAVING {
@@ -135,10 +147,7 @@ impl Room {
             silent.go();
             metrics::get().connections.crowded_out(self.policy.name);
         }
-        present.count += 1;
-        metrics::get()
-            .connections
-            .present(self.policy.name, present.count);
+        present.set_count(count, self.policy.name);
         Some(present.place(Arc::clone(order)))
     }
 
@@ -171,10 +180,8 @@ impl Room {
     pub(super) fn left(&self, place: Place) {
         let mut present = self.present.lock();
         present.silent.remove(&place);
-        present.count -= 1;
-        metrics::get()
-            .connections
-            .present(self.policy.name, present.count);
+        let count = present.count - 1;
+        present.set_count(count, self.policy.name);
     }
 
     #[cfg(test)]
@@ -205,7 +212,8 @@ impl Acceptor {
 
     /// Also counts as full while the node has no memory for more connections.
     #[must_use]
-    pub fn within(self, buffers: Buffers) -> Self {
+    pub fn within(self, buffers: Buffers, kind: PermitKind) -> Self {
+        self.room.present.lock().permit = Some(buffers.permit_anyway(kind, 0));
         self.room.buffers.get_or_init(|| buffers);
         self
     }

@@ -247,7 +247,7 @@ impl Connection {
                 fingerprint: None,
                 address: Some(from),
                 budget: Arc::default(),
-                window: Arc::new(Window::new(Arc::clone(&slot.room.unread))),
+                window: Arc::new(Window::new(slot.room.buffers.get())),
                 order,
                 hangup,
             },
@@ -299,9 +299,7 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         self.slot.obey(cx)?;
         self.remote.hangup.check(cx)?;
-        if let Some(buffers) = self.slot.room.buffers.get() {
-            std::task::ready!(self.remote.window.poll_room(cx, buffers));
-        }
+        std::task::ready!(self.remote.window.poll_room(cx));
         let before = buffer.filled().len();
         let Self { stream, member, .. } = &mut *self;
         let read = match member {

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::{connection::Order, hangup::Hangup, tls::subject_of, window::Window};
-use crate::error::fault::Fault;
+use crate::{error::fault::Fault, process::memory::Allowance};
 
 /// The other end of a connection.
 #[derive(Clone, Debug)]
@@ -43,16 +43,19 @@ pub struct Budget {
     pub unread: Arc<Semaphore>,
     /// Permits for calls that anyone may make: health and reflection.
     pub open_calls: Arc<Semaphore>,
-    /// Each stream that a full node may refuse holds a clone.
-    pub counted_streams: Arc<()>,
+    /// The streams that even a full node admits, except those below.
+    pub few_streams: Allowance,
     /// The same for the streams of sessions, also those inside another stream.
-    pub counted_sessions: Arc<()>,
+    pub few_sessions: Allowance,
     /// The same for calls with one answer, except those below.
-    pub counted_calls: Arc<()>,
-    /// The same for calls that keep or release something. They count apart, because the others may be waiting for them.
-    pub counted_unpaced_calls: Arc<()>,
-    /// The same for the operations of session streams.
-    pub counted_operations: Arc<()>,
+    pub few_calls: Allowance,
+    /// The same for calls and requests that keep or release something. They count apart, because the others may be waiting
+    /// for them.
+    pub few_releases: Allowance,
+    /// The same for the other requests of session streams.
+    pub few_operations: Allowance,
+    /// The same for small requests that streams inside another stream have not read yet.
+    pub few_unread: Allowance,
 }
 
 impl Budget {
@@ -62,6 +65,12 @@ impl Budget {
     const UNREAD_BYTES: usize = 16 << 20;
     /// A watch of each service's health and some checks: together they cost about what the connection does.
     const OPEN_CALLS: usize = 16;
+    /// An application's watches and producers.
+    const FEW_STREAMS: usize = 8;
+    /// As many as an application has threads.
+    const FEW_CALLS: usize = 256;
+    /// An operation on a few locks, decoded.
+    const SMALL_REQUEST_BYTES: usize = 2 << 10;
 }
 
 impl Default for Budget {
@@ -70,11 +79,12 @@ impl Default for Budget {
             streams: Arc::new(Semaphore::new(Self::STREAMS)),
             unread: Arc::new(Semaphore::new(Self::UNREAD_BYTES)),
             open_calls: Arc::new(Semaphore::new(Self::OPEN_CALLS)),
-            counted_streams: Arc::default(),
-            counted_sessions: Arc::default(),
-            counted_calls: Arc::default(),
-            counted_unpaced_calls: Arc::default(),
-            counted_operations: Arc::default(),
+            few_streams: Allowance::new(Self::FEW_STREAMS, usize::MAX),
+            few_sessions: Allowance::new(Self::FEW_CALLS, usize::MAX),
+            few_calls: Allowance::new(Self::FEW_CALLS, usize::MAX),
+            few_releases: Allowance::new(Self::FEW_CALLS, usize::MAX),
+            few_operations: Allowance::new(Self::FEW_CALLS, usize::MAX),
+            few_unread: Allowance::new(Self::FEW_CALLS, Self::SMALL_REQUEST_BYTES),
         }
     }
 }

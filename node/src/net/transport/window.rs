@@ -7,10 +7,7 @@
 
 use std::{
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::Arc,
     task::{Context, Poll, Wake, Waker},
 };
 
@@ -21,24 +18,22 @@ use parking_lot::Mutex;
 use tonic::{Status, body::Body};
 
 use super::{CONNECTION_WINDOW, STREAM_WINDOW};
-use crate::process::memory::Buffers;
+use crate::process::memory::{Buffers, Permit, PermitKind};
 
 /// A connection with no more unread bytes is never paused, so calls for sessions and locks go on.
 const FREE_BYTES: usize = 32 << 10;
-/// The share of the node's memory that all windows may always take, in percent. It is at least one connection's window.
-const SHARE: usize = 3;
 
 /// An estimate of one connection's unread bytes.
 #[derive(Debug, Default)]
 pub struct Window {
     state: Mutex<State>,
-    /// Of all connections of the listener.
-    total: Arc<AtomicUsize>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     bytes: usize,
+    /// For those bytes; none if the connection is never paused.
+    permit: Option<Permit>,
     /// Bodies that may have unread data.
     behind: usize,
     /// The connection's task, while it is paused.
@@ -46,11 +41,12 @@ struct State {
 }
 
 impl Window {
-    pub(super) fn new(total: Arc<AtomicUsize>) -> Self {
-        Self {
-            state: Mutex::default(),
-            total,
-        }
+    pub(super) fn new(buffers: Option<&Buffers>) -> Self {
+        let state = Mutex::new(State {
+            permit: buffers.map(|it| it.permit_anyway(PermitKind::UnreadRequests, 0)),
+            ..State::default()
+        });
+        Self { state }
     }
 
     /// Has a request's body report what its handler takes.
@@ -76,13 +72,9 @@ impl Window {
 
     /// Pending while the connection must not read. It goes on once its handlers catch up. If they never do, the answers to
     /// HTTP/2's pings stay unread too, which closes the connection.
-    pub(super) fn poll_room(&self, cx: &Context<'_>, buffers: &Buffers) -> Poll<()> {
+    pub(super) fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
-        if state.bytes <= FREE_BYTES {
-            return Poll::Ready(());
-        }
-        let total = self.total.load(Relaxed);
-        if total <= CONNECTION_WINDOW as usize || buffers.admits(0, total, SHARE) {
+        if state.bytes <= FREE_BYTES || !state.permit.as_ref().is_some_and(Permit::is_overdrawn) {
             return Poll::Ready(());
         }
         state.paused = Some(cx.waker().clone());
@@ -90,20 +82,17 @@ impl Window {
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.state.lock();
+        let state = &mut *self.state.lock();
         let before = state.bytes;
-        change(&mut state);
+        change(state);
         // The count includes headers and discarded data, which no handler takes.
         let most = state.behind.saturating_mul(STREAM_WINDOW as usize);
         state.bytes = state.bytes.min(most).min(CONNECTION_WINDOW as usize);
-        if state.bytes > before {
-            self.total.fetch_add(state.bytes - before, Relaxed);
+        if let Some(permit) = &mut state.permit {
+            permit.resize_anyway(state.bytes);
         }
-        if state.bytes < before {
-            self.total.fetch_sub(before - state.bytes, Relaxed);
-            if let Some(paused) = state.paused.take() {
-                paused.wake();
-            }
+        if let Some(paused) = state.paused.take_if(|_| state.bytes < before) {
+            paused.wake();
         }
     }
 }
@@ -225,8 +214,8 @@ mod tests {
     }
 
     impl Client {
-        fn new(total: &Arc<AtomicUsize>) -> Self {
-            let window = Arc::new(Window::new(Arc::clone(total)));
+        fn new(buffers: &Buffers) -> Self {
+            let window = Arc::new(Window::new(Some(buffers)));
             let (frames, arriving) = mpsc::unbounded_channel();
             let body = StreamBody::new(UnboundedReceiverStream::new(arriving));
             let mut client = Self {
@@ -248,49 +237,50 @@ mod tests {
             while self.body.frame().now_or_never().is_some() {}
         }
 
-        fn may_read(&self, buffers: &Buffers) -> bool {
+        fn may_read(&self) -> bool {
             let cx = Context::from_waker(Waker::noop());
-            self.window.poll_room(&cx, buffers).is_ready()
+            self.window.poll_room(&cx).is_ready()
         }
     }
 
     #[test]
     fn only_what_no_handler_has_taken_counts() {
-        let total = Arc::<AtomicUsize>::default();
-        let mut client = Client::new(&total);
+        let buffers = Memory::using(20).buffers();
+        let total = || buffers.permits().map(|(_, bytes)| bytes).sum::<usize>();
+        let mut client = Client::new(&buffers);
         client.window.received(MIB);
-        assert_eq!(total.load(Relaxed), 0, "no body has data");
+        assert_eq!(total(), 0, "no body has data");
         client.send(MIB);
         client.send(2 * MIB);
-        assert_eq!(total.load(Relaxed), 3 * MIB);
+        assert_eq!(total(), 3 * MIB);
         assert!(client.body.frame().now_or_never().is_some());
-        assert_eq!(total.load(Relaxed), 2 * MIB);
+        assert_eq!(total(), 2 * MIB);
         client.window.received(100 * MIB);
-        assert_eq!(total.load(Relaxed), STREAM_WINDOW as usize);
+        assert_eq!(total(), STREAM_WINDOW as usize);
         client.drain();
-        assert_eq!(total.load(Relaxed), 0);
+        assert_eq!(total(), 0);
         client.send(MIB);
         drop(client);
-        assert_eq!(total.load(Relaxed), 0);
+        assert_eq!(total(), 0);
     }
 
     #[tokio::test]
     async fn a_full_node_pauses_only_connections_with_much_unread_until_they_catch_up() {
-        let (total, full) = (Arc::<AtomicUsize>::default(), Memory::using(78).buffers());
-        let stalled = || {
-            let client = Client::new(&total);
+        let (full, empty) = (Memory::using(82).buffers(), Memory::using(20).buffers());
+        let stalled = |buffers| {
+            let client = Client::new(buffers);
             client.send(4 * MIB);
             client
         };
-        let first = [stalled(), stalled(), stalled(), stalled()];
-        assert!(first.iter().all(|client| client.may_read(&full)));
-        let (mut last, neighbour) = (stalled(), Client::new(&total));
+        assert!([&empty; 5].map(stalled).iter().all(Client::may_read));
+        let first = [&full; 4].map(stalled);
+        assert!(first.iter().all(Client::may_read));
+        let (mut last, neighbour) = (stalled(&full), Client::new(&full));
         neighbour.send(FREE_BYTES);
-        assert!(!last.may_read(&full) && neighbour.may_read(&full));
-        assert!(last.may_read(&Memory::using(20).buffers()));
+        assert!(!last.may_read() && neighbour.may_read());
 
         let window = Arc::clone(&last.window);
-        let reading = tokio::spawn(poll_fn(move |cx| window.poll_room(cx, &full)));
+        let reading = tokio::spawn(poll_fn(move |cx| window.poll_room(cx)));
         yield_now().await;
         assert!(!reading.is_finished());
         last.drain();

@@ -5,7 +5,6 @@
 //! Invariants: large charges never use up the room of small ones. If all holders of large charges wait for more, the
 //! first in line may overdraw the pool, so they cannot deadlock.
 
-mod calls;
 mod charge;
 mod outbox;
 #[cfg(test)]
@@ -25,17 +24,15 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 use self::transit::Transit;
-pub use self::{calls::CallSlot, charge::BufferCharge, outbox::Outbox, transit::ReceivedCharge};
-use super::{Memory, Permit, PermitKind};
+pub use self::{
+    charge::BufferCharge,
+    outbox::Outbox,
+    transit::{MessageCharge, StreamRoom},
+};
+use super::Memory;
 
 /// Charges of up to this size never queue behind larger ones, and have a quarter of the pool to themselves.
 const SMALL_BYTES: usize = 256 << 10;
-/// The share that each listener's connections may always take, in percent.
-const CONNECTIONS: usize = 2;
-/// What an idle connection takes, about.
-const CONNECTION_BYTES: usize = 32 << 10;
-/// What an idle consumer takes, about.
-const CONSUMER_BYTES: usize = 100 << 10;
 /// For how long a refusal makes slow clients give way: longer than the pause before a retry.
 const SHORTAGE: Duration = Duration::from_secs(2);
 
@@ -50,8 +47,6 @@ pub(super) struct Pool {
     ledger: Mutex<Ledger>,
     /// Outside the ledger, because they change with every published message.
     mailboxes: Arc<AtomicUsize>,
-    /// Each [`CallSlot`] holds a clone.
-    calls: Arc<()>,
     transit: Transit,
 }
 
@@ -109,8 +104,8 @@ impl Buffers {
         BufferCharge::new(self.clone(), true)
     }
 
-    /// An empty charge for the values that programs read from the disk, to be grown with [`BufferCharge::cover`]. It never
-    /// overdraws the pool, and so does not keep the reply of its own program from doing that.
+    /// An empty charge for what work needs beside its reply, such as values from the disk, to be grown with
+    /// [`BufferCharge::cover`]. It never overdraws the pool, and so does not keep that reply from doing so.
     #[must_use]
     pub fn load_charge(&self) -> BufferCharge {
         BufferCharge::of_loaded_values(self.clone())
@@ -141,27 +136,6 @@ impl Buffers {
         &self.pool().mailboxes
     }
 
-    /// False if a listener that has so many connections must not get more.
-    #[must_use]
-    pub fn admits_connection(&self, open: usize) -> bool {
-        self.admits(open * CONNECTION_BYTES, CONNECTION_BYTES, CONNECTIONS)
-    }
-
-    /// True if something outside the pool that holds so many bytes may take `more`. It may while the node has memory left,
-    /// and always within its own share of the limit, in percent.
-    #[must_use]
-    pub fn admits(&self, held: usize, more: usize, percent: usize) -> bool {
-        let share = self.0.budgets().share(percent as u64);
-        let excess = ((held + more) as u64).saturating_sub(share);
-        excess == 0 || excess < self.0.headroom().hard
-    }
-
-    /// True while the node refuses large queues. What lasts long should then stop growing too.
-    #[must_use]
-    pub fn is_node_full(&self) -> bool {
-        self.0.headroom().is_short()
-    }
-
     /// True while the fuse is blown, or the node has just refused a charge. A client that has stalled then has to give way.
     #[must_use]
     pub fn lacks_room(&self) -> bool {
@@ -170,14 +144,6 @@ impl Buffers {
             ledger.refused.max(ledger.small_refused)
         };
         refused.is_some_and(|at| at.elapsed() < SHORTAGE) || self.0.is_fuse_blown()
-    }
-
-    /// Counts one more consumer.
-    ///
-    /// # Errors
-    /// If consumers have their share, and more would take memory from others' writes.
-    pub fn admit_consumer(&self) -> Result<Permit, BuffersFull> {
-        self.permit(PermitKind::Consumers, CONSUMER_BYTES)
     }
 
     fn pool(&self) -> &Pool {

@@ -2,51 +2,126 @@
 //!
 //! Each kind has a share of the limit to itself. Beyond that it is one more user of the state's budget.
 //!
-//! Invariant: a kind's count is the sum of its permits.
+//! Invariants: a kind's count is the sum of its permits. What fits into an [`Allowance`] is never refused.
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use super::{Buffers, BuffersFull, Memory};
+use super::{Budgets, Buffers, BuffersFull, Memory};
+
+/// Most permits of an [`Allowance`] while the fuse is blown.
+const FUSED_PERMITS: usize = 16;
 
 /// What a permit is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PermitKind {
+    /// Each port has its own kind, so that a flood of one leaves the others open.
+    GrpcConnections,
+    /// Likewise.
+    RedisConnections,
+    /// Likewise.
+    SqsConnections,
+    /// gRPC calls with one answer, the streams of sessions, and their requests.
+    Calls,
+    /// Other gRPC streams.
+    Streams,
+    /// What gRPC clients have sent, and no handler has read.
+    UnreadRequests,
     /// Consumers of queues.
     Consumers,
+    /// Calls that wait for messages.
+    Receives,
+    /// Of the Redis port.
+    Subscriptions,
+    /// What Redis clients may have cached.
+    TrackedKeys,
+    /// The broker's events that a peer lacks.
+    BrokerBacklog,
+    /// The sources of scripts.
+    Scripts,
+    /// Blocked Redis clients with few keys.
+    SmallWaiters,
+    /// The others.
+    LargeWaiters,
+    /// The subscriptions, consumers and watches that other nodes have admitted.
+    PeersClients,
 }
 
-impl PermitKind {
-    const COUNT: usize = Self::Consumers as usize + 1;
+/// Each kind in its order, with its name and its share: in percent of the limit, but at least so many MiB.
+const KINDS: [(PermitKind, &str, u64, u64); PermitKind::PeersClients as usize + 1] = [
+    (PermitKind::GrpcConnections, "grpc_connections", 2, 0),
+    (PermitKind::RedisConnections, "redis_connections", 2, 0),
+    (PermitKind::SqsConnections, "sqs_connections", 2, 0),
+    (PermitKind::Calls, "calls", 3, 32),
+    (PermitKind::Streams, "streams", 3, 16),
+    // At least one connection's window.
+    (PermitKind::UnreadRequests, "unread_requests", 3, 16),
+    // A full node needs these two to drain its queues.
+    (PermitKind::Consumers, "consumers", 10, 0),
+    (PermitKind::Receives, "receives", 5, 0),
+    (PermitKind::Subscriptions, "subscriptions", 3, 0),
+    (PermitKind::TrackedKeys, "tracked_keys", 3, 0),
+    (PermitKind::BrokerBacklog, "broker_backlog", 3, 0),
+    (PermitKind::Scripts, "scripts", 1, 2),
+    (PermitKind::SmallWaiters, "small_waiters", 2, 0),
+    (PermitKind::LargeWaiters, "large_waiters", 2, 0),
+    (PermitKind::PeersClients, "peers_clients", 5, 0),
+];
 
-    /// The share of the limit that it may always take, in percent.
-    const fn share(self) -> u64 {
-        match self {
-            // A full node needs them to drain its queues.
-            Self::Consumers => 10,
-        }
+/// Of one node: the bytes of each kind.
+#[derive(Debug, Default)]
+pub(super) struct Permits([AtomicUsize; KINDS.len()]);
+
+#[expect(
+    clippy::indexing_slicing,
+    reason = "both arrays have a row for each kind"
+)]
+impl Permits {
+    /// Bytes that count against the state's budget.
+    pub(super) fn excess(&self, budgets: &Budgets) -> u64 {
+        let excess = KINDS.iter().map(|row| self.excess_of(row.0, 0, budgets));
+        excess.sum()
+    }
+
+    /// What a kind would hold beyond its share with so many more bytes.
+    fn excess_of(&self, kind: PermitKind, more: usize, budgets: &Budgets) -> u64 {
+        let (_, _, percent, least_mib) = KINDS[kind as usize];
+        let held = self.held(kind).load(Relaxed).saturating_add(more);
+        (held as u64).saturating_sub(budgets.share(percent).max(least_mib << 20))
+    }
+
+    const fn held(&self, kind: PermitKind) -> &AtomicUsize {
+        &self.0[kind as usize]
     }
 }
 
-/// Of one node, in bytes.
-#[derive(Debug, Default)]
-pub(super) struct Permits {
-    by_kind: [PermitCount; PermitKind::COUNT],
+/// A few permits that one connection or stream may always have, however many others have.
+#[derive(Debug)]
+pub struct Allowance {
+    /// Each of its permits holds a clone.
+    holders: Arc<()>,
+    permits: usize,
+    max_bytes: usize,
 }
 
-#[derive(Debug, Default)]
-struct PermitCount {
-    held: AtomicU64,
-    /// The part of that beyond the kind's own share.
-    excess: AtomicU64,
-}
+impl Allowance {
+    /// For so many permits, of up to so many bytes each.
+    #[must_use]
+    pub fn new(permits: usize, max_bytes: usize) -> Self {
+        Self {
+            holders: Arc::default(),
+            permits,
+            max_bytes,
+        }
+    }
 
-impl Permits {
-    /// Bytes that count against the state's budget.
-    pub(super) fn excess(&self) -> u64 {
-        self.by_kind.iter().map(|it| it.excess.load(Relaxed)).sum()
+    fn covers(&self, bytes: usize, memory: &Memory) -> bool {
+        // The original stands for the new permit.
+        let count = Arc::strong_count(&self.holders);
+        let is_within_fuse = count <= FUSED_PERMITS || !memory.is_fuse_blown();
+        bytes <= self.max_bytes && count <= self.permits && is_within_fuse
     }
 }
 
@@ -55,7 +130,8 @@ impl Permits {
 pub struct Permit {
     memory: Arc<Memory>,
     kind: PermitKind,
-    bytes: u64,
+    bytes: usize,
+    allowance: Option<Arc<()>>,
 }
 
 impl Buffers {
@@ -64,52 +140,134 @@ impl Buffers {
     /// # Errors
     /// As [`Permit::resize`].
     pub fn permit(&self, kind: PermitKind, bytes: usize) -> Result<Permit, BuffersFull> {
+        let mut permit = self.permit_anyway(kind, 0);
+        permit.resize(bytes).map(|()| permit)
+    }
+
+    /// The same, out of the first of these allowances that covers it.
+    ///
+    /// # Errors
+    /// If none does, as [`Permit::resize`].
+    pub fn permit_within(
+        &self,
+        allowances: &[&Allowance],
+        kind: PermitKind,
+        bytes: usize,
+    ) -> Result<Permit, BuffersFull> {
+        let Some(allowance) = allowances.iter().find(|it| it.covers(bytes, &self.0)) else {
+            return self.permit(kind, bytes);
+        };
+        let mut permit = self.permit_anyway(kind, bytes);
+        permit.allowance = Some(Arc::clone(&allowance.holders));
+        Ok(permit)
+    }
+
+    /// See [`Permit::resize_anyway`].
+    #[must_use]
+    pub fn permit_anyway(&self, kind: PermitKind, bytes: usize) -> Permit {
         let mut permit = Permit {
             memory: Arc::clone(&self.0),
             kind,
             bytes: 0,
+            allowance: None,
         };
-        permit.resize(bytes).map(|()| permit)
+        permit.resize_anyway(bytes);
+        permit
+    }
+
+    /// The name of each kind, and the bytes of its permits.
+    pub fn permits(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        let held = |kind| self.0.permits.held(kind).load(Relaxed);
+        KINDS.iter().map(move |row| (row.1, held(row.0)))
     }
 }
 
 impl Permit {
+    /// Its size.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Changes the size. To be called before the memory is allocated.
     ///
     /// # Errors
     /// If it would grow although its kind has its own share, and is too large for what the state leaves.
     pub fn resize(&mut self, bytes: usize) -> Result<(), BuffersFull> {
-        let (memory, more) = (&self.memory, (bytes as u64).saturating_sub(self.bytes));
-        let held = self.count().held.load(Relaxed);
-        let excess = (held + more).saturating_sub(self.share());
-        if more > 0 && excess > 0 && !memory.headroom().admits(|| excess, more) {
+        if bytes > self.bytes && !self.has_room_for(bytes - self.bytes) {
             return Err(BuffersFull);
         }
-        self.set(bytes as u64);
+        self.resize_anyway(bytes);
         Ok(())
     }
 
-    fn set(&mut self, bytes: u64) {
-        let (count, change) = (self.count(), bytes.wrapping_sub(self.bytes));
-        let held = count.held.fetch_add(change, Relaxed).wrapping_add(change);
-        count
-            .excess
-            .store(held.saturating_sub(self.share()), Relaxed);
-        self.bytes = bytes;
+    /// Changes the size whether or not there is room: for what cannot be refused, and is bounded in another way.
+    pub fn resize_anyway(&mut self, bytes: usize) {
+        let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
+        if change != 0 {
+            let held = self.memory.permits.held(self.kind);
+            held.fetch_add(change, Relaxed);
+        }
     }
 
-    fn share(&self) -> u64 {
-        self.memory.budgets().share(self.kind.share())
+    /// True if its kind holds more than it may.
+    #[must_use]
+    pub fn is_overdrawn(&self) -> bool {
+        !self.has_room_for(0)
     }
 
-    #[expect(clippy::indexing_slicing, reason = "there is a count for each kind")]
-    fn count(&self) -> &PermitCount {
-        &self.memory.permits.by_kind[self.kind as usize]
+    fn has_room_for(&self, more: usize) -> bool {
+        let memory = &self.memory;
+        let excess = memory.permits.excess_of(self.kind, more, &memory.budgets());
+        excess == 0 || memory.headroom().admits(|| excess, more as u64)
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.set(0);
+        self.resize_anyway(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::from_fn;
+
+    use super::*;
+
+    const BYTES: usize = 32 << 10;
+
+    #[test]
+    fn every_kind_gets_its_share_of_a_full_node_beside_all_others() {
+        let (memory, mut permits) = (Memory::using(82), Vec::new());
+        for (nth, (kind, name, percent, least_mib)) in KINDS.into_iter().enumerate() {
+            assert_eq!(kind as usize, nth);
+            permits.extend(from_fn(|| memory.buffers().permit(kind, BYTES).ok()));
+            let held = memory.buffers().permits().nth(nth);
+            assert_eq!(held, Some((name, (percent.max(least_mib) as usize) << 20)));
+        }
+        drop(permits);
+        assert!(memory.buffers().permits().all(|(_, bytes)| bytes == 0));
+    }
+
+    #[test]
+    fn a_full_node_refuses_calls_only_to_connections_that_have_many() {
+        let admitted = |percent| {
+            let buffers = Memory::using(percent).buffers();
+            let open = |connection: &Allowance, bytes| -> Vec<Permit> {
+                let call = || buffers.permit_within(&[connection], PermitKind::Calls, bytes);
+                from_fn(|| call().ok()).take(1_200).collect()
+            };
+            let [greedy, modest] = [(); 2].map(|()| Allowance::new(256, BYTES));
+            let flood = open(&greedy, BYTES);
+            let large = open(&modest, BYTES + 1).len();
+            let counts = (flood.len(), open(&modest, BYTES).len(), large);
+            drop(flood);
+            assert_eq!(open(&greedy, BYTES).len(), counts.0, "ended calls are free");
+            counts
+        };
+        assert_eq!(admitted(25), (1_200, 1_200, 1_200));
+        assert_eq!(admitted(82), (1_024, 256, 0));
+        assert_eq!(admitted(91), (1_024, FUSED_PERMITS, 0));
     }
 }

@@ -9,6 +9,8 @@ use std::{
 
 use lockstep_proto::raft::v2::{BrokerEvent, broker_event::Event};
 
+use crate::process::memory::{Buffers, Permit, PermitKind};
+
 /// A few of the largest messages.
 pub(super) const MAX_BYTES: usize = 64 << 20;
 /// Long enough to find a way around a cut link.
@@ -41,17 +43,26 @@ pub(super) fn moment(age_ms: u64) -> Instant {
         .unwrap_or(now)
 }
 
-#[derive(Default)]
 pub(super) struct Backlog {
     events: VecDeque<(Instant, Event)>,
     /// The number of the oldest event.
     pub(super) start: u64,
     /// The number after the latest message.
     pub(super) messages_end: u64,
-    pub(super) bytes: usize,
+    /// For the [`weight`] of all events.
+    pub(super) permit: Permit,
 }
 
 impl Backlog {
+    pub(super) fn new(buffers: &Buffers) -> Self {
+        Self {
+            events: VecDeque::new(),
+            start: 0,
+            messages_end: 0,
+            permit: buffers.permit_anyway(PermitKind::BrokerBacklog, 0),
+        }
+    }
+
     pub(super) fn end(&self) -> u64 {
         self.start + self.events.len() as u64
     }
@@ -60,19 +71,20 @@ impl Backlog {
         if is_message(&event) {
             self.messages_end = self.end() + 1;
         }
-        self.bytes += weight(&event);
+        self.permit
+            .resize_anyway(self.permit.bytes() + weight(&event));
         self.events.push_back((Instant::now(), event));
     }
 
     /// Removes the oldest event if its number is below `acknowledged`, or it is beyond a bound.
     pub(super) fn pop(&mut self, acknowledged: u64) -> Option<(Instant, Event)> {
-        let (at, _) = self.events.front()?;
-        if self.start >= acknowledged && self.bytes <= MAX_BYTES && at.elapsed() <= MAX_AGE {
+        let ((at, _), bytes) = (self.events.front()?, self.permit.bytes());
+        if self.start >= acknowledged && bytes <= MAX_BYTES && at.elapsed() <= MAX_AGE {
             return None;
         }
         let (at, event) = self.events.pop_front()?;
         self.start += 1;
-        self.bytes -= weight(&event);
+        self.permit.resize_anyway(bytes - weight(&event));
         Some((at, event))
     }
 

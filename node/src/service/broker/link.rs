@@ -205,7 +205,7 @@ pub async fn serve(
         .iter()
         .filter_map(|it| it.event.as_ref())
         .collect();
-    let matches = broker.matches(events).await;
+    let (matches, _charge) = broker.matches(events).await;
     let response = broker.state.lock().receive(request, &matches);
     broker.wake();
     response.ok_or_else(|| Status::aborted("a later request has overtaken this one"))

@@ -12,11 +12,10 @@ use bytes::Bytes;
 use lockstep_proto::raft::v2 as pb;
 
 use super::{Databases, TenantId};
+use crate::process::memory::{Buffers, Permit, PermitKind};
 
 /// All sources: some hundred times what a large library loads.
 pub const MAX_SOURCE_BYTES: usize = 16 << 20;
-/// By how much sources may still grow on a full node. They never expire, so more would use up what is left for locks.
-const RESERVE_BYTES: usize = 2 << 20;
 /// What a script costs beside its source.
 const FIXED_BYTES: usize = 256;
 /// So many scripts that only `EVAL` brought stay although nobody uses them: twice as many as in Redis 7.4.
@@ -37,24 +36,33 @@ struct Script {
     used: Instant,
 }
 
-#[derive(Default)]
 pub(super) struct Scripts {
     by_sha: HashMap<(TenantId, Sha), Script>,
     bytes: usize,
-    /// What they took after the last load before the node was full.
-    bytes_before_full: usize,
+    /// An eviction does not shrink it, so that new scripts on a full node only take the place of old ones.
+    permit: Permit,
     next_sweep: Option<Instant>,
     pub(super) flushes: u64,
 }
 
 impl Scripts {
+    pub(super) fn new(buffers: &Buffers) -> Self {
+        Self {
+            by_sha: HashMap::new(),
+            bytes: 0,
+            permit: buffers.permit_anyway(PermitKind::Scripts, 0),
+            next_sweep: None,
+            flushes: 0,
+        }
+    }
+
     pub(super) fn get(&mut self, tenant: TenantId, sha: &Sha) -> Option<(Bytes, Databases)> {
         let script = self.by_sha.get_mut(&(tenant, *sha))?;
         script.used = Instant::now();
         Some((script.source.clone(), script.databases))
     }
 
-    pub(super) fn load(&mut self, new: &pb::BrokerScript, at: Instant, is_node_full: bool) {
+    pub(super) fn load(&mut self, new: &pb::BrokerScript, at: Instant) {
         let Ok(sha) = Sha::try_from(&new.sha[..]) else {
             return;
         };
@@ -62,17 +70,11 @@ impl Scripts {
         let bytes = new.source.len() + FIXED_BYTES;
         if !self.by_sha.contains_key(&key) {
             self.forget_unused(at);
-            let most = match is_node_full {
-                true => MAX_SOURCE_BYTES.min(self.bytes_before_full + RESERVE_BYTES),
-                false => MAX_SOURCE_BYTES,
-            };
-            if self.bytes + bytes > most {
-                self.evict(most);
+            let wanted = self.permit.bytes().max(self.bytes + bytes);
+            if wanted > MAX_SOURCE_BYTES || self.permit.resize(wanted).is_err() {
+                self.evict(self.permit.bytes());
             }
             self.bytes += bytes;
-        }
-        if !is_node_full {
-            self.bytes_before_full = self.bytes;
         }
         let script = self.by_sha.entry(key).or_insert_with(|| Script {
             source: Bytes::copy_from_slice(&new.source),
@@ -124,6 +126,7 @@ impl Scripts {
         for (_, used, key) in order {
             if used + IDLE < now {
                 self.remove(&key);
+                self.permit.resize_anyway(self.bytes);
             }
         }
     }
@@ -143,6 +146,7 @@ impl Scripts {
             .values()
             .map(|it| it.source.len() + FIXED_BYTES)
             .sum();
+        self.permit.resize_anyway(self.bytes);
     }
 
     pub(super) fn snapshot(&self) -> Vec<pb::BrokerScript> {
@@ -163,6 +167,7 @@ impl Scripts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::process::memory::{Memory, MemoryUser};
 
     fn sha(nth: u64) -> Sha {
         let mut sha = Sha::default();
@@ -171,9 +176,13 @@ mod tests {
     }
 
     #[test]
-    fn sources_grow_only_by_their_reserve_on_a_full_node() {
-        let (mut scripts, began) = (Scripts::default(), Instant::now());
+    fn sources_keep_their_size_once_the_node_is_full() {
+        let memory = Memory::using(0);
+        let (mut scripts, began) = (Scripts::new(&memory.buffers()), Instant::now());
         for nth in 0..200 {
+            if nth == 50 {
+                memory.hold(&[(MemoryUser::Locks, 60 << 20)]);
+            }
             let script = pb::BrokerScript {
                 sha: Bytes::copy_from_slice(&sha(nth)),
                 source: Bytes::from(vec![b' '; (100 << 10) - FIXED_BYTES]),
@@ -181,16 +190,16 @@ mod tests {
                 is_pinned: true,
                 tenant: TenantId::SHARED.encode(),
             };
-            scripts.load(&script, began + Duration::from_secs(nth), nth >= 50);
-            assert!(scripts.bytes <= 50 * (100 << 10) + RESERVE_BYTES);
+            scripts.load(&script, began + Duration::from_secs(nth));
+            assert!(scripts.bytes <= 50 * (100 << 10));
         }
-        assert!(scripts.by_sha.len() > 50);
+        assert!(scripts.by_sha.len() > 50 * 7 / 8);
         assert!(scripts.get(TenantId::SHARED, &sha(199)).is_some());
     }
 
     #[test]
     fn generated_scripts_do_not_pile_up_and_loaded_ones_stay() {
-        let (mut scripts, began) = (Scripts::default(), Instant::now());
+        let (mut scripts, began) = (Scripts::new(&Memory::using(0).buffers()), Instant::now());
         for second in 0..3_600 {
             let script = pb::BrokerScript {
                 sha: Bytes::copy_from_slice(&sha(second)),
@@ -199,7 +208,7 @@ mod tests {
                 is_pinned: second == 0,
                 tenant: TenantId::SHARED.encode(),
             };
-            scripts.load(&script, began + Duration::from_secs(second), false);
+            scripts.load(&script, began + Duration::from_secs(second));
             assert!(scripts.by_sha.len() < KEPT_UNUSED + 100);
         }
         let mut has = |nth| scripts.get(TenantId::SHARED, &sha(nth)).is_some();

@@ -18,10 +18,11 @@ use super::{
     subscriptions::{Counts, Matches, Subscriptions},
     tracking::Trackers,
 };
-use crate::{process::memory::Buffers, telemetry::metrics};
+use crate::{
+    process::memory::{Buffers, Permit, PermitKind},
+    telemetry::metrics,
+};
 
-/// The share of the node's memory that the backlog may always take for peers that are late, in percent.
-const BACKLOG_SHARE: usize = 3;
 /// A node with subscribers probes its peers twice a second. If it has heard none for so long, it was frozen or cut off.
 const ISOLATION: Duration = Duration::from_secs(5);
 
@@ -78,7 +79,8 @@ pub(super) struct State {
     pub(super) scripts: Scripts,
     pub(super) notifications: Settings,
     pub(super) trackers: Trackers,
-    buffers: Buffers,
+    /// For the counts of all peers.
+    peer_counts: Permit,
 }
 
 impl State {
@@ -94,12 +96,12 @@ impl State {
             serial: 0,
             heard: None,
             peers: others.map(|node| (node, Peer::default())).collect(),
-            backlog: Backlog::default(),
+            backlog: Backlog::new(&buffers),
             subscriptions: Subscriptions::new(buffers.clone()),
-            scripts: Scripts::default(),
+            scripts: Scripts::new(&buffers),
             notifications: Settings::default(),
-            trackers: Trackers::new(buffers.clone()),
-            buffers,
+            peer_counts: buffers.permit_anyway(PermitKind::PeersClients, 0),
+            trackers: Trackers::new(buffers),
         }
     }
 
@@ -145,17 +147,18 @@ impl State {
                 counts.iter().any(|counts| counts.has(&topic))
             });
         }
-        for message in std::mem::take(&mut self.trackers.outbox) {
-            let name = message.topic.as_ref().map(|it| &it.name[..]);
-            let topic = Topic::new(Kind::Tracking, name.unwrap_or_default());
-            if self.subscriptions.counts.has(&topic) {
-                self.subscriptions
-                    .deliver(&message, Instant::now(), &Matches::new());
-            } else {
-                self.append(Event::Message(message));
+        self.deliver_notices();
+        let counts = self.peers.values().map(|peer| peer.received.counts.bytes);
+        self.peer_counts.resize_anyway(counts.sum());
+        has_news.then(|| self.notifications.active > 0 || self.has_trackers())
+    }
+
+    fn deliver_notices(&mut self) {
+        for notice in std::mem::take(&mut self.trackers.outbox) {
+            for client in self.subscriptions.deliver_notice(&notice) {
+                self.append(Event::Message(notice.message(client)));
             }
         }
-        has_news.then(|| self.notifications.active > 0 || self.has_trackers())
     }
 
     /// The peers that a client waits for, if its events are below `end`.
@@ -179,7 +182,11 @@ impl State {
     pub(super) fn apply(&mut self, origin: NodeId, event: &Event, at: Instant, matches: &Matches) {
         self.trackers.has_news |= concerns_listeners(event);
         match event {
-            Event::Invalidation(changed) => self.trackers.invalidate(changed),
+            Event::Invalidation(changed) => {
+                self.trackers.invalidate(changed);
+                // The mailboxes' bound applies before the next event fans out.
+                self.deliver_notices();
+            }
             Event::Notifications(setting) => self.notifications.set(setting),
             Event::MissedNotifications(missed) => {
                 let database = DatabaseId::decode(&missed.tenant, missed.database);
@@ -187,7 +194,7 @@ impl State {
             }
             Event::Message(message) => self.subscriptions.deliver(message, at, matches),
             Event::Subscribers(count) => self.peer(origin).received.counts.set(count),
-            Event::Script(script) => self.scripts.load(script, at, self.buffers.is_node_full()),
+            Event::Script(script) => self.scripts.load(script, at),
             Event::FlushScripts(flush) => self.scripts.flush(flush, at),
         }
     }
@@ -200,7 +207,7 @@ impl State {
 
     /// The number of the oldest event that is still needed. A node that is short of memory keeps little for late peers.
     fn needed(&self) -> u64 {
-        let has_room = self.buffers.admits(self.backlog.bytes, 0, BACKLOG_SHARE);
+        let has_room = !self.backlog.permit.is_overdrawn();
         let peers = self.peers.values().filter(|peer| has_room || !peer.is_late);
         let acknowledged = peers.map(|peer| peer.acknowledged).min();
         acknowledged.unwrap_or(u64::MAX)
@@ -214,7 +221,7 @@ impl State {
                 }
             }
         }
-        let bytes = i64::try_from(self.backlog.bytes).unwrap_or(i64::MAX);
+        let bytes = i64::try_from(self.backlog.permit.bytes()).unwrap_or(i64::MAX);
         metrics::get().redis.backlog_bytes.set(bytes);
     }
 
@@ -345,7 +352,7 @@ impl State {
             snapshot
                 .scripts
                 .iter()
-                .for_each(|script| self.scripts.load(script, Instant::now(), false));
+                .for_each(|script| self.scripts.load(script, Instant::now()));
             for setting in &snapshot.notifications {
                 self.notifications.set(setting);
             }
@@ -612,7 +619,7 @@ mod tests {
             let events = state.backlog.end() - state.backlog.start;
             (events, state.peer(NodeId(2)).losses)
         };
-        let all = [kept(70, true), kept(81, false), kept(81, true)];
+        let all = [kept(60, true), kept(82, false), kept(82, true)];
         assert_eq!(all, [(10, 0), (10, 0), (3, 7)]);
     }
 
@@ -621,12 +628,12 @@ mod tests {
         let topic = |nth: u32| Topic::new(Kind::Channel, &nth.to_be_bytes());
         let has_room = |percent, count: u32| {
             let topics: BTreeSet<_> = (0..count).map(topic).collect();
-            using(percent).subscriptions.has_room_for(&topics)
+            using(percent).subscriptions.reserve(&topics)
         };
         let all = [
             has_room(70, 9_000),
-            has_room(81, 7_000),
-            has_room(81, 9_000),
+            has_room(82, 7_000),
+            has_room(82, 9_000),
         ];
         assert_eq!(all, [true, true, false]);
     }

@@ -29,7 +29,7 @@ impl Broker {
     /// Adds subscriptions that the mailbox lacks. False, with none added, if the node has no room for them.
     pub fn subscribe(&self, mailbox: &Arc<Mailbox>, topics: &BTreeSet<Topic>) -> bool {
         let mut state = self.state.lock();
-        if !state.subscriptions.has_room_for(topics) {
+        if !state.subscriptions.reserve(topics) {
             return false;
         }
         for topic in topics {
@@ -133,10 +133,38 @@ mod tests {
             is_notification: false,
         };
         let event = Event::Message(message.encode(SCOPE, None));
-        let matches = broker.matches(vec![&event]).await;
+        let (matches, _charge) = broker.matches(vec![&event]).await;
         let found = &matches[&b"user:7"[..]];
         assert_eq!(found, &["*:7"]);
         assert!(found.capacity() < 10, "room for {}", found.capacity());
+    }
+
+    #[tokio::test]
+    async fn patterns_whose_matches_outgrow_the_pool_lose_only_their_own_subscribers() {
+        let broker = Broker::among(NodeId(1), [], Memory::using(86).buffers());
+        let subscribe = |scope, patterns: usize| {
+            let mailbox = Arc::new(Mailbox::new(scope));
+            let topic = |nth| Topic::new(Kind::Pattern, format!("[c{nth}]*").as_bytes());
+            assert!(broker.subscribe(&mailbox, &(0..patterns).map(topic).collect()));
+            mailbox
+        };
+        let tenant = TenantId::of("other");
+        let (greedy, other) = (
+            subscribe(SCOPE, 1_000),
+            subscribe(Scope { tenant, ..SCOPE }, 1),
+        );
+        let event = |nth| {
+            let message = Message {
+                topic: Topic::new(Kind::Channel, format!("c{nth}").as_bytes()),
+                payload: Bytes::new(),
+                is_notification: false,
+            };
+            Event::Message(message.encode(SCOPE, None))
+        };
+        let events: Vec<_> = (0..500).map(event).collect();
+        let (matches, _charge) = broker.matches(events.iter().collect()).await;
+        assert!(matches.values().flatten().count() * size_of::<Bytes>() < 13 << 20);
+        assert_eq!([greedy.is_closed(), other.is_closed()], [true, false]);
     }
 
     #[tokio::test]

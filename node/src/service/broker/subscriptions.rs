@@ -17,9 +17,13 @@ use super::{
     notifications::channel_prefixes,
     order::{Order, Verdict},
     patterns::may_match_prefix,
+    tracking::Notice,
 };
 use crate::{
-    process::{blocking::block_in_place_if, memory::Buffers},
+    process::{
+        blocking::block_in_place_if,
+        memory::{Buffers, Permit, PermitKind},
+    },
     telemetry::metrics,
 };
 
@@ -29,10 +33,10 @@ pub const MAX_SUBSCRIPTION_BYTES: usize = 32 << 20;
 pub(super) const MAX_WORKER_TOPICS: usize = 128;
 /// What a subscription weighs beside its name.
 const FIXED_BYTES: usize = 64;
-/// About what a subscription takes in the maps of its node and its connection.
+/// What a subscription takes in the maps of its node and its connection, beside its name.
 const MEMORY_BYTES: usize = 400;
-/// The share of the node's memory that subscriptions may always take, in percent.
-const SHARE: usize = 3;
+/// What a count takes in [`Counts`], likewise.
+const COUNT_BYTES: usize = 200;
 /// What each byte after a pattern's first star weighs. It may be compared with every byte of every published channel.
 const BACKTRACKING_BYTES: usize = 512;
 
@@ -111,23 +115,27 @@ pub(super) type Matches = BTreeMap<Bytes, Vec<Bytes>>;
 
 /// The numbers of one node's subscribers.
 #[derive(Default)]
-pub(super) struct Counts(BTreeMap<Topic, Vec<(Scope, u64)>>);
+pub(super) struct Counts {
+    topics: BTreeMap<Topic, Vec<(Scope, u64)>>,
+    /// The memory that they take.
+    pub(super) bytes: usize,
+}
 
 impl Counts {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.topics.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.topics.is_empty()
     }
 
     pub(super) fn has(&self, topic: &Topic) -> bool {
-        self.0.contains_key(topic)
+        self.topics.contains_key(topic)
     }
 
     pub(super) fn has_any(&self, kind: Kind) -> bool {
-        let first = self.0.range(Topic::new(kind, b"")..).next();
+        let first = self.topics.range(Topic::new(kind, b"")..).next();
         first.is_some_and(|(topic, _)| topic.kind == kind)
     }
 
@@ -143,14 +151,16 @@ impl Counts {
         scope: Scope,
         change: impl FnOnce(u64) -> u64,
     ) -> pb::BrokerSubscribers {
-        let scopes = self.0.entry(topic.clone()).or_default();
+        let scopes = self.topics.entry(topic.clone()).or_default();
         let known = scopes.iter().position(|(known, _)| *known == scope);
         let count = change(known.map_or(0, |at| scopes.swap_remove(at).1));
+        let bytes = COUNT_BYTES + topic.name.len();
+        self.bytes = self.bytes + usize::from(count > 0) * bytes - known.map_or(0, |_| bytes);
         if count > 0 {
             scopes.reserve_exact(1);
             scopes.push((scope, count));
         } else if scopes.is_empty() {
-            self.0.remove(topic);
+            self.topics.remove(topic);
         }
         pb::BrokerSubscribers {
             topic: Some(topic.encode(scope)),
@@ -159,7 +169,7 @@ impl Counts {
     }
 
     pub(super) fn snapshot(&self) -> Vec<pb::BrokerSubscribers> {
-        let all = self.0.iter().flat_map(|(topic, scopes)| {
+        let all = self.topics.iter().flat_map(|(topic, scopes)| {
             scopes
                 .iter()
                 .map(move |&(scope, count)| pb::BrokerSubscribers {
@@ -173,7 +183,7 @@ impl Counts {
     /// Takes another node's [snapshot](Self::snapshot).
     pub(super) fn replace(&mut self, snapshot: &[pb::BrokerSubscribers]) {
         block_in_place_if(self.len() + snapshot.len() > MAX_WORKER_TOPICS, || {
-            self.0.clear();
+            *self = Self::default();
             for subscribers in snapshot {
                 self.set(subscribers);
             }
@@ -191,12 +201,12 @@ impl Counts {
             let reached = scopes.iter().filter(|(scope, _)| from.reaches(*scope));
             Some(reached.map(|(_, count)| count).sum::<u64>()).filter(|count| *count > 0)
         };
-        patterns.add(&self.0, reached);
-        self.0.get(channel).and_then(reached).unwrap_or(0)
+        patterns.add(&self.topics, reached);
+        self.topics.get(channel).and_then(reached).unwrap_or(0)
     }
 
     pub(super) fn subscribers(&self, viewer: Scope, topic: &Topic) -> u64 {
-        let scopes = self.0.get(topic).into_iter().flatten();
+        let scopes = self.topics.get(topic).into_iter().flatten();
         scopes
             .filter(|(scope, _)| viewer.sees(*scope))
             .map(|(_, count)| count)
@@ -204,7 +214,7 @@ impl Counts {
     }
 
     pub(super) fn names(&self, viewer: Scope, kind: Kind) -> impl Iterator<Item = Bytes> {
-        self.0
+        self.topics
             .range(Topic::new(kind, b"")..)
             .take_while(move |(topic, _)| topic.kind == kind)
             .filter(move |(_, scopes)| scopes.iter().any(|(scope, _)| viewer.sees(*scope)))
@@ -222,7 +232,7 @@ pub(super) struct Subscriptions {
     topics: BTreeMap<Topic, Vec<Subscription>>,
     pub(super) counts: Counts,
     weight: usize,
-    count: usize,
+    permit: Permit,
     order: Order,
     buffers: Buffers,
 }
@@ -233,7 +243,7 @@ impl Subscriptions {
             topics: BTreeMap::new(),
             counts: Counts::default(),
             weight: 0,
-            count: 0,
+            permit: buffers.permit_anyway(PermitKind::Subscriptions, 0),
             order: Order::default(),
             buffers,
         }
@@ -248,10 +258,11 @@ impl Subscriptions {
         candidates
     }
 
-    pub(super) fn has_room_for(&self, topics: &BTreeSet<Topic>) -> bool {
+    /// Takes room for subscriptions that are about to be added. False if there is none.
+    pub(super) fn reserve(&mut self, topics: &BTreeSet<Topic>) -> bool {
         let weight = self.weight + topics.iter().map(Topic::weight).sum::<usize>();
-        let (held, more) = (self.count * MEMORY_BYTES, topics.len() * MEMORY_BYTES);
-        weight <= MAX_SUBSCRIPTION_BYTES && (more == 0 || self.buffers.admits(held, more, SHARE))
+        let more: usize = topics.iter().map(|it| MEMORY_BYTES + it.name.len()).sum();
+        weight <= MAX_SUBSCRIPTION_BYTES && self.permit.resize(self.permit.bytes() + more).is_ok()
     }
 
     pub(super) fn add(&mut self, topic: &Topic, mailbox: &Arc<Mailbox>) -> pb::BrokerSubscribers {
@@ -268,7 +279,6 @@ impl Subscriptions {
             },
         );
         self.weight += topic.weight();
-        self.count += 1;
         metrics::get().redis.subscriptions.inc();
         self.counts.update(topic, mailbox.scope, |count| count + 1)
     }
@@ -287,7 +297,11 @@ impl Subscriptions {
             self.topics.remove(topic);
         }
         self.weight -= topic.weight();
-        self.count -= 1;
+        let left = self
+            .permit
+            .bytes()
+            .saturating_sub(MEMORY_BYTES + topic.name.len());
+        self.permit.resize_anyway(left);
         metrics::get().redis.subscriptions.dec();
         Some(
             self.counts
@@ -306,7 +320,7 @@ impl Subscriptions {
             return;
         };
         let verdict = match &message.order {
-            _ if self.count == 0 => Verdict::Skip,
+            _ if self.topics.is_empty() => Verdict::Skip,
             Some(order) => self.order.judge(order, Instant::now()),
             None => Verdict::Deliver,
         };
@@ -352,6 +366,37 @@ impl Subscriptions {
                 }
             }
         }
+    }
+
+    /// Hands one copy of a notice to its recipients on this node, and returns the others.
+    pub(super) fn deliver_notice(&self, notice: &Notice) -> Vec<u64> {
+        self.close_slowest();
+        let content = Content::new(&Bytes::new(), &notice.payload, self.buffers.mailboxes());
+        let topic = Topic::new(Kind::Tracking, b"");
+        let delivery = Arc::new(Delivery::new(&topic, &content, notice.to.len()));
+        let mut elsewhere = Vec::new();
+        for &client in &notice.to {
+            let all = self.topics.get(&Topic::of_client(client));
+            elsewhere.extend(all.is_none().then_some(client));
+            for Subscription { mailbox, .. } in all.into_iter().flatten() {
+                if notice.from.reaches(mailbox.scope) {
+                    mailbox.push(&delivery);
+                    metrics::get().redis.deliveries.inc();
+                }
+            }
+        }
+        elsewhere
+    }
+
+    /// Closes those who would get a message in this channel through these patterns.
+    pub(super) fn close_patterns(&self, channel: &pb::BrokerTopic, patterns: Vec<Bytes>) {
+        let ((_, from), kind) = (Topic::decode(channel), Kind::Pattern);
+        let all = patterns
+            .into_iter()
+            .filter_map(|name| self.topics.get(&Topic { kind, name }));
+        all.flatten()
+            .filter(|it| from.reaches(it.mailbox.scope))
+            .for_each(|it| it.mailbox.close(Closed::Slow));
     }
 
     /// Keeps the mailboxes within half of the pool. It frees a quarter of that, because finding the slowest takes a pass

@@ -20,7 +20,7 @@ pub use self::serve::serve;
 use super::{
     coherence::{
         agent::CallError,
-        waiters::{Group, Waiter, Wanted},
+        waiters::{Group, Waiter, Wanted, refusal},
     },
     scan,
 };
@@ -47,10 +47,10 @@ pub(super) fn wait(
         None => directory.shard_of_namespace(record.namespace),
     };
     let waiters = &context.cache.waiters;
-    let waiter = waiters.add((shard, record), wanted, |group| {
+    let waiter = waiters.add(context.broker.buffers(), (shard, record), wanted, |group| {
         tokio::spawn(stay_connected(Arc::clone(context), group));
     });
-    waiter.ok_or_else(|| CallError::Busy.into())
+    waiter.ok_or_else(refusal)
 }
 
 /// How many clients of all nodes wait in a namespace.

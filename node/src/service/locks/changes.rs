@@ -28,7 +28,8 @@ use tokio::{
 
 use crate::{
     cluster::router::{RouteError, Router},
-    process::memory::{BufferCharge, Buffers},
+    net::framing,
+    process::memory::{Buffers, MessageCharge, StreamRoom},
     replica::{Replica, history::Compacted, staleness::Health},
     service::locks::changes::target::Target,
 };
@@ -37,6 +38,10 @@ use crate::{
 const PAGE: usize = 500;
 /// What a change takes in a message beside its name and value, about.
 const CHANGE_BYTES: usize = 256;
+/// What following a shard takes.
+pub const FOLLOWER_BYTES: usize = StreamRoom::OWN_BYTES + (8 << 10);
+/// The method that serves a watch to another node.
+const PATH: &str = "/lockstep.raft.v2.PeerService/WatchShard";
 /// How far a watch that has nothing to tell gets before it says where it is.
 const QUIET_STRETCH: u64 = 1_024;
 /// Pause before another replica is tried.
@@ -54,7 +59,7 @@ pub struct News {
     /// In order.
     pub changes: Vec<Change>,
     /// Their room in the node's pool, which passes to the message that is made of them.
-    pub charge: BufferCharge,
+    pub charge: MessageCharge,
 }
 
 /// Why a watch cannot go on.
@@ -95,29 +100,54 @@ impl From<RouteError> for End {
 struct Telling {
     news: mpsc::Sender<Result<News, Broken>>,
     buffers: Buffers,
+    room: StreamRoom,
     position: Option<Revision>,
     /// Whether present holders were told, but not yet all.
     half_told: bool,
 }
 
 impl Telling {
-    const fn new(
+    fn new(
         news: mpsc::Sender<Result<News, Broken>>,
         buffers: Buffers,
         position: Option<Revision>,
     ) -> Self {
         Self {
             news,
+            room: buffers.stream_room(),
             buffers,
             position,
             half_told: false,
         }
     }
 
+    /// Reads a page, and something about it. Without room it keeps nothing while it waits, and then reads again.
+    async fn read<T: Send>(
+        &self,
+        read: impl Fn() -> Result<(T, Vec<Change>), End> + Send + Sync,
+    ) -> Result<(T, Vec<Change>, MessageCharge), End> {
+        let bytes = {
+            let (about, changes) = read()?;
+            let bytes = page_bytes(&changes);
+            if let Ok(charge) = self.room.try_reserve(bytes) {
+                return Ok((about, changes, charge));
+            }
+            bytes
+        };
+        let turn = Box::pin(self.room.reserve(bytes)).await;
+        let (about, changes) = read()?;
+        drop(turn);
+        let charge = self.room.in_transit(page_bytes(&changes));
+        Ok((about, changes, charge))
+    }
+
     /// Returns once the next page has a place too, so that none is read for a listener that has stalled.
-    async fn tell(&mut self, revision: Option<Revision>, changes: Vec<Change>) -> Result<(), End> {
-        let bytes: usize = changes.iter().map(change_bytes).sum();
-        let charge = self.buffers.reserve(bytes).await;
+    async fn tell(
+        &mut self,
+        revision: Option<Revision>,
+        changes: Vec<Change>,
+        charge: MessageCharge,
+    ) -> Result<(), End> {
         let told = News {
             revision,
             changes,
@@ -141,8 +171,22 @@ impl Telling {
     }
 }
 
-fn change_bytes(change: &Change) -> usize {
-    CHANGE_BYTES + change.name.as_str().len() + change.value.as_bytes().len()
+fn page_bytes(changes: &[Change]) -> usize {
+    let bytes = |it: &Change| CHANGE_BYTES + it.name.as_str().len() + it.value.as_bytes().len();
+    changes.iter().map(bytes).sum()
+}
+
+/// The revision of the last of the history's next changes, if there are any, and those that are wanted.
+fn next_page(
+    replica: &Replica,
+    after: Revision,
+    is_wanted: impl Fn(&Change) -> bool,
+) -> Result<(Option<Revision>, Vec<Change>), End> {
+    let mut page = replica.history.after(after, PAGE)?;
+    let last = page.last().map(|change| change.revision);
+    page.retain(is_wanted);
+    page.shrink_to_fit();
+    Ok((last, page))
 }
 
 /// Tells what happens in a shard until nobody listens, wherever its replicas are. The last item is an
@@ -233,18 +277,14 @@ async fn tell(
     loop {
         latest.mark_unchanged();
         loop {
-            let page = replica.history.after(cursor, PAGE)?;
-            let Some(last) = page.last().map(|change| change.revision) else {
+            let read = || next_page(replica, cursor, |change| target.takes(&change.name));
+            let (Some(last), changes, charge) = telling.read(read).await? else {
                 break;
             };
             cursor = last;
-            let changes: Vec<Change> = page
-                .into_iter()
-                .filter(|change| target.takes(&change.name))
-                .collect();
             if !changes.is_empty() || cursor.0 - told.0 >= QUIET_STRETCH {
                 told = cursor;
-                telling.tell(Some(cursor), changes).await?;
+                telling.tell(Some(cursor), changes, charge).await?;
             }
         }
         tokio::select! {
@@ -292,13 +332,13 @@ async fn there(
         after: telling.position.map(|revision| revision.0),
         at_least: floor.0,
     };
-    let mut client = peer.client();
+    let request = framing::request(PATH, tokio_stream::once(request));
     let opened = tokio::select! {
-        opened = client.watch_shard(request) => opened,
+        opened = framing::call(peer.consumers(), request) => opened,
         () = telling.news.closed() => return End::Unheard,
     };
     let mut messages = match opened {
-        Ok(response) => response.into_inner(),
+        Ok(body) => framing::decode_paced::<pb::WatchShardResponse>(body, telling.buffers.clone()),
         Err(status) => return lost(&status),
     };
     loop {
@@ -318,7 +358,9 @@ async fn there(
         // One without changes is never about present holders: nothing has happened in the shard yet.
         let all_told = message.revision > 0 || message.changes.is_empty();
         let revision = all_told.then_some(Revision(message.revision));
-        if let Err(end) = telling.tell(revision, changes).await {
+        drop(message);
+        let charge = telling.room.received(page_bytes(&changes)).await;
+        if let Err(end) = telling.tell(revision, changes, charge).await {
             return end;
         }
     }
@@ -342,8 +384,7 @@ mod tests {
     use super::*;
     use crate::process::memory::Memory;
 
-    #[tokio::test]
-    async fn an_unread_page_is_charged_and_holds_back_the_next() {
+    fn page() -> Vec<Change> {
         let change = Change {
             revision: Revision(1),
             at: Timestamp(0),
@@ -355,10 +396,28 @@ mod tests {
             token: FencingToken(1),
             value: Value::new(&[7; 99]).unwrap(),
         };
+        vec![change; PAGE]
+    }
+
+    #[tokio::test]
+    async fn a_watch_that_waits_for_room_keeps_no_page() {
+        let buffers = Memory::using(86).buffers();
+        let telling = Telling::new(mpsc::channel(1).0, buffers.clone(), None);
+        let (full, page_lives) = (buffers.in_transit(buffers.capacity()), Arc::new(()));
+        let mut read = Box::pin(telling.read(|| Ok((Arc::clone(&page_lives), page()))));
+        assert!((&mut read).now_or_never().is_none());
+        assert_eq!(Arc::strong_count(&page_lives), 1);
+        drop(full);
+        assert_eq!(read.await.unwrap().1.len(), PAGE);
+    }
+
+    #[tokio::test]
+    async fn an_unread_page_is_charged_and_holds_back_the_next() {
         let buffers = Memory::using(50).buffers();
         let (sender, mut news) = mpsc::channel(1);
         let mut telling = Telling::new(sender, buffers.clone(), None);
-        let mut told = Box::pin(telling.tell(None, vec![change; PAGE]));
+        let ((), changes, charge) = telling.read(|| Ok(((), page()))).await.unwrap();
+        let mut told = Box::pin(telling.tell(None, changes, charge));
         assert!((&mut told).now_or_never().is_none());
         assert_eq!(buffers.used(), PAGE * (CHANGE_BYTES + 100));
         assert_eq!(news.recv().await.unwrap().unwrap().changes.len(), PAGE);

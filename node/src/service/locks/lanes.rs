@@ -28,11 +28,13 @@ use super::stream::{SessionStream, Shared, stopping, undecodable};
 use crate::{
     auth::{Access, Charge},
     error::fault::Fault,
-    process::memory::CallSlot,
+    process::memory::{Permit, PermitKind},
 };
 
 /// Open lanes: as many as a connection may have streams.
 const MAX_LANES: usize = 16_384;
+/// What a lane takes, with the unread requests that its [`Inbox`] may always have.
+const LANE_BYTES: usize = 8 << 10;
 /// A message takes no more answers once it has so many bytes.
 const MESSAGE_BYTES: usize = 32 << 10;
 /// Messages that are read before the lanes run again.
@@ -52,7 +54,7 @@ struct Lane {
 enum State {
     Open {
         answers: Box<SessionStream<Inbox>>,
-        _counted: (CallSlot, Option<Charge>),
+        _counted: (Permit, Option<Charge>),
     },
     /// With the error, if the client is to hear one.
     Ending(Option<Box<Status>>),
@@ -119,7 +121,11 @@ impl Lanes {
         let (true, State::Open { answers, .. }) = (open.is_live, &mut open.state) else {
             return Ok(());
         };
-        match request.map(|request| answers.requests.add(request, &self.shared.budget.unread)) {
+        match request.map(|request| {
+            answers
+                .requests
+                .add(request, &self.shared.budget, &self.shared.buffers)
+        }) {
             Some(true) => return Ok(()),
             // Its client then repeats what is unanswered.
             Some(false) => open.state = State::Ending(None),
@@ -131,10 +137,13 @@ impl Lanes {
     }
 
     /// A lane counts as a stream, for its node and for its caller.
-    fn count_lane(&self) -> Result<(CallSlot, Option<Charge>), Fault> {
-        let sessions = &self.shared.budget.counted_sessions;
-        let slot = self.shared.buffers.admit_call(sessions)?;
-        Ok((slot, self.access.stream()?))
+    fn count_lane(&self) -> Result<(Permit, Option<Charge>), Fault> {
+        let Shared {
+            buffers, budget, ..
+        } = &self.shared;
+        let permit =
+            buffers.permit_within(&[&budget.few_sessions], PermitKind::Calls, LANE_BYTES)?;
+        Ok((permit, self.access.stream()?))
     }
 
     fn begin(&mut self, lane: u64) -> Result<(), Fault> {

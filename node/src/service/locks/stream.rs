@@ -25,13 +25,18 @@ use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{cycle, operation, owner::Owners, waiter::Waiter};
+use super::{
+    cycle, operation,
+    owner::Owners,
+    unanswered::{Class, Unanswered},
+    waiter::Waiter,
+};
 use crate::{
     auth::{Access, Authorizer, Right, Urgency, Verb},
     cluster::router::{RouteError, Router, unexpected},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Budget,
-    process::memory::{Buffers, CallSlot},
+    process::memory::{Buffers, Permit},
     service::locks::session_ends::SessionEnds,
     telemetry::traces::Span,
 };
@@ -113,6 +118,7 @@ pub struct SessionStream<Requests> {
     pub(super) requests: Requests,
     /// The unanswered requests and the [`WAITS`], each polled only when it wakes.
     pending: FuturesUnordered<Pending>,
+    counted: Unanswered,
     /// The shards in which an operation may be waiting, so that a cancellation need not ask all of
     /// them.
     blocked_in: BTreeMap<Serial, Vec<ShardId>>,
@@ -178,6 +184,7 @@ impl<Requests> SessionStream<Requests> {
             access,
             requests,
             pending: FuturesUnordered::from_iter([stopped]),
+            counted: Unanswered::new(),
             blocked_in: BTreeMap::new(),
             phase: Phase::Unattached,
         }
@@ -263,23 +270,30 @@ impl<Requests> SessionStream<Requests> {
         match message.request {
             Some(Request::Operation(operation)) => self.operate(router, session, operation)?,
             Some(Request::KeepAlive(keep_alive)) => {
-                self.pending
-                    .push(Box::pin(keep(router, session, keep_alive.nonce)));
+                // Otherwise it is not confirmed, which the client sees by the answer's absence.
+                if let Ok(permit) = self.admit(Class::KeepAlive, 0) {
+                    self.pending
+                        .push(Box::pin(keep(router, session, keep_alive.nonce, permit)));
+                }
             }
             Some(Request::Cancel(cancel)) => {
                 let serial = serial(cancel.serial)?;
                 let shards = self.blocked_in.get(&serial).cloned();
+                // It has no answer, so only the end of the stream makes the client repeat it.
+                let permit = self.admit(Class::Release, 0)?;
                 self.pending
-                    .push(Box::pin(give_up(router, session, serial, shards)));
+                    .push(Box::pin(give_up(router, session, serial, shards, permit)));
             }
             Some(Request::Abandon(abandon)) => {
                 let serial = serial(abandon.serial)?;
                 let names = abandon.names.iter().map(String::as_str);
                 let allowed = self.access.may(Verb::Use, names);
+                let allowed =
+                    allowed.and_then(|()| self.admit(Class::Release, abandon.encoded_len()));
                 self.pending.push(Box::pin(async move {
                     let names = &abandon.names;
                     let undone = match allowed {
-                        Ok(()) => operation::abandon(&router, session, serial, names).await,
+                        Ok(_permit) => operation::abandon(&router, session, serial, names).await,
                         Err(fault) => Err(fault),
                     };
                     Event::Answer(pb::session_response::Response::Abandoned(
@@ -302,15 +316,11 @@ impl<Requests> SessionStream<Requests> {
         Ok(())
     }
 
-    /// Counts an operation in the node's memory. Without room it is refused, and the client repeats it. The stream is
-    /// never paused instead, because the keep-alives and releases that would make room come behind it.
-    fn admit(&self, operation: &pb::Operation) -> Result<Option<CallSlot>, Fault> {
-        if keeps_or_releases(operation) {
-            return Ok(None);
-        }
-        let (buffers, counted) = (&self.shared.buffers, &self.shared.budget.counted_operations);
-        let slot = buffers.admit_operation(counted, self.unanswered(), operation.encoded_len());
-        slot.map_err(Fault::from)
+    fn admit(&self, class: Class, bytes: usize) -> Result<Permit, Fault> {
+        let Shared {
+            buffers, budget, ..
+        } = &self.shared;
+        self.counted.admit((buffers, budget), class, bytes)
     }
 
     fn operate(
@@ -337,18 +347,18 @@ impl<Requests> SessionStream<Requests> {
             .then(|| Waiter::of(&router, authorizer, &self.access, request, names))
             .flatten()
             .map(|waiter| Box::new((waiter, Right::to_use(&self.access, names_of(&operation)))));
-        let urgency = match keeps_or_releases(&operation) {
-            true => Urgency::Vital,
-            false => Urgency::Ordinary,
+        let (urgency, class) = match keeps_or_releases(&operation) {
+            true => (Urgency::Vital, Class::Release),
+            false => (Urgency::Ordinary, Class::Other),
         };
         let allowed = self.access.check_lease(urgency);
         let allowed = allowed.and_then(|()| self.access.may(Verb::Use, names_of(&operation)));
-        let allowed = allowed.and_then(|()| self.admit(&operation));
-        let allowed = allowed.and_then(|slot| match &operation.operation {
+        let allowed = allowed.and_then(|()| self.admit(class, operation.encoded_len()));
+        let allowed = allowed.and_then(|permit| match &operation.operation {
             Some(pb::operation::Operation::Release(_) | pb::operation::Operation::Renew(_)) => {
-                Ok((slot, None))
+                Ok((permit, None))
             }
-            Some(_) | None => Ok((slot, self.access.charge(&operation)?)),
+            Some(_) | None => Ok((permit, self.access.charge(&operation)?)),
         });
         let span = span_of(&operation);
         self.pending.push(Box::pin(async move {
@@ -387,7 +397,7 @@ pub(super) fn undecodable(status: &Status) -> Option<Status> {
     Fault::undecodable(status.message()).map(Status::from)
 }
 
-async fn keep(router: Arc<Router>, session: SessionId, nonce: u64) -> Event {
+async fn keep(router: Arc<Router>, session: SessionId, nonce: u64, _permit: Permit) -> Event {
     match router.keep_alive(session).await {
         Ok(ttl) => Event::Answer(pb::session_response::Response::KeptAlive(
             pb::StreamKeptAlive {
@@ -409,6 +419,7 @@ async fn give_up(
     session: SessionId,
     serial: Serial,
     shards: Option<Vec<ShardId>>,
+    _permit: Permit,
 ) -> Event {
     let shards = shards.unwrap_or_else(|| router.directory().lock_shards().collect());
     let cancelled = operation::cancel(&router, session, serial, shards).await;

@@ -16,8 +16,8 @@ use super::convert;
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    process::memory::{BufferCharge, Buffers, Outbox},
-    service::locks::changes::{self, Broken, News, target::Target},
+    process::memory::{Buffers, MessageCharge, Outbox, PermitKind},
+    service::locks::changes::{self, Broken, FOLLOWER_BYTES, News, target::Target},
 };
 
 /// Messages that wait for the connection.
@@ -27,7 +27,7 @@ const AHEAD: usize = 16;
 pub type Answers = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 
 /// A message is charged to the node's pool while it waits for the connection.
-type Charged = (pb::WatchResponse, BufferCharge);
+type Charged = (pb::WatchResponse, MessageCharge);
 type Responses = mpsc::Sender<Result<Charged, Status>>;
 
 /// Serves a watch until the client goes, or changes are missed.
@@ -50,6 +50,8 @@ pub fn serve(
     let after = positions(directory.cluster, &shards, &request.after)?;
     let (outbox, outgoing) = Outbox::<Charged, Status>::open(buffers.clone(), AHEAD);
     tokio::spawn(async move {
+        // Its stream is admitted already.
+        let _permit = buffers.permit_anyway(PermitKind::Streams, shards.len() * FOLLOWER_BYTES);
         let responses = outbox.sender();
         let followed = shards.into_iter().map(|shard| {
             let position = after.get(&shard).copied();

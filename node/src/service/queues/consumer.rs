@@ -33,13 +33,13 @@ use super::{
     credit::{Credit, Loan},
     definitions::Queue,
     oldest::Arrivals,
-    partition::{head_from_wire, head_to_wire},
+    partition::{CONSUMER_BYTES, head_from_wire, head_to_wire},
     receipt::Receipt,
 };
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    process::memory::Buffers,
+    process::memory::{Buffers, Permit, PermitKind},
 };
 
 mod leave;
@@ -129,6 +129,15 @@ struct Place {
 }
 
 impl Consumer {
+    /// A permit for a consumer of this queue.
+    ///
+    /// # Errors
+    /// If the node has no memory for it.
+    pub fn admit(buffers: &Buffers, kind: PermitKind, queue: &Queue) -> Result<Permit, Fault> {
+        let partitions = queue.record.definition.partitions as usize;
+        Ok(buffers.permit(kind, partitions * CONSUMER_BYTES)?)
+    }
+
     /// Begins to consume, `window` deliveries at a time.
     #[must_use]
     pub fn open(

@@ -29,7 +29,7 @@ use crate::{
     auth::charged,
     error::{fault::Fault, reason::Reason},
     net::request::RequestError,
-    process::memory::BufferCharge,
+    process::memory::{MessageCharge, StreamRoom},
     replica::{
         Replica,
         consumers::{ConsumerEvent, Registration},
@@ -39,6 +39,11 @@ use crate::{
 
 /// Bytes of bodies in one message, unless one alone is larger: small enough not to hold up others on the connection.
 const MESSAGE_BYTES: usize = 256 << 10;
+
+/// What a delivery on its way takes beside its body.
+pub(super) const DELIVERY_BYTES: usize = 128;
+/// What a consumer takes for each partition, on its own node and on the leader.
+pub const CONSUMER_BYTES: usize = StreamRoom::OWN_BYTES + (8 << 10);
 
 /// How long a consumer's stream pauses after messages were given back, so that it is not offered them in a loop.
 const GIVE_BACK_PAUSE: Duration = Duration::from_millis(100);
@@ -68,6 +73,7 @@ pub async fn serve(
         replica: &replica,
         partition,
         answers,
+        room: replica.node_memory().buffers().stream_room(),
     };
     session.run(attach, requests).await
 }
@@ -80,6 +86,7 @@ struct Session<'a> {
     replica: &'a Replica,
     partition: PartitionId,
     answers: &'a Answers,
+    room: StreamRoom,
 }
 
 impl Session<'_> {
@@ -264,7 +271,10 @@ impl Session<'_> {
         let (mut entry, mut unreadable) = (LastEntry::default(), Vec::new());
         let (mut rest, mut left_out) = (all.into_iter(), 0);
         while let Some((count, bytes)) = next_message(rest.as_slice()) {
-            let Some(room) = self.room_for(bytes, &mut entry).await else {
+            let Some(room) = self
+                .room_for(bytes + count * DELIVERY_BYTES, &mut entry)
+                .await
+            else {
                 return Ok(());
             };
             let mut ready = Vec::with_capacity(count);
@@ -289,19 +299,18 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Waits for room in the node's pool for so many bytes of bodies. None if the consumer is gone.
-    async fn room_for(&self, bytes: usize, entry: &mut LastEntry) -> Option<BufferCharge> {
+    /// Waits for room for so many bytes of deliveries. None if the consumer is gone.
+    async fn room_for(&self, bytes: usize, entry: &mut LastEntry) -> Option<MessageCharge> {
         if self.answers.is_closed() {
             return None;
         }
-        let buffers = self.replica.node_memory().buffers();
-        if let Ok(room) = buffers.try_reserve(bytes) {
+        if let Ok(room) = self.room.try_reserve(bytes) {
             return Some(room);
         }
         // Hundreds of streams may wait, and an entry may have a mebibyte.
         *entry = LastEntry::default();
         tokio::select! {
-            room = buffers.reserve(bytes) => Some(room),
+            room = Box::pin(self.room.reserve(bytes)) => Some(room),
             () = self.answers.closed() => None,
         }
     }
@@ -310,14 +319,12 @@ impl Session<'_> {
     async fn send(
         &self,
         mut deliveries: Vec<pb::PartitionDelivery>,
-        room: BufferCharge,
+        room: MessageCharge,
     ) -> Result<(), Status> {
         let Some(last) = deliveries.last_mut() else {
             return Ok(());
         };
-        if room.bytes() > 0 {
-            last.body = charged(std::mem::take(&mut last.body), room);
-        }
+        last.body = charged(std::mem::take(&mut last.body), room);
         let deliveries = pb::PartitionDeliveries { deliveries };
         self.answer(Response::Deliveries(deliveries)).await
     }

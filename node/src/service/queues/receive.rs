@@ -38,7 +38,7 @@ use super::{
 use crate::{
     cluster::router::Router,
     error::fault::Fault,
-    process::memory::Buffers,
+    process::memory::{Buffers, PermitKind},
     service::{
         connected::{Client, Listed},
         drain::{Drain, stopping},
@@ -131,7 +131,7 @@ impl Receivers {
     /// Waits for messages.
     ///
     /// # Errors
-    /// If the queue is gone, or the node stops.
+    /// If the queue is gone, or the node stops or lacks memory.
     pub async fn receive(
         self: &Arc<Self>,
         router: &Arc<Router>,
@@ -141,6 +141,7 @@ impl Receivers {
         drain: &Drain,
     ) -> Received {
         let guard = drain.guard()?;
+        let permit = Consumer::admit(&self.buffers, PermitKind::Receives, &queue)?;
         let id = queue.record.queue;
         let mut receiver = self.borrow(router, queue, options.sqs);
         receiver.listed = Some(client.list(id, receiver.consumer.id, receiver.opened, None));
@@ -148,7 +149,7 @@ impl Receivers {
         let (mut answer, answered) = oneshot::channel();
         // A task, so that a cancelled call does not take its consumer and its messages with it.
         tokio::spawn(async move {
-            let _guard = guard;
+            let _held = (guard, permit);
             let received = tokio::select! {
                 received = gather(&router, &mut receiver.consumer, options) => received,
                 () = answer.closed() => Ok(Vec::new()),

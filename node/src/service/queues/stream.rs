@@ -36,7 +36,7 @@ use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
     process::{
-        memory::{Buffers, Outbox},
+        memory::{Buffers, Outbox, Permit, PermitKind},
         repoll::Repoll,
     },
     service::{
@@ -99,7 +99,7 @@ pub fn serve(
         Outbox::<pb::ConsumeResponse, Status>::open(buffers.clone(), ANSWERS_AHEAD);
     tokio::spawn(async move {
         let served = async {
-            let (consumer, can_return, right) =
+            let (consumer, can_return, right, _permit) =
                 open(&router, &buffers, &access, &queues, &mut requests).await?;
             let crowd = consumer.queue.crowd.clone();
             let session = Session {
@@ -140,14 +140,15 @@ fn list(client: &Client, consumer: &Consumer) -> Listed {
     client.list(queue, consumer.id, now, Some(consumer.window()))
 }
 
-/// The consumer; whether its client has named it, so as to come back on another stream; and the right to its queue.
+/// The consumer; whether its client has named it, so as to come back on another stream; the right to its queue; and
+/// its permit.
 async fn open(
     router: &Arc<Router>,
     buffers: &Buffers,
     access: &Access,
     queues: &Definitions,
     requests: &mut Streaming<pb::ConsumeRequest>,
-) -> Result<(Consumer, bool, Right), Fault> {
+) -> Result<(Consumer, bool, Right, Permit), Fault> {
     let first = requests.message().await.ok().flatten();
     let Some(Request::Open(open)) = first.and_then(|first| first.request) else {
         return Err(Fault::invalid(
@@ -174,6 +175,7 @@ async fn open(
         0 => rand::random::<u64>().max(1),
         id => id,
     };
+    let permit = Consumer::admit(buffers, PermitKind::Consumers, &queue)?;
     let consumer = Consumer::open(
         router,
         buffers,
@@ -183,7 +185,7 @@ async fn open(
         resumed,
         None,
     );
-    Ok((consumer, open.consumer_id != 0, right))
+    Ok((consumer, open.consumer_id != 0, right, permit))
 }
 
 /// What a consumer says it has of a queue.
@@ -513,7 +515,7 @@ mod tests {
         for (can_return, percent, lease, least) in [
             (true, 50, Duration::ZERO, MIN_UNREAD),
             (true, 50, MIN_UNREAD * 3, MIN_UNREAD * 3),
-            (false, 81, MIN_UNREAD * 3, MIN_UNREAD * 3),
+            (false, 86, MIN_UNREAD * 3, MIN_UNREAD * 3),
         ] {
             let (answers, _unread) = mpsc::channel(1);
             let buffers = Memory::using(percent).buffers();
@@ -533,7 +535,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_cannot_come_back_keeps_its_stream_while_the_node_has_room() {
         let (answers, mut unread) = mpsc::channel(1);
-        let buffers = Memory::using(79).buffers();
+        let buffers = Memory::using(84).buffers();
         let patience = Patience {
             lease: MIN_UNREAD,
             can_return: false,

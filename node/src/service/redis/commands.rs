@@ -27,6 +27,7 @@ mod streams;
 mod strings;
 mod subcommands;
 mod unserved;
+pub(crate) mod wait;
 
 use std::sync::{LazyLock, OnceLock};
 
@@ -321,7 +322,7 @@ impl Command {
     }
 
     /// What it waits for if it finds nothing; none if it never blocks.
-    pub(crate) fn blocking<'a>(&self, args: &'a [Bytes]) -> Option<Result<pops::Wait<'a>, Error>> {
+    pub(crate) fn blocking<'a>(&self, args: &'a [Bytes]) -> Option<Result<wait::Wait<'a>, Error>> {
         pops::wait(self.name, args).or_else(|| streams::wait(self.name, args))
     }
 

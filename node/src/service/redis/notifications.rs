@@ -105,15 +105,16 @@ fn events<'a>(
             );
         }
         _ => {
+            let (usual, expire) = (event(name, args), sets_ttl(name, args).then_some(EXPIRE));
             for change in changes {
                 let key = change.key.name();
                 let own = match name {
                     "smove" if key == first => Some((b's', "srem")),
-                    _ => event(name, args),
+                    _ => usual,
                 };
                 let [main, next] = match change.has_value {
-                    true if name == "msetex" => [sets_ttl(name, args).then_some(EXPIRE), own],
-                    true => [own, sets_ttl(name, args).then_some(EXPIRE)],
+                    true if name == "msetex" => [expire, own],
+                    true => [own, expire],
                     false => [
                         own.filter(|it| removes_elements(it.1)),
                         // With a deadline that has passed, `HSETEX` creates the key before it empties it.

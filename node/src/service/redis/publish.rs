@@ -172,6 +172,7 @@ fn collect(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
     if patterns.steps() > MAX_WORKER_STEPS {
         store.leave_worker()?;
     }
+    store.visit_bytes(patterns.steps())?;
     let receivers = subscribers + patterns.matching().map(|(_, count)| count).sum::<u64>();
     store.outbox.messages.push(message);
     Ok(Reply::count(receivers))
@@ -207,7 +208,10 @@ pub(crate) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
             });
             Ok(Reply::Array(pairs.collect()))
         }
-        ("numpat", []) => Ok(Reply::count(broker.names(scope, Kind::Pattern).len())),
+        ("numpat", []) => {
+            let count = broker.names(scope, Kind::Pattern).len();
+            store.visit(count).map(|()| Reply::count(count))
+        }
         ("channels" | "shardchannels", _) => Err(Error::arity(&format!("pubsub|{subcommand}"))),
         _ => Err(Error::subcommand("PUBSUB", name)),
     }

@@ -3,12 +3,16 @@
 //! Invariant: a waiter's command cannot fail that program. If it passes a limit, it is undone, and its client is woken to
 //! run it by itself.
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::Instant,
+};
 
+use bytes::Bytes;
 use lockstep_model::cache::{id::CacheKey, view::View};
 
 use super::{
-    commands::arguments,
+    commands::{arguments, wait},
     notifications,
     program::{Call, Program, Step},
     reply::{Protocol, Reply},
@@ -21,6 +25,8 @@ use crate::service::cache::coherence::events::Events;
 const MAX_SERVED_BYTES: usize = 2 << 20;
 /// What a reply takes there beside its own bytes, about.
 const FIXED_BYTES: usize = 32;
+/// Most bytes of the commands that one program runs for waiters. Its transaction has to hold all their keys.
+const MAX_COMMAND_BYTES: usize = 1 << 20;
 
 enum Attempt {
     /// It goes on waiting.
@@ -35,7 +41,9 @@ pub(super) struct Unblocker<'a> {
     events: &'a mut Events,
     /// When it has to leave a worker of the runtime.
     deadline: Option<Instant>,
+    /// Of the replies.
     bytes: usize,
+    command_bytes: usize,
 }
 
 /// The keys that were written since a mark.
@@ -51,52 +59,71 @@ impl<'a> Unblocker<'a> {
             events,
             deadline,
             bytes: 0,
+            command_bytes: 0,
         })
     }
 
     /// Serves those who wait for these keys, and for the keys that their commands write. None if the deadline passes.
     pub(super) fn serve(&mut self, store: &mut Store<'_>, keys: Vec<CacheKey>) -> Option<()> {
-        let mut ready = VecDeque::from(keys);
-        while let Some(key) = ready.pop_front() {
-            let mut passed = None;
-            while let Some(mut claim) = self.events.claim(&key, passed.as_ref()) {
-                if self.deadline.is_some_and(|end| Instant::now() > end) {
-                    claim.put_back();
-                    return None;
+        let (mut ready, mut queued, mut written) = (VecDeque::new(), BTreeSet::new(), keys);
+        loop {
+            ready.extend(written.drain(..).filter(|key| queued.insert(key.clone())));
+            let Some(key) = ready.pop_front() else {
+                return Some(());
+            };
+            let (mark, mut passed) = (store.view().map_or(0, View::mark_changes), None);
+            while let Some(cohort) = self.events.next_cohort(&key, passed.as_ref()) {
+                if !self.serve_cohort(store, &key, &cohort)? && wait::rules_out_later(&cohort) {
+                    break;
                 }
-                let mark = store.view().map_or(0, View::mark_changes);
-                match self.attempt(store, &key, &claim.code) {
-                    Some(Attempt::Nothing) => {
-                        passed = Some(claim.cohort.clone());
-                        claim.put_back();
-                        continue;
-                    }
-                    Some(Attempt::Served(reply, has_written)) => {
-                        self.bytes += reply.len() + FIXED_BYTES;
-                        claim.set_reply(reply, has_written);
-                        let written = written_since(store, mark).into_iter();
-                        ready.extend(written.filter(|other| *other != key));
-                    }
-                    // Those behind it would probably fare the same.
-                    Some(Attempt::TooMuch) | None => self.bytes = MAX_SERVED_BYTES,
-                }
-                self.events.claims.push(claim);
+                passed = Some(cohort);
             }
+            written = written_since(store, mark);
+            written.retain(|other| *other != key);
+            queued.remove(&key);
         }
-        Some(())
+    }
+
+    /// Serves a cohort while its key has something for it. False if that ends first; none if the deadline passes.
+    fn serve_cohort(
+        &mut self,
+        store: &mut Store<'_>,
+        key: &CacheKey,
+        cohort: &Bytes,
+    ) -> Option<bool> {
+        while self.deadline.is_none_or(|end| Instant::now() <= end) {
+            if !wait::is_ready(store, key.name(), cohort) {
+                return Some(false);
+            }
+            let Some(mut claim) = self.events.claim(key, cohort) else {
+                return Some(true);
+            };
+            self.command_bytes += claim.code.len();
+            match self.attempt(store, &claim.code) {
+                Some(Attempt::Nothing) => {
+                    claim.put_back();
+                    return Some(true);
+                }
+                Some(Attempt::Served(reply, has_written)) => {
+                    self.bytes += reply.len() + FIXED_BYTES;
+                    claim.set_reply(reply, has_written);
+                }
+                // Those behind it would probably fare the same.
+                Some(Attempt::TooMuch) | None => self.bytes = MAX_SERVED_BYTES,
+            }
+            self.events.claims.push(claim);
+        }
+        None
     }
 
     /// None if the code is no blocking command.
-    fn attempt(&self, store: &mut Store<'_>, key: &CacheKey, code: &[u8]) -> Option<Attempt> {
-        let (protocol, Call { command, request }) = decode(code)?;
-        let args = arguments(&request);
-        let wait = command.blocking(args)?.ok()?;
-        if !wait.needs_key && store.kind(key.name()) != Some(wait.kind) {
-            return Some(Attempt::Nothing);
-        }
-        if self.bytes >= MAX_SERVED_BYTES {
+    fn attempt(&self, store: &mut Store<'_>, code: &[u8]) -> Option<Attempt> {
+        if self.bytes >= MAX_SERVED_BYTES || self.command_bytes > MAX_COMMAND_BYTES {
             return Some(Attempt::TooMuch);
         }
+        let (protocol, Call { command, request }) = decode(code)?;
+        let args = arguments(&request);
+        command.blocking(args)?.ok()?;
         let (mut charge, is_on_worker) = (store.room.passive_charge(), store.is_on_worker);
         let notifier = store.outbox.notifier;
         let (view, (function, writes)) = (store.view()?, command.function()?);

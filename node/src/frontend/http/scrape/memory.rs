@@ -24,6 +24,7 @@ pub(super) struct Memory {
     buffers_used: Gauge<u64, AtomicU64>,
     buffers_capacity: Gauge<u64, AtomicU64>,
     buffers_waiting: Gauge<u64, AtomicU64>,
+    permits: Family<[(&'static str, &'static str); 1], Gauge<u64, AtomicU64>>,
 }
 
 impl Memory {
@@ -87,6 +88,12 @@ impl Memory {
             "Requests that wait for room in that pool",
             self.buffers_waiting.clone(),
         );
+        registry.register_with_unit(
+            "memory_clients",
+            "Estimated memory of what clients keep open, such as connections and subscriptions",
+            Unit::Bytes,
+            self.permits.clone(),
+        );
     }
 
     pub(super) fn look_up(&self, node: Option<&NodeContext>) {
@@ -112,6 +119,11 @@ impl Memory {
             self.buffers_used.set(buffers.used() as u64);
             self.buffers_capacity.set(buffers.capacity() as u64);
             self.buffers_waiting.set(buffers.waiting() as u64);
+            for (kind, bytes) in buffers.permits() {
+                self.permits
+                    .get_or_create(&[("kind", kind)])
+                    .set(bytes as u64);
+            }
         }
     }
 }

@@ -12,12 +12,16 @@ use crate::{frontend::redis::session::Blocked, service::redis::reply::Reply};
 
 /// How long the first attempt goes on after the input has ended: `echo BLPOP ... | nc` still reads its reply.
 const HALF_CLOSE_GRACE: Duration = Duration::from_millis(250);
+/// An attempt counts as so many commands: `XREAD` first asks for the last id of each stream.
+const ATTEMPT_COMMANDS: usize = 3;
 
 impl Link {
     /// Returns once the command has its reply, or the connection is to be closed.
     pub(super) async fn block(&mut self, mut blocked: Blocked) -> io::Result<()> {
         let mut grace = Some(HALF_CLOSE_GRACE);
         while self.attempt(&mut blocked, grace.take()).await {
+            // Its permit counts it from here on.
+            self.session.is_closing |= !self.may_keep_buffers();
             let has_expired = self.wait(&mut blocked).await?;
             if self.session.end_wait(&mut blocked).await || self.session.is_closing {
                 break;
@@ -32,6 +36,7 @@ impl Link {
 
     /// True if there was no element. During a failover this takes seconds, in which many clients give up.
     async fn attempt(&mut self, blocked: &mut Blocked, grace: Option<Duration>) -> bool {
+        let bytes = self.bytes_with(ATTEMPT_COMMANDS * blocked.bytes());
         let (reader, input) = (&mut self.reader, &mut self.input);
         let disconnected = async {
             while receive(reader, input).await.is_ok_and(|read| read > 0) {
@@ -46,7 +51,7 @@ impl Link {
         tokio::select! {
             biased;
             () = disconnected => {}
-            is_answered = self.session.try_pop(blocked) => return !is_answered,
+            is_answered = self.session.try_pop(blocked, bytes) => return !is_answered,
         }
         self.session.is_closing = true;
         false

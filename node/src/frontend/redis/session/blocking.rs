@@ -5,12 +5,13 @@
 use std::future::pending;
 
 use bytes::Bytes;
-use lockstep_model::{cache::id::Kind, codec::encode_versioned};
 use tokio::time::Instant;
 
 use super::Session;
 use crate::{
     auth::{Right, Service, Urgency, Verb},
+    error::fault::Fault,
+    frontend::redis::batch::MAX_WAIT,
     service::{
         cache::coherence::{
             agent::CALL_TIMEOUT,
@@ -19,9 +20,8 @@ use crate::{
         redis::{
             commands::{self, arguments, open_positions},
             frames,
-            program::{Call, Program, Step, codec::put_strings},
+            program::{Call, Program, Step, bytes_of},
             reply::{Cause, Error},
-            store::is_key,
         },
     },
 };
@@ -35,21 +35,11 @@ const UNKNOWN: Error = Error::caused(
 /// A blocking command that has no reply yet.
 pub(in crate::frontend::redis) struct Blocked {
     call: Call,
-    keys: Vec<Bytes>,
-    kind: Kind,
-    /// Waiters with the same one compete for a key.
-    cohort: Bytes,
     /// None if it waits for ever. An attempt that finds nothing does not move it.
     pub(in crate::frontend::redis) deadline: Option<Instant>,
     /// None before its first attempt.
     waiter: Option<Waiter>,
     right: Right,
-}
-
-fn cohort(kind: Kind, arguments: &[Bytes]) -> Bytes {
-    let mut cohort = encode_versioned(&kind);
-    put_strings(arguments, &mut cohort);
-    cohort.into()
 }
 
 /// The id of the first entry in an encoded array of entries; `0` if it is empty, and none if it is an error.
@@ -67,18 +57,15 @@ impl Blocked {
         let wait = call.command.blocking(arguments(&call.request))?.ok()?;
         Some(Box::new(Self {
             call: call.clone(),
-            keys: wait
-                .keys
-                .iter()
-                .filter(|key| is_key(key))
-                .cloned()
-                .collect(),
-            kind: wait.kind,
-            cohort: cohort(wait.kind, wait.cohort),
             deadline: wait.timeout.and_then(|it| Instant::now().checked_add(it)),
             waiter: None,
             right: Right::default(),
         }))
+    }
+
+    /// The memory that its command takes.
+    pub(in crate::frontend::redis) fn bytes(&self) -> usize {
+        bytes_of(&self.call.request)
     }
 
     /// Waits until it is served, or another attempt may succeed or would be refused. Cancel safe.
@@ -95,9 +82,17 @@ impl Blocked {
 }
 
 impl Session {
-    /// True if the command is answered. Otherwise it now waits to be woken.
-    pub(in crate::frontend::redis) async fn try_pop(&mut self, blocked: &mut Blocked) -> bool {
-        match self.pop_or_wait(blocked).await {
+    /// True if the command is answered. Otherwise it now waits to be woken. The attempt needs a charge of so many bytes.
+    pub(in crate::frontend::redis) async fn try_pop(
+        &mut self,
+        blocked: &mut Blocked,
+        bytes: usize,
+    ) -> bool {
+        let attempt = match self.charge.resize(bytes, MAX_WAIT).await {
+            Ok(()) => self.pop_or_wait(blocked).await,
+            Err(full) => Err(Fault::from(full).into()),
+        };
+        match attempt {
             Ok(Some(reply)) => self.replies.extend(reply),
             Ok(None) => return false,
             Err(error) => self.answer(Err(error)),
@@ -133,7 +128,7 @@ impl Session {
         // The right may have been taken away during the wait.
         self.leased(Urgency::Vital).await;
         self.may(name, writes)?;
-        if blocked.kind == Kind::Stream
+        if name == "xread"
             && let Some(refusal) = Box::pin(self.fix_positions(blocked)).await?
         {
             return Ok(Some(refusal));
@@ -148,13 +143,18 @@ impl Session {
             return Ok(Some(reply));
         }
         let database = self.database().await?;
-        let command = (program.encode().into(), blocked.cohort.clone());
+        let wait = blocked
+            .call
+            .command
+            .blocking(arguments(&blocked.call.request));
+        let (keys, cohorts) = wait.ok_or(Error::SYNTAX)??.cohorts();
+        let command = (program.encode().into_boxed_slice().into(), cohorts);
         // It keeps its place.
         let since = blocked
             .waiter
             .take()
             .map_or_else(Instant::now, |it| it.since);
-        blocked.waiter = Some(database.wait(&blocked.keys, command, since)?);
+        blocked.waiter = Some(database.wait(keys, command, since)?);
         Ok(None)
     }
 
@@ -180,9 +180,6 @@ impl Session {
                 return Ok(Some(reply.to_vec()));
             };
             *argument = Bytes::copy_from_slice(id);
-        }
-        if let Some(Ok(wait)) = command.blocking(arguments(request)) {
-            blocked.cohort = cohort(wait.kind, wait.cohort);
         }
         Ok(None)
     }

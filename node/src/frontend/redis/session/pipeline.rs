@@ -38,7 +38,8 @@ impl Deferred {
             Self::Step(step) => step.calls(),
             Self::Control(_, call) | Self::Pieces(call) => std::slice::from_ref(call),
             Self::Transaction(queued) => &queued.calls,
-            Self::Blocking(_) | Self::Fail(_) | Self::Close(_) => &[],
+            Self::Blocking(blocked) => return blocked.bytes(),
+            Self::Fail(_) | Self::Close(_) => &[],
         };
         calls.iter().map(|it| bytes_of(&it.request)).sum()
     }

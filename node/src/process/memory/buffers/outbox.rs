@@ -138,7 +138,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stalled_reader_on_a_full_node_gets_an_error_and_frees_its_room() {
-        let (outbox, mut messages) = filled(81);
+        let (outbox, mut messages) = filled(86);
         assert!(messages.next().await.unwrap().is_ok());
         assert!(timeout(LONG, outbox.fail(BuffersFull)).await.is_ok());
         assert_eq!(outbox.buffers.used(), 0);
@@ -148,7 +148,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_may_stall_while_the_node_has_room() {
-        let (outbox, messages) = filled(79);
+        let (outbox, messages) = filled(84);
         assert!(timeout(LONG, outbox.stalled()).await.is_err());
         let reading = messages.map(|it| it.is_ok()).collect::<Vec<_>>();
         let ((), read) = tokio::join!(outbox.fail(BuffersFull), reading);
@@ -157,7 +157,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_or_idle_reader_has_not_stalled() {
-        let (outbox, mut messages) = filled(81);
+        let (outbox, mut messages) = filled(86);
         let reading = async {
             while messages.next().await.is_some() {
                 sleep(CHECK * 4 / 5).await;

@@ -69,18 +69,6 @@ async fn a_slow_client_gives_way_only_to_one_that_waits() {
     assert_eq!(waiting.await, Ok(()));
 }
 
-#[test]
-fn only_a_full_node_bounds_connections_and_consumers() {
-    let admitted = |used| {
-        let buffers = pool(100 * MIB, used);
-        let consumers: Vec<_> = (0..1_000).map(|_| buffers.admit_consumer()).collect();
-        let connections = (0..1_000).filter(|open| buffers.admits_connection(*open));
-        (connections.count(), consumers.iter().flatten().count())
-    };
-    let counts = [50 * MIB, 70 * MIB, 81 * MIB].map(admitted);
-    assert_eq!(counts, [(1_000, 1_000), (1_000, 103), (64, 103)]);
-}
-
 /// As many messages of 1 MiB as get room at once.
 fn reserve_all(buffers: &Buffers) -> Vec<BufferCharge> {
     std::iter::from_fn(|| buffers.try_reserve(MIB).ok()).collect()
@@ -130,15 +118,21 @@ async fn only_what_came_from_peers_stops_the_reading_from_them() {
     let _unsent = reserve_all(&buffers);
     let may_read = |bytes| buffers.room_to_receive(bytes).now_or_never().is_some();
     assert!(may_read(16 << 10));
-    let received = buffers.received(4 * MIB);
+    let received = buffers.stream_room().received(4 * MIB).await;
     assert_eq!([may_read(16 << 10), may_read(100)], [false, true]);
     drop(received);
     assert!(may_read(16 << 10));
 }
 
-#[test]
-fn only_a_full_node_holds_what_is_outside_the_pool_to_its_share() {
-    let admits = |used, held| pool(100 * MIB, used * MIB).admits(held * MIB, MIB, 3);
-    let admitted = [admits(79, 30), admits(80, 2), admits(80, 3)];
-    assert_eq!(admitted, [true, true, false]);
+#[tokio::test(start_paused = true)]
+async fn a_stream_has_only_a_few_small_messages_that_wait_for_nobody() {
+    let buffers = pool(100 * MIB, 86 * MIB);
+    let (_held, stream) = (reserve_all(&buffers), buffers.stream_room());
+    let mut unread: Vec<_> = std::iter::from_fn(|| stream.try_reserve(1_024).ok()).collect();
+    assert_eq!(unread.len(), StreamRoom::OWN_BYTES / 1_024);
+    let mut next = Box::pin(stream.reserve(1_024));
+    assert!(timeout(LONG / 60, &mut next).await.is_err());
+    assert!(buffers.stream_room().try_reserve(1_024).is_ok());
+    unread.pop();
+    assert!(next.now_or_never().is_some());
 }

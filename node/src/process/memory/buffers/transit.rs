@@ -14,13 +14,14 @@ use std::{
 };
 
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, OwnedSemaphorePermit, Semaphore},
     time::{Instant, sleep},
 };
 
 use super::{BufferCharge, Buffers, BuffersFull};
 
-/// Smaller messages are not charged and never wait, so a flood of large ones does not delay them.
+/// Smaller messages are not charged and never wait, so a flood of large ones does not delay them. A stream that can have
+/// many under way goes through its [`StreamRoom`].
 const FREE_BYTES: usize = 8 << 10;
 /// How often the first in line checks for room.
 const RECHECK: Duration = Duration::from_millis(5);
@@ -48,7 +49,7 @@ impl Transit {
 
 /// Charges messages from a peer until it is dropped.
 #[derive(Debug)]
-pub struct ReceivedCharge(BufferCharge);
+struct ReceivedCharge(BufferCharge);
 
 impl Drop for ReceivedCharge {
     fn drop(&mut self) {
@@ -57,7 +58,92 @@ impl Drop for ReceivedCharge {
     }
 }
 
+/// Room for the messages of one stream. Its permit covers the first few, so a stream that is read never waits for others.
+#[derive(Debug)]
+pub struct StreamRoom {
+    buffers: Buffers,
+    own: Arc<Semaphore>,
+}
+
+/// A message's part of a [`StreamRoom`], until it is dropped.
+#[derive(Debug)]
+pub struct MessageCharge(#[expect(dead_code, reason = "it is only dropped")] Payer);
+
+#[derive(Debug)]
+#[expect(dead_code, reason = "they are only dropped")]
+enum Payer {
+    Stream(OwnedSemaphorePermit),
+    Pool(BufferCharge),
+    Received(ReceivedCharge),
+}
+
+impl StreamRoom {
+    /// What the stream's permit has to cover.
+    pub const OWN_BYTES: usize = 16 << 10;
+
+    /// As [`Buffers::try_reserve`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn try_reserve(&self, bytes: usize) -> Result<MessageCharge, BuffersFull> {
+        let pooled = || self.buffers.try_reserve(bytes.max(FREE_BYTES));
+        let payer = self
+            .own(bytes)
+            .map_or_else(|| pooled().map(Payer::Pool), Ok);
+        payer.map(MessageCharge)
+    }
+
+    /// As [`Buffers::reserve`].
+    pub async fn reserve(&self, bytes: usize) -> MessageCharge {
+        let pooled = async { Payer::Pool(self.buffers.reserve(bytes.max(FREE_BYTES)).await) };
+        self.own_or(bytes, pooled).await
+    }
+
+    /// Charges a message that is in memory already, whether or not there is room.
+    #[must_use]
+    pub fn in_transit(&self, bytes: usize) -> MessageCharge {
+        let pooled = || Payer::Pool(self.buffers.forced_charge(bytes));
+        MessageCharge(self.own(bytes).unwrap_or_else(pooled))
+    }
+
+    /// Charges a message that has come from a peer. A small one waits as [`Buffers::room_to_receive`] has large ones wait.
+    pub async fn received(&self, bytes: usize) -> MessageCharge {
+        let pooled = async {
+            if bytes < Self::OWN_BYTES {
+                self.buffers.room_to_receive(FREE_BYTES).await;
+            }
+            let received = &self.buffers.pool().transit.received;
+            received.fetch_add(bytes, Relaxed);
+            Payer::Received(ReceivedCharge(self.buffers.forced_charge(bytes)))
+        };
+        self.own_or(bytes, pooled).await
+    }
+
+    fn own(&self, bytes: usize) -> Option<Payer> {
+        let own = Arc::clone(&self.own).try_acquire_many_owned(bytes.try_into().ok()?);
+        own.ok().map(Payer::Stream)
+    }
+
+    async fn own_or(&self, bytes: usize, pooled: impl Future<Output = Payer>) -> MessageCharge {
+        let own = Arc::clone(&self.own).acquire_many_owned(bytes.try_into().unwrap_or(u32::MAX));
+        MessageCharge(tokio::select! {
+            biased;
+            Ok(own) = own, if bytes <= Self::OWN_BYTES => Payer::Stream(own),
+            payer = pooled => payer,
+        })
+    }
+}
+
 impl Buffers {
+    /// For a new stream.
+    #[must_use]
+    pub fn stream_room(&self) -> StreamRoom {
+        StreamRoom {
+            buffers: self.clone(),
+            own: Arc::new(Semaphore::new(StreamRoom::OWN_BYTES)),
+        }
+    }
+
     /// Room for messages, if that needs no wait and overtakes nobody.
     ///
     /// # Errors
@@ -106,21 +192,15 @@ impl Buffers {
         }
     }
 
-    /// Charges messages that have come from a peer; none if they are small.
-    #[must_use]
-    pub fn received(&self, bytes: usize) -> Option<ReceivedCharge> {
-        let charge = self.in_transit(bytes)?;
-        self.pool().transit.received.fetch_add(bytes, Relaxed);
-        Some(ReceivedCharge(charge))
-    }
-
     /// Charges messages that are in memory already, whether or not there is room; none if they are small.
     #[must_use]
     pub fn in_transit(&self, bytes: usize) -> Option<BufferCharge> {
-        (bytes >= FREE_BYTES).then(|| {
-            let mut charge = self.passive_charge();
-            charge.set(bytes);
-            charge
-        })
+        (bytes >= FREE_BYTES).then(|| self.forced_charge(bytes))
+    }
+
+    fn forced_charge(&self, bytes: usize) -> BufferCharge {
+        let mut charge = self.passive_charge();
+        charge.set(bytes);
+        charge
     }
 }

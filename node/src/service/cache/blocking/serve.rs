@@ -24,21 +24,31 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{Notice, Notices, Report};
-use crate::service::{
-    cache::{
-        coherence::{
-            home::{Blocked, BlockedStream, ShardHome, Signal},
-            namespaces::Namespace,
+use crate::{
+    process::memory::Buffers,
+    service::{
+        cache::{
+            coherence::{
+                home::{Blocked, BlockedStream, ShardHome, Signal},
+                namespaces::Namespace,
+                waiters::{permit, refusal},
+            },
+            program::refresh,
         },
-        program::refresh,
+        context::NodeContext,
+        redis::{
+            program::codec::strings,
+            reply::{Protocol, Reply},
+        },
     },
-    context::NodeContext,
 };
 
 /// How often a home checks that a stream is still of use. The cost does not depend on the number of sleeping waiters.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// A node that is silent for so long may be frozen or cut off. Its waiters are forgotten, so that no push waits for it.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// What a waiter's key takes here beside its name: its place in a queue, and among the waiter's keys.
+const KEY_BYTES: usize = 256;
 /// Most waiters in one notice.
 const MAX_WOKEN: usize = 4_096;
 /// Bytes of replies after which a notice takes no more.
@@ -141,8 +151,8 @@ impl Served {
     }
 
     fn update(&self, report: Report, now: Instant) {
-        let named = report.waiting.into_iter();
-        let named = named.filter_map(|waiter| decode(self.namespace, waiter, now));
+        let (named, buffers) = (report.waiting.into_iter(), self.context.broker.buffers());
+        let named = named.filter_map(|waiter| decode(buffers, self.namespace, waiter, now));
         self.blocked
             .update(&report.left, &report.connected, named.collect());
     }
@@ -172,6 +182,13 @@ fn gather(first: Signal, signals: &mut mpsc::UnboundedReceiver<Signal>) -> Optio
                 bytes += reply.as_ref().map_or(0, Bytes::len);
                 notice.served.push(CacheServedWaiter { id, reply });
             }
+            Signal::Refused(id) => {
+                let mut reply = Vec::new();
+                // Both protocols encode an error alike.
+                Reply::Error(refusal().into()).encode(Protocol::Resp2, &mut reply);
+                let reply = Some(reply.into());
+                notice.served.push(CacheServedWaiter { id, reply });
+            }
             Signal::InDoubt => return None,
         }
         if bytes >= MAX_NOTICE_BYTES {
@@ -181,21 +198,37 @@ fn gather(first: Signal, signals: &mut mpsc::UnboundedReceiver<Signal>) -> Optio
     Some(notice)
 }
 
-fn decode(namespace: NamespaceId, waiter: CacheWaiter, now: Instant) -> Option<Blocked> {
+fn decode(
+    buffers: &Buffers,
+    namespace: NamespaceId,
+    waiter: CacheWaiter,
+    now: Instant,
+) -> Option<Blocked> {
     let command = waiter.command?;
-    let keys = waiter.keys.iter().map(|key| CacheKey::long(namespace, key));
+    let bytes = command.code.len() + command.cohort.len();
+    let permit = || permit(buffers, &waiter.keys, KEY_BYTES, bytes);
     let since = now.checked_sub(Duration::from_micros(waiter.waited_us));
-    Some(Blocked {
+    let mut blocked = Blocked {
         id: waiter.id,
         program: ProgramId {
             slot: SlotId(command.slot),
             sequence: command.sequence,
         },
-        keys: keys.collect::<Result<_, _>>().ok()?,
-        // Copies, or one waiter would keep its whole message in memory.
-        code: Bytes::copy_from_slice(&command.code),
-        cohort: Bytes::copy_from_slice(&command.cohort),
+        keys: Vec::new(),
+        code: Bytes::new(),
+        permit: (!waiter.is_leaving).then(permit).flatten(),
         since: since.unwrap_or(now),
         is_leaving: waiter.is_leaving,
-    })
+    };
+    if blocked.permit.is_some() {
+        // Copies, or one waiter would keep its whole message in memory.
+        blocked.code = Bytes::copy_from_slice(&command.code);
+        let cohorts = strings(&mut Bytes::copy_from_slice(&command.cohort))?;
+        blocked.keys.reserve_exact(waiter.keys.len());
+        for (name, cohort) in waiter.keys.iter().zip(cohorts.iter().cycle()) {
+            let key = CacheKey::long(namespace, name).ok()?;
+            blocked.keys.push((key, cohort.clone()));
+        }
+    }
+    Some(blocked)
 }

@@ -46,10 +46,16 @@ impl Events {
         self.home.is_some()
     }
 
+    /// See [`ShardHome::next_cohort`].
+    #[must_use]
+    pub fn next_cohort(&self, key: &CacheKey, passed: Option<&Bytes>) -> Option<Bytes> {
+        self.home.as_ref()?.next_cohort(key, passed)
+    }
+
     /// See [`ShardHome::claim`].
     #[must_use]
-    pub fn claim(&self, key: &CacheKey, passed: Option<&Bytes>) -> Option<Claim> {
-        self.home.as_ref()?.claim(key, passed)
+    pub fn claim(&self, key: &CacheKey, cohort: &Bytes) -> Option<Claim> {
+        self.home.as_ref()?.claim(key, cohort)
     }
 
     /// Publishes an event of the class with this letter, if the database does.

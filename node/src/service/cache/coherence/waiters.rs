@@ -14,21 +14,47 @@ use lockstep_model::{ShardId, cache::id::NamespaceId, meta::NamespaceRecord};
 use lockstep_proto::raft::v2 as wire;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    sync::Notify,
     time::{Instant, timeout},
 };
 
-/// The keys that a node's clients wait for, and their commands: some hundred thousand. It bounds the homes' tables too.
-const MAX_BYTES: usize = 64 << 20;
-/// What a key costs beside its name, here and at the home.
-const KEY_BYTES: usize = 192;
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    process::memory::{Buffers, Permit, PermitKind},
+};
+
+/// What a waiter takes beside its keys and its command, here or at the home.
+const WAITER_BYTES: usize = 1 << 10;
+/// What a key takes here beside its name: its arguments, and its place among the waiter's keys.
+const KEY_BYTES: usize = 128;
+/// A waiter with some dozen keys takes no more. Larger ones have a share of their own, and so never use up theirs.
+const SMALL_BYTES: usize = 16 << 10;
 /// Bytes after which a message takes no more waiters.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
+/// A permit for a waiter whose command and cohorts have `bytes`, and whose keys take `key_bytes` each beside their names.
+#[must_use]
+pub fn permit(buffers: &Buffers, keys: &[Bytes], key_bytes: usize, bytes: usize) -> Option<Permit> {
+    let keys: usize = keys.iter().map(|key| key_bytes + key.len()).sum();
+    let bytes = WAITER_BYTES + keys + bytes;
+    let kind = match bytes <= SMALL_BYTES {
+        true => PermitKind::SmallWaiters,
+        false => PermitKind::LargeWaiters,
+    };
+    buffers.permit(kind, bytes).ok()
+}
+
+/// What a client is told that gets none.
+#[must_use]
+pub fn refusal() -> Fault {
+    let words = "a node has no memory left for blocked clients: wait for fewer keys at a time, or add memory";
+    Fault::new(tonic::Code::ResourceExhausted, Reason::MemoryLow, words)
+}
+
 /// All waiters of a node.
+#[derive(Default)]
 pub struct Waiters {
     groups: Mutex<HashMap<(ShardId, NamespaceId), Arc<Group>>>,
-    room: Arc<Semaphore>,
 }
 
 /// The waiters of one namespace in one shard. They share a stream to the home.
@@ -60,8 +86,8 @@ pub struct Wanted {
     pub keys: Vec<Bytes>,
     /// Its command, for the interpreter.
     pub code: Bytes,
-    /// Waiters with the same one compete for a key.
-    pub cohort: Bytes,
+    /// What it waits for in each key, for the interpreter too.
+    pub cohorts: Bytes,
     /// The longest wait is served first.
     pub since: Instant,
 }
@@ -92,7 +118,7 @@ struct Member {
     /// Set if its command has run.
     served: Option<Ending>,
     wake: Arc<Notify>,
-    room: OwnedSemaphorePermit,
+    permit: Permit,
 }
 
 /// A client's place in the queues of its keys, until it is dropped.
@@ -104,27 +130,17 @@ pub struct Waiter {
     pub since: Instant,
 }
 
-impl Default for Waiters {
-    fn default() -> Self {
-        Self {
-            groups: Mutex::default(),
-            room: Arc::new(Semaphore::new(MAX_BYTES)),
-        }
-    }
-}
-
 impl Waiters {
-    /// Adds a waiter; none if too many wait. `connect` gets its group if that is new.
+    /// Adds a waiter; none if the node has no memory for it. `connect` gets its group if that is new.
     pub fn add(
         &self,
+        buffers: &Buffers,
         (shard, record): (ShardId, &NamespaceRecord),
         wanted: Wanted,
         connect: impl FnOnce(Arc<Group>),
     ) -> Option<Waiter> {
-        let keys = wanted.keys.iter().map(|key| key.len() + KEY_BYTES);
-        let command = wanted.code.len() + wanted.cohort.len() + KEY_BYTES;
-        let bytes = (keys.sum::<usize>() + command).try_into().ok()?;
-        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
+        let bytes = wanted.code.len() + wanted.cohorts.len();
+        let permit = permit(buffers, &wanted.keys, KEY_BYTES, bytes)?;
         let mut groups = self.groups.lock();
         let group = groups.entry((shard, record.namespace)).or_insert_with(|| {
             let group = Arc::new(Group {
@@ -141,7 +157,7 @@ impl Waiters {
         let (slot, last) = free.unwrap_or_else(|| (rand::random(), 0));
         let command = wire::CacheWaiterCommand {
             code: wanted.code,
-            cohort: wanted.cohort,
+            cohort: wanted.cohorts,
             slot,
             sequence: last + 1,
         };
@@ -163,7 +179,7 @@ impl Waiters {
             is_woken: false,
             served: None,
             wake: Arc::clone(&waiter.wake),
-            room,
+            permit,
         };
         state.members.insert(waiter.id, member);
         state.unreported.insert(waiter.id);
@@ -224,7 +240,7 @@ impl Group {
                 continue;
             };
             (member.is_reported, member.was_reported) = (true, true);
-            bytes += member.room.num_permits();
+            bytes += member.permit.bytes();
             let waited = member.since.elapsed().as_micros();
             report.waiting.push(wire::CacheWaiter {
                 id,

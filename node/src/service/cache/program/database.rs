@@ -360,23 +360,22 @@ impl Database {
     /// first.
     ///
     /// # Errors
-    /// If too many wait.
+    /// If the node has no memory for it.
     pub fn wait(
         &self,
-        keys: &[Bytes],
-        (code, cohort): (Bytes, Bytes),
+        keys: Vec<Bytes>,
+        (code, cohorts): (Bytes, Bytes),
         since: Instant,
     ) -> Result<Waiter, Fault> {
         self.require(Verb::Read)?;
-        let keys = self.keys(keys)?;
-        let names = keys.iter().map(|key| Bytes::copy_from_slice(key.name()));
+        let first = self.keys(keys.get(..1).unwrap_or_default())?;
         let wanted = Wanted {
-            keys: names.collect(),
+            keys,
             code,
-            cohort,
+            cohorts,
             since,
         };
-        blocking::wait(&self.context, &self.namespace.record, keys.first(), wanted)
+        blocking::wait(&self.context, &self.namespace.record, first.first(), wanted)
     }
 
     /// How many clients of all nodes wait.

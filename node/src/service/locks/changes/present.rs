@@ -8,7 +8,7 @@ use std::sync::Arc;
 use lockstep_model::{LockName, Machine, Revision, locks::change::Change};
 use tokio::time::timeout;
 
-use super::{CATCH_UP, End, PAGE, Telling, target::Target};
+use super::{CATCH_UP, End, PAGE, Telling, next_page, page_bytes, target::Target};
 use crate::replica::Replica;
 
 /// Tells the present holders, and the revision of that; none if the replica does not serve any more.
@@ -23,10 +23,13 @@ pub(super) async fn tell(
     loop {
         let after = told.as_ref().map(|(name, _)| name);
         let known = *latest.borrow();
-        let (revision, holds) = match &*replica.machine.read() {
-            Machine::Data(shard) => (shard.revision(), target.present(shard, after, PAGE)),
-            Machine::Meta(_) => (Revision(0), Vec::new()),
+        let read = || {
+            Ok(match &*replica.machine.read() {
+                Machine::Data(shard) => (shard.revision(), target.present(shard, after, PAGE)),
+                Machine::Meta(_) => (Revision(0), Vec::new()),
+            })
         };
+        let (revision, holds, charge) = telling.read(read).await?;
         if revision < known {
             // The machine is empty while a snapshot is installed.
             return Ok(None);
@@ -45,11 +48,12 @@ pub(super) async fn tell(
         }
         let mut holds = holds.into_iter();
         while holds.len() > PAGE {
-            let part = holds.by_ref().take(PAGE).collect();
-            telling.tell(None, part).await?;
+            let part: Vec<Change> = holds.by_ref().take(PAGE).collect();
+            let charge = telling.room.in_transit(page_bytes(&part));
+            telling.tell(None, part, charge).await?;
         }
         let known = is_last.then_some(revision);
-        telling.tell(known, holds.collect()).await?;
+        telling.tell(known, holds.collect(), charge).await?;
         if known.is_some() {
             return Ok(known);
         }
@@ -66,15 +70,16 @@ async fn changes(
 ) -> Result<(), End> {
     let mut cursor = after;
     while cursor < until {
-        let page = replica.history.after(cursor, PAGE)?;
-        let Some(last) = page.last() else { break };
-        cursor = last.revision;
-        let concerned = page.into_iter().filter(|change| {
+        let is_wanted = |change: &Change| {
             change.revision <= until && change.name <= *name && target.takes(&change.name)
-        });
-        let concerned: Vec<Change> = concerned.collect();
+        };
+        let read = || next_page(replica, cursor, is_wanted);
+        let (Some(last), concerned, charge) = telling.read(read).await? else {
+            break;
+        };
+        cursor = last;
         if !concerned.is_empty() {
-            telling.tell(None, concerned).await?;
+            telling.tell(None, concerned, charge).await?;
         }
     }
     Ok(())

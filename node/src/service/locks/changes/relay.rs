@@ -10,17 +10,17 @@ use lockstep_proto::raft::v2 as pb;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::{Broken, News, Telling, here, target::Target};
+use super::{Broken, FOLLOWER_BYTES, News, Telling, here, target::Target};
 use crate::{
     cluster::router::Router,
-    process::memory::{BufferCharge, Outbox},
+    process::memory::{MessageCharge, Outbox, PermitKind},
     replica::Replica,
 };
 
 /// Messages that wait for the connection.
 const AHEAD: usize = 4;
 
-type Charged = (pb::WatchShardResponse, BufferCharge);
+type Charged = (pb::WatchShardResponse, MessageCharge);
 type Messages = mpsc::Sender<Result<Charged, Status>>;
 
 /// Sends the changes after a revision, or without one the current holders first. Starts once the
@@ -36,6 +36,7 @@ pub fn serve(
     let (outbox, outgoing) = Outbox::<Charged, Status>::open(buffers.clone(), AHEAD);
     let (sender, news) = mpsc::channel(1);
     tokio::spawn(async move {
+        let _permit = buffers.permit_anyway(PermitKind::PeersClients, FOLLOWER_BYTES);
         let following = async move {
             let mut telling = Telling::new(sender, buffers, after);
             let end = here(&router, &replica, &target, floor, &mut telling).await;

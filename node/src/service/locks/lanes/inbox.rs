@@ -1,6 +1,6 @@
 //! The requests of a lane that have come and that it has not read yet.
 //!
-//! Invariant: beyond [`OWN_BYTES`], each of them is paid for from its connection's budget.
+//! Invariant: beyond [`OWN_BYTES`], each of them is paid for from its connection's budget, and has a permit.
 
 use std::{
     collections::VecDeque,
@@ -12,8 +12,13 @@ use std::{
 use futures::Stream;
 use lockstep_proto::lock::v1 as pb;
 use prost::Message as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
+
+use crate::{
+    net::transport::origin::Budget,
+    process::memory::{Buffers, Permit, PermitKind},
+};
 
 /// Bytes of unread requests that a lane may have although others have used up the connection's budget.
 const OWN_BYTES: usize = 2 << 10;
@@ -25,7 +30,10 @@ const KEPT: usize = 1;
 /// Who pays for a request.
 enum Room {
     Own(usize),
-    Shared(#[expect(dead_code, reason = "it is given back when dropped")] OwnedSemaphorePermit),
+    Shared(
+        #[expect(dead_code, reason = "it is given back when dropped")]
+        (OwnedSemaphorePermit, Permit),
+    ),
 }
 
 /// See the module. It wakes nobody: whoever adds to it has its lane run.
@@ -38,17 +46,25 @@ pub(super) struct Inbox {
 
 impl Inbox {
     /// Adds a request; false if there is no room for it.
-    pub(super) fn add(&mut self, request: pb::SessionRequest, shared: &Arc<Semaphore>) -> bool {
+    pub(super) fn add(
+        &mut self,
+        request: pb::SessionRequest,
+        budget: &Budget,
+        buffers: &Buffers,
+    ) -> bool {
         let bytes = request.encoded_len() + REQUEST_OVERHEAD;
         let room = if self.own_bytes + bytes <= OWN_BYTES {
             self.own_bytes += bytes;
             Room::Own(bytes)
         } else {
+            let permit =
+                buffers.permit_within(&[&budget.few_unread], PermitKind::UnreadRequests, bytes);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            let Ok(permit) = Arc::clone(shared).try_acquire_many_owned(bytes) else {
+            let shared = Arc::clone(&budget.unread).try_acquire_many_owned(bytes);
+            let Some(room) = shared.ok().zip(permit.ok()) else {
                 return false;
             };
-            Room::Shared(permit)
+            Room::Shared(room)
         };
         if self.unread.capacity() == 0 {
             self.unread.reserve_exact(KEPT);
@@ -88,15 +104,38 @@ impl Stream for Inbox {
 #[cfg(test)]
 mod tests {
     use futures::{FutureExt as _, StreamExt as _};
+    use tokio::sync::Semaphore;
 
     use super::*;
+    use crate::process::memory::Memory;
+
+    #[test]
+    fn a_full_node_keeps_only_a_few_requests_once_other_connections_have_filled_its_share() {
+        let buffers = Memory::using(82).buffers();
+        let fill = || {
+            let (budget, mut inbox) = (Budget::default(), Inbox::default());
+            while inbox.add(pb::SessionRequest::default(), &budget, &buffers) {}
+            inbox
+        };
+        let inboxes = [fill(), fill()];
+        let shared = inboxes.map(|it| it.unread.len() - OWN_BYTES / REQUEST_OVERHEAD);
+        assert_eq!(shared, [(16 << 20) / REQUEST_OVERHEAD, 256]);
+    }
 
     #[test]
     fn room_is_its_own_then_the_connections_and_comes_back() {
-        let shared = Arc::new(Semaphore::new(REQUEST_OVERHEAD));
+        let (unread, buffers) = (
+            Arc::new(Semaphore::new(REQUEST_OVERHEAD)),
+            Memory::using(0).buffers(),
+        );
+        let budget = Budget {
+            unread,
+            ..Budget::default()
+        };
         let mut inbox = Inbox::default();
         for _ in 0..2 {
-            let added = (0..).take_while(|_| inbox.add(pb::SessionRequest::default(), &shared));
+            let added =
+                (0..).take_while(|_| inbox.add(pb::SessionRequest::default(), &budget, &buffers));
             let added = added.count();
             assert_eq!(added, OWN_BYTES / REQUEST_OVERHEAD + 1);
             let read = std::iter::from_fn(|| inbox.next().now_or_never());
@@ -104,7 +143,7 @@ mod tests {
             assert!(inbox.unread.capacity() < added / 2);
         }
 
-        assert!(inbox.add(pb::SessionRequest::default(), &shared));
+        assert!(inbox.add(pb::SessionRequest::default(), &budget, &buffers));
         inbox.close();
         let mut next = || inbox.next().now_or_never().flatten().unwrap();
         assert!(next().is_ok(), "a last release would be lost");

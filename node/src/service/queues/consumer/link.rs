@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
-use http_body_util::{BodyStream, StreamBody};
 use lockstep_model::{
     NodeId, ShardId,
     queue::{
@@ -276,14 +275,17 @@ impl Link {
 
 /// Hands on the answers of a partition on another node, and charges their bodies for as long as the last of them lives.
 async fn forward(body: Body, buffers: Buffers, answers: partition::Answers) {
-    let body = paced(body, buffers.clone());
-    let mut stream = framing::decode_responses::<wire::ConsumePartitionResponse>(body);
+    let room = buffers.stream_room();
+    let mut stream = framing::decode_paced::<wire::ConsumePartitionResponse>(body, buffers);
     while let Some(mut answer) = stream.next().await {
         if let Ok(answer) = &mut answer
             && let Some(Response::Deliveries(all)) = &mut answer.response
         {
             let bytes: usize = all.deliveries.iter().map(|one| one.body.len()).sum();
-            if let Some((last, charge)) = all.deliveries.last_mut().zip(buffers.received(bytes)) {
+            let charge = room
+                .received(bytes + all.deliveries.len() * partition::DELIVERY_BYTES)
+                .await;
+            if let Some(last) = all.deliveries.last_mut() {
                 last.body = charged(std::mem::take(&mut last.body), charge);
             }
         }
@@ -291,20 +293,6 @@ async fn forward(body: Body, buffers: Buffers, answers: partition::Answers) {
             return;
         }
     }
-}
-
-/// Reads on only while the node has room. Flow control then slows the partition's leader down.
-fn paced(body: Body, buffers: Buffers) -> Body {
-    let frames = BodyStream::new(body).then(move |frame| {
-        let buffers = buffers.clone();
-        let data = frame.as_ref().ok().and_then(|frame| frame.data_ref());
-        let bytes = data.map_or(0, bytes::Bytes::len);
-        async move {
-            buffers.room_to_receive(bytes).await;
-            frame
-        }
-    });
-    Body::new(StreamBody::new(frames))
 }
 
 /// Drops the deliveries up to `last`, and moves it on. False if nothing is left to tell.

@@ -28,6 +28,8 @@ fn page(
     let keys = store.view().map(|view| view.keys(prefix, after, limit));
     let keys = keys.unwrap_or_default();
     store.visit(keys.len())?;
+    // Even a short page may have gone through all keys of the program.
+    store.check_time()?;
     Ok(keys)
 }
 

@@ -15,7 +15,9 @@ use self::End::{Back, Front};
 use super::{
     Action::Write,
     Keys::{AllButLast, Counted, CountedByFirst, First, FirstTwo},
-    Row, elements, split, word,
+    Row, elements, split,
+    wait::{Awaited, Wait},
+    word,
 };
 use crate::service::redis::{
     number,
@@ -43,28 +45,11 @@ pub(super) const ROWS: &[Row] = &[
     ("zpopmin", -2, First, Write(|store, args| zpop(store, args, Front))),
 ];
 
-/// What a blocking command waits for.
-pub(crate) struct Wait<'a> {
-    pub(crate) keys: &'a [Bytes],
-    pub(crate) kind: Kind,
-    /// None if it waits for ever.
-    pub(crate) timeout: Option<Duration>,
-    /// If it finds nothing in a key, neither does another command for this kind that has the same arguments here.
-    pub(crate) cohort: &'a [Bytes],
-    /// True if it fails once a key holds no value of its kind.
-    pub(crate) needs_key: bool,
-}
-
-impl<'a> Wait<'a> {
-    /// For any element of these keys.
-    const fn for_element(keys: &'a [Bytes], kind: Kind, timeout: Option<Duration>) -> Self {
-        Self {
-            keys,
-            kind,
-            timeout,
-            cohort: &[],
-            needs_key: false,
-        }
+const fn for_element(keys: &[Bytes], kind: Kind, timeout: Option<Duration>) -> Wait<'_> {
+    Wait {
+        keys,
+        awaited: Awaited::Element(kind),
+        timeout,
     }
 }
 
@@ -79,7 +64,7 @@ pub(super) fn wait<'a>(command: &str, args: &'a [Bytes]) -> Option<Result<Wait<'
         "bzmpop" => return Some(MultiPop::blocking(args, SortedSet).map(|(_, wait)| wait)),
         _ => return None,
     };
-    Some(timeout(last).map(|timeout| Wait::for_element(keys, kind, timeout)))
+    Some(timeout(last).map(|timeout| for_element(keys, kind, timeout)))
 }
 
 fn timeout(seconds: &[u8]) -> Result<Option<Duration>, Error> {
@@ -219,7 +204,7 @@ impl<'a> MultiPop<'a> {
     fn blocking(args: &'a [Bytes], kind: Kind) -> Result<(Self, Wait<'a>), Error> {
         let ([seconds], rest) = split(args)?;
         let pop = Self::parse(rest, kind)?;
-        let wait = Wait::for_element(pop.keys, kind, timeout(seconds)?);
+        let wait = for_element(pop.keys, kind, timeout(seconds)?);
         Ok((pop, wait))
     }
 

@@ -88,7 +88,7 @@ fn list<T>(input: &mut Bytes, item: impl Fn(&mut Bytes) -> Option<T>) -> Option<
 }
 
 /// Takes what [`put_strings`] has written.
-pub(super) fn strings(input: &mut Bytes) -> Option<Args> {
+pub(crate) fn strings(input: &mut Bytes) -> Option<Args> {
     list(input, |input| {
         count(input).map(|length| input.split_to(length))
     })

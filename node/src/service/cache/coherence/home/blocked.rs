@@ -5,10 +5,11 @@
 //!
 //! Invariants: a waiter is here once, however many streams have named it. It is woken only if it has surely taken nothing.
 //! What it takes is committed only if its node has confirmed, after the command has run, that its client is connected.
+//! Only adding and forgetting a waiter go through all its keys.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    ops::Bound,
+    collections::{BTreeSet, HashMap, VecDeque},
+    ops::Bound::{Excluded, Included},
     sync::Arc,
     time::Duration,
 };
@@ -24,7 +25,10 @@ use tokio::{
 };
 
 use super::ShardHome;
-use crate::process::crash::{self, Fix};
+use crate::process::{
+    crash::{self, Fix},
+    memory::Permit,
+};
 
 /// Most keys that one program looks at for their waiters.
 const MAX_DUE_KEYS: usize = 1_024;
@@ -33,8 +37,15 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The slot and the sequence number of a waiter's command.
 type Ticket = (SlotId, u64);
-/// The waiters of one cohort at one key, by when they began.
-type Queue = BTreeSet<(Instant, Ticket)>;
+/// A key, a cohort, and a place among its waiters.
+type Place = (CacheKey, Bytes, Rank);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    BeforeAll,
+    Since(Instant, Ticket),
+    AfterAll,
+}
 
 /// A blocked client, as its node names it.
 pub struct Blocked {
@@ -42,12 +53,12 @@ pub struct Blocked {
     pub id: u64,
     /// Under which its reply is stored.
     pub program: ProgramId,
-    /// A write of one of these may let its command succeed.
-    pub keys: Vec<CacheKey>,
+    /// A write of one of these may let its command succeed. Each has its cohort: those who wait for the same thing in it.
+    pub keys: Vec<(CacheKey, Bytes)>,
     /// Its command, for the interpreter.
     pub code: Bytes,
-    /// If one waiter finds nothing in a key, neither would the others of its cohort.
-    pub cohort: Bytes,
+    /// For its keys and its command. Without one it has neither, and cannot begin to wait.
+    pub permit: Option<Permit>,
     /// By this node's clock. It decides only the order.
     pub since: Instant,
     /// It wants to wait no more.
@@ -63,6 +74,8 @@ pub enum Signal {
     Woken(u64),
     /// Its command has run. The reply may not be stored any more.
     Served(u64, Option<Bytes>),
+    /// This node has no memory for it. It has taken nothing.
+    Refused(u64),
     /// Only its receipt can tell, so the node has to name it again, on a new stream.
     InDoubt,
 }
@@ -72,14 +85,15 @@ pub(super) struct BlockedTable {
     last_stream: u64,
     streams: HashMap<u64, Stream>,
     waiters: HashMap<Ticket, Waiter>,
-    /// Those that are not claimed, by cohort.
-    queues: HashMap<CacheKey, BTreeMap<Bytes, Queue>>,
+    /// All queues in one set, because most have one waiter. A claimed one stays until it is in the way.
+    queues: BTreeSet<Place>,
 }
 
 struct Waiter {
     blocked: Blocked,
     stream: u64,
-    is_claimed: bool,
+    /// The places that it has left while it is claimed; empty if it is not.
+    vacated: Vec<Place>,
     /// Set while its stream is asked about its client. Dropping it says that the client is gone.
     confirmation: Option<oneshot::Sender<()>>,
 }
@@ -90,48 +104,29 @@ struct Stream {
     signals: mpsc::UnboundedSender<Signal>,
     /// Keys that have waiters, and whose present state no program has shown them.
     due: BTreeSet<CacheKey>,
+    /// New waiters, each with how many of its keys have been due.
+    fresh: VecDeque<(Ticket, usize)>,
     has_due: Arc<Notify>,
 }
 
+impl Blocked {
+    fn places(&self) -> impl Iterator<Item = Place> {
+        let rank = Rank::Since(self.since, (self.program.slot, self.program.sequence));
+        let keys = self.keys.iter().cloned();
+        keys.map(move |(key, cohort)| (key, cohort, rank))
+    }
+}
+
 impl BlockedTable {
-    fn enqueue(&mut self, ticket: Ticket) {
-        let Some(waiter) = self.waiters.get_mut(&ticket) else {
-            return;
-        };
-        waiter.is_claimed = false;
-        for key in &waiter.blocked.keys {
-            let cohorts = self.queues.entry(key.clone()).or_default();
-            let queue = cohorts.entry(waiter.blocked.cohort.clone()).or_default();
-            queue.insert((waiter.blocked.since, ticket));
-        }
-    }
-
-    fn dequeue(&mut self, ticket: Ticket) {
-        let Some(Waiter { blocked, .. }) = self.waiters.get(&ticket) else {
-            return;
-        };
-        for key in &blocked.keys {
-            let Some(cohorts) = self.queues.get_mut(key) else {
-                continue;
-            };
-            if let Some(queue) = cohorts.get_mut(&blocked.cohort) {
-                queue.remove(&(blocked.since, ticket));
-                if queue.is_empty() {
-                    cohorts.remove(&blocked.cohort);
-                }
-            }
-            if cohorts.is_empty() {
-                self.queues.remove(key);
-            }
-        }
-    }
-
     /// Forgets a waiter, and tells its node why.
     fn finish(&mut self, ticket: Ticket, signal: impl FnOnce(u64) -> Signal) {
-        self.dequeue(ticket);
-        if let Some(waiter) = self.waiters.remove(&ticket)
-            && let Some(stream) = self.streams.get_mut(&waiter.stream)
-        {
+        let Some(waiter) = self.waiters.remove(&ticket) else {
+            return;
+        };
+        for place in waiter.blocked.places() {
+            self.queues.remove(&place);
+        }
+        if let Some(stream) = self.streams.get_mut(&waiter.stream) {
             stream.tickets.remove(&waiter.blocked.id);
             let _ended = stream.signals.send(signal(waiter.blocked.id));
         }
@@ -140,7 +135,7 @@ impl BlockedTable {
     /// Wakes a waiter, or has its claim do that unless it is served.
     fn dismiss(&mut self, ticket: Ticket) {
         match self.waiters.get_mut(&ticket) {
-            Some(waiter) if waiter.is_claimed => waiter.blocked.is_leaving = true,
+            Some(waiter) if !waiter.vacated.is_empty() => waiter.blocked.is_leaving = true,
             Some(_) | None => self.finish(ticket, Signal::Woken),
         }
     }
@@ -191,7 +186,7 @@ impl BlockedTable {
         stream.tickets.insert(id, ticket);
         let is_leaving = blocked.is_leaving;
         if !is_leaving {
-            stream.due.extend(blocked.keys.iter().cloned());
+            stream.fresh.push_back((ticket, 0));
             stream.has_due.notify_one();
         }
         if let Some(waiter) = self.waiters.get_mut(&ticket) {
@@ -200,15 +195,20 @@ impl BlockedTable {
             }
             (waiter.stream, waiter.blocked.is_leaving) = (number, is_leaving);
         } else {
+            let (status, has_room) = (status(), blocked.permit.is_some());
+            if matches!(status, ProgramStatus::New) {
+                self.queues.extend(blocked.places());
+            }
             let waiter = Waiter {
                 blocked,
                 stream: number,
-                is_claimed: false,
+                vacated: Vec::new(),
                 confirmation: None,
             };
             self.waiters.insert(ticket, waiter);
-            match status() {
-                ProgramStatus::New => self.enqueue(ticket),
+            match status {
+                ProgramStatus::New if has_room || is_leaving => {}
+                ProgramStatus::New => self.finish(ticket, Signal::Refused),
                 ProgramStatus::NoRoom => self.finish(ticket, Signal::Woken),
                 ProgramStatus::Forgotten => self.finish(ticket, |id| Signal::Served(id, None)),
                 ProgramStatus::Done(reply) => {
@@ -222,25 +222,65 @@ impl BlockedTable {
         }
     }
 
-    /// The longest waiter of the key's first cohort after `passed`.
-    fn claim(&mut self, key: &CacheKey, passed: Option<&Bytes>) -> Option<(Ticket, &Blocked)> {
-        let after = passed.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut cohorts = self
+    fn next_cohort(&self, key: &CacheKey, passed: Option<&Bytes>) -> Option<Bytes> {
+        let rank = passed.map_or(Rank::BeforeAll, |_| Rank::AfterAll);
+        let start = (key.clone(), passed.cloned().unwrap_or_default(), rank);
+        let (found, cohort, _) = self.queues.range(start..).next()?;
+        (found == key).then(|| cohort.clone())
+    }
+
+    /// The cohort's longest waiter that is not claimed.
+    fn claim(&mut self, key: &CacheKey, cohort: &Bytes) -> Option<(Ticket, &Blocked)> {
+        let queue = (key.clone(), cohort.clone(), Rank::BeforeAll)
+            ..(key.clone(), cohort.clone(), Rank::AfterAll);
+        while let Some(place) = self
             .queues
-            .get(key)?
-            .range::<Bytes, _>((after, Bound::Unbounded));
-        let (_, ticket) = *cohorts.next()?.1.first()?;
-        self.dequeue(ticket);
-        let waiter = self.waiters.get_mut(&ticket)?;
-        waiter.is_claimed = true;
-        Some((ticket, &waiter.blocked))
+            .range((Included(&queue.start), Excluded(&queue.end)))
+            .next()
+            .cloned()
+        {
+            self.queues.remove(&place);
+            if let Rank::Since(_, ticket) = place.2
+                && let Some(waiter) = self.waiters.get_mut(&ticket)
+            {
+                waiter.vacated.push(place);
+                if waiter.vacated.len() == 1 {
+                    return Some((ticket, &self.waiters.get(&ticket)?.blocked));
+                }
+            }
+        }
+        None
     }
 
     fn put_back(&mut self, ticket: Ticket) {
-        match self.waiters.get(&ticket) {
-            Some(waiter) if !waiter.blocked.is_leaving => self.enqueue(ticket),
+        match self.waiters.get_mut(&ticket) {
+            Some(waiter) if !waiter.blocked.is_leaving => {
+                self.queues.extend(std::mem::take(&mut waiter.vacated));
+            }
             Some(_) | None => self.finish(ticket, Signal::Woken),
         }
+    }
+
+    /// The next keys of a stream that a program has to show to their waiters. New waiters take turns.
+    fn take_due(&mut self, number: u64) -> Vec<CacheKey> {
+        let Some(stream) = self.streams.get_mut(&number) else {
+            return Vec::new();
+        };
+        while stream.due.len() < MAX_DUE_KEYS
+            && let Some((ticket, shown)) = stream.fresh.pop_front()
+        {
+            let waiter = self.waiters.get(&ticket);
+            let rest = waiter
+                .and_then(|it| it.blocked.keys.get(shown..))
+                .unwrap_or_default();
+            let keys = rest.iter().take(MAX_DUE_KEYS);
+            stream.due.extend(keys.map(|(key, _)| key.clone()));
+            if rest.len() > MAX_DUE_KEYS {
+                stream.fresh.push_back((ticket, shown + MAX_DUE_KEYS));
+            }
+        }
+        let due = std::iter::from_fn(|| stream.due.pop_first());
+        due.take(MAX_DUE_KEYS).collect()
     }
 
     fn open(
@@ -253,6 +293,7 @@ impl BlockedTable {
             tickets: HashMap::new(),
             signals,
             due: BTreeSet::new(),
+            fresh: VecDeque::new(),
             has_due: Arc::clone(&has_due),
         };
         self.last_stream += 1;
@@ -286,8 +327,6 @@ pub struct Claim {
     ticket: Option<Ticket>,
     /// See [`Blocked::code`].
     pub code: Bytes,
-    /// See [`Blocked::cohort`].
-    pub cohort: Bytes,
     /// Once its command has run: the reply, and whether the command may have written.
     reply: Option<(Bytes, bool)>,
 }
@@ -389,16 +428,21 @@ impl ShardHome {
         !self.blocked.lock().waiters.is_empty()
     }
 
-    /// Claims the longest waiter of the key's first cohort after `passed`.
+    /// The key's first cohort after `passed`.
     #[must_use]
-    pub fn claim(self: &Arc<Self>, key: &CacheKey, passed: Option<&Bytes>) -> Option<Claim> {
+    pub fn next_cohort(&self, key: &CacheKey, passed: Option<&Bytes>) -> Option<Bytes> {
+        self.blocked.lock().next_cohort(key, passed)
+    }
+
+    /// Claims the longest waiter of a key's cohort.
+    #[must_use]
+    pub fn claim(self: &Arc<Self>, key: &CacheKey, cohort: &Bytes) -> Option<Claim> {
         let mut table = self.blocked.lock();
-        let (ticket, blocked) = table.claim(key, passed)?;
+        let (ticket, blocked) = table.claim(key, cohort)?;
         Some(Claim {
             home: Arc::clone(self),
             ticket: Some(ticket),
             code: blocked.code.clone(),
-            cohort: blocked.cohort.clone(),
             reply: None,
         })
     }
@@ -436,7 +480,7 @@ impl ShardHome {
     /// A key has changed, and no program has served its waiters.
     pub fn mark_due(&self, key: &CacheKey) {
         let mut table = self.blocked.lock();
-        if !table.queues.contains_key(key) {
+        if table.next_cohort(key, None).is_none() {
             return;
         }
         for stream in table.streams.values_mut() {
@@ -481,7 +525,7 @@ impl BlockedStream {
     /// Waits for keys that a program has to show to their waiters, and returns them in ascending order.
     pub async fn next_due(&self) -> Vec<CacheKey> {
         loop {
-            let keys = self.take_due();
+            let keys = self.home.blocked.lock().take_due(self.number);
             if !keys.is_empty() {
                 return keys;
             }
@@ -489,21 +533,14 @@ impl BlockedStream {
         }
     }
 
-    fn take_due(&self) -> Vec<CacheKey> {
-        let table = &mut *self.home.blocked.lock();
-        let Some(stream) = table.streams.get_mut(&self.number) else {
-            return Vec::new();
-        };
-        let due = std::iter::from_fn(|| stream.due.pop_first());
-        due.take(MAX_DUE_KEYS).collect()
-    }
-
     /// That program has failed, so the waiters of these keys try by themselves.
     pub fn wake(&self, keys: &[CacheKey]) {
         let mut table = self.home.blocked.lock();
         for key in keys {
-            while let Some(ticket) = table.claim(key, None).map(|(ticket, _)| ticket) {
-                table.finish(ticket, Signal::Woken);
+            while let Some(cohort) = table.next_cohort(key, None) {
+                if let Some((ticket, _)) = table.claim(key, &cohort) {
+                    table.finish(ticket, Signal::Woken);
+                }
             }
         }
     }
@@ -526,6 +563,7 @@ mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
+    use crate::process::memory::{Memory, PermitKind};
 
     const NAMESPACE: NamespaceId = NamespaceId(1);
 
@@ -541,16 +579,20 @@ mod tests {
                 slot: SlotId(u64::MAX - id),
                 sequence: 1,
             },
-            keys: vec![key()],
+            keys: vec![(key(), cohort.into())],
             code: Bytes::new(),
-            cohort: cohort.into(),
+            permit: Memory::using(0)
+                .buffers()
+                .permit(PermitKind::SmallWaiters, 1)
+                .ok(),
             since: Instant::now() + Duration::from_secs(3_600 * id),
             is_leaving,
         }
     }
 
     fn claim(table: &mut BlockedTable, passed: Option<&'static str>) -> Option<(Ticket, u64)> {
-        let claimed = table.claim(&key(), passed.map(Bytes::from).as_ref());
+        let cohort = table.next_cohort(&key(), passed.map(Bytes::from).as_ref())?;
+        let claimed = table.claim(&key(), &cohort);
         claimed.map(|(ticket, blocked)| (ticket, blocked.id))
     }
 
@@ -565,6 +607,59 @@ mod tests {
         table.put_back(ticket);
         let ids = [Some("a"), None, None, None].map(|it| claim(&mut table, it).map(|it| it.1));
         assert_eq!((first, ids), (2, [Some(1), Some(2), Some(3), None]));
+    }
+
+    #[test]
+    fn a_claimed_waiter_is_passed_over_at_its_other_keys_and_gets_its_places_back() {
+        let (mut table, cohort) = (BlockedTable::default(), Bytes::from("a"));
+        let (stream, _, _signals) = table.open(NAMESPACE);
+        let other = CacheKey::new(NAMESPACE, b"other").unwrap();
+        for id in [1, 2] {
+            let mut blocked = blocked(id, "a", false);
+            blocked.keys.push((other.clone(), cohort.clone()));
+            table.add(stream, blocked, || ProgramStatus::New);
+        }
+        let (first, _) = claim(&mut table, None).unwrap();
+        assert_eq!(table.claim(&other, &cohort).unwrap().1.id, 2);
+        table.put_back(first);
+        assert_eq!(table.claim(&other, &cohort).unwrap().1.id, 1);
+        assert!(claim(&mut table, None).is_none());
+    }
+
+    #[test]
+    fn all_keys_of_a_new_waiter_come_due_and_hold_up_no_later_waiter() {
+        let (mut table, mut large) = (BlockedTable::default(), blocked(1, "a", false));
+        let (stream, _, _signals) = table.open(NAMESPACE);
+        let name = |nth: usize| CacheKey::new(NAMESPACE, format!("z{nth}").as_bytes()).unwrap();
+        large.keys = (0..3 * MAX_DUE_KEYS)
+            .map(|nth| (name(nth), Bytes::new()))
+            .collect();
+        for blocked in [large, blocked(2, "a", false)] {
+            table.add(stream, blocked, || ProgramStatus::New);
+        }
+        let due = [(); 5].map(|()| table.take_due(stream));
+        assert!(due[1].contains(&key()) && due[4].is_empty());
+        assert_eq!(
+            BTreeSet::from_iter(due.concat()).len(),
+            3 * MAX_DUE_KEYS + 1
+        );
+    }
+
+    #[test]
+    fn a_waiter_without_a_permit_is_refused_unless_it_leaves_or_has_been_served() {
+        let done = ProgramStatus::Done(CacheValue::new(b"job").unwrap());
+        for (is_leaving, status, expected) in [
+            (false, ProgramStatus::New, Signal::Refused(1)),
+            (true, ProgramStatus::New, Signal::Woken(1)),
+            (false, done, Signal::Served(1, Some("job".into()))),
+        ] {
+            let (mut table, mut blocked) = (BlockedTable::default(), blocked(1, "a", is_leaving));
+            let (stream, _, mut signals) = table.open(NAMESPACE);
+            blocked.permit = None;
+            table.add(stream, blocked, || status);
+            assert_eq!(signals.try_recv(), Ok(expected));
+            assert!(table.waiters.is_empty() && table.queues.is_empty());
+        }
     }
 
     #[test]

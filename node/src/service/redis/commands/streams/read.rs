@@ -6,10 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use lockstep_model::cache::{
-    collection::stream::{ALL_IDS, Group, Stream, StreamEdit, StreamId},
-    id::Kind,
-};
+use lockstep_model::cache::collection::stream::{ALL_IDS, Group, Stream, StreamEdit, StreamId};
 
 use super::{
     Yield, array, entry_reply, find_group, id_reply, load, no_key_or_group, now, parse_id,
@@ -18,8 +15,9 @@ use super::{
 use crate::service::redis::{
     commands::{
         elements::{ReplyBuilder, directed},
-        pops::Wait,
-        split, word,
+        split,
+        wait::{Awaited, Wait},
+        word,
     },
     number,
     reply::{Error, FRAME_BYTES, Outcome, Reply, quote},
@@ -91,8 +89,6 @@ struct Request<'a> {
     block: Option<Duration>,
     /// The names of the group and of its consumer.
     member: Option<[&'a [u8]; 2]>,
-    /// See [`Wait::cohort`]: the group, or else all keys and ids.
-    cohort: &'a [Bytes],
     skips_pending: bool,
 }
 
@@ -117,9 +113,6 @@ impl<'a> Request<'a> {
                 }
                 ("streams", [_, ..]) if rest.len().is_multiple_of(2) => {
                     (request.keys, request.ids) = rest.split_at(rest.len() / 2);
-                    if !has_group {
-                        request.cohort = rest;
-                    }
                     rest
                 }
                 ("streams", [_, ..]) => {
@@ -136,7 +129,6 @@ impl<'a> Request<'a> {
                 ("group", [_, _, ..]) if !has_group => return Err(only_for_groups("GROUP")),
                 ("group", [group, consumer, rest @ ..]) => {
                     request.member = Some([&group[..], &consumer[..]]);
-                    request.cohort = std::slice::from_ref(group);
                     rest
                 }
                 ("noack", _) if !has_group => return Err(only_for_groups("NOACK")),
@@ -209,10 +201,11 @@ pub(in crate::service::redis::commands) fn wait<'a>(
     let wait = Request::parse(args, has_group).map(|request| {
         request.block.map(|timeout| Wait {
             keys: request.keys,
-            kind: Kind::Stream,
+            awaited: match request.member {
+                Some([group, _]) => Awaited::Undelivered(group),
+                None => Awaited::EntriesAfter(request.ids),
+            },
             timeout: (!timeout.is_zero()).then_some(timeout),
-            cohort: request.cohort,
-            needs_key: has_group,
         })
     });
     wait.transpose()
@@ -231,9 +224,13 @@ pub(crate) fn open_positions<'a>(command: &str, args: &'a [Bytes]) -> Vec<(&'a B
 
 pub(super) fn xread(store: &mut Store<'_>, args: &[Bytes], has_group: bool) -> Outcome {
     let request = Request::parse(args, has_group)?;
-    store.visit(request.keys.len())?;
+    // They are looked up in each key.
+    let names = request
+        .member
+        .map_or(0, |[group, consumer]| group.len() + consumer.len());
     let mut positions = Vec::with_capacity(request.keys.len());
     for (key, id) in request.keys.iter().zip(request.ids) {
+        store.visit_bytes(names)?;
         positions.push(request.position(store, key, id)?);
     }
     let (mut builder, mut found) = (ReplyBuilder::default(), Vec::new());
