@@ -12,7 +12,7 @@ use crate::{
     crash_image, damage,
     os::{self, HostId, ProcessId},
     outages,
-    plan::{LockShards, Plan},
+    plan::{LockShards, MEMORY_BYTES, Plan},
     report,
 };
 
@@ -73,7 +73,7 @@ impl Node {
             snapshot_entries: Some(plan.snapshot_entries),
             ..Flags::default()
         };
-        Self::with_flags(host, flags)
+        Self::with_flags(host, flags, plan.memory_bytes())
     }
 
     /// A cluster of its own, on the spare host.
@@ -84,10 +84,10 @@ impl Node {
             replication_factor: Some(1),
             ..Flags::default()
         };
-        Self::with_flags(HostId::SPARE, flags)
+        Self::with_flags(HostId::SPARE, flags, MEMORY_BYTES)
     }
 
-    fn with_flags(host: HostId, flags: Flags) -> anyhow::Result<Self> {
+    fn with_flags(host: HostId, flags: Flags, memory: u64) -> anyhow::Result<Self> {
         let address = |port: u16| Some(format!("{}:{port}", host.ip()));
         let mut config = config::load(&Flags {
             name: Some(host.to_string()),
@@ -97,9 +97,9 @@ impl Node {
             sqs_listen: address(SQS_PORT),
             redis_listen: address(REDIS_PORT),
             insecure: Some(true),
-            memory_mib: Some(os::MEMORY_BYTES >> 20),
             ..flags
         })?;
+        config.memory = Some(memory);
         // At this rate the scrub never begins. What it reads depends on RocksDB's compactions.
         config.scrub_bytes_per_second = 1;
         Ok(Self {

@@ -335,7 +335,7 @@ impl<'a> Injector<'a> {
             }
             Fault::LowSpace => os::configure(host, |it| it.free_bytes = os::VOLUME_BYTES / 100),
             Fault::LowMemory => {
-                let used = os::MEMORY_BYTES / 100 * rng.random_range(55..98);
+                let used = self.plan.memory_bytes() / 100 * rng.random_range(80..=100);
                 os::configure(host, |it| it.used_memory = used);
             }
             Fault::Cut

@@ -8,6 +8,7 @@ mod calls;
 mod counters;
 mod drills;
 mod expiry;
+mod filling;
 mod hold_limits;
 mod jobs;
 mod late_deletions;
@@ -69,6 +70,7 @@ pub async fn start(kind: LoadKind, plan: &Plan) -> anyhow::Result<Box<dyn Load>>
         LoadKind::LateDeletions => Box::new(late_deletions::LateDeletions::start(plan).await?),
         LoadKind::AbandonedWrites => Box::new(abandoned_writes::AbandonedWrites::start(plan)),
         LoadKind::BlockedClients => Box::new(blocked_clients::BlockedClients::start(plan)),
+        LoadKind::Filling => Box::new(filling::Filling::start(plan)),
     })
 }
 
@@ -89,7 +91,8 @@ pub fn client_latency(kind: LoadKind) -> Duration {
         | LoadKind::Backup
         | LoadKind::LateDeletions
         | LoadKind::AbandonedWrites
-        | LoadKind::BlockedClients => Duration::ZERO,
+        | LoadKind::BlockedClients
+        | LoadKind::Filling => Duration::ZERO,
     }
 }
 

@@ -22,7 +22,7 @@ use std::{mem, thread, time::Duration};
 
 use self::{host::Process, kernel::Kernel, scheduler::State};
 pub use self::{
-    host::{Host, HostId, JournalWrite, MEMORY_BYTES, ProcessId, VOLUME_BYTES},
+    host::{Host, HostId, JournalWrite, ProcessId, VOLUME_BYTES},
     link::Link,
     stalls::{MAX_SLOW_TASKS, Stalls},
     switch::{set_counting, unsimulated},

@@ -17,6 +17,10 @@ use crate::{
 const FAULT_PHASE: Duration = Duration::from_secs(30);
 /// The same in a run that ends with lasting faults, so that it takes about as long as the others.
 const SHORT_FAULT_PHASE: Duration = Duration::from_secs(15);
+/// Each node's memory limit.
+pub const MEMORY_BYTES: u64 = 2 << 30;
+/// The same where [`LoadKind::Filling`] has to reach it. Real nodes need more, for what the simulation does not count.
+pub const SMALL_MEMORY_BYTES: u64 = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LoadKind {
@@ -38,6 +42,7 @@ pub enum LoadKind {
     LateDeletions,
     AbandonedWrites,
     BlockedClients,
+    Filling,
 }
 
 impl LoadKind {
@@ -50,6 +55,7 @@ impl LoadKind {
         Self::LateDeletions,
         Self::AbandonedWrites,
         Self::BlockedClients,
+        Self::Filling,
     ];
 }
 
@@ -198,6 +204,10 @@ fn add_rare(rng: &mut StdRng, loads: &mut [LoadKind], faults: &mut Vec<Fault>) {
     if rng.random_ratio(1, 4) {
         loads[0] = LoadKind::RARE[rng.random_range(0..LoadKind::RARE.len())];
     }
+    // Other loads are not made for its small nodes.
+    if loads[0] == LoadKind::Filling {
+        loads.fill(LoadKind::Filling);
+    }
     let is_routine = faults.iter().all(|fault| Fault::ROUTINE.contains(fault));
     if is_routine || rng.random() {
         return;
@@ -312,6 +322,13 @@ impl Plan {
             plan.fault_phase = SHORT_FAULT_PHASE;
         }
         plan
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        match self.loads.contains(&LoadKind::Filling) {
+            true => SMALL_MEMORY_BYTES,
+            false => MEMORY_BYTES,
+        }
     }
 
     pub fn has_any(&self, faults: &[Fault]) -> bool {

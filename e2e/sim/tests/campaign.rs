@@ -101,6 +101,16 @@ fn a_replica_that_diverges_is_found() {
 }
 
 #[test]
+fn nodes_are_filled_and_emptied_through_changes_of_leader() {
+    let filled = simulate(
+        "--seed=1 --loads=filling --faults=handover --fault-seconds=30 --log=info",
+        &[],
+    );
+    assert_eq!(filled.code, Some(0), "{}", filled.text);
+    assert!(filled.log.contains("memory is low") && filled.log.contains("there is memory again"));
+}
+
+#[test]
 fn a_seed_repeats_although_its_restarts_cause_compactions() {
     let repeated = simulate("--seed=70002 --loads=locks --lock-shards=all --twice", &[]);
     assert_eq!(repeated.code, Some(0), "{}", repeated.text);

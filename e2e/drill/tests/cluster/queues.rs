@@ -439,7 +439,7 @@ async fn a_backlog_keeps_its_keys_and_their_order_through_kills() -> anyhow::Res
             ..pb::PeekQueueRequest::default()
         };
         let oldest = client.peek_queue(peek).await?.into_inner().messages.pop();
-        let key = oldest.and_then(|it| it.message).map(|it| it.key);
+        let key = oldest.and_then(|it| it.peeked?.message).map(|it| it.key);
         ensure!(key.as_deref() == Some("blocked"), "{key:?}");
         let got = drain(&mut client, "orders").await?;
         let wrong = got

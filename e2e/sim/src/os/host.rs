@@ -4,8 +4,6 @@ use std::{collections::BTreeMap, ffi::c_int, fmt, net::Ipv4Addr, path::PathBuf, 
 
 /// The size of each host's volume.
 pub const VOLUME_BYTES: u64 = 16 << 30;
-/// Each host's memory.
-pub const MEMORY_BYTES: u64 = 2 << 30;
 
 /// The clients' host, or from 1 on a node's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +41,7 @@ pub struct Host {
     /// A sync of the journal takes from half of this to all of it. None: syncs hang.
     pub sync_time: Option<Duration>,
     pub free_bytes: u64,
+    /// What its process has resident. That only blows a node's fuse.
     pub used_memory: u64,
 }
 
@@ -53,7 +52,7 @@ impl Host {
         unix_time: Duration::from_secs(1_800_000_000),
         sync_time: Some(Duration::from_millis(1)),
         free_bytes: VOLUME_BYTES / 2,
-        used_memory: 64 << 20,
+        used_memory: 8 << 20,
     };
 }
 
