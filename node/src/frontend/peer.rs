@@ -13,7 +13,7 @@ mod replicate;
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _, stream::BoxStream};
+use futures::{Stream, StreamExt as _};
 use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, cache::id::NamespaceId};
 use lockstep_proto::raft::v2::{self as pb, peer_service_server::PeerService};
 use tokio_stream::wrappers::ReceiverStream;

@@ -88,7 +88,7 @@ async fn a_small_charge_gives_way_to_messages_only_if_it_holds_up_others() {
 
 #[tokio::test(start_paused = true)]
 async fn messages_borrow_spare_memory_and_leave_room_for_answers() {
-    assert_eq!(reserve_all(&pool(100 * MIB, 20 * MIB)).len(), 74);
+    assert_eq!(reserve_all(&pool(100 * MIB, 20 * MIB)).len(), 37);
     let buffers = pool(100 * MIB, 86 * MIB);
     let held = reserve_all(&buffers);
     assert_eq!(held.len(), 9);
@@ -98,7 +98,7 @@ async fn messages_borrow_spare_memory_and_leave_room_for_answers() {
 
 #[tokio::test(start_paused = true)]
 async fn messages_wait_in_order_but_not_for_ever() {
-    let buffers = pool(100 * MIB, 86 * MIB);
+    let buffers = pool(100 * MIB, 84 * MIB);
     let mut held = reserve_all(&buffers);
     let mut waiting = Box::pin(buffers.reserve(MIB));
     assert!((&mut waiting).now_or_never().is_none());
