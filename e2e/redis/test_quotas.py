@@ -64,7 +64,7 @@ def publish(call: Call, queue: str, *messages: dict[str, Any]) -> Any:
 
 
 def delayed(count: int) -> list[dict[str, Any]]:
-    """Messages that count for about 800 bytes of memory each."""
+    """Messages that count for about 400 bytes of memory each."""
     return [{"key": f"{nth:0250}", "delayMs": 86_400_000} for nth in range(count)]
 
 
@@ -159,7 +159,7 @@ def test_a_quota_counts_the_shards_of_all_nodes(tmp_path: Path) -> None:
         cluster.ctl("cache", "ns", "create", "shop.flags")
         assert all("stored" in result for result in publish(calls[0], "shop.later", *delayed(3_000))["results"])
         # Less than they count for in all, and more than one node holds.
-        least = 3_000 * 500
+        least = 3_000 * 300
 
         def is_refused(call: Call) -> bool:
             puts = (call("cache.v1.CacheService/Put", namespace="shop.flags", key=key) for key in ("YQ==", "Yg=="))

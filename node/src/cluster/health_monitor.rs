@@ -199,7 +199,9 @@ impl Monitor {
             let voters = self.router.directory().replicas(replica.shard);
             let others = voters.iter().filter(|it| verdict.reachable.contains(it));
             let others: Vec<_> = others.map(room_of).collect();
-            replica.voters_room.update(voters.len(), &others);
+            replica
+                .voters_room
+                .update(voters.len(), &others, self.memory.stored());
         }
     }
 }

@@ -31,6 +31,12 @@ impl Headroom {
         }
     }
 
+    /// What is left after so many more bytes.
+    #[must_use]
+    pub const fn less(self, bytes: u64) -> Self {
+        Self::new(bytes, self.soft, self.hard)
+    }
+
     /// Bytes that are left to small users alone.
     const fn margin(self) -> u64 {
         self.hard.saturating_sub(self.soft)
@@ -67,7 +73,7 @@ impl Headroom {
     /// growing when this refuses it, and so never takes the node to that limit.
     #[must_use]
     pub const fn looking_ahead(self) -> Self {
-        Self::new(self.margin() / 2, self.soft, self.hard)
+        self.less(self.margin() / 2)
     }
 }
 

@@ -33,7 +33,7 @@ pub use self::{
     permit::{Allowance, Permit, PermitKind},
     tenants::{QuotaUse, TenantBytes},
     users::{MemoryUser, NamedUser, ShardSizes, Users},
-    watch::{Holdings, watch},
+    watch::{Holdings, StateSize, watch},
 };
 use super::headroom::Headroom;
 
@@ -72,7 +72,7 @@ impl Memory {
             ..Self::default()
         };
         memory.read_limit();
-        memory.learn_resident(host::resident().unwrap_or(0));
+        memory.learn_resident(host::resident().unwrap_or(0), false);
         memory
     }
 
@@ -106,10 +106,16 @@ impl Memory {
         self.resident.load(Relaxed)
     }
 
-    /// What counts against the state's limits: the state, admitted writes, and what clients hold beyond their shares.
+    /// The state, with the writes that are admitted.
+    #[must_use]
+    pub fn stored(&self) -> u64 {
+        self.state.load(Relaxed) + self.claims.bytes()
+    }
+
+    /// What counts against the state's limits: that, and what clients hold beyond their shares.
     #[must_use]
     pub fn counted(&self) -> u64 {
-        self.state.load(Relaxed) + self.claims.bytes() + self.permits.excess(&self.budgets())
+        self.stored() + self.permits.excess(&self.budgets())
     }
 
     /// What the state may still take. A blown fuse leaves little, and that only to small users.
@@ -212,14 +218,15 @@ impl Memory {
     }
 
     /// While the fuse stays blown, its limit only falls: what is deleted leaves gaps that other values may not fit into.
-    fn learn_resident(&self, resident: u64) {
+    /// That holds only if the state `was_loaded` at the last look, since what is still being loaded is not counted yet.
+    fn learn_resident(&self, resident: u64, was_loaded: bool) {
         self.resident.store(resident, Relaxed);
         let fused = (resident > self.budgets().fuse).then(|| {
             let left = self.limit().saturating_sub(resident);
             let limit = (self.counted() + left / FUSE_PARTS).max(1);
             match self.fused_limit.load(Relaxed) {
-                0 => limit,
-                before => before.min(limit),
+                before @ 1.. if was_loaded => before.min(limit),
+                _ => limit,
             }
         });
         self.fused_limit.store(fused.unwrap_or(0), Relaxed);

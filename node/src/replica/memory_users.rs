@@ -19,7 +19,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use super::Replica;
 use crate::process::{
     headroom::Headroom,
-    memory::{Memory, MemoryUser, ShardSizes, Users},
+    memory::{Memory, MemoryUser, ShardSizes, StateSize, Users},
 };
 
 /// The measuring of memory must go on while a shard applies a huge entry, so it waits no longer for one.
@@ -59,12 +59,12 @@ fn disk_by_user(shard: &Shard) -> impl Iterator<Item = (MemoryUser, u64)> {
 }
 
 impl StateMeter {
-    /// The logical size of these replicas' states, in bytes.
-    pub fn total(&mut self, replicas: &[Arc<Replica>]) -> u64 {
-        let before = std::mem::take(&mut self.totals);
-        for replica in replicas {
+    /// The logical size of these replicas' states. Unless it is to `read_all`, it leaves out those that Raft shows as unchanged.
+    pub fn total(&mut self, replicas: &[Arc<Replica>], read_all: bool) -> StateSize {
+        let (before, mut is_current) = (std::mem::take(&mut self.totals), true);
+        for replica in replicas.iter().filter(|it| it.shard != ShardId::META) {
             let (applied, known) = (replica.applied_index(), before.get(&replica.shard).copied());
-            let unchanged = known.filter(|(at, _)| *at == applied);
+            let unchanged = known.filter(|(at, _)| *at == applied && !read_all);
             let total = unchanged.or_else(|| {
                 let bytes = replica.read_data(|shard| {
                     let users: u64 = memory_by_user(shard).map(|(_, bytes)| bytes).sum();
@@ -72,10 +72,12 @@ impl StateMeter {
                 });
                 Some((applied, bytes?))
             });
+            is_current &= total.is_some();
             self.totals
                 .extend(total.or(known).map(|it| (replica.shard, it)));
         }
-        self.totals.values().map(|(_, bytes)| bytes).sum()
+        let bytes = self.totals.values().map(|(_, bytes)| bytes).sum();
+        StateSize { bytes, is_current }
     }
 
     /// The users of these replicas.
@@ -91,7 +93,8 @@ impl StateMeter {
             self.shards.insert(replica.shard, sizes);
         }
         let meta = replicas.iter().find(|it| it.shard == ShardId::META);
-        memory.tally(&self.shards, |user| meta?.name_of(user))
+        let is_short = replicas.iter().any(|it| it.room().memory.is_short());
+        memory.tally(&self.shards, is_short, |user| meta?.name_of(user))
     }
 
     fn read(&mut self, id: ShardId, shard: &Shard, sizes: &mut ShardSizes) {

@@ -24,6 +24,8 @@ const SNAPSHOT_EXPANSION: u64 = 4;
 const MAX_UNAPPLIED_BYTES: u64 = 32 << 20;
 /// The same while memory is short, when all shards together may have less than that to spare.
 const MAX_UNAPPLIED_BYTES_WHEN_SHORT: u64 = 4 << 20;
+/// A voter's report is at most so many updates old.
+const REPORT_AGE: usize = 4;
 const BEHIND: &str = "the follower has to apply its committed entries first";
 const EXHAUSTED: &str =
     "the follower's memory is used up: give that node more memory, or raise its memory_mib";
@@ -100,11 +102,14 @@ struct OtherVoters {
     have_ample_memory: bool,
     have_ample_disks: bool,
     are_not_exhausted: bool,
+    /// What this node stored at the latest updates, the newest first.
+    stored: [u64; REPORT_AGE],
 }
 
 impl VotersRoom {
-    /// Takes in the room of each other voter that answers. `voters` counts all, this node included.
-    pub fn update(&self, voters: usize, others: &[Room]) {
+    /// Takes in the room of each other voter that answers. `voters` counts all, this node included, which has
+    /// [`stored`](Memory::stored) so many bytes.
+    pub fn update(&self, voters: usize, others: &[Room], stored: u64) {
         let majority = voters / 2 + 1;
         let count = |has: fn(&Room) -> bool| others.iter().filter(|it| has(it)).count();
         let needed = |of: fn(&Room) -> Headroom| {
@@ -114,7 +119,16 @@ impl VotersRoom {
             last.copied().unwrap_or(Headroom::UNKNOWN)
         };
         let (exhausted, sound) = (count(|it| it.is_exhausted), count(|it| !it.is_exhausted));
-        *self.0.write() = OtherVoters {
+        let mut known = self.0.write();
+        let [earlier @ .., _] = known.stored;
+        let mut recent = [stored; REPORT_AGE];
+        recent
+            .iter_mut()
+            .skip(1)
+            .zip(earlier)
+            .for_each(|(to, from)| *to = from);
+        *known = OtherVoters {
+            stored: recent,
             room: Room {
                 memory: needed(|it| it.memory),
                 disk: needed(|it| it.disk),
@@ -128,20 +142,21 @@ impl VotersRoom {
 
     /// The room of the shard if this node leads it. Where the others have plenty, its own counts only if a write could end
     /// it: as a follower it would store the same, so refusing until it has handed over would gain nothing.
-    fn with(&self, own: Room, is_disk_full: bool) -> Room {
+    fn with(&self, own: Room, stored: u64, is_disk_full: bool) -> Room {
         let others = *self.0.read();
-        let least = |own: Headroom, others: Headroom, is_needless: bool| match is_needless {
-            true => others,
-            false => own.min(others),
-        };
-        let spares_memory = others.have_ample_memory && !own.is_exhausted;
+        // They store the same, but their reports do not show the latest writes yet. A few of those can be huge.
+        let unreported = stored.saturating_sub(others.stored.into_iter().min().unwrap_or(0));
+        let expected = others.room.memory.less(unreported);
+        let spares_memory = others.have_ample_memory && !expected.is_short() && !own.is_exhausted;
         Room {
-            memory: least(own.memory, others.room.memory, spares_memory),
-            disk: least(
-                own.disk,
-                others.room.disk,
-                others.have_ample_disks && !is_disk_full,
-            ),
+            memory: match spares_memory {
+                true => expected,
+                false => own.memory.min(others.room.memory),
+            },
+            disk: match others.have_ample_disks && !is_disk_full {
+                true => others.room.disk,
+                false => own.disk.min(others.room.disk),
+            },
             is_exhausted: own.is_exhausted || others.room.is_exhausted,
         }
     }
@@ -151,9 +166,9 @@ impl Replica {
     /// The room by which this replica accepts growth while it leads.
     #[must_use]
     pub fn room(&self) -> Room {
-        let own = Room::of(&self.space, &self.memory);
-        self.voters_room
-            .with(own, self.space.level() == Level::Full)
+        let (own, stored) = (Room::of(&self.space, &self.memory), self.memory.stored());
+        let is_disk_full = self.space.level() == Level::Full;
+        self.voters_room.with(own, stored, is_disk_full)
     }
 
     /// This node's memory.
@@ -215,13 +230,13 @@ mod tests {
 
     fn voters(count: usize, others: &[u64]) -> VotersRoom {
         let (voters, others) = (VotersRoom::default(), others.iter().copied().map(using));
-        voters.update(count, &others.collect::<Vec<_>>());
+        voters.update(count, &others.collect::<Vec<_>>(), 0);
         voters
     }
 
     #[test]
     fn a_shard_has_the_room_of_its_best_majority() {
-        let room = |count, own, others: &[u64]| voters(count, others).with(using(own), false);
+        let room = |count, own, others: &[u64]| voters(count, others).with(using(own), 0, false);
         assert_eq!(
             room(3, 85, &[10, 20]),
             using(10),
@@ -235,6 +250,17 @@ mod tests {
         assert_eq!(room(5, 85, &[95, 10, 20, 30]), using(20));
         assert_eq!(room(5, 10, &[95, 85, 10, 88]), using(85));
         assert_eq!(room(1, 70, &[]), using(70));
+    }
+
+    #[test]
+    fn writes_that_the_voters_have_not_reported_yet_count_for_them() {
+        let voters = voters(3, &[10, 10]);
+        let memory = |stored| voters.with(using(10 + stored), stored, false).memory;
+        assert_eq!([30, 75].map(memory), [using(40).memory, using(85).memory]);
+        for _ in 0..REPORT_AGE {
+            voters.update(3, &[using(10), using(10)], 75);
+        }
+        assert_eq!(memory(75), using(10).memory, "they hold other shards");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     cluster::tenants,
-    process::memory::{self, Holdings, Users},
+    process::memory::{self, Holdings, StateSize, Users},
     replica::{cache_values, memory_users::StateMeter},
     service::context::NodeContext,
 };
@@ -21,16 +21,20 @@ struct NodeHoldings {
 }
 
 impl Holdings for NodeHoldings {
-    fn state(&mut self) -> u64 {
-        self.meter.total(&self.node.replicas())
+    fn is_loaded(&self) -> bool {
+        self.node.is_opened()
+    }
+
+    fn state(&mut self, read_all: bool) -> StateSize {
+        self.meter.total(&self.node.replicas(), read_all)
     }
 
     fn users(&mut self) -> Users {
         self.meter.users(&self.node.replicas(), &self.node.memory)
     }
 
-    fn is_disk_ample(&self) -> bool {
-        self.node.storage.space().headroom().is_ample()
+    fn has_ample_room(&self) -> bool {
+        self.node.replicas().iter().all(|it| it.room().is_ample())
     }
 
     fn fit_copies(&mut self, room: u64) -> u64 {

@@ -219,7 +219,8 @@ impl Block {
     const fn size(&self) -> u64 {
         match self.bytes.len() {
             0 => 0,
-            len => BLOCK_BYTES + len as u64,
+            // An eighth is lost to the allocator's size classes.
+            len => BLOCK_BYTES + (len + len / 8) as u64,
         }
     }
 

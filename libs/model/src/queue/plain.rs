@@ -86,16 +86,9 @@ impl Queues {
         let (id, sequence) = at;
         self.index.keys.set_leased(at, key, is_leased);
         self.index.count_bytes(id.queue, KEY_ENTRY_BYTES, is_leased);
+        // One that comes back waits for the next round, or a consumer that keeps giving it back would get no other.
         if is_leased {
             self.partition(id).plain_round.left.remove(sequence.0);
-            return;
-        }
-        // It gets its turn back. But in a limited queue failed messages come here too, and would take every turn.
-        if let Some((first, true)) = self
-            .first_plain(id, key)
-            .filter(|_| !self.is_limited(id.queue))
-        {
-            self.partition(id).plain_round.left.insert(first.0);
         }
     }
 

@@ -101,7 +101,8 @@ impl Queues {
     fn lift_failed(&mut self, at: MessageAt, tries: u32) -> Option<Lifted> {
         self.partition(at.0).totals.failed += 1;
         self.failures.suspects.remove(&at);
-        if !self.admits_failure(at.0.queue, self.rows.len()) && !self.rows.contains_key(&at) {
+        let has_row = self.rows.contains_key(&at);
+        if !self.admits_failure(at.0.queue, self.rows.len()) && !has_row && !self.must_unblock(at) {
             self.give_back(at);
             return None;
         }

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use super::{
     Definition, Known, MAX_IDS, MAX_ROWS, QueueReply, Queues,
     ballast::{ENTRY_BYTES, KEY_ENTRY_BYTES, REDRIVABLE_BYTES},
-    id::{PartitionId, PartitionNumber, QueueId},
+    id::{PartitionId, PartitionNumber, QueueId, Sequence},
     partition::Partition,
-    row::Row,
+    row::{MessageAt, Row},
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, sections},
@@ -26,6 +26,8 @@ const ROW_LIMITS_SECTION: u8 = 120;
 pub const MAX_LIMITED_QUEUES: usize = 100_000;
 /// A partition of such a queue leases no message while it has so many leases: a quarter of a MiB, and enough to drain it.
 pub const MAX_LIMITED_LEASES: u64 = 1_024;
+/// With so many rows, it gives none even to a failed message that holds up others of its key. They take half a MiB.
+const MAX_LIMITED_ROWS: usize = 1_024;
 
 /// Memory of a row in its chunk, in bytes.
 const ROW_BYTES: u64 = 52;
@@ -136,6 +138,17 @@ impl Queues {
     /// True if a failed delivery may add one to the shard's `present` rows or suspects.
     pub(super) fn admits_failure(&self, queue: QueueId, present: usize) -> bool {
         !self.is_limited(queue) && !self.exceeds_shared(present + 1, MAX_ROWS)
+    }
+
+    /// True if a failed plain message gets a row although its queue is limited. Without one it could never be given up, and
+    /// the later messages of its key, which may be what fills the node, would wait for ever.
+    pub(super) fn must_unblock(&self, at: MessageAt) -> bool {
+        let next = self
+            .hashes
+            .get(at)
+            .and_then(|key| self.index.keys.next(at, key));
+        let mut rows = self.rows.keys_from((at.0, Sequence(0)));
+        next.is_some() && rows.nth(MAX_LIMITED_ROWS - 1).is_none()
     }
 
     /// True if a partition may lease another message.

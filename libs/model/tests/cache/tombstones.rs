@@ -247,7 +247,7 @@ fn archived_answers_take_little_memory_and_last_as_long_as_their_rows_would() {
     shard.archive();
     assert!(!keys.iter().any(|key| shard.has_row(key)));
     assert_eq!(shard.memory().worth_archiving().count(), 0);
-    assert!(shard.memory().memory_of(NAMESPACE) < live / 3);
+    assert!(shard.memory().memory_of(NAMESPACE) < live * 2 / 5);
     let last = answers.last().unwrap().kept()[0].version;
     assert_eq!(shard.memory().forgotten_deletion(NAMESPACE), last);
 

@@ -129,13 +129,8 @@ fn fixed_costs() {
 #[test]
 fn messages() {
     let mut table = Table::new();
-    // The place of a plain message takes more if its log entry follows others after a while, and less in a batch.
-    let plain = Band { most: 145, ..USUAL };
-    for (shape, band, count, delay) in [
-        ("plain", plain, 20_000, 0),
-        ("delayed", USUAL, 4_000, 3_600_000),
-    ] {
-        table.check(&format!("messages, {shape}"), band, |world| {
+    for (shape, count, delay) in [("plain", 20_000, 0), ("delayed", 4_000, 3_600_000)] {
+        table.check(&format!("messages, {shape}"), USUAL, |world| {
             let partition = define(world, 1, 1)[0];
             publish(world, partition, count, delay);
         });

@@ -167,7 +167,6 @@ impl Part {
     fn give_back(&mut self, sequence: Sequence) {
         let message = self.get(sequence);
         message.stand = Stand::Ready;
-        self.round.insert(sequence);
         self.trim_round();
     }
 

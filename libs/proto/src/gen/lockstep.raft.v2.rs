@@ -714,7 +714,7 @@ pub struct CacheWaiter {
 pub struct CacheWaiterCommand {
     #[prost(bytes = "bytes", tag = "1")]
     pub code: ::prost::bytes::Bytes,
-    /// If one waiter finds nothing in a key, neither would the others of the same cohort.
+    /// A list with one cohort for each key, or one for all. If a waiter finds nothing in a key, neither would the others of its cohort.
     #[prost(bytes = "bytes", tag = "2")]
     pub cohort: ::prost::bytes::Bytes,
     /// With `sequence`, the id under which its reply is stored, as for a `CacheProgram`.

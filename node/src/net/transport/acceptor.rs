@@ -45,6 +45,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// What an idle connection takes, about.
 const CONNECTION_BYTES: usize = 32 << 10;
+/// The same on the Redis port, where it has no buffers.
+const REDIS_CONNECTION_BYTES: usize = 12 << 10;
 /// Silence after which TCP probes a connection, as in Redis. HTTP's own checks come sooner.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
@@ -92,6 +94,8 @@ struct Present {
     count: usize,
     /// For them all; none if memory does not bound them.
     permit: Option<Permit>,
+    /// What each counts for.
+    bytes_each: usize,
     arrivals: u64,
     /// Those that may be told to close, longest silent first.
     silent: BTreeMap<Place, Arc<Order>>,
@@ -105,7 +109,7 @@ impl Present {
     fn set_count(&mut self, count: usize, listener: &'static str) {
         self.count = count;
         if let Some(permit) = &mut self.permit {
-            permit.resize_anyway(count * CONNECTION_BYTES);
+            permit.resize_anyway(count * self.bytes_each);
         }
         metrics::get().connections.present(listener, count);
     }
@@ -135,7 +139,8 @@ impl Room {
     pub(super) fn enter(&self, order: &Arc<Order>) -> Option<Place> {
         let mut present = self.present.lock();
         let count = present.count + 1;
-        let lacks_memory = |it: &mut Permit| it.resize(count * CONNECTION_BYTES).is_err();
+        let bytes = count * present.bytes_each;
+        let lacks_memory = |it: &mut Permit| it.resize(bytes).is_err();
         let is_full = count > self.most || present.permit.as_mut().is_some_and(lacks_memory);
         if is_full {
             self.say_full();
@@ -213,7 +218,13 @@ impl Acceptor {
     /// Also counts as full while the node has no memory for more connections.
     #[must_use]
     pub fn within(self, buffers: Buffers, kind: PermitKind) -> Self {
-        self.room.present.lock().permit = Some(buffers.permit_anyway(kind, 0));
+        let mut present = self.room.present.lock();
+        present.permit = Some(buffers.permit_anyway(kind, 0));
+        present.bytes_each = match kind == PermitKind::RedisConnections {
+            true => REDIS_CONNECTION_BYTES,
+            false => CONNECTION_BYTES,
+        };
+        drop(present);
         self.room.buffers.get_or_init(|| buffers);
         self
     }

@@ -22,11 +22,14 @@ impl Claims {
         self.unmeasured.load(Relaxed)
     }
 
-    /// Runs a measurement of the state, which replaces the claims that have ended.
-    pub(super) fn settle(&self, measure: impl FnOnce()) {
+    /// Runs a measurement of the state, which replaces the claims that have ended. It is told whether there are any, and
+    /// returns false if it may have missed their writes.
+    pub(super) fn settle(&self, measure: impl FnOnce(bool) -> bool) {
         let ended = self.ended.swap(0, Relaxed);
-        measure();
-        self.unmeasured.fetch_sub(ended, Relaxed);
+        match measure(ended > 0) {
+            true => self.unmeasured.fetch_sub(ended, Relaxed),
+            false => self.ended.fetch_add(ended, Relaxed),
+        };
     }
 }
 

@@ -12,7 +12,7 @@ use super::{Buffers, Memory};
 pub enum Shortage {
     /// Other work has it.
     Passing,
-    /// The state leaves too little.
+    /// The state leaves too little, or the fuse is blown.
     Lasting,
 }
 
@@ -20,6 +20,8 @@ pub enum Shortage {
 #[derive(Debug)]
 pub struct Loan {
     memory: Arc<Memory>,
+    /// What was resident when it began. Later readings would count its own bytes twice.
+    resident: u64,
     bytes: u64,
 }
 
@@ -41,8 +43,9 @@ impl Memory {
         self.borrow(bytes).or_else(|shortage| {
             let alone = self.lent.compare_exchange(0, bytes, Relaxed, Relaxed);
             alone.map_err(|_| shortage)?;
-            let memory = Arc::clone(self);
-            Ok(Loan { memory, bytes })
+            let mut loan = self.buffers().loan();
+            loan.bytes = bytes;
+            Ok(loan)
         })
     }
 }
@@ -53,6 +56,7 @@ impl Buffers {
     pub fn loan(&self) -> Loan {
         Loan {
             memory: Arc::clone(&self.0),
+            resident: self.0.resident(),
             bytes: 0,
         }
     }
@@ -70,12 +74,13 @@ impl Loan {
         }
         let budgets = memory.budgets();
         let free = memory.unused() + budgets.buffers;
-        if bytes > free {
+        let left = budgets.total.saturating_sub(self.resident);
+        if bytes > free.min(left) || self.resident > budgets.fuse {
             return Err(Shortage::Lasting);
         }
         let most = free
             .saturating_sub(memory.buffers().used() as u64)
-            .min(budgets.fuse.saturating_sub(memory.resident()));
+            .min(budgets.fuse - self.resident);
         let add = |lent: u64| Some(lent + more).filter(|sum| *sum <= most);
         let added = memory.lent.fetch_update(Relaxed, Relaxed, add);
         added.map_err(|_| Shortage::Passing)?;

@@ -98,11 +98,13 @@ struct Learned {
 }
 
 impl Memory {
-    /// Measures the users of these replicas, and the use of each quota. `name_of` is asked about new users.
+    /// Measures the users of these replicas, and the use of each quota. `is_short`: a shard's voters lack memory.
+    /// `name_of` is asked about new users.
     #[must_use]
     pub fn tally(
         &self,
         shards: &BTreeMap<ShardId, ShardSizes>,
+        is_short: bool,
         name_of: impl Fn(MemoryUser) -> Option<Name>,
     ) -> Users {
         let fetched = std::mem::take(&mut self.tenants.learned.lock().names);
@@ -112,7 +114,7 @@ impl Memory {
                 let known = before.names.get(&user).or_else(|| fetched.get(&user));
                 known.cloned().or_else(|| name_of(user))
             });
-            if self.headroom().is_short() {
+            if is_short {
                 users.count_growth(&before);
             }
             users

@@ -15,7 +15,7 @@ impl Memory {
         memory
             .state
             .store(percent.saturating_sub(25) * MIB, Relaxed);
-        memory.learn_resident(percent * MIB);
+        memory.learn_resident(percent * MIB, true);
         Arc::new(memory)
     }
 
@@ -26,7 +26,8 @@ impl Memory {
             memory: users.to_vec(),
             ..ShardSizes::default()
         };
-        let users = self.tally(&BTreeMap::from([(ShardId(1), sizes)]), |_| None);
+        let is_short = self.headroom().is_short();
+        let users = self.tally(&BTreeMap::from([(ShardId(1), sizes)]), is_short, |_| None);
         *self.users.write() = users;
     }
 }
@@ -48,7 +49,7 @@ fn the_budgets_are_those_of_the_manual() {
 fn a_node_without_a_limit_refuses_no_data() {
     let memory = Memory::default();
     memory.hold(&[(MemoryUser::Locks, 1 << 50)]);
-    memory.learn_resident(1 << 50);
+    memory.learn_resident(1 << 50, true);
     assert!(memory.headroom().is_ample());
     assert_eq!((memory.problem(), memory.soft_limit()), (None, 0));
 }
@@ -66,7 +67,7 @@ fn a_blown_fuse_leaves_an_eighth_of_the_rest_to_small_users_once() {
     let memory = Memory::using(0);
     let left = |state: u64, resident: u64| {
         memory.hold(&[(MemoryUser::Locks, state * MIB)]);
-        memory.learn_resident(resident * MIB);
+        memory.learn_resident(resident * MIB, true);
         let headroom = memory.headroom();
         (
             headroom.is_short(),
@@ -87,21 +88,29 @@ fn a_claim_counts_until_a_measurement_has_seen_its_write() {
     let memory = Memory::using(25);
     let mut claim = memory.claim();
     claim.add(7);
-    memory.claims.settle(|| drop(claim));
+    memory.claims.settle(|has_ended| {
+        drop(claim);
+        !has_ended
+    });
     assert_eq!(memory.counted(), 7, "it was applied during the measurement");
-    memory.claims.settle(|| memory.state.store(5, Relaxed));
+    memory.claims.settle(|_| false);
+    assert_eq!(memory.counted(), 7, "its shard was busy");
+    memory.claims.settle(|has_ended| {
+        memory.state.store(5, Relaxed);
+        has_ended
+    });
     assert_eq!(memory.counted(), 5);
 }
 
 #[test]
 fn copies_give_way_to_the_state_and_to_the_fuse() {
     let room = [25, 45, 70].map(|percent| Memory::using(percent).room_for_copies() / 1_024);
-    assert_eq!(room, [38_400, 17_920, 1_023]);
+    assert_eq!(room, [38_400, 17_920, 1_024]);
     let memory = Memory::using(25);
-    memory.learn_resident(90 * MIB);
+    memory.learn_resident(90 * MIB, true);
     assert_eq!(
         (memory.room_for_copies() / 1_024, memory.spare()),
-        (1_023, 0)
+        (1_024, 0)
     );
 }
 
@@ -115,12 +124,15 @@ fn loans_share_what_the_state_and_the_buffers_leave() {
         [Some(Shortage::Lasting), Some(Shortage::Passing), None]
     );
     let first = memory.borrow(10 * MIB).unwrap();
-    assert_eq!([10, 9].map(refusal), [Some(Shortage::Passing), None]);
+    assert_eq!([11, 10].map(refusal), [Some(Shortage::Passing), None]);
     assert!(memory.borrow_anyway(40 * MIB).is_err());
     drop(first);
     let alone = memory.borrow_anyway(40 * MIB).unwrap();
     assert_eq!(refusal(1), Some(Shortage::Passing));
     drop(alone);
+    let blown = Memory::using(25);
+    blown.learn_resident(86 * MIB, true);
+    assert_eq!(blown.borrow(MIB).err(), Some(Shortage::Lasting));
     let _charge = memory.buffers().in_transit(20 << 20);
     assert_eq!([9, 8].map(refusal), [Some(Shortage::Passing), None]);
 }
@@ -141,6 +153,6 @@ fn clients_have_their_share_and_beyond_it_count_as_a_user_of_the_state() {
     };
     assert_eq!(
         [25, 75, 84].map(granted),
-        [(60, false), (13, false), (9, true)]
+        [(60, false), (13, false), (10, true)]
     );
 }

@@ -21,16 +21,28 @@ const USERS_LOOKS: u64 = 2;
 /// A shortage is logged at most once in so many looks: a full node can reach its soft limit many times a second.
 const LOG_LOOKS: u64 = 10;
 
+/// The logical size of all states.
+#[derive(Clone, Copy, Debug)]
+pub struct StateSize {
+    /// In bytes.
+    pub bytes: u64,
+    /// False if a shard was busy, so that an earlier size stands in for it.
+    pub is_current: bool,
+}
+
 /// What a node's replicas and its cache hold in memory.
 pub trait Holdings {
-    /// The logical size of all states, in bytes.
-    fn state(&mut self) -> u64;
+    /// False while the node starts.
+    fn is_loaded(&self) -> bool;
 
-    /// Divides the states, as [`Self::state`] has last found them, among their users.
+    /// Measures the states. Unless it is to `read_all`, it may miss the very latest entries.
+    fn state(&mut self, read_all: bool) -> StateSize;
+
+    /// Divides the states among their users.
     fn users(&mut self) -> Users;
 
-    /// False if the users' sizes can decide a refusal for lack of disk space.
-    fn is_disk_ample(&self) -> bool;
+    /// False if the users' sizes can decide a refusal in a shard.
+    fn has_ample_room(&self) -> bool;
 
     /// Holds the copies that can be dropped to so many bytes. Returns how many they take.
     fn fit_copies(&mut self, room: u64) -> u64;
@@ -46,7 +58,7 @@ pub async fn watch(
     ticks: Ticks,
     stop: CancellationToken,
 ) {
-    let (mut pages, mut was_short) = (Pages::default(), false);
+    let (mut pages, mut was_short, mut was_loaded) = (Pages::default(), false, false);
     let mut looks = ticks.every(LOOK);
     for look in 0_u64.. {
         tokio::select! {
@@ -57,15 +69,19 @@ pub async fn watch(
         if is_due {
             memory.read_limit();
         }
-        memory
-            .claims
-            .settle(|| memory.state.store(holdings.state(), Relaxed));
-        memory.learn_resident(host::resident().unwrap_or(0));
+        let is_loaded = holdings.is_loaded();
+        memory.claims.settle(|has_ended| {
+            let state = holdings.state(has_ended);
+            memory.state.store(state.bytes, Relaxed);
+            state.is_current
+        });
+        memory.learn_resident(host::resident().unwrap_or(0), was_loaded);
+        was_loaded = is_loaded;
         pages.tend(&memory);
         if is_due || memory.is_tight() {
             holdings.free_unused();
         }
-        let is_decisive = memory.is_tight() || memory.has_quotas() || !holdings.is_disk_ample();
+        let is_decisive = memory.is_tight() || memory.has_quotas() || !holdings.has_ample_room();
         if is_due || (is_decisive && look.is_multiple_of(USERS_LOOKS)) {
             let users = holdings.users();
             *memory.users.write() = users;

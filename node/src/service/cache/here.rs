@@ -284,8 +284,10 @@ fn admit(
     let why = if let Some(replica) = context.replica(shard) {
         let (room, of) = (replica.room(), (user, tenant));
         // A touch leaves an answer, and may add a TTL.
-        let drains =
-            || (!stores || makes_room()) && room.has_memory_for(memory, of, Growth::Drain(1));
+        let drains = || match stores {
+            true => makes_room() && !room.is_exhausted,
+            false => room.has_memory_for(memory, of, Growth::Drain(1)),
+        };
         match room.refuses_data(memory, of) {
             Some(NoRoom::Disk) if !stores => None,
             Some(NoRoom::Memory) if drains() => None,

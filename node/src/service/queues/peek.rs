@@ -68,7 +68,9 @@ impl Peek<'_> {
                     break;
                 }
                 if let Some(message) = self.message(shard, (&view, error), now, &mut names).await? {
-                    bytes += message.encoded_len();
+                    // A key is read with its body, even if that is not shown.
+                    let read = view.key.as_ref().map_or(0, |_| view.body.length as usize);
+                    bytes += message.encoded_len().max(read);
                     messages.push(message);
                 }
             }

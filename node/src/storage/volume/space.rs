@@ -1,6 +1,6 @@
 //! Free space on the node's volume: how much there is, what follows from that, and a reserve.
 //!
-//! When free space falls below a mark, the node refuses the largest users of the disk, and at half of it all, so that
+//! When free space falls below a mark, the node refuses the largest users of the disk, and at two thirds of it all, so that
 //! whatever frees space (releases, ended sessions, snapshots, purges) still fits. If a write finds
 //! no space all the same, the [ballast](super::ballast) is deleted, and the write is retried until
 //! there is space: nothing is lost, and nobody has to restart anything. The ballast is created
@@ -146,9 +146,11 @@ impl Space {
     #[must_use]
     pub fn headroom(&self) -> Headroom {
         let (free, low) = (self.free(), self.budget.low);
+        // What a compaction needs.
+        let floor = low / 3 * 2;
         let (soft, hard) = match self.level() {
-            Level::Ample => (free.saturating_sub(low), free.saturating_sub(low / 2)),
-            Level::Low => (0, free.saturating_sub(low / 2)),
+            Level::Ample => (free.saturating_sub(low), free.saturating_sub(floor)),
+            Level::Low => (0, free.saturating_sub(floor)),
             Level::Full => (0, 0),
         };
         Headroom { soft, hard }
@@ -168,7 +170,7 @@ impl Space {
             Level::Ample => None,
             Level::Low => Some(format!(
                 "disk low: {} MiB are free on the volume of {dir}, and below {} MiB large queues and \
-                 namespaces are refused, at half of that all: free some space there or enlarge it",
+                 namespaces are refused, at two thirds of that all: free some space there or enlarge it",
                 self.free() >> 20,
                 self.budget.low >> 20,
             )),

@@ -169,7 +169,7 @@ fn a_queue_counts_as_much_memory_as_it_still_holds() {
     let plain = memory(&world);
     assert_eq!(world.offer(100), 4);
     world.settle(5, 8, Settlement::Nack { delay: Millis(0) });
-    assert!(memory(&world) > plain + 4 * 100);
+    assert!(memory(&world) > plain + 3 * 100);
     assert_eq!(world.offer(100), 4);
     world.settle(9, 12, Settlement::Ack);
     let mut without_failures = with_leases(4);

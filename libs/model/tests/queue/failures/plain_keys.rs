@@ -60,7 +60,7 @@ impl World {
 fn a_message_with_its_own_key_takes_a_few_bytes_until_it_is_gone() {
     let own = (0..MAX_MESSAGES).map(|nth| keyed(&format!("{nth:0MAX_KEY_BYTES$}")));
     let mut world = World::new(definition(), own.collect());
-    assert_eq!((world.memory() - empty_memory()) / MAX_MESSAGES as u64, 28);
+    assert_eq!((world.memory() - empty_memory()) / MAX_MESSAGES as u64, 29);
     let (partition, below) = (HERE, Sequence(u64::MAX));
     world.offer(Head::Plain, 100);
     world.apply(QueueCommand::PurgeAll { partition, below });
@@ -105,11 +105,25 @@ fn a_hashed_key_waits_behind_the_same_key_of_an_earlier_release() {
 
 #[test]
 fn failures_in_a_limited_queue_take_no_memory_and_hold_up_no_other_key() {
-    let mut world = World::new(definition(), of_keys("abac"));
+    let mut world = World::new(definition(), of_keys("abc"));
     world.limit(true);
     let (before, delay) = (world.memory(), Millis(500));
     let taken = world.take_each(6, Settlement::Nack { delay });
-    assert_eq!((taken, world.memory()), (vec![1, 2, 4, 1, 2, 4], before));
+    assert_eq!((taken, world.memory()), (vec![1, 2, 3, 1, 2, 3], before));
+}
+
+#[test]
+fn a_rejected_message_of_a_limited_queue_does_not_hold_up_its_key() {
+    let mut world = World::new(definition(), of_keys("aaa"));
+    world.limit(true);
+    assert_eq!(world.take_each(1, Settlement::Reject), [1]);
+    assert_eq!(world.take_each(9, Settlement::Ack), [2, 3]);
+}
+
+#[test]
+fn a_message_that_is_given_back_again_and_again_starves_no_other_key() {
+    let mut world = World::new(definition(), of_keys("ab"));
+    assert_eq!(world.take_each(4, Settlement::GiveBack), [1, 2, 1, 2]);
 }
 
 #[test]

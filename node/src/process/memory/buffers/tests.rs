@@ -107,7 +107,7 @@ async fn messages_wait_in_order_but_not_for_ever() {
     held.push(waiting.await);
     held.push(buffers.reserve(MIB).await);
     assert_eq!((buffers.used(), buffers.waiting()), (10 * MIB, 0));
-    buffers.0.learn_resident(91 * MIB as u64);
+    buffers.0.learn_resident(91 * MIB as u64, true);
     assert!(timeout(LONG / 60, buffers.reserve(MIB)).await.is_err());
     assert_eq!(buffers.waiting(), 0);
 }

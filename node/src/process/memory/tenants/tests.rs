@@ -53,7 +53,7 @@ fn measure(memory: &Memory, users: &[(MemoryUser, u64)], locks: &[(&str, u64)]) 
         tenant_locks: locks.collect(),
         ..ShardSizes::default()
     };
-    let users = memory.tally(&BTreeMap::from([(ShardId(1), sizes)]), name_of);
+    let users = memory.tally(&BTreeMap::from([(ShardId(1), sizes)]), false, name_of);
     *memory.users.write() = users;
 }
 
@@ -95,7 +95,7 @@ fn the_disk_has_its_own_sizes_and_locks_take_none_of_it() {
         ],
         ..ShardSizes::default()
     };
-    let users = nearly_full().tally(&BTreeMap::from([(ShardId(1), sizes)]), name_of);
+    let users = nearly_full().tally(&BTreeMap::from([(ShardId(1), sizes)]), false, name_of);
     let judged = [queue(1), queue(3), queue(200)].map(|user| users.judged_disk(user, None));
     assert_eq!(judged, [500, 50, 7]);
     assert_eq!(users.judged_disk(MemoryUser::Locks, SHOP), 0);
@@ -177,7 +177,7 @@ fn a_node_without_the_meta_shard_asks_for_each_name_once() {
     };
     let shards = BTreeMap::from([(ShardId(1), sizes)]);
     let measure = || {
-        let users = memory.tally(&shards, |_| None);
+        let users = memory.tally(&shards, false, |_| None);
         *memory.users.write() = users;
     };
     measure();

@@ -61,7 +61,7 @@ mod tests {
         heap.begin(Some(buffers.passive_charge()));
         assert!(heap.follow(FREE_BYTES) && buffers.used() == 0);
         assert!(heap.follow(FREE_BYTES + 1) && buffers.used() == FREE_BYTES + STEP_BYTES);
-        assert!(!heap.follow(buffers.capacity() + 1));
+        assert!(!heap.follow(buffers.capacity() + FREE_BYTES));
         assert!(!heap.follow(0));
         assert!(heap.end());
         assert!(heap.follow(0) && buffers.used() == 0);
@@ -75,9 +75,9 @@ mod tests {
             heap.begin(Some(buffers.passive_charge()));
             heap.follow(FREE_BYTES + steps * STEP_BYTES)
         };
-        assert!(grows(&first, 3) && !grows(&second, 3));
+        assert!(grows(&first, 6) && !grows(&second, 6));
         assert!(!first.end() && second.end());
-        assert!(grows(&second, 5) && !grows(&second, 6));
+        assert!(grows(&second, 10) && !grows(&second, 11));
         assert!(grows(&first, 0), "the free part needs no memory to be left");
     }
 }

@@ -221,7 +221,10 @@ impl ShardHome {
         admits(growth)
             || match growth {
                 Growth::Data(bytes) => {
-                    admits(Growth::Drain(bytes.max(1))) && self.evicts_for_memory(namespace, true)
+                    // At the hard limit nothing is left to keep for others, and only its writes make it shrink.
+                    let has_reserve = admits(Growth::Drain(bytes.max(1)))
+                        || (room.memory.is_used_up() && !room.is_exhausted);
+                    has_reserve && self.evicts_for_memory(namespace, true)
                 }
                 Growth::Drain(_) => false,
             }
