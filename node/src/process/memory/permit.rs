@@ -1,6 +1,7 @@
 //! Counts what the node keeps for clients for as long as they stay, such as connections and subscriptions.
 //!
-//! Each kind has a share of the limit to itself. Beyond that it is one more user of the state's budget.
+//! Each kind has a share of the limit to itself. Beyond that it is one more user of the state's budget. All shares together
+//! would not fit beside a full state, so they shrink while the fuse is blown.
 //!
 //! Invariants: a kind's count is the sum of its permits. What fits into an [`Allowance`] is never refused.
 
@@ -182,6 +183,15 @@ impl Buffers {
     }
 }
 
+impl Memory {
+    /// The most that a kind may hold while the fuse is blown: half of the memory that is left, so that no number of kinds
+    /// uses it up. But an administrator must still be able to connect.
+    fn fused_share(&self) -> u64 {
+        let left = self.limit().saturating_sub(self.resident());
+        (left / 2).max(self.budgets().share(1))
+    }
+}
+
 impl Permit {
     /// Its size.
     #[must_use]
@@ -192,7 +202,8 @@ impl Permit {
     /// Changes the size. To be called before the memory is allocated.
     ///
     /// # Errors
-    /// If it would grow although its kind has its own share, and is too large for what the state leaves.
+    /// If it would grow although its kind has its own share, and is too large for what the state leaves; or if the fuse
+    /// is blown, and its kind is too large for the memory that is left.
     pub fn resize(&mut self, bytes: usize) -> Result<(), BuffersFull> {
         if bytes > self.bytes && !self.has_room_for(bytes - self.bytes) {
             return Err(BuffersFull);
@@ -219,7 +230,10 @@ impl Permit {
     fn has_room_for(&self, more: usize) -> bool {
         let memory = &self.memory;
         let excess = memory.permits.excess_of(self.kind, more, &memory.budgets());
-        excess == 0 || memory.headroom().admits(|| excess, more as u64)
+        let held = memory.permits.held(self.kind).load(Relaxed);
+        let is_within_fuse =
+            !memory.is_fuse_blown() || held.saturating_add(more) as u64 <= memory.fused_share();
+        is_within_fuse && (excess == 0 || memory.headroom().admits(|| excess, more as u64))
     }
 }
 
@@ -268,6 +282,22 @@ mod tests {
         };
         assert_eq!(admitted(25), (1_200, 1_200, 1_200));
         assert_eq!(admitted(82), (1_024, 256, 0));
-        assert_eq!(admitted(91), (1_024, FUSED_PERMITS, 0));
+        assert_eq!(admitted(91), (144, FUSED_PERMITS, 0));
+    }
+
+    #[test]
+    fn floods_of_all_kinds_at_once_stay_below_the_limit() {
+        let (memory, mut permits) = (Memory::using(82), Vec::new());
+        let base = memory.resident();
+        loop {
+            let before = permits.len();
+            let one_each = KINDS.map(|row| memory.buffers().permit(row.0, BYTES).ok());
+            permits.extend(one_each.into_iter().flatten());
+            memory.learn_resident(base + (permits.len() * BYTES) as u64, true);
+            if permits.len() == before {
+                break;
+            }
+        }
+        assert!(memory.is_fuse_blown() && memory.resident() < memory.limit());
     }
 }
