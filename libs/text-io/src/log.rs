@@ -86,8 +86,8 @@ mod tests {
     fn logged<S: Subscriber + Send + Sync>(make: impl Fn(File) -> S) -> io::Result<Vec<String>> {
         let log = tempfile::NamedTempFile::new()?;
         with_default(make(log.reopen()?), || {
-            let _span = tracing::info_span!("call", name = %NAME).entered();
-            tracing::info!(name = %NAME, "no {NAME}");
+            let _span = tracing::info_span!("call", queue = %NAME).entered();
+            tracing::info!(queue = %NAME, "no {NAME}");
             tracing::info!("no a{}z here", NAME.repeat(20_000));
         });
         let log = fs::read_to_string(log)?;
@@ -107,7 +107,7 @@ mod tests {
             log.fmt_fields(EscapedFields).with_writer(file).finish()
         });
         let lines = lines.unwrap();
-        let field = format!("name={}", text::printable(NAME));
+        let field = format!("queue={}", text::printable(NAME));
         assert_eq!(lines[0].matches(&field).count(), 2, "{}", lines[0]);
         assert!(lines[1].contains("no a") && lines[1].ends_with("z here"));
     }
@@ -120,9 +120,9 @@ mod tests {
         });
         let lines = lines.unwrap();
         let [odd, long] = [0, 1].map(|at| serde_json::from_str::<Value>(&lines[at]).unwrap());
-        assert_eq!(odd["fields"]["name"], NAME);
+        assert_eq!(odd["fields"]["queue"], NAME);
         assert_eq!(odd["fields"]["message"], format!("no {NAME}"));
-        assert_eq!(long["span"]["name"], NAME);
+        assert_eq!(long["span"]["queue"], NAME);
         let long = long["fields"]["message"].as_str().unwrap();
         assert!(long.starts_with("no a") && long.contains('…') && long.ends_with("z here"));
     }
