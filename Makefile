@@ -143,7 +143,12 @@ test: rocksdb nextest python-environment
 	@$(WITH_REDIS) $(SUITES) $(if $(filter --doc,$(ARGS)),doctests $(filter-out --doc,$(ARGS)),workspace $(ARGS))
 endif
 
-test-all test-rest: test-tools python-client node-modules typescript-example port-clients azurite test-programs
+# Go 1.20 and later compile their standard library at first use, which takes minutes beside the other suites.
+.PHONY: go-programs
+go-programs: go-tools
+	cd clients/go && go build ./... && go build -race ./...
+
+test-all test-rest: test-tools python-client node-modules typescript-example port-clients azurite go-programs test-programs
 
 test-all: ## Run all test suites; installs Go, Chromium and more, and some tests need root
 	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES)
