@@ -152,6 +152,7 @@ impl Monitor {
             oldest_write: stats.oldest_write(),
             storage_failed: self.storage.has_stopped(),
             room: Room::of(&self.storage.space(), &self.memory),
+            was_short_of_memory: self.memory.is_low(),
             damaged: self.damaged(&corruptions),
             has_damaged_file: corruptions.iter().any(|it| it.shard().is_none()),
             leaders: leaders.filter_map(|it| directory.leader(it)).collect(),

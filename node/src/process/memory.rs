@@ -40,6 +40,8 @@ use super::headroom::Headroom;
 /// While the fuse is blown, the state may grow by one part in so many of what is left below the limit. Small users then go
 /// on beside a flood, and even an estimate that is far too low does no harm.
 const FUSE_PARTS: u64 = 8;
+/// A full node hovers around its soft limit. While it stays near that, a shortage is still reported for so many looks.
+const LINGERING_LOOKS: u64 = 100;
 
 /// See the module. All in bytes.
 #[derive(Debug, Default)]
@@ -54,6 +56,8 @@ pub struct Memory {
     copies: AtomicU64,
     /// The state's hard limit while the fuse is blown; 0 while it is not.
     fused_limit: AtomicU64,
+    /// What is left of [`LINGERING_LOOKS`].
+    lingering: AtomicU64,
     /// Of all [`Loan`]s.
     lent: AtomicU64,
     claims: claim::Claims,
@@ -185,18 +189,24 @@ impl Memory {
         self.users.read()
     }
 
+    /// True at the soft limit, and while the state hovers around it. For reports, which must not flap.
+    #[must_use]
+    pub fn is_low(&self) -> bool {
+        self.headroom().is_short() || self.lingering.load(Relaxed) > 0
+    }
+
     /// What the node refuses for lack of memory, who takes the most, and what to do.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let headroom = self.headroom();
         let refused = if headroom.is_used_up() {
             "messages and cache writes, and may refuse new sessions and locks"
-        } else if headroom.is_short() {
+        } else if self.is_low() {
             "writes to large namespaces and queues"
         } else {
             return None;
         };
-        let remedy = match self.counted() < self.budgets().soft_limit {
+        let remedy = match self.is_fuse_blown() && self.counted() < self.budgets().soft_limit {
             true => {
                 "its data would fit, so if this lasts, the memory is fragmented: restart the nodes one at a time"
             }
@@ -206,6 +216,18 @@ impl Memory {
         Some(format!(
             "memory is low, so it refuses {refused}: {remedy}{largest}"
         ))
+    }
+
+    fn learn_shortage(&self) {
+        let headroom = self.headroom();
+        let looks = if headroom.is_short() {
+            LINGERING_LOOKS
+        } else if headroom.looking_ahead().is_short() {
+            self.lingering.load(Relaxed).saturating_sub(1)
+        } else {
+            0
+        };
+        self.lingering.store(looks, Relaxed);
     }
 
     fn read_limit(&self) {

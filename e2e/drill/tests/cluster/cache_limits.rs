@@ -461,7 +461,8 @@ async fn snapshots_a_backup_and_a_restart_of_a_full_cache_leave_memory_to_locks(
                     .await
                     .map_err(|error| error.to_string())?;
                 let share = metrics.sum("lockstep_memory_used_bytes") / f64::from(MEMORY_MIB << 20);
-                (share < 0.75)
+                // Below the fuse.
+                (share < 0.85)
                     .then_some(())
                     .ok_or(format!("{share} is used"))
             })

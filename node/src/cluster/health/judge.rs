@@ -80,6 +80,8 @@ pub struct Sample {
     pub storage_failed: bool,
     /// What is left of disk space and memory.
     pub room: Room,
+    /// True if memory has just been short, and may be again at once.
+    pub was_short_of_memory: bool,
     /// The shards whose replicas are damaged or have stopped.
     pub damaged: BTreeSet<ShardId>,
     /// True if a file is damaged that belongs to no single shard.
@@ -215,7 +217,7 @@ impl Judge {
         if sample.room.disk.is_short() {
             verdict.problems.push(Problem::DiskLow);
         }
-        if sample.room.memory.is_short() {
+        if sample.room.memory.is_short() || sample.was_short_of_memory {
             verdict.problems.push(Problem::MemoryLow);
         }
         // Replicas of one size reach their soft limit within a moment, and a handover would gain nothing then.

@@ -84,6 +84,19 @@ fn a_blown_fuse_leaves_an_eighth_of_the_rest_to_small_users_once() {
 }
 
 #[test]
+fn a_shortage_is_reported_while_the_state_hovers_around_the_soft_limit() {
+    let memory = Memory::using(25);
+    let is_reported = |state_mib: u64, looks: u64| {
+        memory.hold(&[(MemoryUser::Locks, state_mib * MIB)]);
+        (0..looks).for_each(|_| memory.learn_shortage());
+        memory.problem().is_some()
+    };
+    let steps = [(49, 1), (50, 1), (49, 99), (49, 1), (50, 1), (40, 1)];
+    let reported = steps.map(|(state_mib, looks)| is_reported(state_mib, looks));
+    assert_eq!(reported, [false, true, true, false, true, false]);
+}
+
+#[test]
 fn a_claim_counts_until_a_measurement_has_seen_its_write() {
     let memory = Memory::using(25);
     let mut claim = memory.claim();

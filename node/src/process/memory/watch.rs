@@ -77,6 +77,7 @@ pub async fn watch(
         });
         memory.learn_resident(host::resident().unwrap_or(0), was_loaded);
         was_loaded = is_loaded;
+        memory.learn_shortage();
         pages.tend(&memory);
         if is_due || memory.is_tight() {
             holdings.free_unused();
