@@ -233,7 +233,7 @@ impl Broker {
                 find(candidates)
             };
             let total = bytes + found.capacity() * size_of::<Bytes>();
-            if charge.cover(total - total % MATCHES_STEP_BYTES).is_ok() {
+            if charge.grow_now(total - total % MATCHES_STEP_BYTES).is_ok() {
                 bytes = total;
                 matches.insert(topic.name.clone(), found);
             } else {

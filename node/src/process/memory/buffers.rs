@@ -105,7 +105,7 @@ impl Buffers {
     }
 
     /// An empty charge for what work needs beside its reply, such as values from the disk, to be grown with
-    /// [`BufferCharge::cover`]. It never overdraws the pool, and so does not keep that reply from doing so.
+    /// [`BufferCharge::grow_now`]. It never overdraws the pool, and so does not keep that reply from doing so.
     #[must_use]
     pub fn load_charge(&self) -> BufferCharge {
         BufferCharge::of_loaded_values(self.clone())

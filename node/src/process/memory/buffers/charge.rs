@@ -153,13 +153,20 @@ impl BufferCharge {
         })
     }
 
-    /// Changes the size to that of a buffer which exists already.
+    /// Changes the size to that of a buffer which exists already. It may take all that the state leaves, so work that can
+    /// be refused without harm never costs a client its answer.
     ///
     /// # Errors
     /// If the node is in danger, so that the buffer has to be dropped.
     pub fn cover(&mut self, bytes: usize) -> Result<(), BuffersFull> {
         self.set(self.bytes.min(bytes));
-        self.grow_now(bytes)
+        let is_covered = self.grow_if(bytes, |charge, ledger| {
+            let beyond = charge
+                .total(ledger, bytes)
+                .saturating_sub(charge.buffers.capacity());
+            beyond as u64 <= charge.buffers.0.unused()
+        });
+        is_covered.or_else(|BuffersFull| self.grow_now(bytes))
     }
 
     /// Changes the size, and waits its turn to grow. Cancel safe.

@@ -96,6 +96,18 @@ async fn messages_borrow_spare_memory_and_leave_room_for_answers() {
     assert_eq!(buffers.try_reserve(1_000).unwrap().bytes(), 0);
 }
 
+#[test]
+fn work_that_can_be_refused_leaves_room_for_answers_that_exist() {
+    let buffers = Memory::using(50).buffers();
+    let grown = || {
+        let mut charge = buffers.charge();
+        charge.grow_now(MIB).ok().map(|()| charge)
+    };
+    let _refusable: Vec<_> = std::iter::from_fn(grown).collect();
+    let covered = [15, 20].map(|mib| buffers.charge().cover(mib * MIB));
+    assert_eq!(covered, [Ok(()), Err(BuffersFull)]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn messages_wait_in_order_but_not_for_ever() {
     let buffers = pool(100 * MIB, 84 * MIB);

@@ -61,7 +61,7 @@ impl Source {
     pub(super) fn admit(&self, bytes: usize) -> bool {
         let (loaded, charge) = &mut *self.loaded.lock();
         let total = *loaded + bytes;
-        let has_room = total <= UNCHARGED_BYTES || charge.cover(total + bytes).is_ok();
+        let has_room = total <= UNCHARGED_BYTES || charge.grow_now(total + bytes).is_ok();
         if has_room {
             *loaded = total;
         }
