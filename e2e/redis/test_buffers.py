@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import resource
 import socket
 import urllib.request
@@ -51,6 +52,14 @@ class Node:
         """A gauge of the pool."""
         with urllib.request.urlopen(f"http://{self.cluster.http_addresses[self.index]}/metrics") as page:
             return float(page.read().decode().split(f"\nlockstep_buffers_{name} ")[1].split()[0])
+
+    def clients_mib(self, kind: str = r"\w+") -> float:
+        """What the permits of a kind count for, or those of all."""
+        with urllib.request.urlopen(f"http://{self.cluster.http_addresses[self.index]}/metrics") as page:
+            found = re.findall(
+                rf'^lockstep_memory_clients_bytes{{\w+="{kind}"}} (\S+)', page.read().decode(), re.MULTILINE
+            )
+        return sum(map(float, found)) / MIB
 
 
 @pytest.fixture
@@ -158,7 +167,7 @@ def test_large_replies_from_another_node_take_turns(nodes: list[Node]) -> None:
     assert nodes[0].wire("RPUSH", "l", *elements) == len(elements)
     # At least one of the two does not lead the shard.
     for node in nodes[:2]:
-        assert node.together(60, lambda wire, _: wire("LRANGE", "l", 0, -1) == elements) == [True] * 60
+        assert node.together(60, lambda wire, _: (it := wire("LRANGE", "l", 0, -1)) == elements or it) == [True] * 60
     assert max(node.peak_mib() for node in nodes) < LIMIT_MIB * 0.75
     until("the pools are empty", lambda: not any(node.metric("used_bytes") for node in nodes))
 

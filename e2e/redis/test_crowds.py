@@ -1,10 +1,8 @@
 """Clients that wait, track or subscribe take only memory that is counted, and their work is linear."""
 
 import contextlib
-import re
 import select
 import threading
-import urllib.request
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -13,7 +11,7 @@ import pytest
 from cluster import Cluster, until
 from lockstep.connection.wire import QUEUES
 
-from test_buffers import LIMIT_MIB, MIB, Node, node, nodes  # noqa: F401
+from test_buffers import LIMIT_MIB, Node, node, nodes  # noqa: F401
 from test_waiters import await_blocked
 from wire import Wire, encode
 
@@ -144,15 +142,10 @@ def test_what_a_node_counts_for_clients_is_about_what_they_take(
     node: Node,  # noqa: F811
     arrive: Callable[[Node, contextlib.ExitStack], list[Any]],
 ) -> None:
-    def counted() -> float:
-        with urllib.request.urlopen(f"http://{node.cluster.http_addresses[0]}/metrics") as page:
-            found = re.findall(rb"^lockstep_memory_clients_bytes\S* (\S+)", page.read(), re.MULTILINE)
-        return sum(map(float, found)) / MIB
-
     before = node.mib("RssAnon")
     with contextlib.ExitStack() as stack:
         clients = arrive(node, stack)
-        print(f"{counted():.0f} MiB are counted, and {node.mib('RssAnon') - before} taken")
-        until("the estimate covers what they take", lambda: node.mib("RssAnon") - before < 1.25 * counted())
-        assert counted() < 3 * (node.mib("RssAnon") - before)
+        print(f"{node.clients_mib():.0f} MiB are counted, and {node.mib('RssAnon') - before} taken")
+        until("the estimate covers what they take", lambda: node.mib("RssAnon") - before < 1.25 * node.clients_mib())
+        assert node.clients_mib() < 3 * (node.mib("RssAnon") - before)
         del clients

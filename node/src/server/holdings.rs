@@ -1,6 +1,6 @@
 //! Shows the watch over memory what this node's replicas and its cache hold.
 //!
-//! Invariant: inline values get their room first, and the cache's lines the rest.
+//! Invariant: the cache's lines get what inline values leave of the room for copies, but at least half of it.
 
 use std::sync::Arc;
 

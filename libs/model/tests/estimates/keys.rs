@@ -136,7 +136,7 @@ fn values() {
     check("keys, in order", Keys { order, ..PLAIN });
     check("keys, TTLs", Keys { ttl, ..PLAIN });
     table.check("keys that Redis lacks", USUAL, |it| {
-        PLAIN.fill(it, backed(8))
+        PLAIN.fill(it, backed(8));
     });
     table.check("hashes on disk", USUAL, |world| {
         world.define(NAMESPACE, Definition::default());

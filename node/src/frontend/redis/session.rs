@@ -80,8 +80,9 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(services: Arc<Services>, remote: Remote, client: Registration) -> Self {
+        let buffers = services.entry.memory().buffers();
         Self {
-            charge: services.entry.memory().buffers().charge(),
+            charge: buffers.charge(),
             services,
             remote,
             client,
@@ -90,7 +91,7 @@ impl Session {
             tenant: Tenant::shared(),
             selected: Selected::new(&Tenant::shared(), 0),
             transaction: Transaction::default(),
-            scripts: SeenScripts::default(),
+            scripts: SeenScripts::new(&buffers),
             subscriptions: Subscriptions::default(),
             tracking: Tracking::default(),
             muting: Muting::default(),

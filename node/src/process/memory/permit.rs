@@ -42,6 +42,8 @@ pub enum PermitKind {
     BrokerBacklog,
     /// The sources of scripts.
     Scripts,
+    /// Which scripts each connection has used.
+    SeenScripts,
     /// Blocked Redis clients with few keys.
     SmallWaiters,
     /// The others.
@@ -66,6 +68,7 @@ const KINDS: [(PermitKind, &str, u64, u64); PermitKind::PeersClients as usize + 
     (PermitKind::TrackedKeys, "tracked_keys", 3, 0),
     (PermitKind::BrokerBacklog, "broker_backlog", 3, 0),
     (PermitKind::Scripts, "scripts", 1, 2),
+    (PermitKind::SeenScripts, "seen_scripts", 1, 0),
     (PermitKind::SmallWaiters, "small_waiters", 2, 0),
     (PermitKind::LargeWaiters, "large_waiters", 2, 0),
     (PermitKind::PeersClients, "peers_clients", 5, 0),

@@ -187,7 +187,8 @@ impl Mailbox {
         !std::mem::replace(&mut *self.queue.lock(), closed).is_closed
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    /// Of the messages that wait.
+    pub fn bytes(&self) -> usize {
         self.queue.lock().bytes
     }
 

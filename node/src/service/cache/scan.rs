@@ -5,7 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use futures::{
+    StreamExt as _,
+    future::join_all,
+    stream::{self, BoxStream},
+};
 use lockstep_model::{
     Answer, CacheAnswer, CacheQuery, Millis, Query, ShardId, ShardTime,
     cache::{
@@ -21,9 +25,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::{convert, definitions, elements::wire_kind};
 use crate::{
     error::{fault::Fault, reason::Reason},
+    process::memory::BufferCharge,
     service::context::NodeContext,
 };
 
+/// A row in its shard's answer and in the node's, without its name.
+pub(super) const ROW_BYTES: usize = 2 * size_of::<Row>();
 /// Small values that are read at once.
 const READS_AT_ONCE: usize = 32;
 /// How long a node that does not answer gets to commit a write that is due: far above a commit.
@@ -70,12 +77,8 @@ pub async fn scan(
         after,
         limit,
     });
-    let page = read(context, record, query, limit).await?;
-    let mut values = Vec::with_capacity(page.rows.len());
-    for row in &page.rows {
-        values.push(entry(context, row, request.keys_only).boxed());
-    }
-    let mut values = stream::iter(values).buffered(reads_at_once(&page.rows));
+    let (page, _charge) = read(context, record, query, limit, request.keys_only).await?;
+    let mut values = entries(context, &page.rows, request.keys_only);
     let (mut entries, mut bytes, mut last) = (Vec::new(), 0, None);
     let mut is_cut = false;
     let mut keys = page.rows.iter().map(|((key, _), _)| key);
@@ -135,14 +138,51 @@ pub(super) async fn query_keys(
     }
 }
 
+/// What a key takes in memory until it is sent, without its value.
+pub(super) fn row_bytes(key: &CacheKey) -> usize {
+    ROW_BYTES + 2 * key.name().len()
+}
+
+/// The length of the value that clients get with a key.
+pub(super) fn value_bytes(view: &KeyView) -> usize {
+    match view.kind == Kind::Bytes {
+        true => usize::try_from(view.value_bytes()).unwrap_or(usize::MAX),
+        false => 0,
+    }
+}
+
+/// The rows of a page. The charge covers them, and their values unless `keys_only`.
 pub(super) async fn read(
     context: &NodeContext,
     record: &NamespaceRecord,
     query: Query,
     limit: u32,
+    keys_only: bool,
+) -> Result<(Merged, BufferCharge), Fault> {
+    let shards = shards(context, record);
+    let value_of = |view: &KeyView| if keys_only { 0 } else { value_bytes(view) };
+    let page = || async {
+        let mut page = merge(context, &shards, &query, limit).await?;
+        page.cut(value_of);
+        Ok(page)
+    };
+    let bytes_of = |page: &Merged| {
+        let rows = page.rows.iter();
+        rows.map(|((key, view), _)| row_bytes(key) + value_of(view))
+            .sum()
+    };
+    let estimate = shards.len() * limit as usize * ROW_BYTES;
+    let buffers = context.memory.buffers();
+    buffers.fetch(estimate, page, bytes_of).await
+}
+
+async fn merge(
+    context: &NodeContext,
+    shards: &[ShardId],
+    query: &Query,
+    limit: u32,
 ) -> Result<Merged, Fault> {
-    let shards = shards(context, record).into_iter();
-    let asked = shards.map(|shard| {
+    let asked = shards.iter().copied().map(|shard| {
         let query = query.clone();
         async move { (shard, query_keys(context, shard, query).await) }
     });
@@ -176,8 +216,32 @@ pub(super) struct Merged {
     pub(super) more: bool,
 }
 
-/// A key as clients see it; none if it has no value any more.
-pub(super) async fn entry(
+impl Merged {
+    /// Keeps the rows that fit into a page with their values, and at least one.
+    fn cut(&mut self, value_of: impl Fn(&KeyView) -> usize) {
+        let mut bytes = 0;
+        let beyond = self.rows.iter().position(|((key, view), _)| {
+            bytes += key.name().len() + value_of(view);
+            bytes > MAX_PAGE_BYTES
+        });
+        let kept = beyond.map_or(self.rows.len(), |at| at.max(1));
+        self.more |= kept < self.rows.len();
+        self.rows.truncate(kept);
+        self.rows.shrink_to_fit();
+    }
+}
+
+/// Each row's key as clients see it; none if it has no value any more.
+pub(super) fn entries<'a>(
+    context: &'a NodeContext,
+    rows: &'a [Row],
+    keys_only: bool,
+) -> BoxStream<'a, Result<Option<pb::KeyValue>, Fault>> {
+    let reads = stream::iter(rows).map(move |row| entry(context, row, keys_only));
+    reads.buffered(reads_at_once(rows)).boxed()
+}
+
+async fn entry(
     context: &NodeContext,
     row: &Row,
     keys_only: bool,
@@ -261,7 +325,7 @@ pub(crate) async fn write_back(
 }
 
 /// How many of these values are read at once: a page's worth, so that a slow client pins little.
-pub(super) fn reads_at_once(rows: &[Row]) -> usize {
+fn reads_at_once(rows: &[Row]) -> usize {
     let lengths = rows.iter().filter_map(|((_, view), _)| view.body.as_ref());
     let largest = lengths.map(|body| body.length as usize).max().unwrap_or(0);
     (MAX_PAGE_BYTES / largest.max(1)).clamp(1, READS_AT_ONCE)

@@ -13,11 +13,7 @@ mod index;
 use std::{convert::Infallible, mem::take, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{
-    FutureExt as _, StreamExt as _,
-    future::try_join_all,
-    stream::{self, FuturesUnordered},
-};
+use futures::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use lockstep_model::{
     Answer, CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, ClusterId, LogIndex, Query,
     ShardId,
@@ -30,7 +26,7 @@ use lockstep_model::{
 use lockstep_proto::cache::v1 as pb;
 use tokio::{
     sync::{Semaphore, mpsc},
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -40,11 +36,12 @@ pub(super) use self::feed::Feeds;
 use self::{cursor::Cursor, feed::Subscription};
 use super::{
     definitions,
-    scan::{Row, check_prefix, entry, reads_at_once},
+    scan::{Row, check_prefix, entries, row_bytes, value_bytes},
 };
 use crate::{
     auth::Access,
     error::{fault::Fault, reason::Reason},
+    process::memory::BuffersFull,
     service::context::NodeContext,
 };
 
@@ -52,6 +49,8 @@ use crate::{
 const POLL: Duration = Duration::from_millis(100);
 /// How often a client hears from its watch at least.
 const HEARTBEAT: Duration = Duration::from_secs(1);
+/// A watch whose client has read nothing for so long ends if others lack its room. The client resumes from its cursor.
+const STALL: Duration = Duration::from_secs(5);
 /// Most watches of a node: each may ask every shard ten times a second. One caller gets half of them.
 const MAX_WATCHES: usize = 1_024;
 /// Messages that wait for the connection: few, because they hold values.
@@ -176,6 +175,14 @@ async fn ask(
     Err(Fault::unavailable(Reason::NoLeader, words))
 }
 
+/// What a watch holds while it sends these rows.
+fn held_bytes(rows: &[Row]) -> usize {
+    let values = rows.iter().map(|((_, view), _)| value_bytes(view));
+    let largest = values.clone().max().unwrap_or(0);
+    let keys: usize = rows.iter().map(|((key, _), _)| row_bytes(key)).sum();
+    keys + values.sum::<usize>().min(MAX_HELD_BYTES.max(largest))
+}
+
 impl Watch {
     async fn serve(&self, stop: CancellationToken) {
         let mut shards = FuturesUnordered::new();
@@ -184,10 +191,11 @@ impl Watch {
         }
         let fault = tokio::select! {
             Some(Err(fault)) = shards.next() => fault,
-            never = self.beat() => match never {},
+            fault = self.beat() => fault,
             () = self.messages.closed() => return,
             () = stop.cancelled() => Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another"),
         };
+        drop(shards);
         // A client that does not read hears no reason.
         let _ = self
             .messages
@@ -195,24 +203,33 @@ impl Watch {
             .await;
     }
 
-    async fn beat(&self) -> Infallible {
-        let ticks = self.context.router.ticks;
+    /// Returns if the client has stalled, and has to give way.
+    async fn beat(&self) -> Fault {
+        let (ticks, buffers) = (self.context.router.ticks, self.context.memory.buffers());
         loop {
             // On a tick, so that the heartbeats of a connection's watches leave together.
             sleep_until(ticks.round_down(Instant::now() + HEARTBEAT, POLL)).await;
-            self.send(pb::WatchResponse::default()).await;
+            let sent = timeout(STALL, self.send(pb::WatchResponse::default())).await;
+            if sent.is_err() && buffers.lacks_room() {
+                return BuffersFull.into();
+            }
         }
     }
 
     async fn follow(&self, subscription: &Subscription) -> Result<Infallible, Fault> {
         let (context, shard) = (&*self.context, subscription.shard);
+        let buffers = context.memory.buffers();
         loop {
             let after = subscription.changed().await?;
-            let (to, rows) = ask(context, shard, self.namespace, &self.prefix, Some(after)).await?;
+            let page = || ask(context, shard, self.namespace, &self.prefix, Some(after));
+            let held = |(_, rows): &(_, Option<Vec<Row>>)| rows.as_deref().map_or(0, held_bytes);
+            let estimate = subscription.next_page_bytes();
+            let ((to, rows), charge) = buffers.fetch(estimate, page, held).await?;
             let has_more = rows
                 .as_ref()
                 .is_some_and(|rows| rows.len() >= MAX_PAGE as usize);
             self.tell(rows).await?;
+            drop(charge);
             subscription.set_reported(to);
             if !has_more {
                 sleep(POLL).await;
@@ -235,14 +252,7 @@ impl Watch {
             ..pb::WatchResponse::default()
         };
         let rows = rows.unwrap_or_default();
-        let bodies = rows.iter().filter_map(|((_, view), _)| view.body.as_ref());
-        let values: usize = bodies.map(|body| body.length as usize).sum();
-        let buffers = self.context.memory.buffers();
-        let _room = buffers.reserve(values.min(MAX_HELD_BYTES)).await;
-        let reads = rows
-            .iter()
-            .map(|row| entry(&self.context, row, false).boxed());
-        let mut entries = stream::iter(reads.collect::<Vec<_>>()).buffered(reads_at_once(&rows));
+        let mut entries = entries(&self.context, &rows, false);
         let mut bytes = 0;
         for ((key, _), _) in &rows {
             let entry = entries.next().await.transpose()?.flatten();

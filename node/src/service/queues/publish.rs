@@ -23,7 +23,7 @@ use lockstep_model::{
         command::{MAX_MESSAGES, NewMessage, Numbering},
         id::{
             MessageId, OrderingKey, PartitionId, PartitionNumber, ProducerEpoch, ProducerId,
-            ProducerSequence,
+            ProducerSequence, QueueName,
         },
         route::{partition_of_id, partition_of_producer},
     },
@@ -205,16 +205,29 @@ impl Publisher {
             place,
         });
         check(&request)?;
-        let mut results = Results::new(request.messages.len());
-        let span = span_of(&request);
+        let span = span_of(&name, request.messages.iter());
         let all = read(request.messages, producer)?;
-        let mut queue = queues.find(router, &name).await?;
+        self.publish_all(router, queues, &name, producer, all, span)
+            .await
+    }
+
+    async fn publish_all(
+        &self,
+        router: &Router,
+        queues: &Definitions,
+        name: &QueueName,
+        producer: Option<Producer<'_>>,
+        all: Vec<Incoming>,
+        span: Span,
+    ) -> Result<pb::PublishResponse, Fault> {
+        let mut results = Results::new(all.len());
+        let mut queue = queues.find(router, name).await?;
         if all
             .iter()
             .any(|one| one.too_large(&queue).is_some() || one.outlasts(&queue).is_some())
         {
             // The limit may have been raised since this node last looked.
-            queue = queues.remember(router, look_up(router, &name).await?);
+            queue = queues.remember(router, look_up(router, name).await?);
         }
         let turned_away = self.store_all(router, &queue, producer, all, &mut results);
         let Some((turned_away, gone)) = span.around(turned_away).await else {
@@ -538,22 +551,18 @@ pub fn failure(fault: Fault) -> pb::Failure {
 }
 
 /// Belongs to the call, and to the trace of each message.
-fn span_of(request: &pb::PublishRequest) -> Span {
-    let parents = request
-        .messages
-        .iter()
+fn span_of<'a>(queue: &QueueName, messages: impl Iterator<Item = &'a pb::Message> + Clone) -> Span {
+    let parents = messages
+        .clone()
         .filter_map(|message| message.headers.get(TRACEPARENT));
     let askers = std::iter::once(Span::current()).chain(parents.map(|parent| Span::remote(parent)));
     Span::for_all(askers, || {
-        SpanBuilder::from_name(format!("store {}", request.queue))
+        SpanBuilder::from_name(format!("store {queue}"))
             .with_kind(SpanKind::Server)
             .with_attributes([
                 KeyValue::new("messaging.system", "lockstep"),
-                KeyValue::new("messaging.destination.name", request.queue.clone()),
-                KeyValue::new(
-                    "messaging.batch.message_count",
-                    request.messages.len() as i64,
-                ),
+                KeyValue::new("messaging.destination.name", queue.as_str().to_owned()),
+                KeyValue::new("messaging.batch.message_count", messages.count() as i64),
             ])
     })
 }

@@ -43,11 +43,7 @@ impl<K: Copy + Eq + Hash, V: Clone> Lru<K, V> {
 
     pub(crate) fn insert(&mut self, key: K, value: V, weight: usize) {
         self.remove(key);
-        while self.weight + weight > self.capacity
-            && let Some((_, &oldest)) = self.by_use.first_key_value()
-        {
-            self.remove(oldest);
-        }
+        while self.weight + weight > self.capacity && self.remove_oldest() {}
         self.uses += 1;
         self.weight += weight;
         self.by_use.insert(self.uses, key);
@@ -60,6 +56,16 @@ impl<K: Copy + Eq + Hash, V: Clone> Lru<K, V> {
                 used,
             },
         );
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// False if it was empty.
+    pub(crate) fn remove_oldest(&mut self) -> bool {
+        let oldest = self.by_use.values().next().copied();
+        oldest.map(|key| self.remove(key)).is_some()
     }
 
     pub(crate) fn remove_if(&mut self, is_doomed: impl Fn(&K) -> bool) {

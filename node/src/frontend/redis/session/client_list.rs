@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use lockstep_model::{ShardId, meta::NodeRecord};
 use lockstep_proto::raft::v2 as wire;
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::Session;
 use crate::{
@@ -23,6 +23,9 @@ use crate::{
 
 /// How long a node may take to list its clients.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Lists that are gathered at once. Each can take megabytes before its size is known, and can be charged.
+static GATHERING: Semaphore = Semaphore::const_new(8);
 
 /// The ids that the arguments ask for; none for all.
 fn wanted_ids(filter: &[Bytes]) -> Result<Vec<u64>, Error> {
@@ -79,6 +82,7 @@ impl Session {
         };
         let user = self.client.with_profile(|it| it.user.clone());
         let user = user.as_deref();
+        let _turn = GATHERING.acquire().await;
         let mut lines = self.services.entry.connected().of_redis(user, &ids);
         // A node that is starting knows only its own.
         if let Ok(router) = self.services.entry.router() {

@@ -3,8 +3,9 @@
 //! Invariant: these commands work piece by piece, and are not atomic. A key that exists throughout is found.
 
 use bytes::Bytes;
-use lockstep_model::cache::id::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use lockstep_model::cache::id::{CacheKey, Kind, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use lockstep_proto::cache::v1 as pb;
+use tokio::sync::Semaphore;
 use tonic::Code;
 
 use super::{
@@ -16,7 +17,9 @@ use crate::{
     auth::Caller,
     error::{fault::Fault, reason::Reason},
     frontend::redis::batch::{MAX_KEYS, MAX_WAIT},
+    process::blocking::block_in_place,
     service::{
+        broker::MAX_WORKER_STEPS,
         cache::program::{Database, Page},
         redis::{
             commands::{arguments, is_flush_mode, scan, split},
@@ -31,6 +34,9 @@ use crate::{
 
 /// The keys that one `SCAN` looks at. Its `COUNT` is a hint, and each page costs a round trip to the leader.
 const PAGE_KEYS: std::ops::RangeInclusive<usize> = 100..=1_000;
+
+/// Pages whose matching may take long that are matched at once. Each takes a thread.
+static HEAVY_MATCHES: Semaphore = Semaphore::const_new(2);
 
 /// The database that `SELECT` names.
 pub(super) fn database_number(args: &[Bytes]) -> Result<u8, Error> {
@@ -82,6 +88,7 @@ impl Selected {
     }
 }
 
+/// The keys that match, among the next `limit` that could.
 async fn page(
     database: &Database,
     pattern: Glob<'_>,
@@ -89,9 +96,25 @@ async fn page(
     limit: usize,
 ) -> Result<Page, Fault> {
     let prefix = pattern.prefix();
-    database
-        .scan(prefix.get(..MAX_KEY_BYTES).unwrap_or(prefix), after, limit)
-        .await
+    let prefix = prefix.get(..MAX_KEY_BYTES).unwrap_or(prefix);
+    let mut page = database.scan(prefix, after, limit).await?;
+    retain_matches(&mut page.keys, Vec::as_slice, pattern).await;
+    Ok(page)
+}
+
+/// Keeps the keys that match. It holds no worker for long: that takes up to the product of their lengths and the pattern's.
+async fn retain_matches<K: Send>(
+    keys: &mut Vec<(K, Kind)>,
+    name: fn(&K) -> &[u8],
+    pattern: Glob<'_>,
+) {
+    let steps: usize = keys.iter().map(|(key, _)| pattern.cost(name(key))).sum();
+    let mut retain = move || keys.retain(|(key, _)| pattern.matches(name(key)));
+    if steps <= MAX_WORKER_STEPS {
+        return retain();
+    }
+    let _turn = HEAVY_MATCHES.acquire().await;
+    block_in_place(retain);
 }
 
 impl Session {
@@ -194,11 +217,7 @@ impl Session {
         let base = self.charge.bytes();
         while let Some(after) = next {
             let page = page(&database, pattern, &after, *PAGE_KEYS.end()).await?;
-            for (key, _) in page
-                .keys
-                .into_iter()
-                .filter(|(key, _)| pattern.matches(key))
-            {
+            for (key, _) in page.keys {
                 bytes += key.len() + size_of::<Reply>();
                 found.push(Reply::bulk(key));
             }
@@ -223,10 +242,9 @@ impl Session {
         };
         let limit = options.count.clamp(*PAGE_KEYS.start(), *PAGE_KEYS.end());
         let prefix = options.pattern.prefix();
-        if let Some((next, keys)) = database.scan_direct(prefix, cursor, limit).await {
-            let found = keys
-                .iter()
-                .filter(|(key, kind)| options.selects(key.name(), *kind));
+        if let Some((next, mut keys)) = database.scan_direct(prefix, cursor, limit).await {
+            retain_matches(&mut keys, CacheKey::name, options.pattern).await;
+            let found = keys.iter().filter(|(_, kind)| options.selects_kind(*kind));
             let found = found.map(|(key, _)| Reply::copy(key.name()));
             return Ok(scan::reply(next, found.collect()));
         }
@@ -243,7 +261,7 @@ impl Session {
         let found = page
             .keys
             .into_iter()
-            .filter(|(key, kind)| options.selects(key, *kind));
+            .filter(|(_, kind)| options.selects_kind(*kind));
         let found = found.map(|(key, _)| Reply::bulk(key)).collect();
         Ok(scan::reply(next, found))
     }

@@ -20,6 +20,7 @@ use crate::{
     auth::{Access, Caller, Right, Service, Urgency, Verb},
     error::fault::Fault,
     frontend::redis::batch::MAX_WAIT,
+    process::memory::BuffersFull,
     service::{
         broker::{
             Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Origin, Scope, Topic,
@@ -284,6 +285,14 @@ impl Session {
         }
         if let Some((broker, mailbox)) = &self.subscriptions.inbox {
             broker.unsubscribe(mailbox, &topics);
+            // What waits is shared with other subscribers, but is copied into the replies before the confirmation.
+            let waiting = mailbox.bytes();
+            if waiting > UNCHARGED_BYTES {
+                match self.charge.grow_now(self.charge.bytes() + waiting) {
+                    Ok(()) => self.replies.reserve(waiting),
+                    Err(BuffersFull) => mailbox.close(Closed::Slow),
+                }
+            }
         }
         self.push_messages(usize::MAX, usize::MAX);
         if topics.is_empty() {

@@ -15,6 +15,7 @@ use super::Session;
 use crate::{
     auth::Verb,
     frontend::redis::batch::Failure,
+    process::memory::{Buffers, Permit, PermitKind},
     service::{
         broker::{Broker, Databases, MAX_SOURCE_BYTES, Sha},
         redis::{
@@ -29,6 +30,10 @@ use crate::{
 
 /// Twice the scripts that Redis 7.4 keeps of those that `EVAL` brought.
 const MAX_SCRIPTS: usize = 1_000;
+/// So many of those are part of what any connection takes.
+const FREE_SCRIPTS: usize = 16;
+/// What each takes in the two maps that remember it.
+const SEEN_BYTES: usize = 160;
 /// The source of an `EVAL` up to this size travels every time: it takes less than the rest of its request.
 const MAX_SHORT_BYTES: usize = 256;
 
@@ -36,11 +41,26 @@ const MAX_SHORT_BYTES: usize = 256;
 static COMPILING: Semaphore = Semaphore::const_new(4);
 
 /// The latest scripts that a connection has found loaded, each with the number of flushes until then.
-pub(super) struct SeenScripts(Lru<Sha, u64>);
+pub(super) struct SeenScripts {
+    latest: Lru<Sha, u64>,
+    permit: Permit,
+}
 
-impl Default for SeenScripts {
-    fn default() -> Self {
-        Self(Lru::new(MAX_SCRIPTS))
+impl SeenScripts {
+    pub(super) fn new(buffers: &Buffers) -> Self {
+        Self {
+            latest: Lru::new(MAX_SCRIPTS),
+            permit: buffers.permit_anyway(PermitKind::SeenScripts, 0),
+        }
+    }
+
+    /// Forgets the oldest if the node has no memory for one more.
+    fn remember(&mut self, sha: Sha, flushes: u64) {
+        self.latest.insert(sha, flushes, 1);
+        let charged = self.latest.count().saturating_sub(FREE_SCRIPTS);
+        if self.permit.resize(charged * SEEN_BYTES).is_err() {
+            self.latest.remove_oldest();
+        }
     }
 }
 
@@ -177,7 +197,7 @@ impl Session {
         let is_visible = databases.overlaps(Databases::only(self.selected.number.into()))
             || databases.overlaps(self.scope(Verb::Read).allowed);
         is_visible.then(|| {
-            self.scripts.0.insert(sha, flushes, 1);
+            self.scripts.remember(sha, flushes);
             source
         })
     }
@@ -211,13 +231,14 @@ impl Session {
                 .load_script(self.tenant.id, &sha, source, selected, is_pinned)
                 .await;
         }
-        self.scripts.0.insert(sha, flushes, 1);
+        self.scripts.remember(sha, flushes);
         known.map(|_| sha)
     }
 
     /// Ends the connection if the script was evicted: clients such as ioredis load it again only on a new one.
     fn unknown_script(&mut self, broker: &Broker, name: &[u8]) -> Error {
-        if parse_sha(name).and_then(|sha| self.scripts.0.get(sha)) != Some(broker.script_flushes())
+        if parse_sha(name).and_then(|sha| self.scripts.latest.get(sha))
+            != Some(broker.script_flushes())
         {
             return NO_SCRIPT;
         }

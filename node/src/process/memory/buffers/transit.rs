@@ -167,6 +167,31 @@ impl Buffers {
         }
     }
 
+    /// Charges an answer whose size is known only once it has come. If that exceeds the `estimate` and finds no room, it is
+    /// dropped, and fetched again in its turn: holders that waited for more could fill the pool, and wait for each other.
+    ///
+    /// # Errors
+    /// Those of `fetch`.
+    pub async fn fetch<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        estimate: usize,
+        fetch: impl Fn() -> F,
+        bytes_of: impl Fn(&T) -> usize,
+    ) -> Result<(T, BufferCharge), E> {
+        // More might never get its turn.
+        let most = self.capacity() / 2;
+        let mut charge = self.reserve(estimate.min(most)).await;
+        let mut fetched = fetch().await?;
+        let bytes = bytes_of(&fetched);
+        if bytes >= FREE_BYTES && charge.grow_in_transit(bytes).is_err() {
+            drop((fetched, charge));
+            charge = self.reserve(bytes.min(most)).await;
+            fetched = fetch().await?;
+        }
+        charge.set(bytes_of(&fetched));
+        Ok((fetched, charge))
+    }
+
     async fn wait_in_line(&self, bytes: usize) -> BufferCharge {
         let transit = &self.pool().transit;
         let _waiter = Arc::clone(&transit.waiters);

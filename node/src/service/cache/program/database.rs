@@ -417,7 +417,8 @@ impl Database {
             after: CacheKey::long(namespace, after).ok(),
             limit,
         });
-        let page = scan::read(&self.context, &self.namespace.record, query, limit).await?;
+        let record = &self.namespace.record;
+        let (page, _charge) = scan::read(&self.context, record, query, limit, true).await?;
         let rows = page.rows.iter();
         let keys: Vec<_> = rows
             .map(|((key, view), _)| (key.name().to_vec(), view.kind))

@@ -122,6 +122,11 @@ impl Subscription {
         }
     }
 
+    /// About what the rows of its next page take in memory.
+    pub(super) fn next_page_bytes(&self) -> usize {
+        self.index.lock().next_page_bytes(self.id)
+    }
+
     /// Its changes up to this entry were sent.
     pub(super) fn set_reported(&self, to: LogIndex) {
         self.index.lock().set_reported(self.id, to);

@@ -13,10 +13,17 @@ use bytes::Bytes;
 use lockstep_model::{
     LogIndex,
     cache::id::{CacheKey, NamespaceId},
+    page::MAX_PAGE,
 };
 use tokio::sync::Notify;
 
-use crate::error::fault::Fault;
+use crate::{
+    error::fault::Fault,
+    service::cache::scan::{ROW_BYTES, row_bytes},
+};
+
+/// The rows of a full page. It stands in for changes that the index has not seen.
+const PAGE_BYTES: usize = MAX_PAGE as usize * ROW_BYTES;
 
 /// Names a watch in an index. Later watches have greater ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +47,9 @@ struct Slot {
     reported: LogIndex,
     /// None of its keys changed between this entry and the index's position.
     quiet_after: LogIndex,
+    /// Of the rows that it has yet to report: in all, and in the largest round.
+    unreported_bytes: usize,
+    largest_round_bytes: usize,
     fault: Option<Arc<Fault>>,
     wake: Arc<Notify>,
 }
@@ -117,6 +127,8 @@ impl Index {
             prefix,
             reported: after,
             quiet_after: self.position,
+            unreported_bytes: if after < self.position { PAGE_BYTES } else { 0 },
+            largest_round_bytes: 0,
             fault: None,
             wake,
         };
@@ -154,46 +166,67 @@ impl Index {
         }
     }
 
+    /// About what the rows of a watch's next page take in memory. A full page goes on to the end of its last entry.
+    pub(super) fn next_page_bytes(&self, id: WatchId) -> usize {
+        self.watches.get(&id).map_or(0, |slot| {
+            let most = PAGE_BYTES + slot.largest_round_bytes;
+            slot.unreported_bytes.min(most)
+        })
+    }
+
     /// A watch has reported its changes up to an entry.
     pub(super) fn set_reported(&mut self, id: WatchId, to: LogIndex) {
         if let Some(slot) = self.watches.get_mut(&id) {
             slot.reported = to;
+            if !slot.is_due() {
+                (slot.unreported_bytes, slot.largest_round_bytes) = (0, 0);
+            }
         }
     }
 
     /// Moves on, and wakes the watches that the round may concern. It visits no other.
     pub(super) fn advance(&mut self, round: &Round) {
-        let mut concerned = BTreeSet::new();
-        let mut include = |ids: &BTreeSet<WatchId>| {
-            // A watch has one prefix, so a set is in as a whole or not at all.
-            if ids.first().is_some_and(|id| concerned.insert(*id)) {
-                concerned.extend(ids.iter().copied());
-            }
-        };
-        for key in &round.keys {
-            if let Some(prefixes) = self.namespaces.get(&key.namespace()) {
-                visit_matches(prefixes, key.name(), &mut include);
-            }
-        }
-        for namespace in &round.unknown {
-            if let Some(prefixes) = self.namespaces.get(namespace) {
-                prefixes.values().for_each(&mut include);
-            }
-        }
-        if let Some(last) = round.last_covered {
-            let later = (Bound::Excluded(last), Bound::Unbounded);
-            concerned.extend(self.watches.range(later).map(|(id, _)| *id));
-        }
-        let from = self.position;
+        let (from, concerned) = (self.position, self.concerned(round));
         self.position = from.max(round.to);
-        for id in concerned {
+        for (id, bytes) in concerned {
             if let Some(slot) = self.watches.get_mut(&id) {
                 // The shard's history may no longer reach back to where a quiet watch last reported.
                 slot.reported = slot.position(from);
                 slot.quiet_after = self.position;
+                slot.unreported_bytes = slot.unreported_bytes.saturating_add(bytes);
+                slot.largest_round_bytes = slot.largest_round_bytes.max(bytes);
                 slot.wake.notify_one();
             }
         }
+    }
+
+    /// The watches that a round may concern, each with the bytes of its rows.
+    fn concerned(&self, round: &Round) -> Vec<(WatchId, usize)> {
+        // A watch has one prefix, so the first of a set stands for all.
+        let mut sets = BTreeMap::new();
+        for key in &round.keys {
+            if let Some(prefixes) = self.namespaces.get(&key.namespace()) {
+                visit_matches(prefixes, key.name(), &mut |ids| {
+                    sets.entry(ids.first()).or_insert((ids, 0)).1 += row_bytes(key);
+                });
+            }
+        }
+        let unknown = round
+            .unknown
+            .iter()
+            .filter_map(|it| self.namespaces.get(it));
+        for ids in unknown.flat_map(BTreeMap::values) {
+            sets.entry(ids.first()).or_insert((ids, 0)).1 += PAGE_BYTES;
+        }
+        let mut concerned = Vec::new();
+        for (ids, bytes) in sets.into_values() {
+            concerned.extend(ids.iter().map(|id| (*id, bytes)));
+        }
+        if let Some(last) = round.last_covered {
+            let later = (Bound::Excluded(last), Bound::Unbounded);
+            concerned.extend(self.watches.range(later).map(|(id, _)| (*id, PAGE_BYTES)));
+        }
+        concerned
     }
 
     /// Ends the watches of a namespace, or all. Their positions stay, and their prefixes leave the index at once: a watch
@@ -213,7 +246,11 @@ impl Index {
 }
 
 /// Visits the watches of each prefix of `key`, the longest first.
-fn visit_matches(prefixes: &Prefixes, mut key: &[u8], visit: &mut impl FnMut(&BTreeSet<WatchId>)) {
+fn visit_matches<'a>(
+    prefixes: &'a Prefixes,
+    mut key: &[u8],
+    visit: &mut impl FnMut(&'a BTreeSet<WatchId>),
+) {
     loop {
         let up_to_key = (Bound::Unbounded, Bound::Included(key));
         let Some((nearest, ids)) = prefixes.range::<[u8], _>(up_to_key).next_back() else {

@@ -13,7 +13,7 @@ use lockstep_model::{
 use lockstep_proto::queue::v1::{self as pb, publish_result::Result as Told};
 use tonic::Code;
 
-use super::{Producer, Publisher, check, failure, read};
+use super::{Incoming, Producer, Publisher, check, failure, read, span_of};
 use crate::{
     auth::Authorizer,
     cluster::router::Router,
@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-/// Subscriptions that one request writes to at a time: each has its own copy of up to a megabyte.
+/// Subscriptions that one request writes to at a time. They share its bodies, but each makes log entries of its own.
 const AT_ONCE: usize = 16;
 
 /// A producer's id in a topic's queues, where its numbers for another topic must not count. 0 stays: no producer.
@@ -55,7 +55,11 @@ impl Publisher {
             producer_id: scoped(&request.topic, request.producer_id),
             answered_below: request.answered_below,
         };
-        let mut results = screen(&all)?;
+        check(&all)?;
+        // The request is checked as a whole, whatever the filters let pass.
+        let packed = read(all.messages.clone(), producer_of(&all))?;
+        let refused = packed.iter().map(|one| one.undeliverable().map(failure));
+        let mut results: Vec<_> = refused.map(|it| it.map(Told::Failure)).collect();
         let topic = topics::look_up(router, name).await?;
         let judge = Judge::of(router, authorizer, std::slice::from_ref(&topic)).await?;
         let shares = topic.subscriptions.iter();
@@ -63,7 +67,7 @@ impl Publisher {
             .filter(|(queue, _)| !judge.suspends(&topic, queue))
             .map(|(queue, filter)| (queue.clone(), matching(&all, &results, filter)));
         let shares: Vec<_> = shares.filter(|(_, places)| !places.is_empty()).collect();
-        let all = &all;
+        let all = (&all, packed.as_slice());
         let mut copies = stream::iter(shares)
             .map(|(queue, places)| async move {
                 let told = self.copy(router, queues, all, &queue, &places).await;
@@ -115,18 +119,16 @@ impl Publisher {
         &self,
         router: &Router,
         queues: &Definitions,
-        all: &pb::PublishRequest,
+        (all, packed): (&pb::PublishRequest, &[Incoming]),
         queue: &QueueName,
         places: &[usize],
     ) -> Vec<Told> {
-        let messages = places.iter().filter_map(|place| all.messages.get(*place));
-        let request = pb::PublishRequest {
-            queue: queue.as_str().to_owned(),
-            messages: messages.cloned().collect(),
-            producer_id: all.producer_id,
-            answered_below: all.answered_below,
-        };
-        match self.publish(router, queues, request).await {
+        let span = span_of(queue, places.iter().filter_map(|at| all.messages.get(*at)));
+        let (producer, share) = (producer_of(all), share_of(packed, places));
+        match self
+            .publish_all(router, queues, queue, producer, share, span)
+            .await
+        {
             Ok(published) => {
                 let results = published.results.into_iter();
                 results.map(|one| of_queue(one.result, queue)).collect()
@@ -136,17 +138,22 @@ impl Publisher {
     }
 }
 
-/// Checks the request as a whole, whatever the filters let pass. Gives the result of each message that no queue takes.
-fn screen(all: &pb::PublishRequest) -> Result<Vec<Option<Told>>, Fault> {
-    check(all)?;
-    let producer = (all.producer_id != 0).then_some(Producer {
+/// The messages at these places, as a request of their own.
+fn share_of(packed: &[Incoming], places: &[usize]) -> Vec<Incoming> {
+    let chosen = places.iter().filter_map(|place| packed.get(*place));
+    let renumbered = chosen.enumerate().map(|(place, one)| Incoming {
+        place,
+        ..one.clone()
+    });
+    renumbered.collect()
+}
+
+fn producer_of(all: &pb::PublishRequest) -> Option<Producer<'static>> {
+    (all.producer_id != 0).then_some(Producer {
         id: ProducerId(all.producer_id),
         answered_below: ProducerSequence(all.answered_below),
         place: None,
-    });
-    let messages = read(all.messages.clone(), producer)?.into_iter();
-    let refused = messages.map(|one| one.undeliverable().map(failure).map(Told::Failure));
-    Ok(refused.collect())
+    })
 }
 
 /// The places of the messages that have no result yet and pass a filter.

@@ -41,6 +41,9 @@ pub(super) const ROWS: &[Row] = &[
     ("zunionstore", -4, FirstAndCounted, Write(|store, args| store_sorted(store, args, Union, "zunionstore"))),
 ];
 
+/// A member's part of a union's index. That may have two slots for each, and keeps its old table while it grows.
+const INDEX_BYTES: usize = 3 * (size_of::<(&[u8], usize)>() + 1);
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operator {
     Union,
@@ -78,6 +81,20 @@ fn or_zero(score: f64) -> f64 {
 
 fn sum(one: f64, other: f64) -> f64 {
     one + other
+}
+
+/// Charges a result before it grows for one more member. Each also takes `extra_bytes` elsewhere.
+fn make_room(
+    store: &mut Store<'_>,
+    members: &Vec<Element<'_>>,
+    extra_bytes: usize,
+) -> Result<(), Error> {
+    if members.len() < members.capacity() {
+        return Ok(());
+    }
+    let bytes = 2 * members.len() * (size_of::<Element<'_>>() + extra_bytes);
+    let room = store.room.reserve(bytes);
+    room.map_err(|error| store.abort(error))
 }
 
 struct Query {
@@ -184,6 +201,7 @@ impl Query {
             store.visit_bytes(member.name.len())?;
             match places.entry(member.name) {
                 Entry::Vacant(place) => {
+                    make_room(store, &members, INDEX_BYTES)?;
                     place.insert(members.len());
                     members.push(member);
                 }
@@ -212,6 +230,7 @@ impl Query {
                     member.score = or_zero((self.aggregate)(member.score, other.score(found)));
                 }
             }
+            make_room(store, &members, 0)?;
             members.push(member);
             if members.len() == self.limit {
                 break;

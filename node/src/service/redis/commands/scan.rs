@@ -133,8 +133,12 @@ impl<'a> Options<'a> {
     }
 
     pub(crate) fn selects(&self, key: &[u8], kind: Kind) -> bool {
+        self.selects_kind(kind) && self.pattern.matches(key)
+    }
+
+    pub(crate) fn selects_kind(&self, kind: Kind) -> bool {
         let wanted = self.type_name.as_deref();
-        wanted.is_none_or(|wanted| wanted == type_name(kind)) && self.pattern.matches(key)
+        wanted.is_none_or(|wanted| wanted == type_name(kind))
     }
 }
 

@@ -1,0 +1,122 @@
+"""What a request multiplies, or builds beside its reply, is charged before it takes a node's memory."""
+
+import contextlib
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+from cluster import Cluster, until
+from lockstep.connection.wire import CACHE, TOPICS
+
+from test_buffers import LIMIT_MIB, MIB, Node, deaf, node, nodes  # noqa: F401
+from test_crowds import names
+from wire import encode
+
+OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
+
+
+@pytest.fixture
+def sharded(tmp_path: Path) -> Iterator[list[Node]]:
+    cluster = Cluster(tmp_path, 3, {"SHARDS": "8", "MEMORY_MIB": str(LIMIT_MIB)}, front_ends=True)
+    try:
+        yield [Node(cluster, index) for index in range(3)]
+    finally:
+        cluster.stop()
+
+
+def channel(node: Node) -> grpc.Channel:  # noqa: F811
+    return grpc.insecure_channel(node.cluster.endpoints[node.index], OPTIONS)
+
+
+def at_once(node: Node, count: int, method: Any, **fields: Any) -> list[Any]:  # noqa: F811
+    """The answers to so many simultaneous calls, without those that the node was too busy for."""
+    with channel(node) as connection:
+        call = connection.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
+        calls = [call.future(method.request(**fields)) for _ in range(count)]
+        return [it.result() for it in calls if it.exception() is None]
+
+
+def test_the_queues_of_a_topic_share_its_bodies(node: Node) -> None:  # noqa: F811
+    node.cluster.ctl("topic", "create", "t")
+    for nth in range(16):
+        node.cluster.ctl("queue", "create", f"q{nth}")
+        node.cluster.ctl("topic", "subscribe", "t", f"q{nth}")
+    answers = at_once(node, 20, TOPICS.Publish, topic="t", messages=[{"data": b"d" * 1_000_000}])
+    assert answers
+    assert node.peak_mib() < LIMIT_MIB
+
+
+def test_scans_of_all_shards_take_turns(sharded: list[Node]) -> None:
+    first, keys = sharded[0], names("k" * 100, 8_000)
+    first.cluster.ctl("cache", "ns", "create", "redis-1", "--spread")
+    assert first.wire.pipeline([["SELECT", 1], *(["SET", key, "v"] for key in keys)]) == ["+OK"] * 8_001
+    pages = at_once(first, 250, CACHE.Scan, namespace="redis-1", page_size=1_000)
+    assert {tuple(it.key.decode() for it in page.entries) for page in pages} == {tuple(keys[:1_000])}
+    assert first.peak_mib() < LIMIT_MIB
+
+
+def test_scans_of_large_values_take_turns(node: Node) -> None:  # noqa: F811
+    value = b"v" * 3 * MIB
+    assert [node.wire("SET", key, value) for key in ("k1", "k2")] == ["+OK"] * 2
+    pages = at_once(node, 100, CACHE.Scan, namespace="redis-0", prefix=b"k")
+    assert {(len(page.entries), page.entries[0].value == value) for page in pages} == {(1, True)}
+    assert node.peak_mib() < LIMIT_MIB
+
+
+def test_the_watches_of_one_large_write_take_turns(nodes: list[Node]) -> None:  # noqa: F811
+    keys, method = names("k", 8_000), CACHE.Watch
+
+    def count_written(stream: Any) -> int:
+        seen = 0
+        while seen < len(keys):
+            seen += len(next(stream).written)
+        return seen
+
+    # At least one of the two does not lead the shard.
+    with contextlib.ExitStack() as stack:
+        streams = []
+        for watched in nodes[:2]:
+            connection = stack.enter_context(channel(watched))
+            call = connection.unary_stream(method.path, method.request.SerializeToString, method.response.FromString)
+            streams += [call(method.request(namespace="redis-0", prefix=b"k")) for _ in range(150)]
+        assert not any(next(stream).missed for stream in streams)
+        assert nodes[0].wire("MSET", *(word for key in keys for word in (key, "v"))) == "+OK"
+        with ThreadPoolExecutor(len(streams)) as pool:
+            assert set(pool.map(count_written, streams)) == {len(keys)}
+    assert max(it.peak_mib() for it in nodes) < LIMIT_MIB
+
+
+def test_subscribers_that_lag_and_leave_together_do_not_each_copy_their_backlog(node: Node) -> None:  # noqa: F811
+    subscribers = [deaf(node, "SUBSCRIBE", "news") for _ in range(60)]
+    assert all(it.read() == [b"subscribe", b"news", 1] for it in subscribers)
+    assert [node.wire("PUBLISH", "news", b"m" * 50_000) for _ in range(250)] == [60] * 250
+
+    def leave(nth: int) -> None:
+        with contextlib.suppress(OSError):
+            subscribers[nth].socket.sendall(encode("UNSUBSCRIBE"))
+            while (subscribers[nth].read() or [None])[0] == b"message":
+                pass
+
+    with ThreadPoolExecutor(len(subscribers)) as pool:
+        list(pool.map(leave, range(len(subscribers))))
+    until("all have left", lambda: node.wire("PUBSUB", "NUMSUB", "news") == [b"news", 0])
+    assert node.peak_mib() < LIMIT_MIB
+
+
+def test_unions_take_turns(node: Node) -> None:  # noqa: F811
+    for database in range(8):
+        node.wire("SELECT", database)
+        for first in range(0, 300_000, 50_000):
+            assert node.wire("SADD", "s", *range(first, first + 50_000)) == 50_000
+    union = ["EVAL_RO", "return #redis.call('SUNION', KEYS[1], KEYS[1])", 1, "s"]
+    assert node.together(8, lambda wire, nth: wire.pipeline([["SELECT", nth], union])[1]) == [300_000] * 8
+    assert node.peak_mib() < LIMIT_MIB
+
+
+def test_the_scripts_that_connections_remember_are_counted(node: Node) -> None:  # noqa: F811
+    loaded = node.wire.pipeline([["SCRIPT", "LOAD", f"return {nth}"] for nth in range(500)])
+    assert node.connect()("SCRIPT", "EXISTS", *loaded) == [1] * 500
+    assert node.clients_mib("seen_scripts") * MIB > 2 * 400 * 100
