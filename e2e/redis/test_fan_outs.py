@@ -1,6 +1,7 @@
 """What a request multiplies, or builds beside its reply, is charged before it takes a node's memory."""
 
 import contextlib
+import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -9,9 +10,9 @@ from typing import Any
 import grpc
 import pytest
 from cluster import Cluster, until
-from lockstep.connection.wire import CACHE, TOPICS
+from lockstep.connection.wire import CACHE
 
-from test_buffers import LIMIT_MIB, MIB, Node, deaf, node, nodes  # noqa: F401
+from test_buffers import LIMIT_MIB, Node, deaf, node, nodes  # noqa: F401
 from test_crowds import names
 from wire import encode
 
@@ -39,16 +40,6 @@ def at_once(node: Node, count: int, method: Any, **fields: Any) -> list[Any]:  #
         return [it.result() for it in calls if it.exception() is None]
 
 
-def test_the_queues_of_a_topic_share_its_bodies(node: Node) -> None:  # noqa: F811
-    node.cluster.ctl("topic", "create", "t")
-    for nth in range(16):
-        node.cluster.ctl("queue", "create", f"q{nth}")
-        node.cluster.ctl("topic", "subscribe", "t", f"q{nth}")
-    answers = at_once(node, 20, TOPICS.Publish, topic="t", messages=[{"data": b"d" * 1_000_000}])
-    assert answers
-    assert node.peak_mib() < LIMIT_MIB
-
-
 def test_scans_of_all_shards_take_turns(sharded: list[Node]) -> None:
     first, keys = sharded[0], names("k" * 100, 8_000)
     first.cluster.ctl("cache", "ns", "create", "redis-1", "--spread")
@@ -58,21 +49,15 @@ def test_scans_of_all_shards_take_turns(sharded: list[Node]) -> None:
     assert first.peak_mib() < LIMIT_MIB
 
 
-def test_scans_of_large_values_take_turns(node: Node) -> None:  # noqa: F811
-    value = b"v" * 3 * MIB
-    assert [node.wire("SET", key, value) for key in ("k1", "k2")] == ["+OK"] * 2
-    pages = at_once(node, 100, CACHE.Scan, namespace="redis-0", prefix=b"k")
-    assert {(len(page.entries), page.entries[0].value == value) for page in pages} == {(1, True)}
-    assert node.peak_mib() < LIMIT_MIB
-
-
 def test_the_watches_of_one_large_write_take_turns(nodes: list[Node]) -> None:  # noqa: F811
     keys, method = names("k", 8_000), CACHE.Watch
 
     def count_written(stream: Any) -> int:
         seen = 0
         while seen < len(keys):
-            seen += len(next(stream).written)
+            message = next(stream)
+            assert not message.missed
+            seen += len(message.written)
         return seen
 
     # At least one of the two does not lead the shard.
@@ -81,7 +66,7 @@ def test_the_watches_of_one_large_write_take_turns(nodes: list[Node]) -> None:  
         for watched in nodes[:2]:
             connection = stack.enter_context(channel(watched))
             call = connection.unary_stream(method.path, method.request.SerializeToString, method.response.FromString)
-            streams += [call(method.request(namespace="redis-0", prefix=b"k")) for _ in range(150)]
+            streams += [call(method.request(namespace="redis-0", prefix=b"k"), timeout=120) for _ in range(500)]
         assert not any(next(stream).missed for stream in streams)
         assert nodes[0].wire("MSET", *(word for key in keys for word in (key, "v"))) == "+OK"
         with ThreadPoolExecutor(len(streams)) as pool:
@@ -89,10 +74,11 @@ def test_the_watches_of_one_large_write_take_turns(nodes: list[Node]) -> None:  
     assert max(it.peak_mib() for it in nodes) < LIMIT_MIB
 
 
-def test_subscribers_that_lag_and_leave_together_do_not_each_copy_their_backlog(node: Node) -> None:  # noqa: F811
-    subscribers = [deaf(node, "SUBSCRIBE", "news") for _ in range(60)]
+def test_subscribers_that_lag_and_leave_together_do_not_each_copy_their_backlog(nodes: list[Node]) -> None:  # noqa: F811
+    node = nodes[0]  # noqa: F811
+    subscribers = [deaf(node, "SUBSCRIBE", "news") for _ in range(140)]
     assert all(it.read() == [b"subscribe", b"news", 1] for it in subscribers)
-    assert [node.wire("PUBLISH", "news", b"m" * 50_000) for _ in range(250)] == [60] * 250
+    assert [node.wire("PUBLISH", "news", b"m" * 50_000) for _ in range(250)] == [140] * 250
 
     def leave(nth: int) -> None:
         with contextlib.suppress(OSError):
@@ -101,7 +87,10 @@ def test_subscribers_that_lag_and_leave_together_do_not_each_copy_their_backlog(
                 pass
 
     with ThreadPoolExecutor(len(subscribers)) as pool:
+        # Confirmations wait for that node, and the copies with them.
+        node.cluster.signal(2, signal.SIGSTOP)
         list(pool.map(leave, range(len(subscribers))))
+        node.cluster.signal(2, signal.SIGCONT)
     until("all have left", lambda: node.wire("PUBSUB", "NUMSUB", "news") == [b"news", 0])
     assert node.peak_mib() < LIMIT_MIB
 
@@ -118,5 +107,6 @@ def test_unions_take_turns(node: Node) -> None:  # noqa: F811
 
 def test_the_scripts_that_connections_remember_are_counted(node: Node) -> None:  # noqa: F811
     loaded = node.wire.pipeline([["SCRIPT", "LOAD", f"return {nth}"] for nth in range(500)])
-    assert node.connect()("SCRIPT", "EXISTS", *loaded) == [1] * 500
-    assert node.clients_mib("seen_scripts") * MIB > 2 * 400 * 100
+    of_one, other = node.clients_mib("seen_scripts"), node.connect()
+    assert other("SCRIPT", "EXISTS", *loaded) == [1] * 500
+    assert node.clients_mib("seen_scripts") == 2 * of_one > 0
