@@ -203,7 +203,7 @@ e2e-jobs: build go-tools python-client ## Run 200 periods of a job while nodes a
 
 .PHONY: e2e-full
 e2e-full: build python-client ## Fill nodes to their memory limit beside another user (ARGS="--mib 256 --kinds jobs", ARGS=churn, ARGS=sizes)
-	@$(if $(filter sizes,$(ARGS)),$(WITH_REDIS_8)) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(PYTHON)/bin/python' e2e/full/drill.py $(ARGS)
+	@$(if $(filter sizes,$(ARGS)),$(WITH_REDIS_8)) $(if $(filter upgrade,$(ARGS)),$(WITH_LAST_RELEASE)) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(PYTHON)/bin/python' e2e/full/drill.py $(ARGS)
 
 # The Python client's tests run it.
 typescript-example:

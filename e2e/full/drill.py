@@ -19,6 +19,7 @@ import churn
 import databases
 import native
 import sizes
+import upgrade
 from filling import OPERATIONS, Filling
 from kind import Kind
 from limited import LimitedDeployment, largest_limit
@@ -93,7 +94,7 @@ def limited(directory: Path, mib: int, settings: Mapping[str, str], report: Repo
 def fill(asked: argparse.Namespace, whole: Report) -> None:
     """Go through the kinds at each size, and compare the times at the larger sizes with those at the first."""
     limits = asked.mib or [512]
-    for name in [name for word in asked.kinds for name in GROUPS.get(word, [word])]:
+    for name in [name for word in asked.kinds or GROUPS for name in GROUPS.get(word, [word])]:
         reports = [whole.about(f"{name}_{mib}" if len(limits) > 1 else name) for mib in limits]
         for mib, report in zip(limits, reports, strict=True):
             settings = dict(KINDS[name].settings)
@@ -122,6 +123,14 @@ def run_backlog(asked: argparse.Namespace, whole: Report) -> None:
         backlog.measure(cluster, mib, asked.messages, report)
 
 
+def run_upgrade(asked: argparse.Namespace, whole: Report) -> None:
+    """Open nodes that the last release has filled, and compare how much fits."""
+    for name in [name for word in asked.kinds or upgrade.KINDS for name in GROUPS.get(word, [word])]:
+        report = whole.about(f"upgrade_{name}")
+        with scratch(report) as directory:
+            upgrade.measure(KINDS[name], directory, asked.mib[0] if asked.mib else upgrade.MIB, report)
+
+
 def measure_sizes(asked: argparse.Namespace, whole: Report) -> None:
     """Measure the sizing table."""
     version = sizes.redis_version()
@@ -141,13 +150,13 @@ def mebibytes(argument: str) -> int:
 
 def main() -> None:
     """Run what the command line asks for."""
-    drills = {"fill": fill, "churn": run_churn, "backlog": run_backlog, "sizes": measure_sizes}
+    drills = {"fill": fill, "churn": run_churn, "backlog": run_backlog, "upgrade": run_upgrade, "sizes": measure_sizes}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("drill", nargs="?", choices=drills, default="fill")
     parser.add_argument(
         "--mib", type=mebibytes, nargs="+", help="each node's memory limit, or `max`; `fill` takes several"
     )
-    parser.add_argument("--kinds", nargs="+", choices=[*GROUPS, *KINDS], default=list(GROUPS), help="for `fill`")
+    parser.add_argument("--kinds", nargs="+", choices=[*GROUPS, *KINDS], help="for `fill` and `upgrade`")
     parser.add_argument("--skip", nargs="+", choices=OPERATIONS, default=[], help="for `fill`")
     parser.add_argument(
         "--ballast", type=int, default=0, help="for `fill`: percent of memory that is used before clients come"

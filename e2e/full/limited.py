@@ -8,8 +8,9 @@ import shutil
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
-from cluster import NODES
+from cluster import NODES, Cluster
 from deployment import Deployment
 
 # Ten times the usual limit.
@@ -54,14 +55,15 @@ def resident_bytes(pid: int) -> int:
     return sum(int(line.split()[1]) << 10 for line in lines if line.startswith("RssAnon:"))
 
 
-class LimitedDeployment(Deployment):
+class LimitedCluster(Cluster):
     """Without control groups the nodes get the setting `memory_mib`, and only `resident_bytes` shows an excess."""
 
-    def __init__(self, directory: Path, mib: int, settings: Mapping[str, str]) -> None:
+    def __init__(self, directory: Path, mib: int, settings: Mapping[str, str], **options: Any) -> None:
         """Start the nodes."""
         self.groups = create_groups(mib)
+        settings = {**settings, **({} if self.groups else {"MEMORY_MIB": str(mib)})}
         try:
-            super().__init__(directory, {**settings, **({} if self.groups else {"MEMORY_MIB": str(mib)})})
+            super().__init__(directory, settings=settings, **options)
         except BaseException:
             self._remove_groups()
             raise
@@ -98,3 +100,7 @@ class LimitedDeployment(Deployment):
     def _remove_groups(self) -> None:
         while self.groups:
             self.groups.pop().rmdir()
+
+
+class LimitedDeployment(LimitedCluster, Deployment):
+    """Three such nodes, with TLS and users."""
