@@ -138,6 +138,12 @@ impl Memory {
         self.fused_limit.load(Relaxed) != 0
     }
 
+    /// What is left below the limit, while the fuse is blown. Whatever clients can make grow then gets only a part of it.
+    fn left_after_fuse(&self) -> Option<u64> {
+        let left = || self.limit().saturating_sub(self.resident());
+        self.is_fuse_blown().then(left)
+    }
+
     /// True if any further growth could get the process killed.
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
@@ -206,11 +212,16 @@ impl Memory {
         } else {
             return None;
         };
-        let remedy = match self.is_fuse_blown() && self.counted() < self.budgets().soft_limit {
-            true => {
-                "its data would fit, so if this lasts, the memory is fragmented: restart the nodes one at a time"
-            }
-            false => "delete data, or add memory",
+        let clients = self.permits.total() + self.buffers.used() as u64;
+        let remedy = if self.is_fuse_blown() && clients > self.budgets().buffers {
+            format!(
+                "clients hold {} MiB: disconnect some, or add memory",
+                clients >> 20
+            )
+        } else if self.is_fuse_blown() && self.counted() < self.budgets().soft_limit {
+            "its data would fit, so if this lasts, the memory is fragmented: restart the nodes one at a time".to_owned()
+        } else {
+            "delete data, or add memory".to_owned()
         };
         let largest = tenants::listed("The largest users are", &self.users().largest);
         Some(format!(

@@ -50,6 +50,12 @@ pub(super) struct Pool {
     transit: Transit,
 }
 
+impl Pool {
+    pub(super) fn used(&self) -> usize {
+        self.ledger.lock().bytes + self.mailboxes.load(Relaxed)
+    }
+}
+
 /// Charges that wait, by when they are due. The number breaks ties.
 type Line = BTreeMap<(Instant, u64), Arc<Notify>>;
 
@@ -111,16 +117,19 @@ impl Buffers {
         BufferCharge::of_loaded_values(self.clone())
     }
 
-    /// The size of the pool, in bytes.
+    /// The size of the pool, in bytes. While the fuse is blown it shrinks with what is left, down to a quarter.
     #[must_use]
     pub fn capacity(&self) -> usize {
-        usize::try_from(self.0.budgets().buffers).unwrap_or(usize::MAX)
+        let whole = self.0.budgets().buffers;
+        let left = self.0.left_after_fuse();
+        let size = left.map_or(whole, |left| (left / 2).clamp(whole / 4, whole));
+        usize::try_from(size).unwrap_or(usize::MAX)
     }
 
     /// Bytes that are charged. They may exceed [`Self::capacity`].
     #[must_use]
     pub fn used(&self) -> usize {
-        self.ledger().bytes + self.pool().mailboxes.load(Relaxed)
+        self.pool().used()
     }
 
     /// How many charges wait for room.

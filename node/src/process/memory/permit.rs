@@ -89,6 +89,11 @@ impl Permits {
         excess.sum()
     }
 
+    /// Of all kinds.
+    pub(super) fn total(&self) -> u64 {
+        self.0.iter().map(|held| held.load(Relaxed) as u64).sum()
+    }
+
     /// What a kind would hold beyond its share with so many more bytes.
     fn excess_of(&self, kind: PermitKind, more: usize, budgets: &Budgets) -> u64 {
         let (_, _, percent, least_mib) = KINDS[kind as usize];
@@ -186,15 +191,6 @@ impl Buffers {
     }
 }
 
-impl Memory {
-    /// The most that a kind may hold while the fuse is blown: half of the memory that is left, so that no number of kinds
-    /// uses it up. But an administrator must still be able to connect.
-    fn fused_share(&self) -> u64 {
-        let left = self.limit().saturating_sub(self.resident());
-        (left / 2).max(self.budgets().share(1))
-    }
-}
-
 impl Permit {
     /// Its size.
     #[must_use]
@@ -234,8 +230,11 @@ impl Permit {
         let memory = &self.memory;
         let excess = memory.permits.excess_of(self.kind, more, &memory.budgets());
         let held = memory.permits.held(self.kind).load(Relaxed);
-        let is_within_fuse =
-            !memory.is_fuse_blown() || held.saturating_add(more) as u64 <= memory.fused_share();
+        // However little is left, an administrator must be able to connect.
+        let most = memory
+            .left_after_fuse()
+            .map(|left| (left / 4).max(memory.budgets().share(1)));
+        let is_within_fuse = most.is_none_or(|most| held.saturating_add(more) as u64 <= most);
         is_within_fuse && (excess == 0 || memory.headroom().admits(|| excess, more as u64))
     }
 }
@@ -285,7 +284,7 @@ mod tests {
         };
         assert_eq!(admitted(25), (1_200, 1_200, 1_200));
         assert_eq!(admitted(82), (1_024, 256, 0));
-        assert_eq!(admitted(91), (144, FUSED_PERMITS, 0));
+        assert_eq!(admitted(91), (72, FUSED_PERMITS, 0));
     }
 
     #[test]

@@ -32,6 +32,11 @@ const UNKNOWN: Error = Error::caused(
     "ERR UNKNOWN_OUTCOME the shard's leader was lost while the command waited, and it may have taken an element",
 );
 
+/// What looking up one `$` of an `XREAD` takes: its command, that command's encoding, and its reply.
+const POSITION_BYTES: usize = 768;
+/// So many lookups need no charge.
+const FREE_POSITIONS: usize = 16;
+
 /// A blocking command that has no reply yet.
 pub(in crate::frontend::redis) struct Blocked {
     call: Call,
@@ -162,7 +167,13 @@ impl Session {
     async fn fix_positions(&mut self, blocked: &mut Blocked) -> Result<Option<Vec<u8>>, Error> {
         let Call { command, request } = &mut blocked.call;
         let (mut steps, mut positions) = (Vec::new(), Vec::new());
-        for (key, at) in open_positions(command.name, arguments(request)) {
+        let open = open_positions(command.name, arguments(request));
+        if open.len() > FREE_POSITIONS {
+            let wanted = self.charge.bytes() + open.len() * POSITION_BYTES;
+            let resized = self.charge.resize(wanted, MAX_WAIT).await;
+            resized.map_err(Fault::from)?;
+        }
+        for (key, at) in open {
             let mut request = vec![Bytes::from("xrevrange"), key.clone()];
             request.extend(["+", "-", "count", "1"].map(Bytes::from));
             let command = commands::find(&request)?;

@@ -97,6 +97,12 @@ async fn messages_borrow_spare_memory_and_leave_room_for_answers() {
 }
 
 #[test]
+fn the_pool_shrinks_while_the_fuse_is_blown() {
+    let sizes = [84, 86, 92, 99].map(|percent| Memory::using(percent).buffers().capacity() / MIB);
+    assert_eq!(sizes, [12, 7, 4, 3]);
+}
+
+#[test]
 fn work_that_can_be_refused_leaves_room_for_answers_that_exist() {
     let buffers = Memory::using(50).buffers();
     let grown = || {

@@ -178,14 +178,12 @@ impl Buffers {
         fetch: impl Fn() -> F,
         bytes_of: impl Fn(&T) -> usize,
     ) -> Result<(T, BufferCharge), E> {
-        // More might never get its turn.
-        let most = self.capacity() / 2;
-        let mut charge = self.reserve(estimate.min(most)).await;
+        let mut charge = self.reserve(estimate).await;
         let mut fetched = fetch().await?;
         let bytes = bytes_of(&fetched);
         if bytes >= FREE_BYTES && charge.grow_in_transit(bytes).is_err() {
             drop((fetched, charge));
-            charge = self.reserve(bytes.min(most)).await;
+            charge = self.reserve(bytes).await;
             fetched = fetch().await?;
         }
         charge.set(bytes_of(&fetched));
@@ -197,13 +195,17 @@ impl Buffers {
         let _waiter = Arc::clone(&transit.waiters);
         let _first = transit.line.lock().await;
         let (mut charge, since) = (self.passive_charge(), Instant::now());
-        while charge.grow_in_transit(bytes).is_err() {
+        // One that waited for more than half of the pool might hold up the line for ever.
+        while charge
+            .grow_in_transit(bytes.min(self.capacity() / 2))
+            .is_err()
+        {
             if since.elapsed() >= PATIENCE && self.can_overdraw(bytes) {
-                charge.set(bytes);
                 break;
             }
             sleep(RECHECK).await;
         }
+        charge.set(bytes);
         charge
     }
 

@@ -19,10 +19,12 @@ use tokio::{
 };
 
 use super::task::{Outcome, Task};
-use crate::service::cache::coherence::reply_credit::OutstandingCredit;
+use crate::{process::memory::Memory, service::cache::coherence::reply_credit::OutstandingCredit};
 
 /// Most bytes of programs that wait: a few of the largest.
 const MAX_WAITING_BYTES: usize = 64 << 20;
+/// A program of up to this size is queued even while the fuse is blown.
+const SMALL_BYTES: usize = 16 << 10;
 
 /// The id of a program, for as long as its caller waits. Dropping it frees the slot for the next.
 pub(crate) struct Slot<'a> {
@@ -95,11 +97,21 @@ impl Programs {
     /// Queues a task; none if too much waits. `serve` gets the queue if it is new.
     pub(crate) fn enqueue(
         &self,
+        memory: &Arc<Memory>,
         shard: ShardId,
         task: Arc<Task>,
         serve: impl FnOnce(Queue),
     ) -> Option<oneshot::Receiver<Outcome>> {
-        let bytes = u32::try_from(task.weight()).ok()?;
+        let bytes = task.weight();
+        // The programs of other nodes are charged to those nodes' pools, which do not shrink with this one's.
+        let waiting = MAX_WAITING_BYTES - self.room.available_permits();
+        if bytes > SMALL_BYTES
+            && memory.is_fuse_blown()
+            && waiting > memory.buffers().capacity() / 2
+        {
+            return None;
+        }
+        let bytes = u32::try_from(bytes).ok()?;
         let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
         let name = (shard, task.namespace.record.namespace);
         let (answer, answered) = oneshot::channel();

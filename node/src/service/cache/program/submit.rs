@@ -144,10 +144,12 @@ pub(super) fn attempt(
     task: Arc<Task>,
 ) -> impl Future<Output = Outcome> + use<> {
     let name = (shard, task.namespace.record.namespace);
-    let answered = context.programs.enqueue(shard, Arc::clone(&task), |queue| {
-        let database = DatabaseId::of_namespace(task.namespace.record.name.as_str());
-        tokio::spawn(serve_queue(Arc::clone(context), name, database, queue));
-    });
+    let answered = context
+        .programs
+        .enqueue(&context.memory, shard, Arc::clone(&task), |queue| {
+            let database = DatabaseId::of_namespace(task.namespace.record.name.as_str());
+            tokio::spawn(serve_queue(Arc::clone(context), name, database, queue));
+        });
     async move {
         let Some(answered) = answered else {
             return Err(Failure::Refused(CallError::Busy.into()));
