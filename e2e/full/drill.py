@@ -17,6 +17,7 @@ from pathlib import Path
 import backlog
 import churn
 import databases
+import mixed
 import native
 import sizes
 import upgrade
@@ -54,6 +55,7 @@ CLIENTS: dict[str, type[Kind]] = {
     "scripts": clients.Scripts,
     "blocked": clients.BlockedReaders,
     "tracking": clients.TrackingClients,
+    "mixed": mixed.MixedClients,
 }
 KINDS: dict[str, type[Kind]] = {**STATE, **CLIENTS, "large": databases.LargeLists, "lru": databases.Lru}
 GROUPS = {"state": list(STATE), "clients": list(CLIENTS)}
