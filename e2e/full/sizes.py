@@ -105,8 +105,8 @@ ITEMS = {
     "message": Item(Messages, room_mib=None, most=5_000_000),
     "keyed_message": Item(OrderedMessages, most=3_000_000, goal_bytes=60),
     "delayed_message": Item(DelayedMessages, goal_bytes=200),
-    "consumer": Item(Consumers, room_mib=350, most=2_000),
-    "connection": Item(PlainConnections, room_mib=309, most=5_000),
+    "consumer": Item(Consumers, room_mib=219, most=2_000),
+    "connection": Item(PlainConnections, room_mib=178, most=5_000),
 }
 
 

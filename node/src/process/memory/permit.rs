@@ -1,7 +1,8 @@
 //! Counts what the node keeps for clients for as long as they stay, such as connections and subscriptions.
 //!
-//! Each kind has a share of the limit to itself. Beyond that it is one more user of the state's budget. All shares together
-//! would not fit beside a full state, so they shrink while the fuse is blown.
+//! Each kind has a share of the limit to itself. Beyond that it counts against the state's budget, and grows only while it
+//! is smaller than what is left of that. So it takes at most half, which leaves room for what clients need at their peaks.
+//! All shares together would not fit beside a full state, so they shrink while the fuse is blown.
 //!
 //! Invariants: a kind's count is the sum of its permits. What fits into an [`Allowance`] is never refused.
 
@@ -235,7 +236,7 @@ impl Permit {
             .left_after_fuse()
             .map(|left| (left / 4).max(memory.budgets().share(1)));
         let is_within_fuse = most.is_none_or(|most| held.saturating_add(more) as u64 <= most);
-        is_within_fuse && (excess == 0 || memory.headroom().admits(|| excess, more as u64))
+        is_within_fuse && (excess == 0 || excess < memory.headroom().hard)
     }
 }
 
@@ -282,9 +283,19 @@ mod tests {
             assert_eq!(open(&greedy, BYTES).len(), counts.0, "ended calls are free");
             counts
         };
-        assert_eq!(admitted(25), (1_200, 1_200, 1_200));
+        let (flood, modest, large) = admitted(25);
+        assert!(flood == 1_200 && modest > 256 && large > 0);
         assert_eq!(admitted(82), (1_024, 256, 0));
         assert_eq!(admitted(91), (72, FUSED_PERMITS, 0));
+    }
+
+    #[test]
+    fn one_kind_leaves_an_empty_node_half_of_its_budget() {
+        let memory = Memory::using(25);
+        let one = || memory.buffers().permit(PermitKind::Consumers, BYTES).ok();
+        let _flood: Vec<_> = from_fn(one).collect();
+        let half = memory.budgets().hard_limit / 2;
+        assert!(memory.counted().abs_diff(half) <= BYTES as u64);
     }
 
     #[test]
