@@ -151,7 +151,7 @@ fn loans_share_what_the_state_and_the_buffers_leave() {
 }
 
 #[test]
-fn clients_have_their_share_and_beyond_it_count_as_a_user_of_the_state() {
+fn clients_have_their_share_and_beyond_it_half_of_what_the_state_leaves() {
     let granted = |percent| {
         let memory = Memory::using(percent);
         let permit = || memory.buffers().permit(PermitKind::Consumers, 1 << 19).ok();
@@ -166,6 +166,6 @@ fn clients_have_their_share_and_beyond_it_count_as_a_user_of_the_state() {
     };
     assert_eq!(
         [25, 75, 84].map(granted),
-        [(60, false), (13, false), (10, true)]
+        [(38, false), (13, false), (10, true)]
     );
 }

@@ -89,7 +89,7 @@ async fn a_small_charge_gives_way_to_messages_only_if_it_holds_up_others() {
 #[tokio::test(start_paused = true)]
 async fn messages_borrow_spare_memory_and_leave_room_for_answers() {
     assert_eq!(reserve_all(&pool(100 * MIB, 20 * MIB)).len(), 37);
-    let buffers = pool(100 * MIB, 86 * MIB);
+    let buffers = pool(100 * MIB, 84 * MIB);
     let held = reserve_all(&buffers);
     assert_eq!(held.len(), 9);
     assert_eq!(buffers.passive_charge().cover(3 * MIB), Ok(()));
@@ -144,7 +144,7 @@ async fn only_what_came_from_peers_stops_the_reading_from_them() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_has_only_a_few_small_messages_that_wait_for_nobody() {
-    let buffers = pool(100 * MIB, 86 * MIB);
+    let buffers = pool(100 * MIB, 92 * MIB);
     let (_held, stream) = (reserve_all(&buffers), buffers.stream_room());
     let mut unread: Vec<_> = std::iter::from_fn(|| stream.try_reserve(1_024).ok()).collect();
     assert_eq!(unread.len(), StreamRoom::OWN_BYTES / 1_024);
