@@ -49,31 +49,6 @@ def test_scans_of_all_shards_take_turns(sharded: list[Node]) -> None:
     assert first.peak_mib() < LIMIT_MIB
 
 
-def test_the_watches_of_one_large_write_take_turns(nodes: list[Node]) -> None:  # noqa: F811
-    keys, method = names("k", 8_000), CACHE.Watch
-
-    def count_written(stream: Any) -> int:
-        seen = 0
-        while seen < len(keys):
-            message = next(stream)
-            assert not message.missed
-            seen += len(message.written)
-        return seen
-
-    # At least one of the two does not lead the shard.
-    with contextlib.ExitStack() as stack:
-        streams = []
-        for watched in nodes[:2]:
-            connection = stack.enter_context(channel(watched))
-            call = connection.unary_stream(method.path, method.request.SerializeToString, method.response.FromString)
-            streams += [call(method.request(namespace="redis-0", prefix=b"k"), timeout=120) for _ in range(500)]
-        assert not any(next(stream).missed for stream in streams)
-        assert nodes[0].wire("MSET", *(word for key in keys for word in (key, "v"))) == "+OK"
-        with ThreadPoolExecutor(len(streams)) as pool:
-            assert set(pool.map(count_written, streams)) == {len(keys)}
-    assert max(it.peak_mib() for it in nodes) < LIMIT_MIB
-
-
 def test_subscribers_that_lag_and_leave_together_do_not_each_copy_their_backlog(nodes: list[Node]) -> None:  # noqa: F811
     node = nodes[0]  # noqa: F811
     subscribers = [deaf(node, "SUBSCRIBE", "news") for _ in range(140)]

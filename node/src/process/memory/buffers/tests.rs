@@ -154,3 +154,19 @@ async fn a_stream_has_only_a_few_small_messages_that_wait_for_nobody() {
     unread.pop();
     assert!(next.now_or_never().is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_answer_that_outgrows_its_estimate_waits_without_being_held() {
+    let buffers = pool(100 * MIB, 92 * MIB);
+    let (held, fetches) = (reserve_all(&buffers), std::cell::Cell::new(0));
+    let fetch = || async {
+        fetches.set(fetches.get() + 1);
+        Ok::<_, ()>(MIB)
+    };
+    let mut fetching = Box::pin(buffers.fetch(100, fetch, |bytes| *bytes));
+    assert!(timeout(LONG / 60, &mut fetching).await.is_err());
+    assert_eq!((fetches.get(), buffers.used()), (1, held.len() * MIB));
+    drop(held);
+    let (_, charge) = fetching.await.unwrap();
+    assert_eq!((fetches.get(), charge.bytes()), (2, MIB));
+}

@@ -331,6 +331,26 @@ mod tests {
     }
 
     #[test]
+    fn a_watch_expects_the_rows_that_it_has_yet_to_report() {
+        let mut index = Index::new(LogIndex(10));
+        let ids = [("a", 10), ("z", 10), ("z", 9)]
+            .map(|(prefix, after)| add(&mut index, NAMESPACE, prefix, after));
+        let mut large = round(20, "a");
+        large.keys = vec![large.keys[0].clone(); 3_000];
+        let rows = 3_000 * row_bytes(&large.keys[0]);
+        index.advance(&large);
+        assert_eq!(
+            ids.map(|id| index.next_page_bytes(id)),
+            [rows, 0, PAGE_BYTES]
+        );
+        large.to = LogIndex(30);
+        index.advance(&large);
+        assert_eq!(index.next_page_bytes(ids[0]), rows + PAGE_BYTES);
+        index.set_reported(ids[0], LogIndex(30));
+        assert_eq!(index.next_page_bytes(ids[0]), 0);
+    }
+
+    #[test]
     fn a_position_follows_quiet_entries_and_stops_before_an_unreported_change() {
         let mut index = Index::new(LogIndex(10));
         let id = add(&mut index, NAMESPACE, "a", 10);
