@@ -48,7 +48,7 @@ func TestABurstTakesNoConnectionThatAKeepAliveOrReleaseNeeds(t *testing.T) {
 	captureLog(client)
 	session := newSession(t, client, ttl)
 	lock := must(session.Lock(ctx, "burst"))
-	for n := 0; n < burst; n++ {
+	for n := range burst {
 		go client.GetLock(ctx, fmt.Sprint("burst/", n))
 	}
 	until(t, "the burst has arrived", func() bool { return reads.Load() >= 50 })

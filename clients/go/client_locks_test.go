@@ -50,7 +50,6 @@ func TestClient(t *testing.T) {
 		"a failed run is repeated, and a signal loses no completion": jobRuns,
 		"a period that is far away is reported":                      farPeriod,
 	} {
-		test := test
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, node) })
 	}
 }

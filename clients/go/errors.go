@@ -44,8 +44,7 @@ func (e fullError) Unwrap() error { return ErrUnreachable }
 
 // inDoubt adds ErrUnknownOutcome to an error. A refusal stays an *Error, for callers that assert its type.
 func inDoubt(err error) error {
-	var refusal *Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*Error](err); ok {
 		refusal.isInDoubt = true
 		return err
 	}
@@ -123,8 +122,7 @@ func (e *Error) transient() bool {
 
 // reasonOf returns the reason of a refusal, and "" for any other error.
 func reasonOf(err error) string {
-	var refusal *Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*Error](err); ok {
 		return refusal.Reason
 	}
 	return ""

@@ -68,7 +68,6 @@ func TestFaults(t *testing.T) {
 		"an error says when an attempt may have taken effect":           doubtfulErrors,
 		"bad arguments are refused":                                     badArguments,
 	} {
-		test := test
 		t.Run(name, func(t *testing.T) { test(t, node) })
 	}
 }
@@ -178,7 +177,7 @@ func longWait(t *testing.T, node *cluster) {
 	awaitLock(t, client, "long", 1, 1)
 	// More operations on one lock than its shard keeps answers.
 	failures := make(chan error)
-	for worker := 0; worker < 30; worker++ {
+	for range 30 {
 		go func() {
 			var err error
 			for n := 0; n < 140 && err == nil; n++ {
@@ -189,7 +188,7 @@ func longWait(t *testing.T, node *cluster) {
 			failures <- err
 		}()
 	}
-	for worker := 0; worker < 30; worker++ {
+	for range 30 {
 		if err := <-failures; err != nil {
 			t.Error(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -103,7 +104,7 @@ func newGateway(config Config) (*gateway, error) {
 		}
 		g.urls = append(g.urls, url)
 	}
-	g.current = &node{index: int(random(int64(len(g.urls)))), left: make(chan struct{})}
+	g.current = &node{index: rand.N(len(g.urls)), left: make(chan struct{})}
 	g.lanes = newLanes(config)
 	return g, nil
 }

@@ -1,3 +1,3 @@
 module github.com/lockstep-dev/lockstep/clients/go
 
-go 1.19
+go 1.27

@@ -88,7 +88,8 @@ func (h *Hold) Context(parent context.Context) (context.Context, context.CancelF
 	if h.Err() != nil {
 		cancel()
 	}
-	go cancelOn(ctx, h.ctx.Done(), cancel)
+	stop := context.AfterFunc(h.ctx, cancel)
+	context.AfterFunc(ctx, func() { stop() })
 	return ctx, cancel
 }
 

@@ -144,10 +144,7 @@ func (j *Job) begin(ctx context.Context) (*Run, time.Duration, error) {
 		Wait    int64  `json:"waitMs,string"`
 		Skipped uint64 `json:"skipped,string"`
 	}
-	catchUp := int64(j.options.catchUp)
-	if catchUp > math.MaxUint32 {
-		catchUp = math.MaxUint32
-	}
+	catchUp := min(int64(j.options.catchUp), math.MaxUint32)
 	schedule := map[string]any{"periodMs": millis(j.every), "offsetMs": j.options.offset.Milliseconds(), "catchUp": catchUp}
 	if err = lock.call(ctx, "BeginRun", schedule, &answer); err == nil {
 		err = lock.Err()

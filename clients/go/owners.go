@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"math/rand/v2"
 	"runtime"
 	"strings"
 	"sync"
@@ -42,7 +42,7 @@ func goroutineID() string {
 }
 
 func newOwnerName(goroutine string) string {
-	return fmt.Sprintf("goroutine-%s-%x", goroutine, random(math.MaxInt64))
+	return fmt.Sprintf("goroutine-%s-%x", goroutine, rand.Int64())
 }
 
 func (s *Session) lockAsGoroutine(ctx context.Context, specs []LockSpec, o options) ([]*Lock, error) {

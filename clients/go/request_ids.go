@@ -2,7 +2,7 @@ package lockstep
 
 import (
 	"fmt"
-	"math"
+	"math/rand/v2"
 	"sync"
 )
 
@@ -16,7 +16,7 @@ type requestIDs struct {
 }
 
 func newRequestIDs() *requestIDs {
-	client := fmt.Sprintf("%016x%016x", random(math.MaxInt64), random(math.MaxInt64))
+	client := fmt.Sprintf("%016x%016x", rand.Int64(), rand.Int64())
 	return &requestIDs{client: client, open: map[uint64]struct{}{}}
 }
 

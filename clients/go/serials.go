@@ -1,6 +1,7 @@
 package lockstep
 
 import (
+	"math/rand/v2"
 	"sort"
 	"sync"
 )
@@ -71,7 +72,7 @@ func (s *serials) acknowledged() (below uint64, ranges []serialRange) {
 		}
 	}
 	for len(ranges) > maxRanges {
-		at := random(int64(len(ranges)))
+		at := rand.N(len(ranges))
 		ranges = append(ranges[:at], ranges[at+1:]...)
 	}
 	return below, ranges

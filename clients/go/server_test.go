@@ -42,14 +42,14 @@ func TestABusyServerLetsOneRequestInAtATime(t *testing.T) {
 	}))
 	defer server.Close()
 	answers := make(chan string)
-	for n := 0; n < requests; n++ {
+	for n := range requests {
 		go func(n int) {
 			response := must(http.Get(fmt.Sprint(server.URL, "/", n%orders)))
 			defer response.Body.Close()
 			answers <- string(must(io.ReadAll(response.Body)))
 		}(n)
 	}
-	for n := 0; n < requests; n++ {
+	for range requests {
 		if answer := <-answers; answer != "true <nil> <nil>" {
 			t.Error(answer)
 		}

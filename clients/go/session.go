@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
@@ -233,7 +234,7 @@ func (s *Session) repeat(ctx context.Context, c call) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go cancelOn(ctx, s.ctx.Done(), cancel)
+	defer context.AfterFunc(s.ctx, cancel)()
 	err := s.gateway.repeat(ctx, c)
 	if errors.Is(err, ErrSessionLost) {
 		s.lose(err.Error())
@@ -248,9 +249,7 @@ func (s *Session) repeat(ctx context.Context, c call) error {
 // withOrigin adds who opens the session, where the caller has not said it.
 func withOrigin(labels map[string]string) map[string]string {
 	all := map[string]string{}
-	for name, value := range labels {
-		all[name] = value
-	}
+	maps.Copy(all, labels)
 	add := func(name, value string) {
 		if _, isGiven := all[name]; !isGiven && len(all) < maxLabels && value != "" && len(value) <= maxLabelBytes {
 			all[name] = value

@@ -42,7 +42,6 @@ func TestSlowAnswers(t *testing.T) {
 		"the client leaves a silent node, and its waits too": silentNode,
 		"a slow wait is answered although other calls fail":  slowWait,
 	} {
-		test := test
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, node) })
 	}
 }

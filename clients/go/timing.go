@@ -2,8 +2,7 @@ package lockstep
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
+	"math/rand/v2"
 	"time"
 )
 
@@ -13,18 +12,8 @@ func backoff(failures int) time.Duration {
 	for ; failures > 1 && pause < longestPause; failures-- {
 		pause *= 2
 	}
-	if pause > longestPause {
-		pause = longestPause
-	}
-	return pause/2 + time.Duration(random(int64(pause/2)))
-}
-
-// random returns a number below n. Before Go 1.20, math/rand gives every process the same ones.
-func random(n int64) int64 {
-	var bits [8]byte
-	// Without randomness clients merely spread less well.
-	_, _ = rand.Read(bits[:])
-	return int64(binary.LittleEndian.Uint64(bits[:]) % uint64(n))
+	pause = min(pause, longestPause)
+	return pause/2 + rand.N(pause/2)
 }
 
 // sleep reports whether the whole time has passed before ctx ended.
@@ -36,15 +25,6 @@ func sleep(ctx context.Context, pause time.Duration) bool {
 		return true
 	case <-ctx.Done():
 		return false
-	}
-}
-
-// cancelOn cancels ctx when done is closed. It returns when ctx has ended.
-func cancelOn(ctx context.Context, done <-chan struct{}, cancel context.CancelFunc) {
-	select {
-	case <-done:
-		cancel()
-	case <-ctx.Done():
 	}
 }
 
