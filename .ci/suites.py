@@ -107,9 +107,7 @@ def console(report: Path, arguments: Sequence[str]) -> Suite:
     """Describe the tests of the web console."""
     command = ["node", "--test", "--test-concurrency=1", "--test-reporter=spec", "--test-reporter-destination=stdout"]
     command += ["--test-reporter=junit", f"--test-reporter-destination={report}"]
-    # Node 20 applies this to each file as a whole. Node 18 lacks the option, and has only the limit of the suite.
-    if "--test-timeout" in subprocess.run(["node", "--help"], capture_output=True, text=True, check=True).stdout:
-        command.append(f"--test-timeout={2 * TEST_LIMIT * 1000}")
+    command.append(f"--test-timeout={2 * TEST_LIMIT * 1000}")
     files = sorted(map(str, (ROOT / "node/console/tests").glob("*.test.js")))
     browsers = map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))
     missing = None if os.environ.get("LOCKSTEP_CHROMIUM") or any(browsers) else "Chromium"
@@ -158,7 +156,7 @@ def read_junit(report: Path) -> Results:
     results = Results()
     try:
         cases = list(ElementTree.parse(report).iter("testcase"))
-    except (OSError, ElementTree.ParseError):
+    except OSError, ElementTree.ParseError:
         return results
     for case in cases:
         name = case.get("name", "")

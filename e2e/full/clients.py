@@ -434,7 +434,7 @@ class LongPolls(Clients):
             try:
                 bodies += [message["Body"] for message in (self._answer(connection) or {}).get("Messages", [])]
                 self._poll(connection)
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 connection.close()
         return bodies
 

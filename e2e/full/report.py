@@ -17,7 +17,7 @@ class Report:
     figures: dict[str, float] = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
 
-    def about(self, subject: str) -> "Report":
+    def about(self, subject: str) -> Report:
         """The same report, for a part of the run."""
         return replace(self, subject=f"{self.subject}_{subject}")
 

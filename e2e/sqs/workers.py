@@ -48,7 +48,7 @@ def sender(kind: str, cluster: Deployment, user: User) -> Callable[[int], bool]:
                 note.delay(number)
             else:
                 sqs.send_message(QueueUrl="tasks", MessageBody=str(number))
-        except (BotoCoreError, ClientError, OperationalError):
+        except BotoCoreError, ClientError, OperationalError:
             return False
         return True
 

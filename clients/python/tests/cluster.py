@@ -193,7 +193,7 @@ class Cluster:
             with contextlib.closing(connect(self.http_addresses[at], timeout=1)) as connection:
                 connection.request("GET", "/readyz")
                 return connection.getresponse().status == http.client.OK
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
 
 

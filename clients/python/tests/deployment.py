@@ -125,7 +125,7 @@ class Deployment(Cluster):
                     response = connection.getresponse()
                     response.read()
                     self._ready[at] = response.status == http.client.OK
-                except (OSError, http.client.HTTPException):
+                except OSError, http.client.HTTPException:
                     self._ready[at] = False
                     connection.close()
 

@@ -42,7 +42,7 @@ class Program:
         assert self.process.wait(60) == 0
         assert "Traceback" not in self._log.read_text()
 
-    def __enter__(self) -> "Program":
+    def __enter__(self) -> Program:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -66,7 +66,7 @@ def run(source: Path) -> Observed:
         return Observed(frozenset(facts), scrape)
 
 
-def _locks(shell: "_Shell") -> None:
+def _locks(shell: _Shell) -> None:
     def show(name: str, waiters: int) -> Any:
         def is_ready() -> bool:
             lock = json.loads(shell.cluster.ctl("lock", "show", name, "-o", "json"))
@@ -103,7 +103,7 @@ def _locks(shell: "_Shell") -> None:
     shell.run("barrier wait", "start --parties 1")
 
 
-def _queues(shell: "_Shell") -> None:
+def _queues(shell: _Shell) -> None:
     shell.run("queue create", "dead --partitions 1")
     limits = "--max-length 9 --max-message-bytes 1024 --max-bytes 9999999 --max-deliveries 1 --dead-letter-queue dead"
     shell.run("queue create", f"jobs --partitions 1 {limits}")
@@ -125,7 +125,7 @@ def _queues(shell: "_Shell") -> None:
     shell.run("queue rm", "brief")
 
 
-def _cache(shell: "_Shell") -> None:
+def _cache(shell: _Shell) -> None:
     limits = "--default-ttl 1h --max-bytes 99999999 --write-policy back-local --write-back-delay 10ms"
     shell.run("cache ns create", f"brief {limits}")
     shell.run("cache ns update", "brief --near-cache false")
@@ -153,7 +153,7 @@ def _cache(shell: "_Shell") -> None:
     shell.run("cache ns rm", "brief")
 
 
-def _topics(shell: "_Shell") -> None:
+def _topics(shell: _Shell) -> None:
     shell.run("queue create", "billing")
     shell.run("topic create", "events")
     shell.run("topic subscribe", "events billing --filter a=b")
@@ -165,7 +165,7 @@ def _topics(shell: "_Shell") -> None:
     shell.run("queue rm", "billing")
 
 
-def _collections(shell: "_Shell", redis: str) -> None:
+def _collections(shell: _Shell, redis: str) -> None:
     host, port = redis.split(":")
     with socket.create_connection((host, int(port)), _LIMIT) as connection, connection.makefile("rb") as replies:
         connection.sendall(b'HSET hash "\\xff" "\\xff"\r\nZADD zset 1 a\r\nSET "\\xff" too-large\r\nQUIT\r\n')
@@ -177,7 +177,7 @@ def _collections(shell: "_Shell", redis: str) -> None:
     shell.run("cache get", "copy zset")
 
 
-def _security(shell: "_Shell") -> None:
+def _security(shell: _Shell) -> None:
     shell.run("role add", "reader --allow 'lock read *'")
     shell.run("role ls")
     shell.run("user add", "app --role reader --allow 'lock use *'")
@@ -195,7 +195,7 @@ def _security(shell: "_Shell") -> None:
     shell.run("encryption status")
 
 
-def _administration(shell: "_Shell") -> None:
+def _administration(shell: _Shell) -> None:
     for command in ["version", "status", "node ls", "shard ls"]:
         shell.run(command)
     shell.run("node usage")

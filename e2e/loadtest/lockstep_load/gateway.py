@@ -56,7 +56,7 @@ class Gateway:
             connection.request("POST", path, json.dumps(request).encode(), self._headers)
             response = connection.getresponse()
             answer = json.load(response)
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return None
         failures = (result["failure"] for result in answer.get("results", ()) if result.get("failure"))
         failure = next(failures, None) if response.status == HTTPStatus.OK else answer

@@ -6,12 +6,10 @@ Invariant: all clients of a process run in one thread, so the checker sees event
 import asyncio
 import functools
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import gevent
 from gevent.event import Event
-
-R = TypeVar("R")
 
 
 @functools.cache
@@ -22,7 +20,7 @@ def _loop() -> asyncio.AbstractEventLoop:
     return loop
 
 
-def wait_for(work: Coroutine[Any, Any, R]) -> R:
+def wait_for[R](work: Coroutine[Any, Any, R]) -> R:
     """Run a coroutine while other greenlets go on. It is cancelled if this greenlet is killed."""
     is_done = Event()
     future = asyncio.run_coroutine_threadsafe(work, _loop())

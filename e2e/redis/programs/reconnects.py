@@ -30,7 +30,7 @@ JOBS = 300
 SLOW_SHARE, SLOW_RATE = 0.25, 20
 
 
-def rate(producer: IO[bytes], numbers: "itertools.count[int]", done: Path) -> float:
+def rate(producer: IO[bytes], numbers: itertools.count[int], done: Path) -> float:
     """Jobs a second while the worker has enough to do."""
     before = len(numbers_in(done))
     # Some more, because a job that BRPOP has taken is gone if the reply never arrives.

@@ -7,13 +7,11 @@ that rounds to 0 often stands for a default or for ever.
 import math
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from lockstep.errors import InvalidArgumentError
 
 __all__ = ["WrongTypeError", "as_bytes", "choice", "flag", "integer", "millis", "seconds", "text"]
-
-T = TypeVar("T", float, float | None)
 
 
 class WrongTypeError(InvalidArgumentError, TypeError):
@@ -61,7 +59,7 @@ def integer(what: str, value: Any, least: int, most: int) -> int:
     return int(value)
 
 
-def seconds(duration: T | timedelta) -> T:
+def seconds[T: (float, float | None)](duration: T | timedelta) -> T:
     """A `timedelta` as seconds, and anything else as it is."""
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 

@@ -13,7 +13,7 @@ import threading
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import Context, copy_context
-from typing import Concatenate, Generic, ParamSpec, TypeVar
+from typing import Concatenate
 
 from lockstep.connection import fork, green
 from lockstep.errors import LockstepError
@@ -21,9 +21,6 @@ from lockstep.errors import LockstepError
 __all__ = ["Face", "blocking", "call_soon", "each", "is_loop_thread", "wait_for"]
 
 # Covariant, because the face of a lock is also that of a hold, whose methods it inherits.
-A = TypeVar("A", covariant=True)  # noqa: PLC0105 - released signatures show this name
-P = ParamSpec("P")
-R = TypeVar("R")
 
 
 class _Wakeup:
@@ -102,7 +99,7 @@ def call_soon(callback: Callable[[], object]) -> None:
     _background.call_soon(callback)
 
 
-class _Wait(Generic[R]):
+class _Wait[R]:
     """A thread's wait for a task. A bare lock costs far less than a `concurrent.futures.Future` chained to the task."""
 
     def __init__(self, awaitable: Awaitable[R]) -> None:
@@ -128,7 +125,7 @@ class _Wait(Generic[R]):
         self.running.release()
 
 
-def wait_for(awaitable: Awaitable[R]) -> R:
+def wait_for[R](awaitable: Awaitable[R]) -> R:
     """Wait for something that happens on the loop. If the wait is interrupted, it is cancelled."""
     if is_loop_thread():
         raise RuntimeError("the blocking client cannot be called from the callback of one of its futures")
@@ -142,14 +139,14 @@ def wait_for(awaitable: Awaitable[R]) -> R:
     return wait.result()
 
 
-def each(items: AsyncIterator[R]) -> Iterator[R]:
+def each[R](items: AsyncIterator[R]) -> Iterator[R]:
     """Wait for one item after another."""
     with contextlib.suppress(StopAsyncIteration):
         while True:
             yield wait_for(anext(items))
 
 
-class Face(Generic[A]):
+class Face[A]:
     """The blocking face of something that lives on the loop."""
 
     def __init__(self, inner: A) -> None:
@@ -162,14 +159,14 @@ class Face(Generic[A]):
         return self._process != os.getpid()
 
     @property
-    def inner(self) -> "A":  # unquoted, the signature would read `+A`
+    def inner(self) -> A:
         """What is behind the face."""
         if self._is_inherited:
             raise RuntimeError(fork.FORKED)
         return self._inner
 
 
-def blocking(method: Callable[Concatenate[A, P], Awaitable[R]]) -> Callable[Concatenate[Face[A], P], R]:
+def blocking[A, **P, R](method: Callable[Concatenate[A, P], Awaitable[R]]) -> Callable[Concatenate[Face[A], P], R]:
     """Turn a method that is awaited into one that blocks."""
 
     @functools.wraps(method)

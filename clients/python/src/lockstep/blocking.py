@@ -258,7 +258,7 @@ class Cache(Face[aio.Cache]):
         """What the near cache did, and has; all zero without one."""
         return self.inner.near_cache_stats
 
-    def with_near_cache(self, capacity: int) -> "Cache":
+    def with_near_cache(self, capacity: int) -> Cache:
         """The same keys, of which up to `capacity` bytes are kept in this process; see `lockstep.aio.Cache`."""
         inner = self.inner
 

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import nullcontext
 from datetime import datetime
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate
 
 from lockstep import aio
 from lockstep.background import Face, blocking, call_soon, each, wait_for
@@ -22,17 +22,12 @@ from lockstep.signals import on_shutdown
 
 __all__ = ["Candidate", "Hold", "Job", "Leadership", "Lock", "Observer", "Run", "Session", "Watch", "taking"]
 
-A = TypeVar("A")
-F = TypeVar("F")
-P = ParamSpec("P")
-H = TypeVar("H", bound=aio.Hold)
-T = TypeVar("T", bound=aio.Hold | None)
 
 # How soon a job notices a stop, in seconds. A `threading.Event` cannot be awaited.
 _POLL = 0.05
 
 
-def take(request: Awaitable[T]) -> T:
+def take[T: aio.Hold | None](request: Awaitable[T]) -> T:
     """Wait for a hold. It is given back if an interrupt, such as a task's time limit, comes just after the grant."""
     taken: list[T] = []
 
@@ -51,7 +46,7 @@ def take(request: Awaitable[T]) -> T:
         raise
 
 
-def taking(
+def taking[A, **P, H: aio.Hold, F](
     method: Callable[Concatenate[A, P], Awaitable[H]], wrap: Callable[[H], F]
 ) -> Callable[Concatenate[Face[A], P], F]:
     """Turn a method whose hold is awaited into one that blocks, and returns it as the class `wrap`."""
@@ -64,7 +59,7 @@ def taking(
     return call
 
 
-class _Held(Leased[H]):
+class _Held[H: aio.Hold](Leased[H]):
     """What a session holds. A `with` block gives it back, and raises `SessionLostError` if it was lost before.
 
     Unlike a `threading.Lock`, it is one grant: a block after its release, or in a second thread, raises `ReuseError`.
@@ -113,7 +108,7 @@ class Lock(_Held[aio.Lock]):
         """Whether others may hold `name` too."""
         return self.inner.is_shared
 
-    def split(self) -> "list[Lock]":
+    def split(self) -> list[Lock]:
         """One lock for each name, to release or convert separately. They take the place of this one."""
 
         async def on_the_loop() -> list[aio.Lock]:

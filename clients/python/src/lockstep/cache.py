@@ -54,7 +54,7 @@ class Cache:
     `clear_ttl` drops the old TTL: the value gets the namespace's default, or none. A write takes one of the three.
     """
 
-    def __init__(self, caller: Caller, namespace: str, loads: Loads, users: "weakref.WeakSet[Any]") -> None:
+    def __init__(self, caller: Caller, namespace: str, loads: Loads, users: weakref.WeakSet[Any]) -> None:
         """Name the namespace, which may not exist yet."""
         self._caller = caller
         self._loads = loads

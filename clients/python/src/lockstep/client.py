@@ -67,7 +67,7 @@ def connect(
     key: Path | str | None = None,
     token_file: Path | str | None = None,
     token: str | None = None,
-) -> "Opening[Client]":
+) -> Opening[Client]:
     """Connect to a cluster, and wait until a node has answered.
 
     `endpoints` are addresses of nodes, `host:port`, one by one or separated by commas; by default those in

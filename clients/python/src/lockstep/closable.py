@@ -4,7 +4,7 @@ Invariant: a forked process closes nothing that it has inherited.
 """
 
 from types import TracebackType
-from typing import Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 from lockstep.background import Face, wait_for
 
@@ -21,11 +21,7 @@ class _Leaves(Protocol):
     async def _exit_block(self, error: BaseException | None) -> None: ...
 
 
-C = TypeVar("C", bound=_Closes)
-L = TypeVar("L", bound=_Leaves)
-
-
-class Closable(Face[C]):
+class Closable[C: _Closes](Face[C]):
     """Something that a `with` block closes."""
 
     def close(self) -> None:
@@ -44,7 +40,7 @@ class Closable(Face[C]):
         self.close()
 
 
-class Leased(Face[L]):
+class Leased[L: _Leaves](Face[L]):
     """A hold or a delivery, whose end depends on whether its `with` block has failed."""
 
     def __enter__(self) -> Self:

@@ -5,7 +5,7 @@ Invariant: what a block has opened is closed by it.
 
 from collections.abc import Coroutine, Generator
 from types import TracebackType
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from lockstep.errors import ReuseError
 
@@ -20,10 +20,7 @@ class _Enterable(Protocol):
     ) -> bool | None: ...
 
 
-T = TypeVar("T", bound=_Enterable)
-
-
-class Opening(Generic[T]):
+class Opening[T: _Enterable]:
     """Something to come: `await` it, or use it for a block with `async with`."""
 
     def __init__(self, opening: Coroutine[Any, Any, T]) -> None:

@@ -6,19 +6,16 @@ Invariant: iterating never ends at the end of a page, which would look like the 
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from dataclasses import dataclass
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from lockstep import background
 from lockstep.arguments import WrongTypeError
 
 __all__ = ["Page", "paged"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class Page(Generic[T]):
+class Page[T]:
     """Part of a list. Iterate over it to get its items and those of all later pages; with asyncio, by `async for`."""
 
     items: list[T]
@@ -49,14 +46,14 @@ class Page(Generic[T]):
         """Copy only the fields: a client cannot be pickled."""
         return type(self), (self.items, self.next_page_token)
 
-    async def _next(self) -> "Page[T]":
+    async def _next(self) -> Page[T]:
         if (fetch := vars(self).get("_fetch")) is None:
             raise WrongTypeError("a copy of a page has no client: pass its next_page_token to one")
         page: Page[T] = await fetch(page_token=self.next_page_token)
         return page
 
 
-def paged(method: Callable[P, Coroutine[Any, Any, Page[T]]]) -> Callable[P, Coroutine[Any, Any, Page[T]]]:
+def paged[**P, T](method: Callable[P, Coroutine[Any, Any, Page[T]]]) -> Callable[P, Coroutine[Any, Any, Page[T]]]:
     """Let the pages of a method with a `page_token` fetch their successors."""
 
     @functools.wraps(method)

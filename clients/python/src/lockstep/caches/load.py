@@ -46,7 +46,7 @@ _WARNING_INTERVAL = 60.0
 _MISTAKES = frozenset({"INVALID_ARGUMENT", "NAMESPACE_NOT_FOUND", "PERMISSION_DENIED"})
 
 # The loads whose loaders this thread or task is inside of.
-_enclosing: ContextVar[tuple["Load", ...]] = ContextVar("lockstep_loads", default=())
+_enclosing: ContextVar[tuple[Load, ...]] = ContextVar("lockstep_loads", default=())
 
 
 def lock_name(namespace: str, key: bytes) -> str:

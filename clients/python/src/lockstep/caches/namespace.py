@@ -29,7 +29,7 @@ _EVICTIONS = {"none": "EVICTION_NONE", "lru": "EVICTION_LRU"}
 
 
 class RedisSettings(TypedDict, total=False):
-    """The Redis behind a namespace; docs/use/backing-redis.md explains it. Certificates and the key are texts in PEM."""
+    """The Redis behind a namespace; docs/use/backing-redis.md explains it. Certificates and the key are PEM texts."""
 
     url: Required[str]
     password: str

@@ -123,7 +123,7 @@ class NearCache:
             _log.debug("%s: the stream of a near cache ended: %s", address, error)
         await asyncio.sleep(_PAUSE)
 
-    async def _requests(self, copies: Copies) -> AsyncGenerator[Any, None]:
+    async def _requests(self, copies: Copies) -> AsyncGenerator[Any]:
         """Each is made when the stream can take it, so nothing piles up behind a slow node."""
         yield cache.BorrowRequest(namespace=self._namespace, renew_at_ms=_now_ms())
         renew_at = clock.now() + _RENEWAL

@@ -45,7 +45,7 @@ _KINDS = {getattr(CACHE, name).path: name.lower() for name in ("Get", "Put", "De
 class Pending:
     """One operation on a stream. `with` it, the stream learns when its caller has gone."""
 
-    stream: "_Stream"
+    stream: _Stream
     method: Method
     request: Any
     began: float
@@ -214,7 +214,7 @@ class _Stream:
             error = RefusedError(f"the stream has ended: {self._cause}", code=grpc.StatusCode.UNAVAILABLE)
             self._conclude(pending, error=error)
 
-    async def _requests(self) -> AsyncGenerator[Any, None]:
+    async def _requests(self) -> AsyncGenerator[Any]:
         """Each is made when the stream can take it: batches grow with the load, and a lone call waits for nobody."""
         for request_id in count(1):
             while not self._unsent:

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import grpc
 
@@ -18,7 +18,6 @@ from lockstep.errors import ClosedError, InvalidArgumentError
 
 __all__ = ["Channels"]
 
-T = TypeVar("T")
 
 # How long certificates are used before they are read again: they are renewed days before they expire.
 _FILES_AGE = 10.0
@@ -43,7 +42,7 @@ _OPTIONS = [
 ]
 
 
-class _Fresh(Generic[T]):
+class _Fresh[T]:
     """What files say, read again after a while."""
 
     def __init__(self, read: Callable[[], T], age: float) -> None:

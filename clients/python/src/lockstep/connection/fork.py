@@ -12,7 +12,6 @@ import ctypes
 import gc
 import importlib
 import importlib.machinery
-import importlib.util
 import logging
 import os
 import shutil
@@ -75,7 +74,8 @@ class _CoreFinder:
     def find_spec(self, name: str, *_: Any, **__: Any) -> importlib.machinery.ModuleSpec | None:
         if name != _CORE:
             return None
-        return importlib.util.spec_from_loader(name, importlib.machinery.ExtensionFileLoader(name, self._path))
+        loader = importlib.machinery.ExtensionFileLoader(name, self._path)
+        return importlib.machinery.ModuleSpec(name, loader, origin=self._path)
 
 
 def _load_again() -> Any:

@@ -54,7 +54,7 @@ class Link:
     @asynccontextmanager
     async def open(
         self, method: Method, pack: Callable[[Iterator[Any]], Any] = next
-    ) -> AsyncIterator[AsyncGenerator[Any, None]]:
+    ) -> AsyncIterator[AsyncGenerator[Any]]:
         """Open the stream, and give what the node says. `pack` makes one message of the first few that are ready."""
         try:
             async with aclosing(self._nodes.stream(self.address, method, self._requests(pack))) as answers:
@@ -78,7 +78,7 @@ class Link:
         self.expect_answer(0)
         self.is_left = True
 
-    async def _requests(self, pack: Callable[[Iterator[Any]], Any]) -> AsyncGenerator[Any, None]:
+    async def _requests(self, pack: Callable[[Iterator[Any]], Any]) -> AsyncGenerator[Any]:
         while (message := (await self._outbound.get())[2]) is not None:
             if not callable(message) or (message := message()) is not None:
                 yield pack(self._ready(message))

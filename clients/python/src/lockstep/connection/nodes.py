@@ -187,7 +187,7 @@ class Nodes:
         try:
             async with asyncio.timeout(min(limit, _CONNECT_WAIT)):
                 await self._connected(channel)
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             self.check()
             self.suspect(address)
             self.outage.failed(f"{address}: no connection")
@@ -245,7 +245,7 @@ class Nodes:
 
     async def stream(
         self, address: str, method: Method, requests: Any, on_open: Callable[[], Awaitable[None]] | None = None
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """The answers of a node to one request, or to those of a generator."""
         channel = self._channels.to(address)
         await self._await_connecting(address, channel)

@@ -6,7 +6,7 @@ Invariant: a request that fails or is cancelled holds nothing.
 from collections.abc import Set
 from datetime import timedelta
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from lockstep.arguments import as_bytes, seconds
 from lockstep.connection.wire import lock
@@ -17,8 +17,6 @@ from lockstep.locks.session import SessionCore
 from lockstep.opening import Opening
 
 __all__ = ["Session"]
-
-H = TypeVar("H", bound=Hold)
 
 
 class Session:
@@ -106,5 +104,5 @@ class Session:
         """Close it."""
         await self.close()
 
-    async def _take(self, kind: type[H], request: Request, timeout: float | timedelta | None, owner: str) -> H:
+    async def _take[H: Hold](self, kind: type[H], request: Request, timeout: float | timedelta | None, owner: str) -> H:
         return kind(self._core, await request.acquire(self._core, timeout, owner))

@@ -8,7 +8,6 @@ import logging
 import math
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import TypeVar
 
 from lockstep.connection import backoff, clock
 from lockstep.errors import LockstepError, RefusedError, SessionLostError, UnreachableError
@@ -24,9 +23,6 @@ from lockstep.opening import Opening
 __all__ = ["DefaultSession", "OwnedOpening", "is_outage"]
 
 _log = logging.getLogger("lockstep")
-
-H = TypeVar("H", bound=Hold)
-T = TypeVar("T")
 
 
 def is_outage(error: BaseException) -> bool:
@@ -77,7 +73,7 @@ class DefaultSession:
             grant.current_owner = self.owners.current
         return grants
 
-    async def _retry(
+    async def _retry[T](
         self,
         take: Callable[[SessionCore, float | None], Awaitable[T]],
         timeout: float | timedelta | None,
@@ -138,7 +134,7 @@ class DefaultSession:
         return self._session
 
 
-class OwnedOpening(Opening[H]):
+class OwnedOpening[H: Hold](Opening[H]):
     """Belongs to the task that enters it, or else to the one that made it: `wait_for` awaits it in another."""
 
     def __init__(self, owners: Owners, take: Callable[[Owner], Awaitable[H]]) -> None:

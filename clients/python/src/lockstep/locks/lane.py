@@ -18,7 +18,7 @@ _LANE = 1
 _FULL_BYTES = 16 << 10
 
 
-async def answers_in_lane(link: Link, outage: Outage) -> AsyncGenerator[Any, None]:
+async def answers_in_lane(link: Link, outage: Outage) -> AsyncGenerator[Any]:
     """Open the stream of a link, and give what the node says."""
     async with link.open(LOCKS.Sessions, _pack) as messages:
         async for message in messages:

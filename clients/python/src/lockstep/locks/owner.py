@@ -61,7 +61,7 @@ class Owner:
             grants = await self._wait(
                 request.acquire(session, timeout, name, is_nested=bool(self._grants)), own, timeout
             )
-        except (DeadlockError, LockTimeoutError):
+        except DeadlockError, LockTimeoutError:
             raise
         except BaseException:
             self._name = self._new_name()  # the wait is still being withdrawn

@@ -277,7 +277,7 @@ class SessionCore:
             self._link = None
         return False
 
-    def _open(self, link: Link) -> contextlib.AbstractAsyncContextManager[AsyncGenerator[Any, None]]:
+    def _open(self, link: Link) -> contextlib.AbstractAsyncContextManager[AsyncGenerator[Any]]:
         if self._batches:
             return contextlib.aclosing(answers_in_lane(link, self.nodes.outage))
         return link.open(LOCKS.Session)

@@ -40,7 +40,7 @@ class Consumer:
     from it, and leaves once the rest is settled.
     """
 
-    def __init__(self, subscription: "Subscription") -> None:
+    def __init__(self, subscription: Subscription) -> None:
         """Be the only handle of a subscription, which its task keeps alive."""
         self._subscription = subscription
         self._loop = asyncio.get_running_loop()

@@ -37,7 +37,7 @@ _LEAVE_LIMIT = 2.0
 # The last requests of producers that were dropped: the loop itself keeps no task alive.
 _leaving: set[asyncio.Task[None]] = set()
 # Those of this process, for its exit.
-_producers: "weakref.WeakSet[Producer]" = weakref.WeakSet()
+_producers: weakref.WeakSet[Producer] = weakref.WeakSet()
 
 
 class Producer:

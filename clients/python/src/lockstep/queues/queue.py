@@ -47,7 +47,7 @@ _MAX_PAGE = 1_000
 class Queue:
     """One queue."""
 
-    def __init__(self, nodes: Nodes, name: str, users: "weakref.WeakSet[Any]") -> None:
+    def __init__(self, nodes: Nodes, name: str, users: weakref.WeakSet[Any]) -> None:
         """Name a queue, which may not exist yet."""
         self._nodes = nodes
         self._users = users

@@ -48,7 +48,7 @@ class TopicInfo:
 class Topic:
     """One topic."""
 
-    def __init__(self, nodes: Nodes, name: str, users: "weakref.WeakSet[Any]") -> None:
+    def __init__(self, nodes: Nodes, name: str, users: weakref.WeakSet[Any]) -> None:
         """Name a topic, which may not exist yet."""
         self._nodes = nodes
         self._users = users
