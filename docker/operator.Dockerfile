@@ -7,7 +7,7 @@
 # BINARIES=prebuilt takes docker/prebuilt/lockstep-operator, as `make images BINARIES=prebuilt` puts it there.
 # The stages of the others are not built, which takes BuildKit.
 ARG BINARIES=source
-ARG RUST_VERSION=1.95
+ARG RUST_VERSION=1.100
 
 FROM rust:${RUST_VERSION}-slim-bookworm AS source
 WORKDIR /src

@@ -1,6 +1,6 @@
 # The load and its checker, for the scenarios on Docker Compose and kind. BINARIES is as in docker/node.Dockerfile.
 ARG BINARIES=prebuilt
-ARG RUST_VERSION=1.95
+ARG RUST_VERSION=1.100
 
 FROM rust:${RUST_VERSION}-slim-bookworm AS source
 WORKDIR /src

@@ -72,7 +72,6 @@ enum Command {
 }
 
 /// Runs the command that the process's arguments name. `commit` is what the program was built from.
-#[must_use]
 pub fn main(commit: &str) -> ExitCode {
     build_info::set_commit(commit);
     let arguments = Arguments::try_parse().unwrap_or_else(|error| stderr::exit_with_usage(&error));

@@ -86,7 +86,7 @@ fn choose_proxy(server: &Uri, configured: Option<Uri>, proxy: &str, exempt: &str
     Matcher::builder()
         .https(proxy)
         .no(exempt)
-        .build()
+        .build_lossy()
         .intercept(server)?;
     if proxy.contains("://") {
         proxy.parse().ok()

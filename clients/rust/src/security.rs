@@ -16,7 +16,6 @@ use parking_lot::Mutex;
 use rustls::{
     CertificateError, RootCertStore,
     client::Resumption,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
     version::TLS13,
 };
@@ -110,7 +109,9 @@ impl Security {
     fn read(&self) -> Result<rustls::ClientConfig, SecurityError> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates(&self.authority)?);
-        let builder = rustls::ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        #[expect(deprecated, reason = "ring is the only provider of the workspace")]
+        let provider = rustls::crypto::ring::default_provider();
+        let builder = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&TLS13])
             .map_err(|error| SecurityError::Handshake(error.to_string()))?
             .with_root_certificates(roots);

@@ -29,7 +29,6 @@ pub async fn end(run: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
 }
 
 /// Reports an error, and returns its exit code.
-#[must_use]
 pub fn fail(error: &anyhow::Error) -> ExitCode {
     if error.is::<Violated>() {
         say(error);

@@ -13,7 +13,7 @@ mod scribe;
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Context;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

@@ -133,7 +133,10 @@ fn connector(now: ClientConfig) -> anyhow::Result<Option<TlsConnector>> {
     let chain = CertificateDer::pem_file_iter(certificate)?
         .flatten()
         .collect();
-    let config = rustls::ClientConfig::builder()
+    #[expect(deprecated, reason = "ring is the only provider of the workspace")]
+    let provider = rustls::crypto::ring::default_provider();
+    let config = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(key)?)?;
     Ok(Some(Arc::new(config).into()))

@@ -5,7 +5,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use lockstep_node::process::config::{self, Config, Flags};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use crate::{

@@ -9,7 +9,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, IteratorMode, Options, WriteOptions};
 
 /// The column families of log entries, of those that came with a snapshot, and of snapshots.
@@ -50,7 +50,7 @@ pub fn flip_bits(directory: &Path, rng: &mut StdRng) -> anyhow::Result<Vec<Strin
     let (family, mut unlogged) = (family(&db, name)?, WriteOptions::default());
     unlogged.disable_wal(true);
     let (count, mut damaged) = (rng.random_range(1..=MAX_RECORDS), Vec::new());
-    for (key, value) in records.choose_multiple(rng, count) {
+    for (key, value) in records.sample(rng, count) {
         let mut value = value.to_vec();
         let bit = rng.random_range(0..8 * value.len());
         value[bit / 8] ^= 1_u8 << (bit % 8);

@@ -7,7 +7,7 @@ mod links;
 
 use std::{fmt, time::Duration};
 
-use rand::{Rng as _, seq::IteratorRandom as _};
+use rand::{RngExt as _, seq::IteratorRandom as _};
 use tokio::{task::JoinHandle, time::Instant};
 
 use crate::{

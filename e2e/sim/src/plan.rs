@@ -6,7 +6,7 @@
 use std::{fmt, time::Duration};
 
 use clap::ValueEnum;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::{
     os::{HostId, MAX_SLOW_TASKS, Stalls},
@@ -182,7 +182,7 @@ fn common<T: ValueEnum + Copy + PartialEq>(rare: &[T]) -> Vec<T> {
 fn draw_common(rng: &mut StdRng) -> (Vec<LoadKind>, Vec<Fault>) {
     let count = pick(rng, [1, 1, 1, 2]);
     let possible = common(LoadKind::RARE);
-    let loads = possible.choose_multiple(rng, count).copied().collect();
+    let loads = possible.sample(rng, count).copied().collect();
     let is_routine = rng.random_ratio(1, 5);
     let (possible, deposing) = if is_routine {
         (Fault::ROUTINE.to_vec(), Fault::Handover)
@@ -190,7 +190,7 @@ fn draw_common(rng: &mut StdRng) -> (Vec<LoadKind>, Vec<Fault>) {
         (common(Fault::RARE), Fault::Cut)
     };
     let count = rng.random_range(1..=4);
-    let mut faults: Vec<_> = possible.choose_multiple(rng, count).copied().collect();
+    let mut faults: Vec<_> = possible.sample(rng, count).copied().collect();
     // Most races need a change of leader.
     faults.push(pick(rng, [Fault::Handover, deposing]));
     if !is_routine && rng.random() {

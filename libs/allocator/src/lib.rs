@@ -4,7 +4,7 @@
 
 mod purge;
 
-pub use purge::{collect, purge_promptly};
+pub use purge::{collect, purge_fully, purge_promptly};
 
 /// Keeps glibc, which RocksDB allocates from, from holding on to freed memory. Call it before any thread starts.
 ///

@@ -154,9 +154,7 @@ impl Authority {
         // By default the serial number follows from the key, which may be certified more than once.
         let mut serial = [1; 16];
         let [_, random @ ..] = &mut serial;
-        let filled = rustls::crypto::ring::default_provider()
-            .secure_random
-            .fill(random);
+        let filled = outside::provider().secure_random.fill(random);
         filled.map_err(|_| rcgen::Error::RingUnspecified)?;
         params.serial_number = Some(serial.to_vec().into());
         let key = rcgen::SubjectPublicKeyInfo::from_der(&key.0)?;

@@ -120,7 +120,8 @@ impl ServerCertVerifier for Pinning {
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
+#[expect(deprecated, reason = "ring is the only provider of the workspace")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 

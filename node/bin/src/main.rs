@@ -13,5 +13,6 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
     lockstep_allocator::limit_c_heap();
+    lockstep_allocator::purge_fully();
     lockstep_node::program::main(env!("LOCKSTEP_COMMIT"))
 }

@@ -239,7 +239,7 @@ impl Charge {
             used.checked_add(amount)
                 .filter(|sum| used == 0 || *sum <= most)
         };
-        used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
+        used.try_update(Ordering::Relaxed, Ordering::Relaxed, grow)
             .ok()?;
         Some(Self {
             used: Arc::clone(used),

@@ -24,7 +24,7 @@ use lockstep_model::{
     SessionId, SessionRefusal, SessionReply, ShardId, body::BodyRef, name::Name,
 };
 use parking_lot::{Mutex, RwLock};
-use rand::{Rng as _, seq::IndexedRandom as _};
+use rand::{RngExt as _, seq::IndexedRandom as _};
 use tokio::{
     sync::{Notify, watch},
     time::sleep,

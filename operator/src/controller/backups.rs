@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Instant};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
-use jiff::Timestamp;
+use k8s_openapi::jiff::Timestamp;
 use kube::{
     ResourceExt as _,
     api::{ApiResource, DynamicObject},

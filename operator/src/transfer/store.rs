@@ -55,6 +55,7 @@ impl Location {
             return Ok((Box::new(store), path));
         }
         // Fails only if there is one already.
+        #[expect(deprecated, reason = "ring is the only provider of the workspace")]
         let _installed = rustls::crypto::ring::default_provider().install_default();
         if let Some(container) = &self.azure_container {
             let options = self.client_options("AZURE_STORAGE_ENDPOINT")?;

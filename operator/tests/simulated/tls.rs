@@ -18,7 +18,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         RootCertStore, ServerConfig,
-        crypto::ring::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
         server::WebPkiClientVerifier,
         version::TLS13,
@@ -127,7 +126,8 @@ fn config(world: &World, ordinal: u32) -> Option<ServerConfig> {
         .ok()?;
     let key = key(claim["metadata"]["uid"].as_str()?).expose();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
-    let provider = Arc::new(default_provider());
+    #[expect(deprecated, reason = "ring is the only provider of the workspace")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let callers =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
     let mut config = ServerConfig::builder_with_provider(provider)

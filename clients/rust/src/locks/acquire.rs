@@ -56,8 +56,8 @@ impl Wait {
     pub(crate) fn patience(self, request_timeout: Duration) -> Option<Duration> {
         match self {
             Self::Try => Some(request_timeout),
-            Self::AtMost(limit) => Some(limit.saturating_add(request_timeout))
-                .filter(|_| limit.as_millis() <= u128::from(MAX_WAIT.0)),
+            Self::AtMost(limit) => (limit.as_millis() <= u128::from(MAX_WAIT.0))
+                .then_some(limit.saturating_add(request_timeout)),
             Self::Forever => None,
         }
     }

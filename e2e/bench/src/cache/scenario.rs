@@ -4,7 +4,7 @@
 
 use std::{fmt, str::FromStr};
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 /// Most nodes that clients spread over.
 pub const MAX_NODES: usize = 9;

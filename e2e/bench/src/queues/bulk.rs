@@ -16,7 +16,7 @@ use bytes::Bytes;
 use lockstep_client::{Client, ClientConfig, Message, QueueSettings};
 use lockstep_harness::cluster::Cluster;
 use parking_lot::Mutex;
-use rand::RngCore as _;
+use rand::Rng as _;
 use tokio::{task::JoinSet, time::timeout};
 
 /// Who publish: enough for every partition to have some.

@@ -9,7 +9,7 @@ use std::{cell::Cell, env, net::SocketAddr, path::PathBuf, time::Instant};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::{process::Command, time::timeout};
 
 use crate::resp::{Connection, LIMIT, Request, prompter::Prompter, servers::RedisServers};

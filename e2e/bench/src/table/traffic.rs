@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::ensure;
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},

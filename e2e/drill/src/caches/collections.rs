@@ -12,7 +12,7 @@ use std::{mem, net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::{Context as _, ensure};
 use lockstep_harness::{figure::Figures, poll::until};
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::{aio::MultiplexedConnection, cmd};
 use tokio::{
     task::JoinSet,

@@ -6,7 +6,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::bail;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::{
     AsyncConnectionConfig, Cmd, FromRedisValue, RedisError, RedisResult, Value,
     aio::MultiplexedConnection, cmd,

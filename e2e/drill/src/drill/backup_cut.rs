@@ -15,7 +15,7 @@ use lockstep_harness::{
     credentials::client_config,
     figure::{Figures, Goal, quantile},
 };
-use rand::{Rng as _, RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 

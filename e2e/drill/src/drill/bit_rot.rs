@@ -20,7 +20,7 @@ use lockstep_harness::{
     figure::{Figures, Goal},
     poll::until,
 };
-use rand::{Rng as _, RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -10,7 +10,7 @@ use lockstep_harness::{
     poll::until,
 };
 use lockstep_proto::cache::v1 as pb;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::time::sleep;
 
 use super::{

@@ -136,7 +136,7 @@ async fn disturbed(
     let circles = tokio::spawn(async move {
         let mut all = Vec::new();
         while !*is_over.borrow_and_update() {
-            let length = rand::Rng::random_range(&mut rng, 2..=MAX_PARTIES);
+            let length = rand::RngExt::random_range(&mut rng, 2..=MAX_PARTIES);
             all.push(parties.draw(length, &mut rng).close(&parties).await?);
         }
         anyhow::Ok((parties, all))

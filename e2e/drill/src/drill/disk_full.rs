@@ -9,7 +9,7 @@ use lockstep_harness::{
     figure::Goal,
     poll::until,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::sleep;
 
 use super::{DrillOptions, Exercise, Going, Outcome, SMALL_VOLUME};

@@ -20,7 +20,7 @@ use lockstep_harness::{
     figure::{Figures, Goal},
 };
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
 use self::peer::{Connection, Peer};

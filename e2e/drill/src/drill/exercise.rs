@@ -15,7 +15,7 @@ use lockstep_harness::{
     figure::{Figures, Goal, quantile},
     poll::until,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{DrillOptions, Outcome};
 use crate::{

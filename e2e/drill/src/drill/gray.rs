@@ -23,7 +23,7 @@ use lockstep_harness::{
     console::say,
     poll::until,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::{Instant, sleep};
 
 pub use self::fault::GrayFault;

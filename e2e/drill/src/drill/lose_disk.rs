@@ -1,7 +1,7 @@
 //! A node dies and loses its disk; it comes back empty, under its old name.
 
 use lockstep_harness::{cluster::ClusterOptions, console::say, figure::quantile};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{DrillOptions, Exercise, Going, Outcome};
 use crate::checker::{Expectations, Violation};

@@ -6,7 +6,7 @@ use lockstep_harness::{
     figure::{Goal, quantile},
     link::Links,
 };
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::{DrillOptions, Exercise, Going, MinorityRequest, Outcome};
 use crate::checker::{Expectations, Violation};

@@ -10,7 +10,7 @@ use lockstep_harness::{
     console::say,
     figure::{Figures, Goal},
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::time::sleep;
 
 use super::{

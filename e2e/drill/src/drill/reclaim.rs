@@ -19,7 +19,7 @@ use lockstep_harness::{
     credentials::client_config,
     figure::{Figures, Goal},
 };
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{sleep, timeout};
 
 use super::Outcome;

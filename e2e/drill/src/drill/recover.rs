@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use lockstep_harness::{cluster::ClusterOptions, console::say, figure::quantile};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{DrillOptions, Exercise, Going, Outcome};
 use crate::checker::{Expectations, Violation};

@@ -7,7 +7,7 @@ use lockstep_harness::{
     console::say,
     figure::Figures,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::{
     DrillOptions, Outcome, QueueFault,

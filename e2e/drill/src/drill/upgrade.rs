@@ -15,7 +15,7 @@ use lockstep_harness::{
     figure::Figures,
 };
 use lockstep_proto::cache::v1::WritePolicy;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::full_stop::Stop;
 use super::{DrillOptions, Exercise, Going, Outcome, cache, queue};

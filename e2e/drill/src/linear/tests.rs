@@ -1,6 +1,6 @@
 //! Histories that are allowed, and some that are not.
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 
 use super::{Object as _, Obstacle, Span, linearize};
 use crate::{

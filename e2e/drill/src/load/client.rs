@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use futures::future::join_all;
 use lockstep_client::{Client, LockGuard, SessionOptions};
 use lockstep_harness::{credentials::client_config, poll::until};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

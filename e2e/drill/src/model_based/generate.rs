@@ -4,7 +4,7 @@
 //! fault does not hide the others, and the rest meet more often.
 
 use lockstep_proto::cache::v1::WritePolicy;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::program::{
     CacheCall, Condition, HOT_KEYS, Limit, NAMESPACES, NamespaceSettings, NewMessage, Operation,

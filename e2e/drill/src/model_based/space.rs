@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lockstep_harness::{cluster::Cluster, poll::until};
 use lockstep_proto::{cache::v1 as cache, queue::v1 as queue};
-use rand::RngCore as _;
+use rand::Rng as _;
 
 use super::{finding::Stop, nodes::Node};
 

@@ -10,7 +10,7 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Medium, with_cluster},
     poll::until,
 };
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::clients::{connect, connect_node};
 

@@ -9,7 +9,7 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
     poll::until,
 };
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::timeout;
 
 use crate::clients::{connect_node, connect_to};

@@ -11,7 +11,7 @@ use lockstep_harness::{
 use lockstep_proto::queue::v1::{
     Message, PublishRequest, queue_service_client::QueueServiceClient,
 };
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::clients::connect;
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use rand::{Rng, seq::IndexedRandom as _};
+use rand::{RngExt, seq::IndexedRandom as _};
 
 use super::Cluster;
 
@@ -46,7 +46,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the node has no such file.
-    pub fn flip_bit(&self, at: usize, rng: &mut impl Rng) -> anyhow::Result<FlippedBit> {
+    pub fn flip_bit(&self, at: usize, rng: &mut impl RngExt) -> anyhow::Result<FlippedBit> {
         let dir = self.data_dir(at)?;
         for _ in 0..ATTEMPTS {
             let files = data_files(&dir)?;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::ensure;
-use rand::Rng;
+use rand::RngExt;
 
 use super::options::Ports;
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use lockstep_proto::queue::v1::{
     self as pb, consume_request::Request, consume_response::Response, settlement::Verdict,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},

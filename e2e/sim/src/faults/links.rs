@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, seq::IndexedRandom as _};
+use rand::{RngExt as _, seq::IndexedRandom as _};
 
 use super::Severity;
 use crate::{
@@ -45,7 +45,7 @@ pub(super) fn draw(
     };
     let peers: Vec<_> = hosts(nodes).filter(|peer| *peer != host).collect();
     let count = rng.random_range(1..=peers.len() + 1);
-    let mut others: Vec<_> = peers.choose_multiple(rng, count).copied().collect();
+    let mut others: Vec<_> = peers.sample(rng, count).copied().collect();
     if rng.random_ratio(1, 4) {
         others.push(HostId::CLIENTS);
     }

@@ -11,7 +11,7 @@ use lockstep_drill::{
 };
 use lockstep_harness::figure::Figures;
 use lockstep_proto::cache::v1::WritePolicy;
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::rngs::StdRng;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{
@@ -163,7 +163,7 @@ impl Cache {
         }
         let (ports, rng) = (
             addresses(plan.founders, REDIS_PORT),
-            &mut StdRng::from_os_rng(),
+            &mut rand::make_rng::<StdRng>(),
         );
         let collections = rand::random::<bool>()
             .then(|| CollectionLoad::start(ports.clone(), load.ledger(), rng));
@@ -229,7 +229,7 @@ impl Load for Cache {
                     .await
             };
             let ((), of_keys) =
-                tokio::try_join!(check_collections, load.finish(StdRng::from_os_rng()))?;
+                tokio::try_join!(check_collections, load.finish(rand::make_rng::<StdRng>()))?;
             let mut violations = [of_keys.violations, of_collections.violations].concat();
             if of_keys.lost > 0 {
                 violations.push(format!("{} acknowledged increments are lost", of_keys.lost));

@@ -4,7 +4,7 @@
 
 use std::{ffi::c_int, time::Duration};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{
     host::HostId,

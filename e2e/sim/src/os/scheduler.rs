@@ -4,7 +4,7 @@
 
 use std::{sync::atomic::AtomicU32, time::Duration};
 
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use super::{
     host::{HostId, ProcessId, ThreadId},

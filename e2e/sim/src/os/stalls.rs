@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{host::HostId, kernel::Kernel};
 use crate::random::{MILLISECOND, log_uniform};

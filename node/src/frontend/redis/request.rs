@@ -224,7 +224,7 @@ const fn unescape(letter: u8) -> u8 {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
     use super::*;
     use crate::service::redis::reply;

@@ -1,7 +1,7 @@
 //! The decoder under damaged input, and the parts whose bytes clients depend on.
 
 use lockstep_model::{ClusterId, queue::Definition};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::{
     attributes::Settings,

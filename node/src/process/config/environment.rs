@@ -71,7 +71,7 @@ impl Environment {
     fn given(&self, defaults: &Dict) -> Dict {
         let given = KEYS.iter().filter_map(|key| {
             let text = self.0.get(&key.to_ascii_uppercase())?;
-            let typed = match defaults.get(*key) {
+            let typed = match defaults.get(key) {
                 Some(Value::Num(..)) => text.trim().parse::<u64>().ok().map(Value::from),
                 Some(Value::Bool(..)) => text.trim().parse::<bool>().ok().map(Value::from),
                 // What is no number is told by who takes it.

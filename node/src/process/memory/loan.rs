@@ -82,7 +82,7 @@ impl Loan {
             .saturating_sub(memory.buffers().used() as u64)
             .min(budgets.fuse - self.resident);
         let add = |lent: u64| Some(lent + more).filter(|sum| *sum <= most);
-        let added = memory.lent.fetch_update(Relaxed, Relaxed, add);
+        let added = memory.lent.try_update(Relaxed, Relaxed, add);
         added.map_err(|_| Shortage::Passing)?;
         self.bytes = bytes;
         Ok(())

@@ -26,7 +26,7 @@ use lockstep_model::{
     },
 };
 use lockstep_proto::raft::v2 as pb;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::{
     task::JoinSet,
     time::{MissedTickBehavior, interval, sleep, timeout},

@@ -65,6 +65,10 @@ pub type Undo = BTreeMap<ShardId, Vec<GiveBack>>;
 ///
 /// # Errors
 /// If one is refused, or the outcome is unknown.
+#[expect(
+    clippy::result_large_err,
+    reason = "it is moved once, to become the answer"
+)]
 pub async fn acquire(router: &Router, acquisition: Acquisition) -> Result<Vec<Grant>, Failed> {
     let [only] = acquisition.locks.as_slice() else {
         return Box::pin(shard_by_shard(router, acquisition)).await;
@@ -91,6 +95,10 @@ pub async fn acquire(router: &Router, acquisition: Acquisition) -> Result<Vec<Gr
     }
 }
 
+#[expect(
+    clippy::result_large_err,
+    reason = "it is moved once, to become the answer"
+)]
 async fn shard_by_shard(router: &Router, acquisition: Acquisition) -> Result<Vec<Grant>, Failed> {
     let mut by_shard: BTreeMap<ShardId, Vec<(usize, LockSpec)>> = BTreeMap::new();
     for (position, spec) in acquisition.locks.iter().cloned().enumerate() {

@@ -27,7 +27,7 @@ impl InlineAllowance {
     pub(crate) fn take(&self, body: BodyRef) -> bool {
         let take = |left: u64| left.checked_sub(body.length.into());
         body.length as usize <= MAX_INLINE_BYTES
-            && self.0.fetch_update(Relaxed, Relaxed, take).is_ok()
+            && self.0.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     pub(crate) const fn bodies_of<'a>(&'a self, payload: &'a Payload) -> AllowedBodies<'a> {

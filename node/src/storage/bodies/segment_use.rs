@@ -137,7 +137,7 @@ mod tests {
     use std::{fs::File, path::Path};
 
     use lockstep_model::ShardId;
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     use super::*;
     use crate::storage::{

@@ -25,7 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RecursiveRwLock, RwLock};
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, FlushOptions,
     IngestExternalFileOptions, Options, Range, SstFileWriter, WriteBatch, WriteOptions,
@@ -168,7 +168,7 @@ impl From<EngineError> for std::io::Error {
 /// An open database.
 pub(crate) struct Engine {
     /// Locked for writing only to open the database again, or to replace a column family. None if that has failed.
-    db: RwLock<Option<DB>>,
+    db: RecursiveRwLock<Option<DB>>,
     /// Shared by all that change records, and held alone while a table is rewritten. Locked before `db`.
     changes: RwLock<()>,
     settings: Settings,
@@ -223,7 +223,7 @@ impl Engine {
         Ok(Self {
             mirror: Mutex::new(Mirror::of(&db)?),
             flushed: Mutex::new(connection::flushed_group(&db).ok()),
-            db: RwLock::new(Some(db)),
+            db: RecursiveRwLock::new(Some(db)),
             changes: RwLock::default(),
             changed: Mutex::default(),
             settings,

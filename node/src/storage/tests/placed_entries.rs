@@ -8,7 +8,7 @@ use std::{
 
 use lockstep_model::ShardId;
 use openraft::storage::RaftLogStorage as _;
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use super::{SHARD, all, append, batch, id, reopen::killed, space::until};
 use crate::{

@@ -14,7 +14,7 @@ use lockstep_model::{
     body::{Body, BodyRef},
 };
 use openraft::{RaftLogReader as _, storage::RaftLogStorage as _};
-use rand::{Rng as _, RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use super::{SHARD, all, append, batch, id, open, reopen::killed};

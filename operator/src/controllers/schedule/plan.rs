@@ -6,8 +6,8 @@
 use std::{cmp::Reverse, time::Duration};
 
 use croner::Cron;
-use jiff::{Timestamp, tz::TimeZone};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use jiff::tz::TimeZone;
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::ResourceExt as _;
 
 use crate::{
@@ -116,15 +116,18 @@ pub(super) fn occurrences(
     let zone = TimeZone::get(spec.time_zone.as_deref().unwrap_or("UTC"));
     let zone =
         zone.map_err(|_| problem("spec.timeZone", "must be a zone such as Europe/Berlin"))?;
-    let now = Timestamp::from_second(now.as_second())
-        .unwrap_or(now)
-        .to_zoned(zone);
     let five = Some(&spec.schedule).filter(|text| text.split_whitespace().count() == 5);
     let found = five.and_then(|text| {
         let cron: Cron = text.parse().ok()?;
+        // Kubernetes' types have another version of jiff than croner.
+        let now = jiff::Timestamp::from_second(now.as_second())
+            .ok()?
+            .to_zoned_datetime(zone);
+        let convert =
+            |time: jiff::ZonedDateTime| Timestamp::from_second(time.timestamp().as_second()).ok();
         let next = cron.find_next_occurrence(&now, false).ok()?;
         let previous = cron.find_previous_occurrence(&now, true).ok()?;
-        Some((previous.timestamp(), next.timestamp()))
+        convert(previous).zip(convert(next))
     });
     found.ok_or_else(|| {
         problem(

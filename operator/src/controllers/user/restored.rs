@@ -2,7 +2,7 @@
 //!
 //! Invariant: a new user never waits, nor does one whose Secret was merely deleted.
 
-use jiff::Timestamp;
+use k8s_openapi::jiff::Timestamp;
 use kube::{
     Api, Client, ResourceExt as _,
     api::{Patch, PatchParams},

@@ -122,7 +122,7 @@ fn assert_valid(place: &str, manifest: &str) {
                 let plan = crate::controllers::schedule::plan::plan(
                     &schedule,
                     &[],
-                    jiff::Timestamp::now(),
+                    k8s_openapi::jiff::Timestamp::now(),
                 );
                 (
                     SyncBackupSchedule::crd(),

@@ -1,6 +1,6 @@
 //! An operation on a collection as a plain command, a blocking one, a transaction or a script.
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use redis::{FromRedisValue, RedisResult, aio::MultiplexedConnection, cmd};
 
 use super::{

@@ -20,7 +20,7 @@ use lockstep_harness::{
     credentials::client_config,
     figure::Figures,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
 use tokio::{
     task::JoinSet,

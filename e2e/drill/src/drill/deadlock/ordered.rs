@@ -9,7 +9,7 @@ use std::sync::{
 
 use lockstep_client::{AcquireError, Client, Mode, SessionOptions};
 use lockstep_harness::credentials::client_config;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::task::JoinSet;
 
 /// Locks that all contend for: few, so that nearly everybody waits.

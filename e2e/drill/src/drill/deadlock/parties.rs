@@ -8,7 +8,7 @@ use anyhow::Context;
 use lockstep_client::{Client, Priority, Session, SessionId, SessionOptions};
 use lockstep_harness::credentials::client_config;
 use rand::{
-    Rng as _,
+    RngExt as _,
     rngs::StdRng,
     seq::{IndexedRandom as _, SliceRandom as _},
 };

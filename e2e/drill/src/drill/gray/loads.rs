@@ -4,7 +4,7 @@ use std::{cell::Cell, time::Duration};
 
 use lockstep_harness::{balancer::Balancer, cluster::Cluster, figure::Figures};
 use lockstep_proto::cache::v1::WritePolicy;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::Instant;
 
 use crate::{

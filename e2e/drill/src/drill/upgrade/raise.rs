@@ -10,7 +10,7 @@ use lockstep_harness::{
     figure::{Figures, Goal},
     poll::until,
 };
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use tokio::time::sleep;
 
 use crate::{

@@ -9,7 +9,7 @@ use lockstep_model::{
     locks::command::LockSpec, request::Wait, ring::Ring,
 };
 use lockstep_proto::lock::v1::ListLocksRequest;
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use super::recorded::{SHARDS, session_in};
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use libc::{clockid_t, pthread_attr_t, pthread_t, timespec};
-use rand::RngCore as _;
+use rand::Rng as _;
 
 use super::fail;
 use crate::os::{

@@ -160,7 +160,7 @@ impl View {
         patches.write(offset, bytes);
         let growth = patches.bytes().saturating_sub(held);
         // A put that follows replaces these edits, as it would replace an earlier put.
-        let earlier = Some(state.put_bytes).filter(|_| state.epoch == self.epoch);
+        let earlier = (state.epoch == self.epoch).then_some(state.put_bytes);
         let mark = self.journal.len();
         let edit = Edit::Replace {
             rank: offset,

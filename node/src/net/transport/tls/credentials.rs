@@ -295,6 +295,7 @@ fn protocols(port: Port) -> Vec<Vec<u8>> {
 }
 
 /// The only cryptography here.
+#[expect(deprecated, reason = "ring is the only provider of the workspace")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

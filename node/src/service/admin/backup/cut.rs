@@ -21,7 +21,7 @@ use lockstep_model::{
     backup::{BackupAnswer, BackupQuery},
 };
 use lockstep_proto::raft::v2::{self as pb, freeze_shard_request::Step};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},

@@ -14,7 +14,7 @@ use lockstep_model::{
 use lockstep_proto::raft::v2::{
     self as wire, consume_partition_request::Request, consume_partition_response::Response,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};

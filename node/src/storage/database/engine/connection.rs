@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
+use parking_lot::{MappedRecursiveRwLockReadGuard, RecursiveRwLockReadGuard};
 use rocksdb::{
     Cache, ColumnFamilyDescriptor, DB, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME, Options,
     ReadOptions, ReadTier,
@@ -102,7 +102,7 @@ pub(super) fn flushed_group(db: &DB) -> Result<Group, EngineError> {
 }
 
 /// Keeps the database open for iterators.
-pub(crate) struct Reader<'e>(pub(super) MappedRwLockReadGuard<'e, DB>);
+pub(crate) struct Reader<'e>(pub(super) MappedRecursiveRwLockReadGuard<'e, DB>);
 
 impl Reader<'_> {
     /// An iterator over `lower..upper`, not yet positioned. It sees the database as it is now.
@@ -123,7 +123,7 @@ impl Reader<'_> {
 impl Engine {
     /// Waits while the database is being opened again. One thread may hold several.
     pub(crate) fn read(&self) -> Result<Reader<'_>, EngineError> {
-        let db = RwLockReadGuard::try_map(self.db.read_recursive(), Option::as_ref);
+        let db = RecursiveRwLockReadGuard::try_map(self.db.read(), Option::as_ref);
         db.map(Reader).map_err(|_| EngineError::Closed)
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use lockstep_model::{
     Batch, FencingToken, NodeId, ShardTime, Timestamp, body::Body, locks::TOKEN_GAP,
 };
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tempfile::TempDir;
 
 use super::{DATA, append, directory, entry, grants, last_token, look, recover, refused};

@@ -44,7 +44,7 @@ impl Source {
         prefix: &str,
     ) -> Result<(Option<Bytes>, Vec<Bytes>), Failure> {
         let literal = prefix.bytes().flat_map(|byte| [b'\\', byte]);
-        let pattern: Vec<u8> = literal.chain([b'*']).collect();
+        let pattern: Vec<u8> = literal.chain(*b"*").collect();
         let reply = self
             .server
             .call(&[b"SCAN", cursor, b"MATCH", &pattern, b"COUNT", b"800"])

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use lockstep_model::cache::memory::redis::Password;
 use rcgen::CertifiedKey;
-use rustls::{
-    ServerConfig, crypto::ring::default_provider, pki_types::PrivateKeyDer, version::TLS13,
-};
+use rustls::{ServerConfig, pki_types::PrivateKeyDer, version::TLS13};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
@@ -69,7 +67,9 @@ async fn a_server_with_tls_is_believed_by_its_authority() {
     let CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(signing_key.serialize_der()).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    #[expect(deprecated, reason = "ring is the only provider of the workspace")]
+    let provider = rustls::crypto::ring::default_provider();
+    let config = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&TLS13])
         .unwrap()
         .with_no_client_auth()

@@ -21,7 +21,9 @@ impl Work {
         fence: &Fence,
     ) -> Infallible {
         let Some(mut durability) = durability else {
-            return pending().await;
+            loop {
+                pending::<()>().await;
+            }
         };
         loop {
             let Err(error) = self.confirm_all(&mut durability, fence).await;
