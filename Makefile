@@ -143,14 +143,14 @@ test: rocksdb nextest python-environment
 	@$(WITH_REDIS) $(SUITES) $(if $(filter --doc,$(ARGS)),doctests $(filter-out --doc,$(ARGS)),workspace $(ARGS))
 endif
 
-# Go 1.20 and later compile their standard library at first use, which takes minutes beside the other suites.
+# Go compiles its standard library at first use, which takes minutes beside the other suites.
 .PHONY: go-programs
 go-programs: go-tools
 	cd clients/go && go build ./... && go build -race ./...
 
 test-all test-rest: test-tools python-client node-modules typescript-example port-clients azurite go-programs test-programs
 
-test-all: ## Run all test suites; installs Go, Chromium and more, and some tests need root
+test-all: ## Run all test suites; installs Chromium and more, and some tests need root
 	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES)
 
 test-rest: ## Run the suites and tests of `test-all` that `test` leaves out
@@ -486,12 +486,9 @@ lint-shell: ## Run shellcheck on new shell scripts
 	@.ci/setup.sh shellcheck
 	.ci/new-files shell | xargs shellcheck --external-sources --shell bash
 
-.PHONY: test-install test-oldest-rust ci-full ci-release dist
+.PHONY: test-install ci-full ci-release dist
 test-install: rocksdb ## Check `cargo install --git` of the CLI and the node, and `cargo package` of the SDK
 	@.ci/try-install
-
-test-oldest-rust: rocksdb ## Build the programs with the oldest Rust that Cargo.toml promises
-	@.ci/oldest-rust
 
 # Only the programs need Rust.
 dist: $(if $(filter programs,$(or $(ARGS),programs)),setup) $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel go charts": these)

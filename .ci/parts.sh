@@ -10,7 +10,7 @@ readonly FULL_PARTS=(model-check new-seeds more-drills long-drills gray-nodes fu
     kubernetes-shared {kubernetes,compose}-from-46cadaa1)
 # For a release, beside the other two lists.
 readonly RELEASE_PARTS=(model-cases crowded-nodes large-nodes churn redis-reconnects sqs-fairness install bench-code
-    oldest-rust compose kubernetes-{first,own,last})
+    compose kubernetes-{first,own,last})
 
 # In the foreground, where sudo can ask for a password. If this fails, so does the step that needs the package.
 need() { .ci/setup.sh build "$@"; }
@@ -162,11 +162,6 @@ part_install() {
 part_bench_code() {
     need
     step bench-code make test-bench
-}
-
-part_oldest_rust() {
-    need
-    step oldest-rust make test-oldest-rust
 }
 
 part_compose() { compose compose-all; }

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs what a target needs: .ci/setup.sh [NEED...]. The default, `build`, is a C++ compiler and libclang for
-# RocksDB, and a check of Rust's version. The others are the cases of `missing`.
+# RocksDB, and Rust. The others are the cases of `missing`.
 #
-# On Debian and its relatives it says what is missing, and then installs it; elsewhere, and for Rust everywhere, it
+# On Debian and its relatives it says what is missing, and then installs it; elsewhere, and for languages everywhere, it
 # only says so. It is silent when nothing is missing. `--tools` prints the directory into which it installs other tools.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -11,7 +11,7 @@ readonly tools=${XDG_CACHE_HOME:-$HOME/.cache}/lockstep/tools
 PATH=$tools/bin:$PATH:$HOME/.cargo/bin
 
 # Tests that need one of these are skipped where it cannot be installed.
-readonly OPTIONAL=' chromium faults go tcl '
+readonly OPTIONAL=' chromium faults tcl '
 
 # True if one of the patterns names a file.
 exists() {
@@ -51,11 +51,6 @@ missing() {
             exists /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem /etc/pki/tls/certs/ca-bundle.crt ||
                 echo ca-certificates
             ;;
-        python) python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv ;;
-        node)
-            has node || echo nodejs
-            has npm || echo npm
-            ;;
         chromium)
             [[ -n ${LOCKSTEP_CHROMIUM:-} ]] || has chromium || has chromium-browser || has google-chrome ||
                 printf '%s\n' chromium fonts-dejavu-core
@@ -66,22 +61,18 @@ missing() {
             exists /sbin/mkfs.ext4 /usr/sbin/mkfs.ext4 || echo e2fsprogs
             exists /sbin/xfs_io /usr/sbin/xfs_io || echo xfsprogs
             ;;
-        # The Go client is written for the version in Debian 12, 1.19.
-        go) has go || echo golang-go ;;
         shellcheck) has shellcheck || echo shellcheck ;;
         tcl) has tclsh && tclsh <<<'exit [catch {package require tls}]' || printf '%s\n' tcl tcl-tls ;;
         awscli) [[ -x /usr/bin/aws ]] || echo awscli ;;
         redis-programs)
             has redis-cli || echo redis-tools
-            has javac || echo default-jdk-headless
-            has mvn || echo maven
             local package
             for package in ruby-{sidekiq,rack-attack,activesupport} php-{cli,redis,symfony-cache,symfony-lock} \
                 php-illuminate-{cache,queue,redis}; do
                 [[ $(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null) == installed ]] || echo "$package"
             done
             ;;
-        nextest | deny | micromamba | test-packages) ;;
+        python | go | node | nextest | deny | micromamba | test-packages) ;;
         *)
             echo "setup: unknown need: $1" >&2
             return 1
@@ -101,6 +92,24 @@ at_least() {
 needs=("${@:-build}")
 is_needed() { [[ " ${needs[*]} " == *" $1 "* ]]; }
 
+# require NEED LANGUAGE VERSION SITE COMMAND...: stops unless the command prints that version of the language, or a later one.
+require() {
+    is_needed "$1" || return 0
+    local found
+    found=$("${@:5}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)+' | head -n 1) || true
+    at_least "$3" "${found:-0}" && return
+    echo "setup: install $2 $3 or later (found: ${found:-none}), see $4" >&2
+    exit 1
+}
+
+# Debian's packages of these are too old.
+require build Rust "$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)" https://rustup.rs cargo --version
+require python Python 3.15 https://www.python.org/downloads/ python3 --version
+require go Go 1.27 https://go.dev/dl/ go version
+require node Node.js 26 https://nodejs.org/ node --version
+require redis-programs Java 25 https://adoptium.net/ javac --version
+require redis-programs Maven 3.10 https://maven.apache.org/ mvn --version
+
 packages=()
 required=
 for need in "${needs[@]}"; do
@@ -110,9 +119,9 @@ for need in "${needs[@]}"; do
     [[ $OPTIONAL == *" $need "* ]] || required=1
 done
 
-# Debian has no packages of these. The versions build with our oldest Rust, and without optimization in a few minutes.
+# Debian has no packages of these. Without optimization they build in a few minutes.
 crates=()
-for tool in "nextest@$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/nextest.toml)" deny@0.19.0; do
+for tool in "nextest@$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/nextest.toml)" deny@0.22.3; do
     is_needed "${tool%@*}" || continue
     found=$(cargo "${tool%@*}" --version 2>/dev/null | awk 'NR == 1 { print $2 }') || found=0
     at_least "${tool#*@}" "$found" || crates+=("cargo-$tool")
@@ -141,19 +150,6 @@ if ((${#packages[@]} > 0)); then
         exit 1
     else
         echo "setup: cannot install ${packages[*]} (names of Debian packages); tests that need them are skipped" >&2
-    fi
-fi
-
-if is_needed build; then
-    oldest=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-    if ! has cargo; then
-        echo "setup: cargo is missing: install Rust $oldest or later, see https://rustup.rs" >&2
-        exit 1
-    fi
-    found=$(cargo --version | cut -d ' ' -f 2)
-    if ! at_least "$oldest" "$found"; then
-        echo "setup: cargo $found is too old: $oldest or later is needed; try: rustup update" >&2
-        exit 1
     fi
 fi
 

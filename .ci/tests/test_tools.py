@@ -62,3 +62,16 @@ def test_setup_compiles_the_missing_tools_of_cargo(tmp_path: Path) -> None:
     cargo = 'case $1 in deny) echo "cargo-deny 99.0.0" ;; nextest) exit 101 ;; esac'
     assert run(tmp_path, ROOT / ".ci/setup.sh", "nextest", "deny", cargo=cargo).returncode == 0
     assert re.findall(r"^cargo install .* (\S+)@", (tmp_path / "calls").read_text(), re.M) == ["cargo-nextest"]
+
+
+@pytest.mark.parametrize(
+    ("version", "complaint"),
+    [
+        ("1.27.5", ""),
+        ("1.100", ""),
+        ("1.9.7", "setup: install Go 1.27 or later (found: 1.9.7), see https://go.dev/dl/\n"),
+    ],
+)
+def test_setup_names_a_language_that_is_too_old(tmp_path: Path, version: str, complaint: str) -> None:
+    result = run(tmp_path, ROOT / ".ci/setup.sh", "go", go=f"echo go version go{version} linux/amd64")
+    assert (result.returncode != 0, result.stderr) == (bool(complaint), complaint)

@@ -38,7 +38,7 @@ jobs:
     timeout-minutes: 210
     env:
       # As in docker/*.Dockerfile: new lints of a newer toolchain must not fail an unrelated change.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
       # Seconds: an hour for the part, and two for a first build on two cores. The parts' caches together exceed what a
       # repository keeps by default, so any job may find none.
       CI_LIMIT: 10800
@@ -67,10 +67,20 @@ jobs:
             ${{ env.BUILD }}-${{ env.RUSTUP_TOOLCHAIN }}-${{ env.DEPENDENCIES }}-${{ env.PART }}.
             ${{ env.BUILD }}-${{ env.RUSTUP_TOOLCHAIN }}-${{ env.DEPENDENCIES }}-
             ${{ env.BUILD }}-${{ env.RUSTUP_TOOLCHAIN }}-
-      # Debian 12 has Node.js 18, and the AWS SDK, sqs-consumer and Azurite's dependencies ask for 20.
-      - uses: actions/setup-node@v4
+      # .ci/in-debian brings its own languages.
+      - if: env.ON_HOST == 'true'
+        uses: actions/setup-python@v5
         with:
-          node-version: 20
+          python-version-file: .python-version
+      - if: env.ON_HOST == 'true'
+        uses: actions/setup-go@v5
+        with:
+          go-version-file: clients/go/go.mod
+          cache: false
+      - if: env.ON_HOST == 'true'
+        uses: actions/setup-node@v4
+        with:
+          node-version: 26
       # The scenarios `health` and `takeover` need Helm 4.
       - if: env.ON_HOST == 'true'
         uses: azure/setup-helm@v4
@@ -78,7 +88,7 @@ jobs:
           version: v4.2.0
       # The scenarios install these by themselves only as root.
       - if: env.ON_HOST == 'true'
-        run: sudo apt-get update -qq && sudo apt-get install -qq -y --no-install-recommends lua5.1 python3-venv redis-server
+        run: sudo apt-get update -qq && sudo apt-get install -qq -y --no-install-recommends lua5.1 redis-server
       - name: ${{ matrix.part }}
         timeout-minutes: 185
         run: |

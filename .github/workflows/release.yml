@@ -44,8 +44,11 @@ jobs:
       - name: Programs
         run: |
           docker run --rm --volume "$PWD:/src" --workdir /src --env "LOCKSTEP_COMMIT=$GITHUB_SHA" \
-            rust:1.95.0-bookworm make dist ARGS=programs
+            rust:1.100.1-bookworm make dist ARGS=programs
           sudo chown -R "$(id -u)" dist
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       # Registries take no upper case.
       - run: make dist ARGS='${{ matrix.parts }}' REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}"
         env:
