@@ -13,9 +13,6 @@ import (
 	"time"
 )
 
-// Above the largest answer: a lock with 100 holders, each with a value of 4 KiB.
-const maxAnswerBytes = 4 << 20
-
 // attempt is one HTTP request.
 type attempt struct {
 	// from is the client's node when it began, and index the endpoint that it went to.
@@ -38,7 +35,7 @@ func (g *gateway) send(ctx context.Context, a *attempt, c call, message any) err
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(message)
+	body, err := encode(message)
 	if err != nil {
 		return err
 	}
@@ -48,13 +45,17 @@ func (g *gateway) send(ctx context.Context, a *attempt, c call, message any) err
 		return err
 	}
 	request.Header.Set("Content-Type", "application/json")
-	// With this key, net/http itself repeats a request whose idle connection the node has just closed. It is not sent.
-	request.Header["Idempotency-Key"] = nil
+	if c.isRepeat == nil && !c.isUnrepeatable {
+		// With this key, net/http itself repeats a request whose idle connection the node has just closed. It is not sent.
+		request.Header["Idempotency-Key"] = nil
+	}
 	if c.waits {
 		request.Header.Set("Connect-Timeout-Ms", strconv.FormatInt(g.longPoll.Milliseconds(), 10))
 	}
 	if c.requestID != "" {
 		request.Header.Set("Lockstep-Request-Id", c.requestID)
+	}
+	if c.requestID != "" || c.expires {
 		end, _ := ctx.Deadline()
 		request.Header.Set("Lockstep-Deadline", g.clock.deadline(time.Until(end)))
 	}
@@ -84,7 +85,7 @@ func (a *attempt) decode(url string, answer any) error {
 	if answer == nil {
 		answer = &struct{}{}
 	}
-	if err := json.Unmarshal(a.body, answer); err != nil {
+	if err := decode(a.body, answer); err != nil {
 		return fmt.Errorf("%s does not answer as a node's HTTP port does: %w", url, err)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,7 +13,12 @@ const observeInterval = 250 * time.Millisecond
 
 // Client is a client of one cluster.
 type Client struct {
-	gateway *gateway
+	gateway    *gateway
+	background *background
+	flights    *flights
+	// id and the count of writes make up the identity of a write to the cache.
+	id     uint64
+	writes atomic.Uint64
 
 	mu sync.Mutex
 	// opening is that of the session of Lock, Semaphore and Job; nil before their first use.
@@ -26,12 +32,14 @@ func NewClient(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{gateway: gateway}, nil
+	flights := &flights{byName: map[string]*flight{}}
+	return &Client{gateway: gateway, background: newBackground(), flights: flights, id: randomID()}, nil
 }
 
-// Close releases what was taken with the client's Lock, Semaphore and Job, and closes idle connections. Close your own
-// sessions first.
+// Close gives producers up to the RequestTimeout to send what they have, and closes consumers. Then it releases what was
+// taken with the client's Lock, Semaphore and Job, and closes idle connections. Close your own sessions first.
 func (c *Client) Close() {
+	c.background.close(c.gateway.config.RequestTimeout)
 	c.closeDefaultSession()
 	c.gateway.lanes.closeIdleConnections()
 }

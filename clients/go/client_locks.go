@@ -3,10 +3,11 @@ package lockstep
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
-var errClientClosed = errors.New("lockstep: the client is closed")
+var errClientClosed = fmt.Errorf("lockstep: the client is %w", ErrClosed)
 
 // Lock takes a lock exclusively, in a session that the client opens, and replaces when it is lost. A wait goes on in
 // the new session; a lock that was held is lost. ctx limits only the wait.

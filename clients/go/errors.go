@@ -23,11 +23,17 @@ var (
 	// ErrUnknownOutcome comes in addition to ErrUnreachable or a refusal, if an attempt may have taken effect all the same.
 	// Without it, those say that nothing was done. The error of a context never says that.
 	ErrUnknownOutcome = errors.New("lockstep: it may have taken effect")
+	// ErrLeaseLost says that the lease of a message is over, or that it was settled before: it may be delivered again.
+	ErrLeaseLost = errors.New("lockstep: the lease of the message is lost")
+	// ErrConditionFailed says that the Condition of a write or a transaction did not hold, so nothing changed.
+	ErrConditionFailed = errors.New("lockstep: the condition does not hold")
+	// ErrClosed says that the client, the producer or the consumer was closed.
+	ErrClosed = errors.New("closed")
 )
 
 const doubtNote = "; an attempt may have taken effect"
 
-// doubtError is an ErrUnreachable that is an ErrUnknownOutcome too.
+// doubtError is an error that is an ErrUnknownOutcome too.
 type doubtError struct{ error }
 
 func (e doubtError) Error() string        { return e.error.Error() + doubtNote }
@@ -44,9 +50,13 @@ func (e fullError) Unwrap() error { return ErrUnreachable }
 
 // inDoubt adds ErrUnknownOutcome to an error. A refusal stays an *Error, for callers that assert its type.
 func inDoubt(err error) error {
-	if refusal, ok := errors.AsType[*Error](err); ok {
-		refusal.isInDoubt = true
+	if errors.Is(err, ErrUnknownOutcome) {
 		return err
+	} else if refusal, ok := err.(*Error); ok {
+		// The items of a batch share its refusal.
+		doubtful := *refusal
+		doubtful.isInDoubt = true
+		return &doubtful
 	}
 	return doubtError{err}
 }
@@ -104,6 +114,8 @@ func (e *Error) Is(target error) bool {
 		return target == ErrLocked
 	case "DEADLOCK", "UPGRADE_DEADLOCK":
 		return target == ErrDeadlock
+	case "LEASE_LOST":
+		return target == ErrLeaseLost
 	}
 	return false
 }
@@ -118,6 +130,11 @@ func (e *Error) transient() bool {
 			e.status >= http.StatusInternalServerError && e.status != http.StatusNotImplemented
 	}
 	return e.Code == "unavailable"
+}
+
+// isFull reports whether the cluster lacks memory or disk space.
+func (e *Error) isFull() bool {
+	return e.Reason == "MEMORY_LOW" || e.Reason == "DISK_LOW"
 }
 
 // reasonOf returns the reason of a refusal, and "" for any other error.

@@ -72,6 +72,10 @@ func (x *exchange) run(ctx context.Context) (isWaiting bool, err error) {
 			}
 			return false, a.err
 		}
+		if x.call.isUnrepeatable && x.isInDoubt {
+			x.fail(a)
+			break
+		}
 		if x.call.waits && reasonOf(a.err) == "NO_ANSWER" && time.Since(a.began) >= x.gateway.longPoll/2 {
 			return true, nil
 		}
@@ -106,6 +110,9 @@ func (x *exchange) await(ctx context.Context, due time.Time) *attempt {
 			if x.call.waits && len(x.open) > 0 {
 				// Silence says nothing here, so a wait follows the other requests when they find the node dead.
 				left = x.latest.from.left
+			} else if x.call.isUnrepeatable && len(x.open) > 0 {
+				// No other node may be asked, but the next call need not wait for this one too.
+				x.gateway.leave(x.latest.from)
 			} else if len(x.open) < maxOpenAttempts {
 				return nil
 			}
@@ -150,6 +157,9 @@ func (x *exchange) begin(ctx context.Context) {
 		limit = x.gateway.longPoll + x.patience
 	} else if limit < x.gateway.config.RequestTimeout {
 		limit = x.gateway.config.RequestTimeout
+	}
+	if x.call.isRepeat != nil {
+		*x.call.isRepeat = x.isInDoubt || len(x.open) > 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	a := &attempt{from: from, index: index, began: time.Now(), sent: now(), cancel: cancel}
@@ -212,7 +222,7 @@ func (x *exchange) fail(a *attempt) time.Duration {
 	var refusal *Error
 	if errors.As(a.err, &refusal) && refusal.Reason != "" {
 		x.full = nil
-		if refusal.Reason == "MEMORY_LOW" || refusal.Reason == "DISK_LOW" {
+		if refusal.isFull() {
 			x.full = fullError{refusal.Message, refusal.Reason}
 		}
 	}
@@ -221,7 +231,7 @@ func (x *exchange) fail(a *attempt) time.Duration {
 			return refusal.retryAfter
 		}
 	} else if a.index == a.from.index {
-		g.move(a.from, (a.index+1)%len(g.urls))
+		g.leave(a.from)
 	}
 	return pause
 }

@@ -14,6 +14,9 @@ import (
 const (
 	sessionService = "/lockstep.session.v1.SessionService/"
 	lockService    = "/lockstep.lock.v1.LockService/"
+	queueService   = "/lockstep.queue.v1.QueueService/"
+	topicService   = "/lockstep.queue.v1.TopicService/"
+	cacheService   = "/lockstep.cache.v1.CacheService/"
 
 	// How long a node is asked to keep one request for a lock open. The repeated request keeps its place in the queue.
 	defaultLongPoll = 25 * time.Second
@@ -44,7 +47,7 @@ type node struct {
 	left chan struct{}
 }
 
-// call is a request that is safe to repeat.
+// call is a request. It is safe to repeat, unless it says otherwise.
 type call struct {
 	method string
 	// request makes the body of each attempt, just before it is sent.
@@ -64,6 +67,12 @@ type call struct {
 	isNumbered bool
 	// requestID is set if a late copy of it could undo the caller's next call.
 	requestID string
+	// expires has the cluster drop a copy that arrives after the call is over. A requestID does that too.
+	expires bool
+	// isRepeat, if set, is told before each attempt whether an earlier one may have taken effect, or still may.
+	isRepeat *bool
+	// isUnrepeatable says that it is sent again only when no earlier attempt can take effect.
+	isUnrepeatable bool
 	// onFailure, if set, hears of each attempt that failed.
 	onFailure func(error)
 }
@@ -127,6 +136,11 @@ func (g *gateway) move(from *node, index int) {
 		g.current = &node{index: index, left: make(chan struct{})}
 		close(from.left)
 	}
+}
+
+// leave goes from a node to the next, unless another request has left it.
+func (g *gateway) leave(from *node) {
+	g.move(from, (from.index+1)%len(g.urls))
 }
 
 // request makes a call within the request timeout.

@@ -10,6 +10,9 @@ import (
 // Calls of one lane at a time. Each takes a connection, and a node may have as few as some hundred for all its clients.
 const maxCallsPerLane = 64
 
+// Connections that a lane keeps to a node after a burst.
+const maxIdleConnections = 32
+
 // lane is the connections of one kind of call, so that a burst of one kind does not hold up the others.
 type lane struct {
 	http *http.Client
@@ -25,20 +28,31 @@ type lanes struct {
 	releases lane
 	// acquisitions are bounded by their sessions.
 	acquisitions lane
-	others       lane
+	// polls are bounded by their consumers.
+	polls lane
+	// settlements keep leases alive.
+	settlements lane
+	// publishes and cache are where the load is, so all their connections stay open.
+	publishes, cache lane
+	others           lane
 }
 
 func newLanes(config Config) *lanes {
-	shared := newHTTPClient(config)
+	shared := newHTTPClient(config, maxIdleConnections)
+	bounded := func(client *http.Client) lane { return lane{http: client, room: make(chan struct{}, maxCallsPerLane)} }
 	return &lanes{
-		keepAlives:   lane{http: newHTTPClient(config)},
-		releases:     lane{http: newHTTPClient(config), room: make(chan struct{}, maxCallsPerLane)},
+		keepAlives:   lane{http: newHTTPClient(config, maxIdleConnections)},
+		releases:     bounded(newHTTPClient(config, maxIdleConnections)),
 		acquisitions: lane{http: shared},
-		others:       lane{http: shared, room: make(chan struct{}, maxCallsPerLane)},
+		polls:        lane{http: shared},
+		settlements:  bounded(newHTTPClient(config, maxIdleConnections)),
+		publishes:    bounded(newHTTPClient(config, maxCallsPerLane)),
+		cache:        bounded(newHTTPClient(config, maxCallsPerLane)),
+		others:       bounded(shared),
 	}
 }
 
-func newHTTPClient(config Config) *http.Client {
+func newHTTPClient(config Config, maxIdle int) *http.Client {
 	connectLimit := clamp(config.RequestTimeout, defaultRequestTimeout, longestPatience)
 	return &http.Client{
 		// HTTP/1.1, so that a request that is cancelled takes its connection with it, which may lead to a dead node.
@@ -46,7 +60,7 @@ func newHTTPClient(config Config) *http.Client {
 			DialContext:         (&net.Dialer{Timeout: connectLimit}).DialContext,
 			TLSClientConfig:     config.TLS.Clone(),
 			TLSHandshakeTimeout: connectLimit,
-			MaxIdleConnsPerHost: 32,
+			MaxIdleConnsPerHost: maxIdle,
 			IdleConnTimeout:     30 * time.Second,
 		},
 		// A redirect would take the session's secret elsewhere.
@@ -63,12 +77,20 @@ func (l *lanes) of(method string) lane {
 		return l.releases
 	case lockService + "Acquire", lockService + "Upgrade":
 		return l.acquisitions
+	case queueService + "Receive":
+		return l.polls
+	case queueService + "Settle":
+		return l.settlements
+	case queueService + "Publish", topicService + "Publish":
+		return l.publishes
+	case cacheService + "Execute", cacheService + "Transact":
+		return l.cache
 	}
 	return l.others
 }
 
 func (l *lanes) closeIdleConnections() {
-	for _, lane := range []lane{l.keepAlives, l.releases, l.others} {
+	for _, lane := range []lane{l.keepAlives, l.releases, l.settlements, l.publishes, l.cache, l.others} {
 		lane.http.CloseIdleConnections()
 	}
 }

@@ -1,0 +1,158 @@
+package lockstep
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// held is what locks, permits and leads have in common.
+type held interface {
+	Name() string
+	Token() uint64
+	Err() error
+	Renew(context.Context) error
+	Release(context.Context) error
+}
+
+func (r *run) performOnLocks(ctx context.Context, s step, on any) (any, error) {
+	name, options := r.scope+s.Name, []Option{Owner(s.Owner)}
+	if s.Wait != nil {
+		options = append(options, Timeout(time.Duration(*s.Wait)*time.Millisecond))
+	}
+	if s.MaxHold != 0 {
+		options = append(options, MaxHold(time.Duration(s.MaxHold)*time.Millisecond))
+	}
+	if s.CatchUp != nil {
+		options = append(options, CatchUp(*s.CatchUp))
+	}
+	switch s.Do {
+	case "session":
+		return r.client.NewSession(ctx, SessionOptions{TTL: time.Duration(s.TTL) * time.Millisecond, Priority: s.Priority})
+	case "lock":
+		if s.Shared {
+			return on.(*Session).RLock(ctx, name, options...)
+		}
+		return on.(*Session).Lock(ctx, name, options...)
+	case "lock_many":
+		return nil, r.lockMany(ctx, on.(*Session), s.Names, options)
+	case "semaphore":
+		return on.(*Session).Semaphore(ctx, name, s.Size, s.Permits, options...)
+	case "barrier":
+		_, err := on.(*Session).Barrier(ctx, name, s.Size)
+		return nil, err
+	case "lead":
+		return on.(*Session).Campaign(ctx, name, []byte(s.Value))
+	case "proclaim":
+		return nil, on.(*Leadership).Proclaim(ctx, []byte(s.Value))
+	case "upgrade":
+		return nil, on.(*Lock).Upgrade(ctx, options...)
+	case "downgrade":
+		return nil, on.(*Lock).Downgrade(ctx)
+	case "renew":
+		return nil, on.(held).Renew(ctx)
+	case "release":
+		return nil, on.(held).Release(ctx)
+	case "is_held":
+		return on.(held).Err() == nil, nil
+	case "validate":
+		return r.client.Validate(ctx, on.(held).Name(), on.(held).Token())
+	case "tokens_grow":
+		return r.tokensGrow(s.Names), nil
+	case "get_lock":
+		info, err := r.client.GetLock(ctx, name)
+		return map[string]int{"holders": len(info.Holders), "waiters": len(info.Waiters)}, err
+	case "observe":
+		return r.client.Observe(name), nil
+	case "next_leader":
+		leader, err := on.(*Observer).Next(ctx)
+		if leader == nil {
+			return nil, err
+		}
+		return string(leader.Value), err
+	}
+	return r.performWithoutSession(ctx, s, on, options)
+}
+
+func (r *run) performWithoutSession(ctx context.Context, s step, on any, options []Option) (any, error) {
+	name, every := r.scope+s.Name, time.Duration(s.Every)*time.Millisecond
+	switch s.Do {
+	case "client_lock":
+		return r.client.Lock(ctx, name, options...)
+	case "end_session_of":
+		// Behind the session's back, as an administrator would.
+		request := fixed(map[string]any{"sessionId": fmt.Sprint(uint64(on.(*Lock).session.ID())), "atOnce": true})
+		return nil, r.client.gateway.request(ctx, call{method: sessionService + "CloseSession", request: request})
+	case "opposite_order":
+		return r.oppositeOrder(ctx, r.scope+s.Names[0], r.scope+s.Names[1], every)
+	case "resize":
+		return nil, r.client.ResizeSemaphore(ctx, name, s.Size)
+	case "due":
+		run, err := r.client.Job(name, every, options...).Due(ctx)
+		return described{run, run != nil}, err
+	case "next_run":
+		return r.client.Job(name, every, options...).Next(ctx)
+	case "complete":
+		return nil, on.(*Run).Complete(ctx)
+	case "periods_apart":
+		early, _ := r.made.Load(s.Names[0])
+		late, _ := r.made.Load(s.Names[1])
+		return float64(late.(*Run).Start.Sub(early.(*Run).Start)) / float64(every), nil
+	}
+	return nil, errNoSuchOperation
+}
+
+func (r *run) oppositeOrder(ctx context.Context, a, b string, every time.Duration) (victims int, err error) {
+	var bothHold sync.WaitGroup
+	bothHold.Add(2)
+	nest := func(first, second string) <-chan error {
+		return inBackground(func() error {
+			if every > 0 {
+				defer must(r.client.Job(first, every).Next(ctx)).Release(ctx)
+			} else {
+				defer must(r.client.Lock(ctx, first)).Release(ctx)
+			}
+			bothHold.Done()
+			bothHold.Wait()
+			inner, err := r.client.Lock(ctx, second)
+			if err != nil {
+				return err
+			}
+			return inner.Release(ctx)
+		})
+	}
+	for _, ended := range []<-chan error{nest(a, b), nest(b, a)} {
+		if failure := <-ended; errors.Is(failure, ErrDeadlock) {
+			victims++
+		} else if failure != nil {
+			err = failure
+		}
+	}
+	return victims, err
+}
+
+func (r *run) lockMany(ctx context.Context, session *Session, names []string, options []Option) error {
+	var specs []LockSpec
+	for _, name := range names {
+		specs = append(specs, LockSpec{Name: r.scope + name})
+	}
+	locks, err := session.LockAll(ctx, specs, options...)
+	for at, lock := range locks {
+		r.made.Store(names[at], lock)
+	}
+	return err
+}
+
+func (r *run) tokensGrow(names []string) bool {
+	var last uint64
+	for _, name := range names {
+		made, _ := r.made.Load(name)
+		if made.(held).Token() <= last {
+			return false
+		}
+		last = made.(held).Token()
+	}
+	return true
+}

@@ -1,0 +1,54 @@
+package lockstep
+
+import (
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+const (
+	// What the gateway takes in one request.
+	maxRequestBytes = 3 << 20
+	// Above the largest answer: 17 MiB of values, in Base64.
+	maxAnswerBytes = 32 << 20
+)
+
+// wireFormat is protobuf's JSON, in which the API counts every span in milliseconds.
+var wireFormat = json.JoinOptions(
+	jsonv1.DefaultOptionsV1(),
+	json.WithMarshalers(json.MarshalToFunc(func(out *jsontext.Encoder, span time.Duration) error {
+		return out.WriteToken(jsontext.Int(millis(span)))
+	})),
+	json.WithUnmarshalers(json.UnmarshalFromFunc(func(in *jsontext.Decoder, span *time.Duration) error {
+		token, err := in.ReadToken()
+		if err != nil {
+			return err
+		}
+		count, err := strconv.ParseInt(token.String(), 10, 64)
+		*span = time.Duration(count) * time.Millisecond
+		return err
+	})),
+)
+
+// encode refuses a request that is too large. A node would close the connection, which looks like an outage.
+func encode(request any) ([]byte, error) {
+	body, err := json.Marshal(request, wireFormat)
+	if err == nil && len(body) > maxRequestBytes {
+		return nil, invalid("a request of %d bytes in JSON and Base64: the gateway takes %d; send less", len(body), maxRequestBytes)
+	}
+	return body, err
+}
+
+func decode(body []byte, answer any) error {
+	return json.Unmarshal(body, answer, wireFormat)
+}
+
+// invalid is the refusal that a node would give.
+func invalid(format string, args ...any) *Error {
+	message := fmt.Sprintf(format, args...)
+	return &Error{Code: "invalid_argument", Reason: "INVALID_ARGUMENT", Message: message, status: http.StatusBadRequest}
+}
