@@ -136,7 +136,10 @@ func (l *lease) extend(ctx context.Context) error {
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
-		l.lose(fmt.Errorf("%w (%v)", ErrLeaseLost, err))
+		// A lease that has run out has its error already.
+		if l.err() == nil {
+			l.lose(fmt.Errorf("%w (%v)", ErrLeaseLost, err))
+		}
 		return l.err()
 	}
 	l.mu.Lock()

@@ -143,7 +143,8 @@ func (o *outbox) refused(m *outgoing, err error) {
 		o.hasStray = o.hasStray || m.isInDoubt
 	}
 	switch reason := reasonOf(err); {
-	case reason == "PRODUCER_FORGOTTEN" && !m.isInDoubt:
+	case reason == "PRODUCER_FORGOTTEN" && !m.isInDoubt && !m.isPartial:
+		// No queue has it, so it can take a new number.
 		if m.producer == o.producer {
 			o.renumber()
 		}

@@ -187,7 +187,10 @@ func (p *Producer) sendAll() {
 	defer cancel(nil)
 	defer context.AfterFunc(p.client.background.aborted, func() { cancel(errClientClosed) })()
 	for failures := 0; ; {
-		request, ok := p.nextRequest(ctx)
+		if cause := context.Cause(ctx); cause != nil {
+			p.abandon(cause)
+		}
+		request, ok := p.nextRequest()
 		if !ok {
 			return
 		}
@@ -200,15 +203,22 @@ func (p *Producer) sendAll() {
 	}
 }
 
+// abandon gives up all messages. It logs that, because Client.Close returns no error.
+func (p *Producer) abandon(cause error) {
+	p.mu.Lock()
+	count := len(p.outbox.pending)
+	p.outbox.abandon(cause)
+	p.mu.Unlock()
+	if count > 0 {
+		p.client.gateway.config.Logf("%v, and %d messages to %q are not confirmed", cause, count, p.to.Queue+p.to.Topic)
+	}
+}
+
 // nextRequest reports false if nothing is left to send. The next message then needs a new goroutine.
-func (p *Producer) nextRequest(ctx context.Context) (publishRequest, bool) {
+func (p *Producer) nextRequest() (publishRequest, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.outbox.expire(time.Now())
-	if cause := context.Cause(ctx); cause != nil && len(p.outbox.pending) > 0 {
-		p.client.gateway.config.Logf("%v, and %d messages to %q are not confirmed", cause, len(p.outbox.pending), p.to.Queue+p.to.Topic)
-		p.outbox.abandon(cause)
-	}
 	if p.roomMade != nil {
 		close(p.roomMade)
 		p.roomMade = nil
@@ -228,7 +238,9 @@ func (p *Producer) send(ctx context.Context, request publishRequest) (again erro
 	limited, cancel := context.WithTimeout(ctx, g.config.RequestTimeout)
 	defer cancel()
 	// Unlike request, repeat says whether an attempt was sent when ctx ends.
-	err := g.repeat(limited, call{method: p.service + "Publish", request: fixed(request), answer: &answer, isRepeat: &isInDoubt})
+	err := g.repeat(limited, call{
+		method: p.service + "Publish", request: fixed(request), answer: &answer, expires: true, isRepeat: &isInDoubt,
+	})
 	if err == nil {
 		err = checkCount(len(answer.Results), len(request.Messages))
 	}
