@@ -47,11 +47,11 @@ func program(name string) string {
 }
 
 // startCluster starts nodes with the launcher of the Python client's tests. A setting is written SHARDS=2.
-func startCluster(t *testing.T, size int, settings ...string) *cluster {
+func startCluster(t testing.TB, size int, settings ...string) *cluster {
 	return launch(t, append([]string{"../python/tests/cluster.py", t.TempDir(), fmt.Sprint(size)}, settings...)...)
 }
 
-func launch(t *testing.T, arguments ...string) *cluster {
+func launch(t testing.TB, arguments ...string) *cluster {
 	launcher := exec.Command("python3", arguments...)
 	var stderr strings.Builder
 	launcher.Stderr = &stderr
