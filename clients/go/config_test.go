@@ -117,7 +117,8 @@ func TestTLSTokensAndCertificates(t *testing.T) {
 }
 
 func TestTheProgramsOfTheManualRun(t *testing.T) {
-	rights := "shop=lock use orders/*,lock use controller,lock use cron/report"
+	rights := "shop=lock use orders/*,lock use controller,lock use cron/report," +
+		"queue use orders,cache use profiles,lock use cache-load/profiles/*"
 	nodes, dir := launch(t, "../python/tests/deployment.py", t.TempDir(), rights), t.TempDir()
 	for name, value := range nodes.Users["shop"] {
 		t.Setenv(name, value)
@@ -130,7 +131,7 @@ func TestTheProgramsOfTheManualRun(t *testing.T) {
 	for _, example := range examples {
 		command := exec.CommandContext(testContext(t), "go", "run", write(dir+"/main.go", example[1]))
 		command.Env = append(os.Environ(), "LOCKSTEP_HTTP_ENDPOINTS="+nodes.Balancer)
-		if output, err := command.CombinedOutput(); err != nil || !strings.Contains(string(output), "token") {
+		if output, err := command.CombinedOutput(); err != nil || !regexp.MustCompile("token|shipping order|ADA, visit 1").Match(output) {
 			t.Errorf("%v: %s", err, output)
 		}
 	}
