@@ -55,7 +55,7 @@ func (m Message) seal() (sealed wireMessage, size int, err error) {
 	for _, text := range texts {
 		textBytes += len(text)
 	}
-	switch own := len(m.Data) + textBytes - len(m.Key) - len(m.ID); {
+	switch own := len(m.Data) + textBytes - len(m.Key) - len(m.ID) - len(m.ContentType); {
 	case own > maxMessageBytes:
 		refusal := invalid("a message of %d bytes: at most %d are allowed", own, maxMessageBytes)
 		refusal.Reason, err = "MESSAGE_TOO_LARGE", refusal
