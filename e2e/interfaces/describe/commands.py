@@ -43,7 +43,7 @@ def configuration(source: Path) -> Iterator[str]:
         refusal = _run("lockstep-node", "serve", "--config", str(file)).stderr
     _, found, keys = refusal.partition("expected `one of")
     assert found, f"the node's refusal does not list its keys: {refusal}"
-    yield from re.findall(r"`(\w+)`", keys.partition(" for key")[0])
+    yield from re.findall(r"`(\w+)`", keys.splitlines()[0])
     declared = re.findall(r'^    (\w+)\["', (source / "node/src/process/config/raw.rs").read_text(), re.MULTILINE)
     yield from (f"{key} env LOCKSTEP_{key.upper()}" for key in declared)
 

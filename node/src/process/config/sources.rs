@@ -41,12 +41,21 @@ pub(super) fn read(flags: &Flags) -> Result<(Raw, Vec<String>), Vec<String>> {
             Ok(raw) => return Ok((raw, mistakes)),
             Err(error) => error,
         };
-        mistakes.push(error.to_string());
+        mistakes.push(describe(&error));
         let key = error.path.first();
         if mistakes.len() == MAX_MISTAKES || !key.is_some_and(|key| wrong.insert(key.clone())) {
             return Err(mistakes);
         }
     }
+}
+
+/// A mistake in one line. Its place comes first, because a long line is cut.
+fn describe(error: &Error) -> String {
+    let Some(origin) = error.origins().first() else {
+        return error.to_string();
+    };
+    let key = origin.metadata.interpolate(&Profile::Default, &error.path);
+    format!("{}: {key}: {}", origin.metadata.name, error.kind)
 }
 
 /// The TOML file.
@@ -79,7 +88,7 @@ fn without_source(error: &str) -> String {
 
 impl Provider for File<'_> {
     fn metadata(&self) -> Metadata {
-        Metadata::from("TOML file", self.path)
+        Metadata::named(self.path.display().to_string()).interpolater(|_, keys| keys.join("."))
     }
 
     fn data(&self) -> Result<Map<Profile, Dict>, Error> {
