@@ -109,7 +109,10 @@ def _type(annotation: object) -> str:
     """Return an annotation without modules and quotes, which differ between Python versions and may move."""
     text = annotation if isinstance(annotation, str) else inspect.formatannotation(annotation)
     text = re.sub(r"ForwardRef\('(.*?)'.*?\)", r"\1", text)
-    return re.sub(r"(?:\w+\.)+|['~]", "", text)
+    text = re.sub(r"(?:\w+\.)+|['~]", "", text)
+    # The notation of the recorded descriptions, which are never edited.
+    text = re.sub(r"^Unpack\[(\w+)\]$", r"*<class \1>", text)
+    return re.sub(r"^(Self|Literal\[.*\]) \| None$", r"Optional[\1]", text)
 
 
 if __name__ == "__main__":
