@@ -1,7 +1,7 @@
 //! Calls of the services for clients, made from JSON and answered in JSON.
 //!
 //! Invariant: a call goes through its service's entry, like those of every protocol. Of its headers, only the token, the
-//! cluster's id and the trace context count.
+//! cluster's id, the request's id, its deadline and the trace context count.
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
