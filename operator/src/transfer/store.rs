@@ -66,7 +66,9 @@ impl Location {
                 .with_bucket_name(bucket)
                 .with_http_connector(listing::Connector)
                 .with_retry(retries())
-                .with_client_options(self.client_options("GOOGLE_BASE_URL")?);
+                .with_client_options(self.client_options("GOOGLE_BASE_URL")?)
+                // One file is deleted at a time, and the batches are in another API than all other requests.
+                .with_disable_bulk_delete(true);
             return Ok((Box::new(store.build()?), path));
         }
         let bucket = self
