@@ -32,6 +32,7 @@ _log = logging.getLogger("lockstep")
 
 _CORE = "grpc._cython.cygrpc"
 _CORE_FILE = str(sys.modules[_CORE].__file__)
+_MFD_CLOEXEC = 1
 
 
 class _Process:
@@ -80,11 +81,15 @@ class _CoreFinder:
 
 def _load_again() -> Any:
     """Import gRPC once more, and leave `sys.modules` as it was."""
-    if not hasattr(os, "memfd_create"):
+    # Not `os.memfd_create`, which portable builds of Python lack.
+    libc = ctypes.CDLL(None, use_errno=True)
+    if not hasattr(libc, "memfd_create"):
         _log.warning("on this system a forked process can connect only if its parent had closed all clients")
         return grpc
     # It stays open, so that the copy of a grandchild has another path.
-    copy = os.memfd_create("cygrpc")
+    copy = libc.memfd_create(b"cygrpc", _MFD_CLOEXEC)
+    if copy < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     with open(_CORE_FILE, "rb") as source, open(copy, "wb", closefd=False) as target:
         shutil.copyfileobj(source, target)
     finder, inherited = _CoreFinder(f"/proc/self/fd/{copy}"), _take_modules()
