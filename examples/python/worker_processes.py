@@ -20,17 +20,18 @@ def child() -> None:
     """Ignore further signals: one may come from systemd or the terminal, and another from the parent."""
     stop = threading.Event()
     on_signal(stop.set, lambda: None)
-    work(stop)  # connects by itself: a client does not survive a fork
+    work(stop)  # connects by itself: a client belongs to one process
 
 
 if __name__ == "__main__":
     declare()
-    workers = [multiprocessing.Process(target=child) for _ in range(2)]
+    # Not through the default fork server, which a signal to all processes would end.
+    process = multiprocessing.get_context("spawn").Process
+    workers = [process(target=child) for _ in range(2)]
     for worker in workers:
         worker.start()
     # The first signal lets running jobs finish, and the second does not.
-    terminate, kill = multiprocessing.Process.terminate, multiprocessing.Process.kill
-    on_signal(lambda: list(map(terminate, workers)), lambda: list(map(kill, workers)))
+    on_signal(lambda: list(map(process.terminate, workers)), lambda: list(map(process.kill, workers)))
     for worker in workers:
         while worker.is_alive():
             worker.join(0.2)  # a signal that another thread receives does not end the wait

@@ -17,6 +17,7 @@ __all__ = ["WrongHandlerError", "awaitable", "check_finished", "check_handler"]
 _NOT_ASYNC = "lockstep.aio awaits its handler: write `async def`, or use the blocking client"
 _NOT_BLOCKING = "the blocking client cannot await a handler: use lockstep.aio"
 _GENERATOR = "a handler must not `yield`: its body would never run"
+_CONSTANTS = {"LOAD_CONST", "LOAD_COMMON_CONSTANT", "LOAD_SMALL_INT"}
 
 
 class WrongHandlerError(WrongTypeError):
@@ -61,7 +62,7 @@ def _returns_only_constants(function: Any) -> bool:
     if type(function) is not type(check_handler):
         return False
     return all(
-        before.opname == "LOAD_CONST" and not step.is_jump_target
+        before.opname in _CONSTANTS and not step.is_jump_target
         for before, step in pairwise(dis.get_instructions(function))
         if step.opname == "RETURN_VALUE"
     )

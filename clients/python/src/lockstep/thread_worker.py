@@ -4,6 +4,7 @@ Invariant: handlers never run on the client's event loop, so a slow one does not
 """
 
 import threading
+import time
 from collections.abc import Callable
 from contextlib import nullcontext
 
@@ -48,7 +49,7 @@ def work(
             for thread in threads:
                 thread.start()
             while threads[0].is_alive() and not is_stopping():
-                threads[0].join(_POLL)
+                time.sleep(_POLL)  # eventlet's `join` raises an error at its timeout
             wait_for(consumer.drain())
             for thread in threads:
                 thread.join()
