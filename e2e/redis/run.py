@@ -259,7 +259,7 @@ SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
     "tcl": (all_tcl, 1_380),
     "own": (own, 28),
     "redis-py": (partial(on_own_cluster, partial(redis_py, "commands pipeline lock scripting encoding")), 500),
-    "django": (partial(on_own_cluster, django), 59),
+    "django": (partial(on_own_cluster, django), 68),
 }
 # These run only when named. They take long, or expect an answer within a second, and so need an idle machine.
 EXTRA_SUITES = {
