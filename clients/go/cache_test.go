@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -29,6 +30,7 @@ func TestCache(t *testing.T) {
 	node := startCluster(t, 1)
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"settings, conditions and lifetimes reach the cluster":           cacheOptions,
+		"a wrong duration is refused by its name":                        wrongDurations,
 		"batches and scans span requests":                                manyKeys,
 		"a transaction is carried out whole or not at all":               transactions,
 		"a write whose answer is lost is repeated, a transaction is not": lostWrites,
@@ -214,4 +216,22 @@ func voidLoads(t *testing.T, node *cluster) {
 	_, err := cache.client.Cache("missing").GetOrLoad(ctx, "k", nil)
 	equal(t, "a missing namespace", reasonOf(err), "NAMESPACE_NOT_FOUND")
 	equal(t, "flights", len(cache.client.flights.byName), 0)
+}
+
+func wrongDurations(t *testing.T, node *cluster) {
+	ctx, client := testContext(t), node.client()
+	defer client.Close()
+	cache := client.Cache("durations")
+	said := func(err error) string { return fmt.Sprint(reasonOf(err), " ", err) }
+	created := said(cache.Create(ctx, NamespaceSettings{DefaultTTL: -time.Second}))
+	if !strings.HasPrefix(created, "INVALID_ARGUMENT") || !strings.Contains(created, "defaultTtlMs") {
+		t.Error(created)
+	}
+	fails(t, "Create", cache.Create(ctx, NamespaceSettings{}), nil)
+	for _, lifetime := range []Lifetime{TTL(0), TTLIfNew(-time.Second), TTL(longestDelay + time.Hour)} {
+		_, err := cache.GetOrLoad(ctx, "key", func(context.Context) ([]byte, error) { return []byte("v"), nil }, lifetime)
+		if loaded := said(err); !strings.HasPrefix(loaded, "INVALID_ARGUMENT") || !strings.Contains(loaded, "TTL") {
+			t.Error(lifetime, loaded)
+		}
+	}
 }

@@ -26,7 +26,7 @@ const longestEscape = 6
 type Message struct {
 	// Data has at most 1 MiB, with the headers.
 	Data []byte `json:"data,omitempty"`
-	// Key orders messages: those of one key are delivered in order, one at a time. At most 256 bytes.
+	// Key orders messages: those of one key are delivered in order, one at a time. At most 256 bytes of UTF-8.
 	Key string `json:"key,omitzero"`
 	// ID has the queue store a message once within its IDWindow, whoever publishes it. At most 256 bytes. Repeat it with
 	// the same Key.

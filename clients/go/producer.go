@@ -19,7 +19,7 @@ const (
 var errProducerClosed = fmt.Errorf("lockstep: the producer is %w", ErrClosed)
 
 // Producer sends messages to one queue or topic. It stores each once, however often it has to send it, and keeps the
-// order of each key. It tries a message for a minute; when it gives up, it also fails the later ones of that key.
+// order of each key. It tries a message for a minute; when that is over, it also fails the later ones of that key.
 //
 // One request is under way at a time, and the next one fills meanwhile: batches grow with the load, and a lone message
 // waits for nobody.

@@ -4,6 +4,7 @@ import (
 	jsonv1 "encoding/json"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -21,6 +22,9 @@ const (
 var wireFormat = json.JoinOptions(
 	jsonv1.DefaultOptionsV1(),
 	json.WithMarshalers(json.MarshalToFunc(func(out *jsontext.Encoder, span time.Duration) error {
+		if span < 0 {
+			return invalid("%s must not be negative, and is %v", out.StackPointer().LastToken(), span)
+		}
 		return out.WriteToken(jsontext.Int(millis(span)))
 	})),
 	json.WithUnmarshalers(json.UnmarshalFromFunc(func(in *jsontext.Decoder, span *time.Duration) error {
@@ -37,7 +41,9 @@ var wireFormat = json.JoinOptions(
 // encode refuses a request that is too large. A node would close the connection, which looks like an outage.
 func encode(request any) ([]byte, error) {
 	body, err := json.Marshal(request, wireFormat)
-	if err == nil && len(body) > maxRequestBytes {
+	if refusal, ok := errors.AsType[*Error](err); ok {
+		return nil, refusal
+	} else if err == nil && len(body) > maxRequestBytes {
 		return nil, invalid("a request of %d bytes in JSON and Base64: the gateway takes %d; send less", len(body), maxRequestBytes)
 	}
 	return body, err

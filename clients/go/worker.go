@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+var errGoexit = errors.New("the handler called runtime.Goexit")
+
 // Handler does the job of one message. It may settle the message itself. Otherwise nil acknowledges it, and an error or
 // a panic is logged and has it tried again, as with Nack.
 //
@@ -98,11 +100,18 @@ func (w *worker) handle(handling context.Context, delivery *Delivery) {
 	}
 }
 
-func (w *worker) call(ctx context.Context, delivery *Delivery) (err error) {
-	defer func() {
-		if value := recover(); value != nil {
-			err = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
-		}
+// call gives the handler a goroutine of its own, which it may end, as t.Fatal does.
+func (w *worker) call(ctx context.Context, delivery *Delivery) error {
+	outcome := make(chan error)
+	go func() {
+		err := errGoexit
+		defer func() {
+			if value := recover(); value != nil {
+				err = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+			}
+			outcome <- err
+		}()
+		err = w.handler(ctx, delivery)
 	}()
-	return w.handler(ctx, delivery)
+	return <-outcome
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -115,6 +116,7 @@ func TestWorkers(t *testing.T) {
 		"a stop waits for running handlers, and begins no others":                         gracefulStop,
 		"a handler that outlasts the grace period costs its message no attempt":           gracePeriod,
 		"errors and panics are tried again, and reach the dead letter":                    failingHandlers,
+		"a handler that ends its goroutine has failed":                                    exitingHandler,
 		"a message that arrives after Stop is given back":                                 lateDelivery,
 		"a worker ends with its queue":                                                    deletedQueue,
 	} {
@@ -245,4 +247,21 @@ func deletedQueue(t *testing.T, node *cluster) {
 	if reason := reasonOf(receive(t, "Work returns", worker)); reason != "QUEUE_NOT_FOUND" && reason != "QUEUE_GONE" {
 		t.Fatal(reason)
 	}
+}
+
+func exitingHandler(t *testing.T, node *cluster) {
+	ctx, client := testContext(t), node.client()
+	defer client.Close()
+	queue := filledQueue(t, client, "exiting", QueueSettings{MaxDeliveries: 1}, "exit", "return")
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	inBackground(func() error {
+		return queue.Work(working, func(_ context.Context, delivery *Delivery) error {
+			if string(delivery.Data) == "exit" {
+				runtime.Goexit()
+			}
+			return nil
+		})
+	})
+	awaitDepth(t, queue, Depth{Dead: 1})
 }

@@ -55,7 +55,13 @@ func IfValue(value []byte) Condition {
 	return Condition{map[string]any{"value": append([]byte{}, value...)}}
 }
 
+// apply checks the TTL itself, because GetOrLoad only logs a refusal of its write.
 func (l Lifetime) apply(w *mutation) error {
+	for _, value := range l.wire {
+		if ttl, ok := value.(time.Duration); ok && (ttl <= 0 || ttl > longestDelay) {
+			return invalid("a TTL is 1 ms to a year, not %v; Forever and ClearTTL give a value none", ttl)
+		}
+	}
 	return setOnce(&w.Lifetime, l.wire, "Lifetime")
 }
 
@@ -75,7 +81,9 @@ func setOnce(field *map[string]any, value map[string]any, kind string) error {
 
 func applyAll[O PutOption](w *mutation, options []O) error {
 	for _, option := range options {
-		if err := option.apply(w); err != nil {
+		if any(option) == nil {
+			continue
+		} else if err := option.apply(w); err != nil {
 			return err
 		}
 	}
