@@ -1,9 +1,10 @@
 """Several kinds of client at once, on nodes that data has filled already.
 
-Invariant: the clients have left before the drill goes on, because they keep the nodes' fuses blown.
+Invariant: the clients have left, and there is room again, before the drill goes on: they keep the nodes' fuses blown.
 """
 
 import contextlib
+import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -37,6 +38,9 @@ class MixedClients(Crowd):
             with contextlib.closing(crowd), ThreadPoolExecutor() as threads:
                 arrived = sum(threads.map(lambda nth: self._connect(crowd, nth, key), range(own.mib)))
             lists.empty()
+            began = time.monotonic()
+            own.wait("there is room again", lists.accepts)
+            own.report.figure("room_after_crowd", time.monotonic() - began, "s", goal=5)
         return arrived
 
     def _connect(self, access: Access, nth: int, key: bytes) -> int:
