@@ -16,7 +16,7 @@ mod typed;
 mod watch;
 mod write;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_proto::cache::v1::{
@@ -169,7 +169,7 @@ impl Cache {
         Put::new(self, key.as_ref(), value.into())
     }
 
-    /// Gives several keys their values. Each is written by itself.
+    /// Gives several keys their values. Each is written by itself, and a key that is named twice gets its last value.
     ///
     /// # Errors
     /// As [`Self::put`]; the first error. The other keys may be written then.
@@ -179,7 +179,12 @@ impl Cache {
     ) -> Result<(), CacheError> {
         let puts = entries.into_iter();
         let puts = puts.map(|(key, value)| self.put(key, value).into_operation());
-        let puts: Vec<_> = puts.collect::<Result<_, _>>()?;
+        let mut puts: Vec<_> = puts.collect::<Result<_, _>>()?;
+        // Writes in different messages may overtake each other.
+        let mut seen = HashSet::with_capacity(puts.len());
+        puts.reverse();
+        puts.retain(|put| seen.insert(put.key.clone()));
+        puts.reverse();
         self.execute_all(puts).await?;
         Ok(())
     }

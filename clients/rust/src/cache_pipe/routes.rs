@@ -1,6 +1,6 @@
 //! Which node an operation goes to.
 //!
-//! A key that several nodes use moves between them with every write. So writes go to the key's home, and so do the reads
+//! A write that arrives elsewhere has to travel to its key's home, or take the key from there. So writes go to the key's home, and so do the reads
 //! of a client that writes. Other reads stay with the client's own node, which spreads hot keys over the cluster.
 //!
 //! Invariant: the route decides how long an operation takes, and never what comes of it. No operation waits for a
@@ -69,7 +69,7 @@ pub(crate) enum Reads {
     OwnNode,
 }
 
-/// The routes of a namespace at one moment. Operations on a key that share them take one pipe, and so keep their order.
+/// The routes of a namespace at one moment. Operations on a key that share them take one pipe.
 pub(crate) struct Routes<'a> {
     pipes: &'a Pipes,
     namespace: &'a Arc<str>,

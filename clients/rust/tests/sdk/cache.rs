@@ -204,6 +204,16 @@ async fn many_keys_are_read_written_and_scanned() {
 }
 
 #[tokio::test]
+async fn only_the_last_value_of_a_key_that_is_named_twice_is_written() {
+    let fake = FakeCluster::start(1).await;
+    let (_client, cache) = cache(&fake).await;
+    let entries = [("a", "first"), ("b", "only"), ("a", "last")];
+    cache.put_many(entries).await.unwrap();
+    assert_eq!(cache.get("a").await.unwrap().unwrap().value, "last");
+    assert_eq!(fake.state().caches.by_name["n"].writes, 2);
+}
+
+#[tokio::test]
 async fn namespaces_are_created_changed_and_deleted() {
     let fake = FakeCluster::start(1).await;
     let (client, cache) = cache(&fake).await;
