@@ -14,7 +14,7 @@ mod replicate;
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
-use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, cache::id::NamespaceId};
+use lockstep_model::{ClusterVersion, NodeId, Revision, cache::id::NamespaceId};
 use lockstep_proto::raft::v2::{self as pb, peer_service_server::PeerService};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -40,9 +40,7 @@ use crate::{
         accounts::following,
         admin::{backup::frozen, cluster_version, nodes},
         broker,
-        cache::{
-            blocking, coherence::downlink, convert, direct, inspect, program, renewal, through,
-        },
+        cache::{blocking, coherence::downlink, convert, direct, inspect, program, renewal},
         context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
     },
@@ -340,18 +338,6 @@ impl PeerService for PeerServer {
         sender.is(agent.node_id, node.directory())?;
         let answers = renewal::serve(&node, request).await?;
         Ok(Response::new(answers))
-    }
-
-    async fn execute_in_cache(
-        &self,
-        request: Request<pb::ExecuteInCacheRequest>,
-    ) -> Result<Response<pb::ExecuteInCacheResponse>, Status> {
-        let request = request.into_inner();
-        self.addressed_in_time(request.to, request.deadline)?;
-        let execute = request.execute.unwrap_or_default();
-        let waited = Millis(request.waited_ms);
-        let executed = Some(through::serve(&self.context()?, execute, waited).await?);
-        Ok(Response::new(pb::ExecuteInCacheResponse { executed }))
     }
 
     async fn run_cache_programs(

@@ -1,10 +1,10 @@
 //! The cache service: it takes calls to the agents and homes of [`crate::service::cache::coherence`].
 //!
 //! `entry` lists the operations, and `service` has their bodies.
-//! `execute` hands operations to this node's agent (`here`), or to the agent where the home
-//! is (`through`); a `stream` brings many requests. An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
-//! caches `borrow` lines. A `program` changes several keys at once; `transact` is the native one.
-//! Both reach another node through `forward`. A `direct` read takes no line.
+//! `execute` hands operations to this node's agent (`here`), or to the runner at their home (`writes`); a `stream` brings
+//! many requests. An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
+//! caches `borrow` lines. A `program` changes several keys at once, and reaches another node through `forward`; `transact`
+//! is the native one. A `direct` read takes no line.
 //!
 //! Invariant: it keeps no lines and decides about none.
 
@@ -34,8 +34,8 @@ mod reporting;
 pub mod scan;
 pub mod service;
 mod stream;
-pub mod through;
 pub mod transact;
 mod transaction;
 pub mod uplink;
 pub mod watch;
+mod writes;

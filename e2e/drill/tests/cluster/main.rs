@@ -8,6 +8,7 @@ mod buffers;
 mod cache;
 mod cache_limits;
 mod cache_sdk;
+mod cache_writes;
 mod catch_up;
 mod client_locks;
 mod clients;

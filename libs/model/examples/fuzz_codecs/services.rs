@@ -78,7 +78,7 @@ impl Services {
                     transaction.0 = [(aim, step)].into();
                 }
             }
-            CacheCommand::Commit(commit) => {
+            CacheCommand::Commit(commit) | CacheCommand::CommitAnswers { commit, .. } => {
                 if let Some((_, mut step)) = commit.transaction.0.pop_first() {
                     step.expected = step.expected.map(|_| present);
                     commit.transaction.0 = [(aim, step)].into();

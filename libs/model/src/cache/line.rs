@@ -25,7 +25,6 @@ mod writes;
 
 pub use expiry::{HomeClock, deadline, time_left};
 pub use packed::PackedLine;
-pub use task::REPEATED_AFTER;
 pub use view::Mesi;
 
 use super::{

@@ -227,9 +227,12 @@ impl Memory {
             CacheCommand::Saved { namespace, to } => return Ok(self.saved(namespace, to)),
             CacheCommand::Release { key, version } => self.release(&key, version),
             CacheCommand::Transact(transaction) => {
-                self.transact(place, transaction, Vec::new(), bodies)?;
+                self.transact(place, transaction, Vec::new(), BTreeMap::new(), bodies)?;
             }
-            CacheCommand::Commit(commit) => self.commit(place, *commit, bodies)?,
+            CacheCommand::Commit(commit) => self.commit(place, *commit, BTreeMap::new(), bodies)?,
+            CacheCommand::CommitAnswers { commit, answers } => {
+                self.commit(place, *commit, answers, bodies)?;
+            }
             CacheCommand::BeginFlush {
                 namespace,
                 slot,

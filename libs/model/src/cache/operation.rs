@@ -5,13 +5,16 @@
 //! answer it, unless it is repeated ([`Told::Unchanged`]).
 
 use super::{
-    content::{Content, KeptAnswer, Told},
+    content::{Answers, Content, KeptAnswer, Told},
     id::{CacheValue, CallId, ClientId, Version},
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, tagged},
     types::id::{Millis, Serial, ShardTime},
 };
+
+/// How long clients wait at least before they repeat an operation whose answer is missing.
+pub const REPEATED_AFTER: Millis = Millis(500);
 
 /// An operation on one key, and who waits for its answer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -92,10 +95,10 @@ pub enum Ttl {
 }
 
 impl Ttl {
-    /// What it means for a key with this content.
-    const fn resolve(self, content: &Content) -> Self {
+    /// What it means for a key with or without a value.
+    const fn resolve(self, has_value: bool) -> Self {
         match self {
-            Self::IfNew(span) if content.value.is_none() => Self::After(span),
+            Self::IfNew(span) if !has_value => Self::After(span),
             Self::IfNew(_) => Self::Unchanged,
             Self::Unchanged | Self::Usual | Self::Never | Self::After(_) | Self::Until(_) => self,
         }
@@ -179,6 +182,15 @@ pub(crate) struct Change {
     pub(crate) told: Told,
 }
 
+/// What an operation finds in its key.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyState<'a> {
+    pub(crate) value: Option<&'a CacheValue>,
+    pub(crate) version: Version,
+    /// True if it has no value, and a client is loading one.
+    pub(crate) is_loading: bool,
+}
+
 /// What comes of an operation.
 pub(crate) enum Outcome {
     /// This is the answer, and nothing changes.
@@ -195,7 +207,7 @@ impl KeptAnswer {
 }
 
 impl Told {
-    const fn reply(self, version: Version) -> CallReply {
+    pub(crate) const fn reply(self, version: Version) -> CallReply {
         match self {
             Self::Written | Self::Loading => CallReply::Written { version },
             Self::Number(number) => CallReply::Number { number, version },
@@ -218,84 +230,113 @@ impl Operation {
             | Self::Touch { .. } => false,
         }
     }
+
+    /// True if it looks at the bytes of the key's value.
+    pub(crate) const fn reads_value(&self) -> bool {
+        match self {
+            Self::Get | Self::Add { .. } => true,
+            Self::Put { condition, .. }
+            | Self::Delete { condition }
+            | Self::MarkLoading { condition } => matches!(condition, Condition::Value(_)),
+            Self::Touch { .. } => false,
+        }
+    }
+
+    /// What comes of it, whoever asks.
+    pub(crate) fn evaluate(&self, key: KeyState<'_>) -> Outcome {
+        let (has_value, version) = (key.value.is_some(), key.version);
+        let change =
+            match self {
+                Self::Get => {
+                    let value = key.value.cloned();
+                    return Outcome::Answered(CallReply::Value { value, version });
+                }
+                Self::Put {
+                    value,
+                    ttl,
+                    condition,
+                } => condition
+                    .holds(key)
+                    .then(|| (Store::Put(value.clone()), *ttl, Told::Written)),
+                // There is nothing to delete, but the new version voids the load.
+                Self::Delete { condition } if key.is_loading => {
+                    condition
+                        .holds(key)
+                        .then_some((Store::Keep, Ttl::Unchanged, Told::Unchanged))
+                }
+                Self::MarkLoading { condition } => (!has_value && condition.holds(key))
+                    .then_some((Store::Keep, Ttl::Unchanged, Told::Loading)),
+                Self::Delete { condition } => (has_value && condition.holds(key)).then_some((
+                    Store::Remove,
+                    Ttl::Unchanged,
+                    Told::Written,
+                )),
+                Self::Add { by, ttl } => {
+                    let before = key.value.map_or(Some(0), CacheValue::number);
+                    let Some(number) = before.and_then(|before| before.checked_add(*by)) else {
+                        return Outcome::Answered(CallReply::NotANumber { version });
+                    };
+                    let value = CacheValue::of_number(number);
+                    Some((Store::Put(value), *ttl, Told::Number(number)))
+                }
+                Self::Touch { ttl } => has_value.then_some((Store::Keep, *ttl, Told::Written)),
+            };
+        let Some((store, ttl, told)) = change else {
+            return Outcome::Answered(CallReply::Unchanged { version });
+        };
+        let ttl = ttl.resolve(has_value);
+        Outcome::Changes(Change { store, ttl, told })
+    }
 }
 
 impl Condition {
-    fn holds(&self, content: &Content) -> bool {
+    fn holds(&self, key: KeyState<'_>) -> bool {
         match self {
             Self::Always => true,
-            Self::Absent => content.value.is_none(),
-            Self::Present => content.value.is_some(),
-            Self::Version(version) => content.version == *version,
-            Self::Value(value) => content.value.as_ref() == Some(value),
+            Self::Absent => key.value.is_none(),
+            Self::Present => key.value.is_some(),
+            Self::Version(version) => key.version == *version,
+            Self::Value(value) => key.value == Some(value),
+        }
+    }
+}
+
+impl Content {
+    pub(crate) fn state(&self) -> KeyState<'_> {
+        KeyState {
+            value: self.value.as_ref(),
+            version: self.version,
+            is_loading: self.answers.is_loading(self.version),
         }
     }
 }
 
 impl Call {
-    /// What comes of it where the key has this content.
-    pub(crate) fn evaluate(&self, content: &Content) -> Outcome {
-        let version = content.version;
+    /// What comes of it in a key whose writers were told these answers.
+    pub(crate) fn evaluate(&self, key: KeyState<'_>, answers: &Answers) -> Outcome {
         if !self.operation.only_reads() {
-            if let Some(answer) = content.answers.find(self.client, self.serial) {
+            if let Some(answer) = answers.find(self.client, self.serial) {
                 return Outcome::Answered(answer.reply());
             }
-            if self.is_repeat && content.answers.may_lack(self.client, self.serial) {
+            if self.is_repeat && answers.may_lack(self.client, self.serial) {
                 return Outcome::Answered(CallReply::UnknownOutcome);
             }
         }
-        let change = match &self.operation {
-            Operation::Get => {
-                let value = content.value.clone();
-                return Outcome::Answered(CallReply::Value { value, version });
-            }
-            Operation::Put {
-                value,
-                ttl,
-                condition,
-            } => condition
-                .holds(content)
-                .then(|| (Store::Put(value.clone()), *ttl, Told::Written)),
-            // There is nothing to delete, but the new version voids the load.
-            Operation::Delete { condition } if content.answers.is_loading(version) => condition
-                .holds(content)
-                .then_some((Store::Keep, Ttl::Unchanged, Told::Unchanged)),
-            Operation::MarkLoading { condition } => (content.value.is_none()
-                && condition.holds(content))
-            .then_some((Store::Keep, Ttl::Unchanged, Told::Loading)),
-            Operation::Delete { condition } => (content.value.is_some()
-                && condition.holds(content))
-            .then_some((Store::Remove, Ttl::Unchanged, Told::Written)),
-            Operation::Add { by, ttl } => {
-                let before = content.value.as_ref().map_or(Some(0), CacheValue::number);
-                let Some(number) = before.and_then(|before| before.checked_add(*by)) else {
-                    return self.changes_nothing(Told::NotANumber, version);
-                };
-                let value = CacheValue::of_number(number);
-                Some((Store::Put(value), *ttl, Told::Number(number)))
-            }
-            Operation::Touch { ttl } => {
-                let is_there = content.value.is_some();
-                is_there.then_some((Store::Keep, *ttl, Told::Written))
-            }
+        let told = match self.operation.evaluate(key) {
+            Outcome::Answered(CallReply::Unchanged { .. }) if self.is_repeat => Told::Unchanged,
+            Outcome::Answered(CallReply::NotANumber { .. }) if self.is_repeat => Told::NotANumber,
+            outcome @ (Outcome::Answered(_) | Outcome::Changes(_)) => return outcome,
         };
-        match change {
-            Some((store, ttl, told)) => {
-                let ttl = ttl.resolve(content);
-                Outcome::Changes(Change { store, ttl, told })
-            }
-            None => self.changes_nothing(Told::Unchanged, version),
-        }
+        // A repeat that changes nothing leaves its answer nevertheless.
+        let (store, ttl) = (Store::Keep, Ttl::Unchanged);
+        Outcome::Changes(Change { store, ttl, told })
     }
 
-    /// A repeated operation leaves its answer nevertheless.
-    const fn changes_nothing(&self, told: Told, version: Version) -> Outcome {
-        if self.is_repeat {
-            let (store, ttl) = (Store::Keep, Ttl::Unchanged);
-            Outcome::Changes(Change { store, ttl, told })
-        } else {
-            Outcome::Answered(told.reply(version))
-        }
+    /// True if it must change nothing, so long after it was sent: its client has given it up, or may have repeated it
+    /// elsewhere and got an answer that is forgotten.
+    pub(crate) fn is_late(&self, waited: Millis, answers: &Answers) -> bool {
+        let may_be_repeated = !self.is_repeat && waited >= REPEATED_AFTER;
+        waited >= self.patience || (may_be_repeated && answers.may_lack(self.client, self.serial))
     }
 }
 

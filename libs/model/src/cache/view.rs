@@ -9,6 +9,7 @@ mod index;
 mod journal;
 mod keyspace;
 mod need;
+mod operations;
 mod round;
 mod strings;
 mod undo;
@@ -29,6 +30,7 @@ use self::{
 };
 use super::{
     collection::Collection,
+    content::Answers,
     id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
     memory::{Definition, command::MAX_TTL},
     operation::Ttl,
@@ -140,8 +142,10 @@ pub struct View {
     keyspace: Option<Box<dyn Keyspace>>,
     journal: Journal,
     changes: ChangeLog,
-    /// What the present program's writes get. Its sequence numbers the programs.
+    /// What the next write gets. Its sequence grows with each program, and with each [call](Self::call) of one.
     version: Version,
+    /// The sequence with which the present program began.
+    program: u64,
     /// Counts the savepoints.
     epoch: u64,
     /// Where the present program began.
@@ -171,6 +175,8 @@ struct Cost {
     removes_first: bool,
     /// Bytes that [`View::record_delivery`] has added to streams.
     delivered: u64,
+    /// Memory of the answers that [`View::call`] has left.
+    answers: u64,
 }
 
 #[derive(Debug)]
@@ -202,6 +208,8 @@ struct State {
     decoded: Option<Collection>,
     /// A patched string as one value, once a program has asked for that.
     whole: Option<CacheValue>,
+    /// What the view's calls on it are told.
+    answers: Option<Box<Answers>>,
 }
 
 /// How a key differs from what the view began with.
@@ -234,7 +242,7 @@ impl View {
         let mut view = Self::new(namespace, &definition, found, base, now, unix_ms);
         view.begin([]);
         for slot in &mut view.slots {
-            slot.declared_by = view.version.sequence;
+            slot.declared_by = view.program;
         }
         view
     }

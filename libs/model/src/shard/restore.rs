@@ -100,7 +100,11 @@ impl Shard {
         } else {
             let writes = matches!(
                 command,
-                Command::Cache(CacheCommand::Write { .. } | CacheCommand::Commit(_))
+                Command::Cache(
+                    CacheCommand::Write { .. }
+                        | CacheCommand::Commit(_)
+                        | CacheCommand::CommitAnswers { .. }
+                )
             );
             (writes, false)
         };

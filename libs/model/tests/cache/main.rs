@@ -2,6 +2,8 @@
 //! protocol between agents and homes is explored by the model check.
 
 #[cfg(test)]
+mod calls;
+#[cfg(test)]
 mod checkpoints;
 #[cfg(test)]
 mod collections;

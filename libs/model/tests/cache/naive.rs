@@ -102,6 +102,8 @@ impl Naive {
             | CacheCommand::EndFlush { .. }
             | CacheCommand::ExpireTraced { .. }
             | CacheCommand::ForgetTraced => None,
+            // It is compared with the writes of a line: see `calls.rs`.
+            CacheCommand::CommitAnswers { .. } => None,
             // Their namespaces have a Redis behind them: see `redis.rs`.
             CacheCommand::Load { .. }
             | CacheCommand::Lapse { .. }

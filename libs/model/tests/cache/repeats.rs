@@ -9,10 +9,10 @@ use lockstep_model::{
             Version,
         },
         lease::{Link, Timing},
-        line::{Access, Acknowledge, Line, LineEffect, LineEvent, REPEATED_AFTER},
+        line::{Access, Acknowledge, Line, LineEffect, LineEvent},
         memory::saving::LOAD_LIFE,
         message::{LineToAgent, LineToHome, Mode},
-        operation::{Call, CallReply, Condition, Operation, Store, Ttl},
+        operation::{Call, CallReply, Condition, Operation, REPEATED_AFTER, Store, Ttl},
     },
 };
 
@@ -26,7 +26,7 @@ const TIMING: Timing = Timing {
 const PATIENCE: Millis = Millis(10_000);
 
 /// An agent with one line, which it owns.
-struct Owner {
+pub(crate) struct Owner {
     line: Line,
     link: Link,
     requests: RequestNumber,
@@ -35,7 +35,7 @@ struct Owner {
 }
 
 impl Owner {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut link = Link::new(LeaseNumber(0));
         link.hear(Term(1));
         let renewal = link.renew(BootTime(0), TIMING);
@@ -83,7 +83,7 @@ impl Owner {
     }
 
     /// Calls, and plays the home until there is an answer.
-    fn call(&mut self, call: Call) -> CallReply {
+    pub(crate) fn call(&mut self, call: Call) -> CallReply {
         let mut effects = self.step(LineEvent::Call(call));
         loop {
             let next = match effects.pop().expect("nothing happens") {
@@ -106,7 +106,7 @@ impl Owner {
     }
 }
 
-fn call(client: u64, is_repeat: bool, operation: Operation) -> Call {
+pub(crate) fn call(client: u64, is_repeat: bool, operation: Operation) -> Call {
     Call {
         id: CallId(0),
         client: ClientId(client),
@@ -118,7 +118,7 @@ fn call(client: u64, is_repeat: bool, operation: Operation) -> Call {
     }
 }
 
-fn put(value: &[u8], condition: Condition) -> Operation {
+pub(crate) fn put(value: &[u8], condition: Condition) -> Operation {
     Operation::Put {
         value: CacheValue::new(value).unwrap(),
         ttl: Ttl::Unchanged,

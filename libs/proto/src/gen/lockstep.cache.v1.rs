@@ -1018,8 +1018,8 @@ impl Eviction {
 pub enum WritePolicy {
     /// As WRITE_POLICY_BACK.
     Unspecified = 0,
-    /// The node that owns the key writes in its memory, and answers once a majority has the result on disk. Many
-    /// writes of a busy key share one log entry. Nothing that was acknowledged is lost.
+    /// The node that owns the key writes in its memory, and answers once a majority has the result on disk. A busy
+    /// node leaves its writes to the leader of the key's shard. Nothing that was acknowledged is lost.
     Back = 1,
     /// It answers at once, and commits within `write_back_delay_ms`. What a node that dies has not committed is
     /// lost. For counters and presence, not for money.

@@ -891,24 +891,6 @@ pub struct CacheLeaseAnswer {
     #[prost(uint64, tag = "61")]
     pub expiry_time_ms: u64,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ExecuteInCacheRequest {
-    #[prost(message, optional, tag = "1")]
-    pub to: ::core::option::Option<Addressee>,
-    #[prost(message, optional, tag = "2")]
-    pub execute: ::core::option::Option<super::super::cache::v1::ExecuteRequest>,
-    /// How long ago the clients sent it, at least, in milliseconds.
-    #[prost(uint64, tag = "3")]
-    pub waited_ms: u64,
-    /// On the callee's clock. After it, the callee does nothing, and says ABORTED.
-    #[prost(message, optional, tag = "4")]
-    pub deadline: ::core::option::Option<ClockReading>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ExecuteInCacheResponse {
-    #[prost(message, optional, tag = "1")]
-    pub executed: ::core::option::Option<super::super::cache::v1::ExecuteResponse>,
-}
 /// RunCacheProgramsRequest is a batch of programs of one namespace. Each but the first gets one response, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunCacheProgramsRequest {
@@ -987,7 +969,10 @@ pub struct CacheProgram {
     #[prost(uint64, tag = "9")]
     pub reply_credit: u64,
     /// What it does: see the node's `Code`.
-    #[prost(oneof = "cache_program::Code", tags = "1, 3, 4, 10, 11, 12, 13, 14, 15, 16")]
+    #[prost(
+        oneof = "cache_program::Code",
+        tags = "1, 3, 4, 10, 11, 12, 13, 14, 15, 16, 17"
+    )]
     pub code: ::core::option::Option<cache_program::Code>,
 }
 /// Nested message and enum types in `CacheProgram`.
@@ -1018,7 +1003,19 @@ pub mod cache_program {
         Delete(bool),
         #[prost(bool, tag = "16")]
         Flush(bool),
+        #[prost(message, tag = "17")]
+        Writes(super::CacheWrites),
     }
+}
+/// CacheWrites are writes of the native API, each with its identity.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheWrites {
+    /// A `lockstep.cache.v1.ExecuteRequest`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub request: ::prost::bytes::Bytes,
+    /// How long ago their client sent them, at least, in milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub waited_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunCacheProgramsResponse {
@@ -2753,33 +2750,6 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Carries out operations at the callee's cache agent, which is where the keys' home is.
-        pub async fn execute_in_cache(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ExecuteInCacheRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExecuteInCacheResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v2.PeerService/ExecuteInCache",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("lockstep.raft.v2.PeerService", "ExecuteInCache"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
         /// Runs programs at the home of their keys, which is on the callee.
         pub async fn run_cache_programs(
             &mut self,
@@ -3553,14 +3523,6 @@ pub mod peer_service_server {
             request: tonic::Request<super::RenewCacheLeasesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RenewCacheLeasesResponse>,
-            tonic::Status,
-        >;
-        /// Carries out operations at the callee's cache agent, which is where the keys' home is.
-        async fn execute_in_cache(
-            &self,
-            request: tonic::Request<super::ExecuteInCacheRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExecuteInCacheResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the RunCachePrograms method.
@@ -4833,51 +4795,6 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewCacheLeasesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/lockstep.raft.v2.PeerService/ExecuteInCache" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExecuteInCacheSvc<T: PeerService>(pub Arc<T>);
-                    impl<
-                        T: PeerService,
-                    > tonic::server::UnaryService<super::ExecuteInCacheRequest>
-                    for ExecuteInCacheSvc<T> {
-                        type Response = super::ExecuteInCacheResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExecuteInCacheRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PeerService>::execute_in_cache(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExecuteInCacheSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,4 +1,4 @@
-//! Checks whom a peer's message is for, whom it speaks for, and whether it has come in time.
+//! Checks whom a peer's message is for, and whom it speaks for.
 //!
 //! Invariant: a check that fails has changed nothing.
 
@@ -24,21 +24,6 @@ impl PeerServer {
             )));
         }
         Ok(ShardId(to.shard))
-    }
-
-    /// The same for a change, which must not have been too long on its way.
-    pub(super) fn addressed_in_time(
-        &self,
-        to: Option<pb::Addressee>,
-        deadline: Option<pb::ClockReading>,
-    ) -> Result<(), Status> {
-        self.addressed(to)?;
-        match self.router()?.peers().clocks.is_late(deadline) {
-            true => Err(Status::aborted(
-                "the request has arrived after its deadline",
-            )),
-            false => Ok(()),
-        }
     }
 
     /// Refuses a leader or candidate that speaks for another node, or is not [admitted](crate::cluster::older_copy) yet.

@@ -559,6 +559,15 @@ pub fn page_size(value: u32) -> Result<u32, Fault> {
     }
 }
 
+/// What became of an operation, as a client is told.
+#[must_use]
+pub fn result(done: Result<pb::operation_result::Result, Fault>) -> pb::OperationResult {
+    let failed = |fault| pb::operation_result::Result::Failure(failure(fault));
+    pb::OperationResult {
+        result: Some(done.unwrap_or_else(failed)),
+    }
+}
+
 /// A fault inside an answer about several things.
 #[must_use]
 pub fn failure(fault: Fault) -> pb::Failure {

@@ -18,11 +18,13 @@ use prost::Message as _;
 
 use super::{
     convert, definitions,
-    program::{submit, task::Code},
+    program::{
+        submit,
+        task::{self, Code},
+    },
     transaction::refused,
 };
 use crate::{
-    cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
     service::context::NodeContext,
 };
@@ -36,10 +38,7 @@ pub(super) async fn get_elements(
     let key = convert::key("", namespace.record.namespace, &request.key)?;
     let code = Code::Elements(request.encode_to_vec().into());
     let reply = submit(context, &namespace, code, vec![key]).await?;
-    pb::GetElementsResponse::decode(reply.as_slice()).map_err(|bad| {
-        let what = bad.to_string();
-        RouteError::Incompatible { what }.into()
-    })
+    task::decode(&reply)
 }
 
 /// Runs an encoded request, and returns the encoded response.

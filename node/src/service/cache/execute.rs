@@ -3,17 +3,19 @@
 //! Invariants: a request is checked as a whole before any part of it takes effect; operations on one key take effect in
 //! their order.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use futures::future::join_all;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    stream::{BoxStream, FuturesUnordered},
+};
 use lockstep_model::cache::{id::BootTime, memory::WritePolicy};
 use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome};
 
 use super::{
-    convert::{self, failure},
-    definitions,
+    convert, definitions,
     here::{Begun, begin_here},
-    through,
+    writes::{self, Numbered},
 };
 use crate::{
     auth::{Access, Verb},
@@ -29,11 +31,26 @@ pub const MAX_OPERATIONS: usize = 1_000;
 
 /// A request whose operations are done, or under way.
 pub(super) struct Execution {
-    /// One for each operation, in order.
-    pub(super) operations: Vec<Begun>,
+    /// How many it has.
+    pub(super) count: usize,
+    pub(super) done: Vec<Numbered>,
+    /// All others, as they end.
+    pub(super) waiting: Option<BoxStream<'static, Numbered>>,
     pub(super) routing: pb::KeyRouting,
     /// To be dropped when the last is done.
     pub(super) timer: Timer,
+}
+
+impl Execution {
+    /// What becomes of each operation, in their order.
+    async fn results(mut self) -> impl Iterator<Item = Result<Outcome, Fault>> {
+        if let Some(waiting) = self.waiting {
+            self.done.extend(waiting.collect::<Vec<_>>().await);
+        }
+        self.done.sort_unstable_by_key(|(index, _)| *index);
+        drop(self.timer);
+        self.done.into_iter().map(|(_, result)| result)
+    }
 }
 
 /// Reading needs less than writing.
@@ -59,11 +76,9 @@ pub async fn execute(
     sent: BootTime,
 ) -> Result<pb::ExecuteResponse, Fault> {
     let execution = begin(context, request, sent).await?;
-    let results = join_all(execution.operations.into_iter().map(Begun::result)).await;
-    Ok(pb::ExecuteResponse {
-        results: results.into_iter().map(result).collect(),
-        routing: Some(execution.routing),
-    })
+    let routing = Some(execution.routing);
+    let results = execution.results().await.map(convert::result).collect();
+    Ok(pb::ExecuteResponse { results, routing })
 }
 
 /// Starts the operations of a request.
@@ -80,13 +95,6 @@ pub(super) async fn begin(
     let namespace = definitions::find(context, &request.namespace).await?;
     let field = |at| format!("operations[{at}].");
     begin_in(context, &namespace, request.operations, field, sent).await
-}
-
-/// What became of an operation, as a client is told.
-pub(super) fn result(done: Result<Outcome, Fault>) -> pb::OperationResult {
-    pb::OperationResult {
-        result: Some(done.unwrap_or_else(|fault| Outcome::Failure(failure(fault)))),
-    }
 }
 
 /// Carries one operation out.
@@ -107,16 +115,15 @@ pub async fn execute_one(
         |_| String::new(),
         sent,
     );
-    let mut execution = begun.await?;
+    let mut results = begun.await?.results().await;
     // There is one for each operation.
-    let only = execution.operations.pop().ok_or(CallError::Busy)?;
-    only.result().await
+    results.next().ok_or(CallError::Busy)?
 }
 
 /// `field` says where an operation stands in the request.
 async fn begin_in(
     context: &Arc<NodeContext>,
-    namespace: &Namespace,
+    namespace: &Arc<Namespace>,
     operations: Vec<pb::Operation>,
     field: fn(usize) -> String,
     sent: BootTime,
@@ -128,22 +135,53 @@ async fn begin_in(
         let one = convert::operation("", record, operation);
         checked.push(one.or_else(|_| convert::operation(&field(at), record, operation))?);
     }
-    let only_reads = checked.iter().all(|(one, _)| one.operation.only_reads());
-    let timer = Timer::start(only_reads);
-    let operations = if !only_reads && record.definition.write_policy == WritePolicy::Through {
-        let done = Box::pin(through::carry_out(
-            context, namespace, operations, checked, sent,
-        ));
-        done.await.into_iter().map(Begun::Done).collect()
+    let count = checked.len();
+    let reads = checked.iter().filter(|it| it.0.operation.only_reads());
+    let reads = reads.count();
+    let timer = Timer::start(reads == count);
+    let (done, waiting) = if reads == 0 && skips_lines(context, namespace, count) {
+        let counts = &context.cache.agent.counts;
+        counts.writes.fetch_add(count as u64, Relaxed);
+        let keys = checked.into_iter().map(|(one, _)| one.key);
+        let waiting = writes::carry_out(context, namespace, keys.zip(operations), sent);
+        (Vec::new(), Some(waiting.boxed()))
     } else {
-        begin_here(context, namespace, checked, sent).await
+        sort_out(begin_here(context, namespace, checked, sent).await)
     };
     Ok(Execution {
-        operations,
+        count,
+        done,
+        waiting,
         routing: pb::KeyRouting {
             namespace_id: record.namespace.0,
             one_shard: record.definition.one_shard,
         },
         timer,
     })
+}
+
+/// True if the runners at their homes carry so many writes out. A line saves a durable write no round trip, so a busy node
+/// takes none.
+fn skips_lines(context: &NodeContext, namespace: &Namespace, writes: usize) -> bool {
+    let writes = u32::try_from(writes).unwrap_or(u32::MAX);
+    let is_busy = || !namespace.needs_lines() && !context.cache.admission.admits(now(), writes);
+    let is_through = namespace.record.definition.write_policy == WritePolicy::Through;
+    namespace.has_programs() && (is_through || is_busy())
+}
+
+/// The operations that are done, and the others.
+fn sort_out(operations: Vec<Begun>) -> (Vec<Numbered>, Option<BoxStream<'static, Numbered>>) {
+    let (mut done, waiting) = (
+        Vec::with_capacity(operations.len()),
+        FuturesUnordered::new(),
+    );
+    for (index, begun) in (0..).zip(operations) {
+        match begun {
+            Begun::Done(result) => done.push((index, result)),
+            Begun::Waiting(..) | Begun::Remote(_) => {
+                waiting.push(begun.result().map(move |result| (index, result)));
+            }
+        }
+    }
+    (done, (!waiting.is_empty()).then(|| waiting.boxed()))
 }

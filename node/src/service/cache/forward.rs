@@ -1,14 +1,13 @@
-//! Forwards work to the node of a key's home, and decides when it is tried again: for writes that go `through`, and for
-//! programs.
+//! Forwards programs to the node of a key's home, and decides when it is tried again.
 //!
-//! Invariants: work that may have taken effect is sent again only if it is repeatable, and is never reported as not done.
+//! Invariant: a program that may have taken effect is never reported as not done.
 
 use std::{error::Error, time::Duration};
 
 use lockstep_model::{NodeId, ShardId};
 use lockstep_proto::{cache::v1 as pb, raft::v2::Addressee};
 use tokio::time::{Instant, sleep, sleep_until};
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
 use super::{coherence::agent::CallError, program::task::Failure};
 use crate::{
@@ -26,25 +25,6 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 pub(super) fn remote_home(context: &NodeContext, shard: ShardId) -> Option<NodeId> {
     let directory = context.directory();
     directory.leader(shard).filter(|home| *home != directory.me)
-}
-
-/// Calls a home once, and waits until it answers or is replaced, or the deadline passes.
-pub(super) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
-    context: &NodeContext,
-    (shard, home): (ShardId, NodeId),
-    deadline: Instant,
-    send: impl FnOnce(PeerClient, Addressee) -> F,
-) -> Result<T, Failure> {
-    let (client, to) = client(context, home).ok_or(Failure::NotDone)?;
-    tokio::select! {
-        biased;
-        answer = send(client, to) => match answer {
-            Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if status.code() == Code::Aborted || never_connected(&status) => { Err(Failure::NotDone) }
-            Err(_) => Err(Failure::Unknown),
-        },
-        () = give_up(context, (shard, home), deadline) => Err(Failure::Unknown),
-    }
 }
 
 /// The way to a node, if that is known.
@@ -92,31 +72,20 @@ pub(super) fn failed(failure: pb::Failure) -> Fault {
     fault
 }
 
-/// What happens if work arrives twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Repeat {
-    /// It only reads.
-    Harmless,
-    /// The home recognizes it, and answers with the stored reply.
-    Deduplicated,
-    /// It might take effect twice.
-    Unsafe,
-}
-
-/// The attempts of one piece of work.
+/// The attempts of one program.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retry {
-    repeat: Repeat,
-    pub(super) deadline: Instant,
+    only_reads: bool,
+    deadline: Instant,
     pause: Duration,
     /// True once an attempt may have taken effect.
     pub(super) is_in_doubt: bool,
 }
 
 impl Retry {
-    pub(super) const fn new(repeat: Repeat, deadline: Instant) -> Self {
+    pub(super) const fn new(only_reads: bool, deadline: Instant) -> Self {
         Self {
-            repeat,
+            only_reads,
             deadline,
             pause: PAUSES.0,
             is_in_doubt: false,
@@ -126,19 +95,17 @@ impl Retry {
     /// Waits for the next attempt, or returns what the client is told.
     pub(super) async fn after(&mut self, shard: ShardId, failure: Failure) -> Result<(), Fault> {
         let unknown = || Fault::from(CallError::Unknown(shard));
-        match (failure, self.repeat) {
-            (Failure::NotDone | Failure::NeedsCredit(_), _)
-            | (Failure::Unknown, Repeat::Harmless) => {}
-            (Failure::Unknown, Repeat::Deduplicated) => self.is_in_doubt = true,
-            (Failure::Unknown, Repeat::Unsafe) => return Err(unknown()),
-            (Failure::Refused(fault), _)
+        match failure {
+            Failure::NotDone | Failure::NeedsCredit(_) => {}
+            Failure::Unknown => self.is_in_doubt = !self.only_reads,
+            Failure::Refused(fault)
                 if !self.is_in_doubt || fault.reason == Reason::NamespaceGone =>
             {
                 return Err(fault);
             }
-            (Failure::Refused(fault), _) if fault.reason == Reason::Overloaded => {}
+            Failure::Refused(fault) if fault.reason == Reason::Overloaded => {}
             // The refusal is not stored, so it does not stop an earlier attempt that is still on its way.
-            (Failure::Refused(_), _) => return Err(unknown()),
+            Failure::Refused(_) => return Err(unknown()),
         }
         sleep(self.pause).await;
         self.pause = PAUSES.1.min(self.pause * 2);

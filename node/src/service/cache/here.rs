@@ -4,11 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use futures::{
-    FutureExt as _, StreamExt as _,
-    future::{Shared, join_all},
-    stream::FuturesUnordered,
-};
+use futures::{FutureExt as _, StreamExt as _, future::Shared, stream::FuturesUnordered};
 use lockstep_model::{
     ShardId,
     cache::{
@@ -81,17 +77,6 @@ impl Begun {
             Self::Remote(read) => convert::reply(Asked::Get, read.await?),
         }
     }
-}
-
-/// What became of each, in their order.
-pub(super) async fn carry_out_here(
-    context: &NodeContext,
-    namespace: &Namespace,
-    operations: Vec<(Checked, Asked)>,
-    sent: BootTime,
-) -> Vec<Result<Outcome, Fault>> {
-    let begun = begin_here(context, namespace, operations, sent).await;
-    join_all(begun.into_iter().map(Begun::result)).await
 }
 
 /// Starts all, in their order.
@@ -197,7 +182,7 @@ fn place(
     if may_skip_line
         && !is_busy
         && !namespace.needs_lines()
-        && !context.cache.admission.admits_miss(now())
+        && !context.cache.admission.admits(now(), 1)
     {
         if let Some(reply) = direct::key_local(context, shard, &key) {
             return Ok(Placed::Hit(reply));

@@ -15,6 +15,7 @@ mod flush;
 mod language;
 mod pending;
 pub(crate) mod queue;
+mod recall;
 mod receipts;
 mod refresh;
 mod remote;
@@ -31,4 +32,7 @@ pub use lockstep_model::cache::{
 
 pub use self::database::{Database, Page, TooLarge};
 pub(crate) use self::remote::serve;
-pub(super) use self::{refresh::refresh, submit::submit};
+pub(super) use self::{
+    refresh::refresh,
+    submit::{submit, submit_uncounted},
+};

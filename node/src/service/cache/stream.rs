@@ -18,7 +18,7 @@ use std::{
 
 use futures::{
     FutureExt as _, Stream, StreamExt as _,
-    stream::{self, BoxStream, FuturesUnordered, SelectAll},
+    stream::{self, BoxStream, SelectAll},
 };
 use lockstep_model::{Millis, cache::id::BootTime};
 use lockstep_proto::cache::v1::{self as pb, execute_stream_response::Outcome};
@@ -27,9 +27,9 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
 
 use super::{
-    convert::failure,
-    execute::{Execution, begin, may_execute, result},
-    here::Begun,
+    convert::{failure, result},
+    execute::{Execution, begin, may_execute},
+    writes::Numbered,
 };
 use crate::{
     auth::Access,
@@ -41,9 +41,6 @@ use crate::{
 const MAX_EXECUTING: usize = 1_024;
 /// How long a stream outlasts the node's stop. Less than the node waits for its connections, so the client hears why it ends.
 const GRACE: Duration = Duration::from_millis(750);
-
-/// Results of a request, each with the index of its operation.
-type Part = Vec<(u32, pb::OperationResult)>;
 
 enum Phase {
     /// Until the node stops.
@@ -209,25 +206,18 @@ fn answers(
     charge: impl Send + 'static,
 ) -> BoxStream<'static, pb::ExecuteStreamResponse> {
     let Execution {
-        operations,
+        count,
+        done,
+        waiting,
         routing,
         timer,
     } = execution;
-    let count = operations.len();
-    let (mut done, waiting) = (Part::with_capacity(count), FuturesUnordered::new());
-    for (index, begun) in (0..).zip(operations) {
-        match begun {
-            Begun::Done(outcome) => done.push((index, result(outcome))),
-            Begun::Waiting(..) | Begun::Remote(_) => {
-                waiting.push(begun.result().map(move |it| (index, result(it))));
-            }
-        }
-    }
     let held = (charge, timer);
-    let to_answer = move |mut part: Part| {
+    let to_answer = move |mut part: Vec<Numbered>| {
         let _until_the_last = &held;
         part.sort_unstable_by_key(|(index, _)| *index);
-        let (mut indexes, results): (Vec<_>, Vec<_>) = part.into_iter().unzip();
+        let part = part.into_iter().map(|(index, done)| (index, result(done)));
+        let (mut indexes, results): (Vec<_>, Vec<_>) = part.unzip();
         if indexes.len() == count {
             indexes.clear();
         }
@@ -235,14 +225,14 @@ fn answers(
         let executed = Outcome::Executed(pb::ExecuteResponse { results, routing });
         answer(request_id, executed, indexes)
     };
-    if waiting.is_empty() {
+    let Some(waiting) = waiting else {
         return stream::once(ready(to_answer(done))).boxed();
-    }
+    };
     let all = stream::iter(done).chain(waiting);
     if allow_parts {
         all.ready_chunks(count).map(to_answer).boxed()
     } else {
-        all.collect::<Part>().map(to_answer).into_stream().boxed()
+        all.collect::<Vec<_>>().map(to_answer).into_stream().boxed()
     }
 }
 

@@ -9,10 +9,13 @@ use prost::Message as _;
 
 use super::{
     definitions,
-    program::{submit, task::Code},
+    program::{
+        submit,
+        task::{self, Code},
+    },
     transaction::Steps,
 };
-use crate::{cluster::router::RouteError, error::fault::Fault, service::context::NodeContext};
+use crate::{error::fault::Fault, service::context::NodeContext};
 
 /// Most conditions, and most operations, of a request.
 const MAX_STEPS: usize = lockstep_model::cache::memory::transact::MAX_PLAIN_KEYS;
@@ -38,8 +41,5 @@ pub async fn transact(
     let keys = Steps::new(&namespace.record, &request)?.keys();
     let code = Code::Transact(request.encode_to_vec().into());
     let reply = submit(context, &namespace, code, keys).await?;
-    pb::TransactResponse::decode(reply.as_slice()).map_err(|bad| {
-        let what = bad.to_string();
-        RouteError::Incompatible { what }.into()
-    })
+    task::decode(&reply)
 }

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use lockstep_model::{
     cache::{
-        id::{CacheKey, CacheValue, Kind},
+        id::CacheKey,
         operation::{CallReply, Condition, Operation},
         view::{MAX_WRITTEN_BYTES, View, WriteError},
     },
@@ -101,7 +101,7 @@ pub(super) fn run(
     }
     let mut read = 0;
     for (key, operation, asked) in steps.operations {
-        let reply = apply(view, key.name(), operation).map_err(refused)?;
+        let reply = view.execute(key.name(), &operation).map_err(refused)?;
         if let CallReply::Value {
             value: Some(value), ..
         } = &reply
@@ -130,43 +130,6 @@ fn holds(view: &mut View, key: &[u8], condition: &Condition) -> Result<bool, Wri
         Condition::Present => is_present,
         Condition::Version(version) => is_present && view.version(key)? == *version,
         Condition::Value(value) => view.get(key)?.value.as_ref() == Some(value),
-    })
-}
-
-fn apply(view: &mut View, key: &[u8], operation: Operation) -> Result<CallReply, WriteError> {
-    let is_written = match operation {
-        Operation::Get => {
-            let entry = view.get(key)?;
-            let (value, version) = (entry.value, entry.version);
-            return Ok(CallReply::Value { value, version });
-        }
-        Operation::Put { value, ttl, .. } => {
-            view.put(key, Kind::Bytes, value.as_bytes(), ttl)?;
-            true
-        }
-        Operation::Delete { .. } => view.delete(key)?,
-        // `Steps::new` refuses it.
-        Operation::MarkLoading { .. } => false,
-        Operation::Add { by, ttl } => {
-            let entry = view.get(key)?;
-            let before = entry.value.as_ref().map_or(Some(0), CacheValue::number);
-            let Some(number) = before.and_then(|before| before.checked_add(by)) else {
-                let version = entry.version;
-                return Ok(CallReply::NotANumber { version });
-            };
-            view.put(key, Kind::Bytes, number.to_string().as_bytes(), ttl)?;
-            let version = view.version(key)?;
-            return Ok(CallReply::Number { number, version });
-        }
-        Operation::Touch { ttl } => {
-            view.set_ttl(key, ttl)?;
-            view.kind(key)?.is_some()
-        }
-    };
-    let version = view.version(key)?;
-    Ok(match is_written {
-        true => CallReply::Written { version },
-        false => CallReply::Unchanged { version },
     })
 }
 

@@ -3,18 +3,12 @@
 //! Invariant: nothing changes for a client that has given the call up, or that may have had it carried out elsewhere.
 
 use super::LineEffect;
-use crate::{
-    cache::{
-        content::Content,
-        id::{BootTime, Version},
-        memory::saving::LOAD_LIFE,
-        operation::{Call, CallReply, Condition, Operation, Outcome},
-    },
-    types::id::Millis,
+use crate::cache::{
+    content::Content,
+    id::{BootTime, Version},
+    memory::saving::LOAD_LIFE,
+    operation::{Call, CallReply, Condition, Operation, Outcome},
 };
-
-/// How long clients wait at least before they repeat an operation whose answer is missing.
-pub const REPEATED_AFTER: Millis = Millis(500);
 
 /// A call that is to be carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -45,39 +39,19 @@ impl Task {
     /// What comes of it. It changes nothing once its client has given it up; nor while its client may have asked
     /// another agent, and the answer that it got there may be forgotten. A client that has its answer does not ask.
     pub(super) fn evaluate(&self, now: BootTime, content: &Content) -> Outcome {
-        let outcome = match self.tried {
-            None => self.call.evaluate(content),
-            Some(_) => {
-                let repeated = Call {
-                    is_repeat: true,
-                    ..self.call.clone()
-                };
-                repeated.evaluate(content)
-            }
-        };
-        match outcome {
-            Outcome::Changes(_) if !self.is_answered && self.is_late(now, content) => {
-                Outcome::Answered(match self.tried {
-                    None => CallReply::NotDone,
-                    Some(_) => CallReply::UnknownOutcome,
-                })
-            }
+        let repeated = self.tried.map(|_| Call {
+            is_repeat: true,
+            ..self.call.clone()
+        });
+        let (call, answers) = (repeated.as_ref().unwrap_or(&self.call), &content.answers);
+        let is_late = || !self.is_answered && call.is_late(now.since(self.since), answers);
+        match call.evaluate(content.state(), answers) {
+            Outcome::Changes(_) if is_late() => Outcome::Answered(match self.tried {
+                None => CallReply::NotDone,
+                Some(_) => CallReply::UnknownOutcome,
+            }),
             outcome @ (Outcome::Answered(_) | Outcome::Changes(_)) => outcome,
         }
-    }
-
-    fn is_late(&self, now: BootTime, content: &Content) -> bool {
-        let Call {
-            client,
-            serial,
-            is_repeat,
-            patience,
-            ..
-        } = self.call;
-        let waited = now.since(self.since);
-        let is_first = !is_repeat && self.tried.is_none();
-        waited >= patience
-            || is_first && waited >= REPEATED_AFTER && content.answers.may_lack(client, serial)
     }
 
     /// Where others seem to have written since the line was lost: true if they have written since this was

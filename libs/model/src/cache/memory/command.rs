@@ -5,6 +5,8 @@
 
 mod codec;
 
+use std::collections::BTreeMap;
+
 use super::{
     commit::Commit, definition::Definition, receipt::SlotId, redis::Redis, transact::Transaction,
 };
@@ -122,6 +124,13 @@ pub enum CacheCommand {
     Transact(Transaction),
     /// The same, with collections, stored replies, or more keys.
     Commit(Box<Commit>),
+    /// The same, and keys remember what their writers are told.
+    CommitAnswers {
+        /// The commit.
+        commit: Box<Commit>,
+        /// By the key's position in the transaction. Only keys that it writes take them.
+        answers: BTreeMap<usize, Answers>,
+    },
     /// The oldest tombstones without an answer go early, down to [`super::tombstones::MAX_DELETION_BYTES`]. At most
     /// [`MAX_FORGOTTEN`] of them.
     ForgetDeletions,
@@ -205,6 +214,8 @@ properties!(CacheCommand, {
     Release { key, .. }    => false, true,      None, key.name().len();
     Transact(transaction)  => false, false,     None, transaction.weight();
     Commit(commit)         => false, false,     None, commit.weight();
+    CommitAnswers { commit, answers } =>
+        false, false, None, commit.weight() + answers.values().map(weight).sum::<usize>();
     ForgetDeletions        => false, true,      None, 0;
     ArchiveAnswers { keys } => false, true,      None, keys.iter().map(|key| key.name().len() + KEY_BYTES).sum::<usize>();
     BeginFlush { .. }      => false, false,     None, 0;
@@ -212,81 +223,58 @@ properties!(CacheCommand, {
 });
 
 impl CacheCommand {
+    /// Its transaction, if it is one.
+    #[must_use]
+    pub fn transaction(&self) -> Option<&Transaction> {
+        if let Self::Transact(transaction) = self {
+            Some(transaction)
+        } else if let Self::Commit(commit) | Self::CommitAnswers { commit, .. } = self {
+            Some(&commit.transaction)
+        } else {
+            None
+        }
+    }
+
     /// The bodies that come with it, in order.
     pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
-        let several = if let Self::Transact(transaction) = self {
-            Some(transaction.bodies())
-        } else if let Self::Commit(commit) = self {
-            Some(commit.transaction.bodies())
+        let one = if let Self::Write { write, .. } = self {
+            write.value.body()
+        } else if let Self::Load { load, .. } = self {
+            Some(load.body)
         } else {
             None
         };
-        self.body().into_iter().chain(several.into_iter().flatten())
+        let several = self.transaction().map(Transaction::bodies);
+        one.into_iter().chain(several.into_iter().flatten())
     }
 
     /// The namespace in which it may store a value.
     pub(crate) fn written_namespace(&self) -> Option<NamespaceId> {
-        let key = match self {
-            Self::Write { key, .. } | Self::Load { key, .. } => Some(key),
-            Self::Transact(transaction) => transaction.0.keys().next(),
-            Self::Commit(commit) => commit.transaction.0.keys().next(),
-            Self::Set { .. }
-            | Self::Remove { .. }
-            | Self::Expire { .. }
-            | Self::ExpireTraced { .. }
-            | Self::Admit { .. }
-            | Self::Dismiss { .. }
-            | Self::Forget
-            | Self::ForgetTraced
-            | Self::ForgetDeletions
-            | Self::ArchiveAnswers { .. }
-            | Self::BeginFlush { .. }
-            | Self::EndFlush { .. }
-            | Self::Saved { .. }
-            | Self::Lapse { .. }
-            | Self::Release { .. } => None,
-        };
-        key.map(CacheKey::namespace)
+        if let Self::Write { key, .. } | Self::Load { key, .. } = self {
+            return Some(key.namespace());
+        }
+        self.transaction()?.0.keys().next().map(CacheKey::namespace)
     }
+}
 
-    /// The body of a command of one key.
-    const fn body(&self) -> Option<Body> {
+/// Bytes that answers take in a log entry, at most.
+fn weight(answers: &Answers) -> usize {
+    const ANSWER: usize = 64;
+    answers.kept().len() * ANSWER
+}
+
+impl ValueWrite {
+    pub(super) const fn body(self) -> Option<Body> {
         match self {
-            Self::Write { write, .. } => match write.value {
-                ValueWrite::Put(body) => Some(body),
-                ValueWrite::Keep | ValueWrite::Remove => None,
-            },
-            Self::Load { load, .. } => Some(load.body),
-            Self::Set { .. }
-            | Self::Remove { .. }
-            | Self::Expire { .. }
-            | Self::ExpireTraced { .. }
-            | Self::Admit { .. }
-            | Self::Dismiss { .. }
-            | Self::Forget
-            | Self::ForgetTraced
-            | Self::ForgetDeletions
-            | Self::ArchiveAnswers { .. }
-            | Self::BeginFlush { .. }
-            | Self::EndFlush { .. }
-            | Self::Saved { .. }
-            | Self::Lapse { .. }
-            | Self::Release { .. }
-            | Self::Transact(_)
-            | Self::Commit(_) => None,
+            Self::Put(body) => Some(body),
+            Self::Keep | Self::Remove => None,
         }
     }
 }
 
 impl RowWrite {
     fn weight(&self) -> usize {
-        /// Bytes of an answer, at most.
-        const ANSWER: usize = 64;
-        let body = match self.value {
-            ValueWrite::Put(body) => body.length as usize,
-            ValueWrite::Keep | ValueWrite::Remove => 0,
-        };
-        self.answers.kept().len() * ANSWER + body
+        weight(&self.answers) + self.value.body().map_or(0, |it| it.length as usize)
     }
 
     /// What an owner has sent, and the value that goes into the log entry beside it.

@@ -8,11 +8,12 @@ use super::{
     CacheCommand, CacheRefusal, Memory, Place,
     receipt::{MAX_SLOTS, Receipt, SlotId},
     row::Stored,
-    transact::{MAX_KEYS, MAX_PLAIN_KEYS, Transaction},
+    transact::{EditedCollection, MAX_KEYS, MAX_PLAIN_KEYS, Transaction},
 };
 use crate::{
     cache::{
         collection::{Collection, Edit, Edits, stream::StreamEdit},
+        content::Answers,
         id::{Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
@@ -74,6 +75,16 @@ impl Commit {
         }
     }
 
+    /// The command for it, with which its keys also remember these answers.
+    #[must_use]
+    pub fn with_answers(self, answers: BTreeMap<usize, Answers>) -> CacheCommand {
+        if answers.is_empty() {
+            return self.into_command();
+        }
+        let commit = Box::new(self);
+        CacheCommand::CommitAnswers { commit, answers }
+    }
+
     pub(super) fn weight(&self) -> usize {
         let edits = self.collections.iter().map(|write| write.edits.bytes());
         let receipts = self
@@ -89,25 +100,32 @@ impl Memory {
         &mut self,
         place: Place,
         commit: Commit,
+        answers: BTreeMap<usize, Answers>,
         bodies: &dyn BodySource,
     ) -> Result<(), CacheRefusal> {
         if !self.receipts.are_new(&commit.receipts) {
             let version = Version::NONE;
             return Err(CacheRefusal::Outdated { version });
         }
-        self.transact(place, commit.transaction, commit.collections, bodies)?;
+        self.transact(
+            place,
+            commit.transaction,
+            commit.collections,
+            answers,
+            bodies,
+        )?;
         for (slot, receipt) in commit.receipts {
             self.store_receipt(place.at, slot, receipt);
         }
         Ok(())
     }
 
-    /// The edits for each step, with the collection that they start from unless it is the key's own.
+    /// The edits for each step.
     pub(super) fn resolve_origins(
         &self,
         transaction: &Transaction,
         writes: Vec<CollectionWrite>,
-    ) -> BTreeMap<usize, (Option<Collection>, Edits)> {
+    ) -> BTreeMap<usize, EditedCollection> {
         if writes.is_empty() {
             return BTreeMap::new();
         }

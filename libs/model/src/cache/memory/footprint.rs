@@ -115,14 +115,16 @@ pub(in crate::cache) fn of_row(name: &[u8], value: ValueFootprint, has_ttl: bool
 
 /// What answers add to a row of this version.
 pub(super) fn of_answers(name: &[u8], remembered: &Remembered, version: Version) -> u64 {
-    let own = match remembered.packed_answer(version) {
-        Some(_) => PACKED_ANSWER_BYTES,
-        None => {
-            let parts = block(size_of::<Remembered>()) + remembered.answers.memory();
-            EXTENDED_BYTES - ARC_BYTES as u64 + parts
-        }
-    };
-    own + DUE_BYTES + in_index(name)
+    if remembered.packed_answer(version).is_some() {
+        return of_packed_answer(name);
+    }
+    let parts = block(size_of::<Remembered>()) + remembered.answers.memory();
+    EXTENDED_BYTES - ARC_BYTES as u64 + parts + DUE_BYTES + in_index(name)
+}
+
+/// What its only answer adds to a row.
+pub(in crate::cache) fn of_packed_answer(name: &[u8]) -> u64 {
+    PACKED_ANSWER_BYTES + DUE_BYTES + in_index(name)
 }
 
 /// Of the row of a deleted key, which holds even a long name itself.

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     cache::{
         collection::{Collection, Edits},
+        content::Answers,
         id::{CacheKey, Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields},
@@ -58,13 +59,13 @@ pub struct KeyWrite {
     pub expires: Option<ShardTime>,
 }
 
+/// Edits, and the collection that they start from unless it is the key's own.
+pub(super) type EditedCollection = (Option<Collection>, Edits);
+
 impl Transaction {
     /// The bodies that come with it, in order.
     pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
-        self.0.values().filter_map(|step| match step.write?.value {
-            ValueWrite::Put(body) => Some(body),
-            ValueWrite::Keep | ValueWrite::Remove => None,
-        })
+        self.0.values().filter_map(|step| step.write?.value.body())
     }
 
     /// True if it changes a key.
@@ -89,6 +90,7 @@ impl Memory {
         mut place: Place,
         transaction: Transaction,
         mut collections: Vec<CollectionWrite>,
+        answers: BTreeMap<usize, Answers>,
         bodies: &dyn BodySource,
     ) -> Result<(), CacheRefusal> {
         let keys = transaction
@@ -108,8 +110,8 @@ impl Memory {
         let mut collections = self.resolve_origins(&transaction, collections);
         for (at, (key, step)) in transaction.0.into_iter().enumerate() {
             if let Some(write) = step.write {
-                let (edited, patch) = (collections.remove(&at), patches.get(&at));
-                self.write_step(&mut place, &key, write, edited, patch, bodies);
+                let edits = (collections.remove(&at), patches.get(&at));
+                self.write_step(&mut place, &key, write, edits, answers.get(&at), bodies);
             }
         }
         Ok(())
@@ -120,8 +122,8 @@ impl Memory {
         place: &mut Place,
         key: &CacheKey,
         write: KeyWrite,
-        edited: Option<(Option<Collection>, Edits)>,
-        patch: Option<&Edits>,
+        (edited, patch): (Option<EditedCollection>, Option<&Edits>),
+        answers: Option<&Answers>,
         bodies: &dyn BodySource,
     ) {
         let (mut had_value, mut has_value, mut body) = (false, false, None);
@@ -152,6 +154,9 @@ impl Memory {
             (has_value, body) = (row.value.is_some(), row.body());
             row.version = write.version;
             row.expires = write.expires.filter(|_| has_value);
+            if let Some(answers) = answers {
+                row.remember(answers, place.at);
+            }
             if !has_value {
                 row.keep_version(place.at);
             }

@@ -13,7 +13,7 @@ use crate::{
     cache::{
         collection::Size,
         content::Answers,
-        id::{CacheKey, CacheValue, Kind, NamespaceId},
+        id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
         patches::Patches,
         view::{Found, Value},
     },
@@ -136,6 +136,14 @@ impl Memory {
         );
         let answers = self.with_archived(key, view.answers);
         KeyView { answers, ..view }
+    }
+
+    /// The version of a key's row, and what its writers were told.
+    #[must_use]
+    pub fn answers(&self, key: &CacheKey) -> (Version, Answers) {
+        let row = self.rows.get(key).map(|row| (row.version, row.answers()));
+        let (version, answers) = row.unwrap_or_default();
+        (version, self.with_archived(key, answers))
     }
 
     /// The parts of a key's string that differ from its body, if any do.

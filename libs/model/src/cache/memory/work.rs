@@ -16,7 +16,7 @@ use crate::cache::{
 impl CacheCommand {
     /// About how many keys and elements it handles: see [`crate::Machine::work`].
     pub(crate) fn work(&self) -> usize {
-        if let Self::Commit(commit) = self {
+        if let Self::Commit(commit) | Self::CommitAnswers { commit, .. } = self {
             commit.work()
         } else if let Self::Transact(transaction) = self {
             transaction.0.len()

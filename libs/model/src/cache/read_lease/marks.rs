@@ -38,7 +38,9 @@ impl CacheCommand {
             | Self::Load { key, .. }
             | Self::Release { key, .. } => (Some(key.into()), None),
             Self::Transact(transaction) => (None, Some(transaction)),
-            Self::Commit(commit) => (None, Some(&commit.transaction)),
+            Self::Commit(commit) | Self::CommitAnswers { commit, .. } => {
+                (None, Some(&commit.transaction))
+            }
             Self::Set { .. }
             | Self::Remove { .. }
             | Self::BeginFlush { .. }

@@ -11,8 +11,10 @@ use std::{
 use super::{Found, Undeclared, Value, View};
 use crate::{
     cache::{
+        content::Answers,
         id::{CacheKey, CacheValue, Kind, Version},
         memory::transact::{MAX_KEYS, MAX_NAME_BYTES},
+        operation::Call,
     },
     types::body::BodyRef,
 };
@@ -38,6 +40,17 @@ pub trait Keyspace: Send + Sync {
 
     /// See [`crate::cache::Memory::forgotten_deletion`]. It is at least as recent as what was found before.
     fn forgotten_deletion(&self) -> Version {
+        Version::NONE
+    }
+
+    /// What the writers of a key were told. None if the answer to this call is among those that are not applied yet: it may
+    /// still be lost.
+    fn answers(&self, _key: &CacheKey, _call: &Call) -> Option<Answers> {
+        Some(Answers::default())
+    }
+
+    /// See [`crate::cache::Memory::floor`].
+    fn floor(&self) -> Version {
         Version::NONE
     }
 
@@ -118,7 +131,7 @@ impl View {
 
     /// The slot of a key that the present program may use.
     pub(super) fn declared(&mut self, name: &[u8]) -> Result<usize, Undeclared> {
-        let program = self.version.sequence;
+        let program = self.program;
         let is_open = self.keyspace.as_ref().is_some_and(|it| it.is_complete());
         if let Some(at) = self.index.find(&self.slots, name)
             && (is_open || self.slot(at)?.declared_by == program)
@@ -153,7 +166,7 @@ impl View {
     pub(super) fn note_unloaded(&mut self, at: usize) {
         self.lacks_values = true;
         let slot = self.slots.get(at);
-        let slot = slot.filter(|slot| slot.declared_by != self.version.sequence);
+        let slot = slot.filter(|slot| slot.declared_by != self.program);
         self.undeclared.extend(slot.map(|slot| slot.key.clone()));
     }
 

@@ -23,7 +23,7 @@ impl View {
     /// What the present program needs.
     #[must_use]
     pub fn memory_need(&self) -> Need {
-        let (mut before, mut after) = (0, 0);
+        let (mut before, mut after) = (0, self.cost.answers);
         for (slot, first) in self.written_slots() {
             before += self.footprint(slot.key.name(), first);
             after += self.footprint(slot.key.name(), &slot.state);

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a value or a field that has expired is deleted by the transaction, so nobody finds it after a program has missed it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Change, Cost, Savepoint, Slot, State, View,
@@ -13,6 +13,7 @@ use super::{
 use crate::{
     cache::{
         collection::{Collection, Edit, flat_hash},
+        content::Answers,
         id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
         memory::{
             Definition,
@@ -61,6 +62,8 @@ pub struct Finished {
     pub transaction: Transaction,
     /// What becomes of its collections.
     pub collections: Vec<CollectionWrite>,
+    /// What its keys are to remember, by their positions in the transaction.
+    pub answers: BTreeMap<usize, Answers>,
     /// Its bodies.
     pub values: Vec<CacheValue>,
     /// What the keys that it writes hold afterwards.
@@ -151,6 +154,7 @@ impl View {
                 sequence: 1,
                 ..base
             },
+            program: 1,
             epoch: 1,
             start: Savepoint::default(),
             undo: Vec::new(),
@@ -229,6 +233,7 @@ impl View {
                 lineage,
                 decoded: None,
                 whole: None,
+                answers: None,
             },
         });
     }
@@ -242,13 +247,14 @@ impl View {
     pub fn begin<'a>(&mut self, keys: impl IntoIterator<Item = &'a CacheKey>) {
         self.discard_provisional();
         self.version.sequence += 1;
+        self.program = self.version.sequence;
         self.undo.clear();
         self.changes.truncate(0);
         self.undeclared.clear();
         (self.undeclared_bytes, self.drawn, self.lacks_values) = (0, 0, false);
         self.cost = Cost::default();
         self.start = self.savepoint();
-        let program = self.version.sequence;
+        let program = self.program;
         for key in keys {
             if let Some(slot) = self.slot_of(key) {
                 slot.declared_by = program;
@@ -268,7 +274,7 @@ impl View {
             .iter()
             .filter_map(|slot| match slot.state.found.value.as_ref()?.base() {
                 Value::Stored(body, _) => {
-                    Some((&slot.key, *body, slot.declared_by == self.version.sequence))
+                    Some((&slot.key, *body, slot.declared_by == self.program))
                 }
                 Value::Loaded(_) | Value::Patched(..) | Value::Collection(_) => None,
             })
@@ -324,8 +330,12 @@ impl View {
     /// The slots that the present program has written, each with what it held before.
     pub(super) fn written_slots(&self) -> impl Iterator<Item = (&Slot, &State)> {
         // Only a key's first entry holds what it had before the program.
-        let undo = self.undo.iter();
-        let firsts = undo.filter(|(_, state)| state.found.version != self.version);
+        let first = Version {
+            sequence: self.program,
+            ..self.version
+        };
+        let (undo, own) = (self.undo.iter(), first..=self.version);
+        let firsts = undo.filter(move |(_, state)| !own.contains(&state.found.version));
         firsts.filter_map(|(at, state)| Some((self.slots.get(*at)?, state)))
     }
 
@@ -362,6 +372,9 @@ impl View {
                     edits: self.journal.edits(lineage),
                     result: None,
                 });
+            }
+            if let Some(answers) = state.answers.take() {
+                finished.answers.insert(step, *answers);
             }
             let write = state.key_write(&mut finished.values, &checksum);
             if write.is_some() {

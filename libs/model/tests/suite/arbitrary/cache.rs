@@ -190,10 +190,14 @@ fn commit() -> impl Strategy<Value = CacheCommand> {
                 result: None,
             }
         });
-    (transaction(Just(ValueWrite::Keep)), vec(write, 0..3)).prop_map(|parts| {
+    let parts = (transaction(Just(ValueWrite::Keep)), vec(write, 0..3));
+    (parts, vec((0..4_usize, answers()), 0..3)).prop_map(|(parts, answers)| {
         let mut commit = Box::<Commit>::default();
         (commit.transaction, commit.collections) = parts;
-        CacheCommand::Commit(commit)
+        if answers.is_empty() {
+            return CacheCommand::Commit(commit);
+        }
+        commit.with_answers(answers.into_iter().collect())
     })
 }
 

@@ -1,9 +1,9 @@
-//! Decides which reads are worth a line.
+//! Decides which reads and writes are worth a line.
 //!
-//! A line costs a grant, memory on two nodes, and a recall for the key's next writer. A node with few misses can afford that
-//! for all. Otherwise a key gets its line once reading the same version at its home has cost about as much.
+//! A line costs a grant, memory on two nodes, and a recall for the key's next writer. A node with few misses and writes can
+//! afford that for all. Otherwise a key gets its line once reading the same version at its home has cost about as much.
 //!
-//! Invariant: it decides only how fast a read is, so lost updates and hash collisions do no harm.
+//! Invariant: it decides only how fast a call is, so lost updates and hash collisions do no harm.
 
 use std::sync::{
     OnceLock,
@@ -14,7 +14,7 @@ use lockstep_model::cache::id::{BootTime, NamespaceId, Version};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Misses a second up to which each takes its line: a few percent of a core.
+/// Misses and writes a second up to which each takes its line: a few percent of a core.
 const MAX_QUIET_MISSES: u32 = 256;
 /// Hot keys a second that get a line. Nobody waits for these grants, so nothing else keeps them from piling up.
 const MAX_PROMOTIONS: u32 = 4_096;
@@ -42,23 +42,23 @@ struct Rate {
 }
 
 impl Rate {
-    fn count(&mut self, now: BootTime) -> u32 {
+    fn count(&mut self, now: BootTime, events: u32) -> u32 {
         let second = now.0 / 1_000;
         if second > self.second {
             let last = std::mem::take(&mut self.current);
             self.previous = if second == self.second + 1 { last } else { 0 };
             self.second = second;
         }
-        self.current = self.current.saturating_add(1);
+        self.current = self.current.saturating_add(events);
         self.current
     }
 }
 
 impl Admission {
-    /// Counts a miss. True if misses are so rare that it takes its line.
-    pub fn admits_miss(&self, now: BootTime) -> bool {
+    /// Counts so many misses or writes. True if those are so rare that they take their lines.
+    pub fn admits(&self, now: BootTime, calls: u32) -> bool {
         let mut misses = self.misses.lock();
-        misses.count(now).max(misses.previous) <= MAX_QUIET_MISSES
+        misses.count(now, calls).max(misses.previous) <= MAX_QUIET_MISSES
     }
 
     /// Counts a read at another node, in a round trip of `batch` keys. True if the key is to get its line.
@@ -91,7 +91,7 @@ impl Admission {
             false => (tag + cost, false),
         };
         counter.store(after, Relaxed);
-        is_hot && self.promotions.lock().count(now) <= MAX_PROMOTIONS
+        is_hot && self.promotions.lock().count(now, 1) <= MAX_PROMOTIONS
     }
 }
 
@@ -105,7 +105,7 @@ mod tests {
         let seconds = [(1, 200), (2, 900), (3, 900), (4, 10), (5, 900), (7, 10)];
         let admitted = seconds.map(|(second, misses)| {
             let now = BootTime(second * 1_000);
-            (0..misses).filter(|_| admission.admits_miss(now)).count()
+            (0..misses).filter(|_| admission.admits(now, 1)).count()
         });
         assert_eq!(admitted, [200, 256, 0, 0, 256, 10]);
     }

@@ -24,13 +24,13 @@ use lockstep_model::{
     Millis, NodeId, Serial, ShardId,
     cache::{
         id::{
-            AgentId, BootTime, CacheKey, CacheValue, ClientId, LeaseNumber, NamespaceId, Term,
-            Version,
+            AgentId, BootTime, CacheKey, CacheValue, CallId, ClientId, LeaseNumber, NamespaceId,
+            Term, Version,
         },
         lease::Timing,
         line::{Access, Line, LineEffect, LineEvent, Mesi, deadline, time_left},
         message::{LineToAgent, LineToHome},
-        operation::Operation,
+        operation::{Call, Operation},
         quota::Counted,
         view::Entry,
     },
@@ -115,6 +115,22 @@ pub struct Identity {
     pub patience: Millis,
 }
 
+impl Identity {
+    /// The call of an operation that was sent so long ago.
+    #[must_use]
+    pub fn call(self, age: Millis, operation: Operation) -> Call {
+        Call {
+            id: CallId(0),
+            client: self.client,
+            serial: self.serial,
+            is_repeat: self.is_repeat,
+            age,
+            patience: self.patience.min(PATIENCE),
+            operation,
+        }
+    }
+}
+
 /// What is asked of a key.
 #[derive(Clone, Debug)]
 pub struct Asked {
@@ -180,8 +196,18 @@ impl Agent {
             unread: Unread::new(),
             is_stopping: AtomicBool::new(false),
             calls: AtomicU64::new(1),
-            client: ClientId(rand::random()),
+            client: ClientId(rand::random_range(1..=u64::MAX)),
             serials: AtomicU64::new(1),
+        }
+    }
+
+    /// An identity for an operation whose client gave it none.
+    pub fn next_identity(&self) -> Identity {
+        Identity {
+            client: self.client,
+            serial: Serial(self.serials.fetch_add(1, Ordering::Relaxed)),
+            is_repeat: false,
+            patience: PATIENCE,
         }
     }
 

@@ -110,6 +110,12 @@ impl Namespace {
         self.record.definition.eviction == Eviction::Lru
     }
 
+    /// False if its latest values may be elsewhere than in the log.
+    #[must_use]
+    pub fn has_programs(&self) -> bool {
+        self.record.definition.redis.is_none() && self.policy() == Policy::Durable
+    }
+
     /// A near cache uses it.
     pub fn set_borrowed(&self) {
         self.is_borrowed.store(true, Ordering::Relaxed);

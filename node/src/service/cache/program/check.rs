@@ -4,10 +4,7 @@
 
 use lockstep_model::cache::{
     id::{CacheKey, MAX_LONG_KEY_BYTES},
-    memory::{
-        WritePolicy,
-        transact::{MAX_KEYS, MAX_NAME_BYTES, MAX_PLAIN_KEYS},
-    },
+    memory::transact::{MAX_KEYS, MAX_NAME_BYTES, MAX_PLAIN_KEYS},
 };
 
 use super::task::Code;
@@ -18,11 +15,12 @@ use crate::{
 
 /// Refuses a namespace whose latest values may be elsewhere than in the log.
 pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
-    let definition = &namespace.record.definition;
-    let why = match definition.write_policy {
-        _ if definition.redis.is_some() => "has a Redis behind it",
-        WritePolicy::BackLocal(_) => "has the write policy back-local",
-        WritePolicy::Back | WritePolicy::Through => return Ok(()),
+    if namespace.has_programs() {
+        return Ok(());
+    }
+    let why = match namespace.record.definition.redis {
+        Some(_) => "has a Redis behind it",
+        None => "has the write policy back-local",
     };
     let name = namespace.record.name.as_str();
     let words = format!(
@@ -56,7 +54,9 @@ pub(super) fn checked(
     keys.sort_unstable();
     keys.dedup();
     check_size(code, keys.len(), name_bytes(&keys))?;
-    if keys.len() > 1 && !namespace.record.definition.one_shard {
+    // Writes are sorted by shard before, since they need not be atomic.
+    let is_atomic = keys.len() > 1 && !matches!(code, Code::Writes(..));
+    if is_atomic && !namespace.record.definition.one_shard {
         return Err(not_one_shard(namespace));
     }
     Ok(keys)

@@ -12,7 +12,7 @@ use lockstep_model::{
 
 use super::task::{Code, Failure, Outcome, Task};
 use crate::service::{
-    cache::{coherence::events::Events, elements, import, transaction},
+    cache::{coherence::events::Events, elements, import, transaction, writes},
     context::NodeContext,
     redis::interpreter::Thread,
 };
@@ -42,6 +42,7 @@ pub(super) fn interpret(
         Code::Transact(request) => {
             transaction::run(record, request.clone(), view).map_err(Failure::Refused)
         }
+        Code::Writes(request, sent) => writes::run(task, (request.clone(), *sent), view, events),
         Code::Elements(request) => elements::run(request.clone(), view).map_err(Failure::Refused),
         Code::Import(request) => import::run(request.clone(), view).map_err(Failure::Refused),
         // It is never in a batch that runs.

@@ -19,7 +19,10 @@ use tokio::{
 };
 
 use super::task::{Outcome, Task};
-use crate::{process::memory::Memory, service::cache::coherence::reply_credit::OutstandingCredit};
+use crate::{
+    process::memory::Memory,
+    service::cache::coherence::{namespaces::Namespace, reply_credit::OutstandingCredit},
+};
 
 /// Most bytes of programs that wait: a few of the largest.
 const MAX_WAITING_BYTES: usize = 64 << 20;
@@ -43,6 +46,8 @@ impl Drop for Slot<'_> {
 pub(crate) struct Job {
     /// The task.
     pub(crate) task: Arc<Task>,
+    /// True once it has waited for the lines of its keys.
+    pub(crate) has_recalled: bool,
     answer: oneshot::Sender<Outcome>,
     _room: OwnedSemaphorePermit,
 }
@@ -94,14 +99,12 @@ impl Programs {
         Slot { id, programs: self }
     }
 
-    /// Queues a task; none if too much waits. `serve` gets the queue if it is new.
-    pub(crate) fn enqueue(
+    /// The job of a task, and where its outcome will be; none if too much waits.
+    pub(crate) fn admit(
         &self,
         memory: &Arc<Memory>,
-        shard: ShardId,
         task: Arc<Task>,
-        serve: impl FnOnce(Queue),
-    ) -> Option<oneshot::Receiver<Outcome>> {
+    ) -> Option<(Job, oneshot::Receiver<Outcome>)> {
         let bytes = task.weight();
         // The programs of other nodes are charged to those nodes' pools, which do not shrink with this one's.
         let waiting = MAX_WAITING_BYTES - self.room.available_permits();
@@ -113,28 +116,33 @@ impl Programs {
         }
         let bytes = u32::try_from(bytes).ok()?;
         let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
-        let name = (shard, task.namespace.record.namespace);
         let (answer, answered) = oneshot::channel();
         let job = Job {
             task,
+            has_recalled: false,
             answer,
             _room: room,
         };
+        Some((job, answered))
+    }
+
+    /// Queues a job. `serve` gets the queue if it is new.
+    pub(crate) fn enqueue(&self, shard: ShardId, job: Job, serve: impl FnOnce(&Namespace, Queue)) {
+        let name = (shard, job.task.namespace.record.namespace);
         let send = |queue: Option<&mpsc::UnboundedSender<Job>>, job| match queue {
             Some(queue) => queue.send(job).err().map(|unsent| unsent.0),
             None => Some(job),
         };
         let Some(job) = send(self.queues.read().get(&name), job) else {
-            return Some(answered);
+            return;
         };
         let mut queues = self.queues.write();
         if let Some(job) = send(queues.get(&name), job) {
             let (sender, queue) = mpsc::unbounded_channel();
+            serve(&job.task.namespace, queue);
             send(Some(&sender), job);
             queues.insert(name, sender);
-            serve(queue);
         }
-        Some(answered)
     }
 
     /// Removes a queue if it is empty. True if it is gone.

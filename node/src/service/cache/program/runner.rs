@@ -28,7 +28,7 @@ use super::{
     budget::{Account, Budget, Short},
     execution::Execution,
     flow::{self, Held, Line, Ran},
-    pending::Pending,
+    pending::{Pending, PendingCommit},
     queue::Job,
     receipts::Receipts,
     source::{SharedSource, Source},
@@ -250,6 +250,7 @@ impl Runner {
             return;
         }
         let under_way = Arc::clone(&self.commits).read_owned().await;
+        let mut pending = PendingCommit::of(&mut finished);
         let mut commit = Commit {
             transaction: finished.transaction,
             collections: finished.collections,
@@ -257,19 +258,20 @@ impl Runner {
         };
         // All of the shard's requests wait while its leader applies an entry, so the leader does not repeat heavy edits.
         if commit.work() >= Machine::HEAVY_WORK {
-            block_in_place(|| commit.attach_results(&mut finished.written));
+            block_in_place(|| commit.attach_results(&mut pending.written));
         }
-        let Ok(proposed) = reservation.propose(commit.into_command(), finished.values) else {
+        let command = commit.with_answers(finished.answers);
+        let Ok(proposed) = reservation.propose(command, finished.values) else {
             return batch.held.answer(Some(&Failure::NotDone));
         };
-        let number = self.pending.lock().add(finished.written);
+        let number = self.pending.lock().add(pending);
         let (broker, place) = (Arc::clone(broker), self.line.join());
         tokio::spawn(async move {
             let failure = failure_of(proposed.wait().await);
             let written = batch.execution.source.pending.lock().remove(number);
             let mut held = std::mem::take(&mut batch.held);
-            if let (None, Some(written)) = (&failure, &written) {
-                held.invalidate(&broker, written);
+            if let (None, Some(commit)) = (&failure, &written) {
+                held.invalidate(&broker, &commit.written);
             }
             let broadcast = held.broadcast(&broker, place, failure.as_ref()).await;
             held.answer(failure.as_ref());

@@ -10,7 +10,10 @@ use std::sync::{
 use lockstep_model::{
     body::BodyRef,
     cache::{
+        Memory,
+        content::Answers,
         id::{CacheKey, CacheValue, NamespaceId, Version},
+        operation::Call,
         view::{Found, Keyspace},
     },
 };
@@ -144,6 +147,22 @@ impl Keyspace for SharedSource {
         let (home, namespace) = (&self.0.home, self.0.namespace);
         let version = home.memory(|memory| memory.forgotten_deletion(namespace));
         version.unwrap_or_default()
+    }
+
+    fn answers(&self, key: &CacheKey, call: &Call) -> Option<Answers> {
+        let pending = self.0.pending.lock();
+        let (version, mut answers) = self.0.home.memory(|memory| memory.answers(key))?;
+        for later in pending.answers(key, version) {
+            if later.find(call.client, call.serial).is_some() {
+                return None;
+            }
+            answers.merge(later);
+        }
+        Some(answers)
+    }
+
+    fn floor(&self) -> Version {
+        self.0.home.memory(Memory::floor).unwrap_or_default()
     }
 
     fn is_complete(&self) -> bool {

@@ -21,6 +21,7 @@ use super::{
     check::checked,
     flush,
     queue::{Job, Queue},
+    recall,
     remote::Forwarder,
     runner::Runner,
     task::{Code, Failure, Outcome, Task},
@@ -39,7 +40,7 @@ use crate::{
                 namespaces::Namespace,
                 reply_credit::ProgramCredit,
             },
-            forward::{Repeat, Retry},
+            forward::Retry,
         },
         context::NodeContext,
     },
@@ -64,12 +65,24 @@ pub(in crate::service::cache) async fn submit(
     code: Code,
     keys: Vec<CacheKey>,
 ) -> Result<Vec<u8>, Fault> {
+    let (began, only_reads) = (Instant::now(), code.only_reads());
+    let done = submit_uncounted(context, namespace, code, keys).await;
+    if !only_reads {
+        Counts::count(&context.cache.agent.counts.writes);
+        latency::WRITES.observe(began.elapsed().as_secs_f64());
+    }
+    done
+}
+
+/// As [`submit`], for a caller that keeps the metrics of writes itself.
+pub(in crate::service::cache) async fn submit_uncounted(
+    context: &Arc<NodeContext>,
+    namespace: &Arc<Namespace>,
+    code: Code,
+    keys: Vec<CacheKey>,
+) -> Result<Vec<u8>, Fault> {
     let began = Instant::now();
-    let only_reads = code.only_reads();
-    let (repeat, slot) = match only_reads {
-        true => (Repeat::Harmless, None),
-        false => (Repeat::Deduplicated, Some(context.programs.take_slot())),
-    };
+    let slot = code.needs_receipt().then(|| context.programs.take_slot());
     let task = Task {
         id: slot.as_ref().map(|slot| slot.id),
         is_repeat: false,
@@ -80,11 +93,7 @@ pub(in crate::service::cache) async fn submit(
         forwarded: None,
         reply_credit: 0,
     };
-    let done = run(context, Arc::new(task), repeat).await;
-    if !only_reads {
-        Counts::count(&context.cache.agent.counts.writes);
-        latency::WRITES.observe(began.elapsed().as_secs_f64());
-    }
+    let done = run(context, Arc::new(task)).await;
     if done
         .as_ref()
         .is_err_and(|it| it.reason == Reason::NamespaceGone)
@@ -101,13 +110,9 @@ pub(in crate::service::cache) async fn submit(
 }
 
 /// Attempts a task until it has a reply, or must not be tried again.
-async fn run(
-    context: &Arc<NodeContext>,
-    mut task: Arc<Task>,
-    repeat: Repeat,
-) -> Result<Vec<u8>, Fault> {
+async fn run(context: &Arc<NodeContext>, mut task: Arc<Task>) -> Result<Vec<u8>, Fault> {
     let shard = shard_of(context, &task);
-    let mut retry = Retry::new(repeat, task.deadline);
+    let mut retry = Retry::new(task.code.only_reads(), task.deadline);
     let mut credit: Option<ProgramCredit> = None;
     loop {
         let mut failure = match attempt(context, shard, Arc::clone(&task)).await {
@@ -143,19 +148,26 @@ pub(super) fn attempt(
     shard: ShardId,
     task: Arc<Task>,
 ) -> impl Future<Output = Outcome> + use<> {
-    let name = (shard, task.namespace.record.namespace);
-    let answered = context
-        .programs
-        .enqueue(&context.memory, shard, Arc::clone(&task), |queue| {
-            let database = DatabaseId::of_namespace(task.namespace.record.name.as_str());
-            tokio::spawn(serve_queue(Arc::clone(context), name, database, queue));
-        });
+    let answered = context.programs.admit(&context.memory, task);
+    let answered = answered.map(|(job, answered)| {
+        enqueue(context, shard, job);
+        answered
+    });
     async move {
         let Some(answered) = answered else {
             return Err(Failure::Refused(CallError::Busy.into()));
         };
         answered.await.unwrap_or(Err(Failure::Unknown))
     }
+}
+
+/// Queues a job, and starts the queue's task if it is new.
+pub(super) fn enqueue(context: &Arc<NodeContext>, shard: ShardId, job: Job) {
+    context.programs.enqueue(shard, job, |namespace, queue| {
+        let name = (shard, namespace.record.namespace);
+        let database = DatabaseId::of_namespace(namespace.record.name.as_str());
+        tokio::spawn(serve_queue(Arc::clone(context), name, database, queue));
+    });
 }
 
 async fn serve_queue(
@@ -182,12 +194,16 @@ async fn serve_queue(
         while let Ok(job) = queue.try_recv() {
             waiting.push_back(job);
         }
-        let batch = next_batch(&mut waiting);
+        let mut batch = next_batch(&mut waiting);
+        let home = context.cache.homes.get(shard).filter(|it| it.is_serving());
+        if let Some(home) = &home {
+            recall::set_aside(&context, home, &mut batch);
+        }
         if batch.is_empty() {
             continue;
         }
         let turn = window.start(batch.len());
-        match context.cache.homes.get(shard).filter(|it| it.is_serving()) {
+        match home {
             Some(home) if batch.iter().any(is_flush) => {
                 for job in batch {
                     let outcome = Box::pin(flush::begin(&home, &job.task)).await;

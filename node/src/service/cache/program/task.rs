@@ -5,10 +5,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use lockstep_model::cache::{id::CacheKey, memory::receipt::ProgramId};
+use lockstep_model::cache::{
+    id::{BootTime, CacheKey},
+    memory::receipt::ProgramId,
+};
 use tokio::time::Instant;
 
 use crate::{
+    cluster::router::RouteError,
     error::fault::Fault,
     service::{
         cache::coherence::{
@@ -32,6 +36,8 @@ pub(crate) enum Code {
     SaveCursor(Bytes),
     /// An encoded `TransactRequest`.
     Transact(Bytes),
+    /// An encoded `ExecuteRequest` of writes with identities, and when their client sent it.
+    Writes(Bytes, BootTime),
     /// An encoded `GetElementsRequest`.
     Elements(Bytes),
     /// An encoded `ImportKeysRequest`.
@@ -58,10 +64,18 @@ impl Code {
             | Self::Elements(_)
             | Self::Read
             | Self::Watch => true,
-            Self::Transact(_) | Self::Import(_) | Self::Delete | Self::Flush | Self::Refresh => {
-                false
-            }
+            Self::Transact(_)
+            | Self::Writes(..)
+            | Self::Import(_)
+            | Self::Delete
+            | Self::Flush
+            | Self::Refresh => false,
         }
+    }
+
+    /// True if only a receipt can tell that it has run. Native writes leave their answers with their keys instead.
+    pub(crate) fn needs_receipt(&self) -> bool {
+        !self.only_reads() && !matches!(self, Self::Writes(..))
     }
 
     /// True if it may take milliseconds: it runs on a thread of its own then.
@@ -75,6 +89,7 @@ impl Code {
             Self::Redis(program) => program.bytes,
             Self::SaveCursor(code)
             | Self::Transact(code)
+            | Self::Writes(code, _)
             | Self::Elements(code)
             | Self::Import(code) => code.len(),
             Self::FindCursor(_)
@@ -90,7 +105,7 @@ impl Code {
 /// See the module.
 #[derive(Clone)]
 pub(crate) struct Task {
-    /// None if it only reads, or only serves waiters.
+    /// None if it needs no receipt.
     pub(crate) id: Option<ProgramId>,
     /// True if an earlier attempt may have taken effect.
     pub(crate) is_repeat: bool,
@@ -129,6 +144,14 @@ impl Task {
 
 /// What became of an attempt. With a reply, all that it has read and written is committed.
 pub(crate) type Outcome = Result<Vec<u8>, Failure>;
+
+/// Reads a reply that is a protobuf message.
+pub(crate) fn decode<T: prost::Message + Default>(reply: &[u8]) -> Result<T, Fault> {
+    T::decode(reply).map_err(|bad| {
+        let what = bad.to_string();
+        RouteError::Incompatible { what }.into()
+    })
+}
 
 /// Why an attempt has no reply.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@
 
 use super::{CacheCommand, Load, MAX_FORGOTTEN, MAX_TTL, RowWrite, ValueWrite};
 use crate::{
-    cache::operation::Ttl,
+    cache::{memory::transact::MAX_KEYS, operation::Ttl},
     codec::{
         Decode, DecodeError, Encode, Reader, Sink, check_bounds, count_within, fields, put, tagged,
     },
@@ -31,6 +31,7 @@ tagged!(CacheCommand, "cache command", {
     103 => ForgetTraced,
     104 => BeginFlush { namespace, slot, sequence },
     105 => EndFlush { namespace },
+    106 => CommitAnswers { commit: boxed, answers: count_within("number of keys", 0..=MAX_KEYS) },
 });
 
 fn boxed<T: Decode>(input: &mut Reader<'_>) -> Result<Box<T>, DecodeError> {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use lockstep_model::{
-    Serial, ShardId,
+    ShardId,
     cache::{
         id::{CacheKey, CallId},
         line::{LineEvent, Mesi},
@@ -22,8 +22,7 @@ use lockstep_model::{
 use tokio::{sync::oneshot, time::timeout};
 
 use super::{
-    Agent, Answer, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity, PATIENCE,
-    UnreadValue,
+    Agent, Answer, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, UnreadValue,
 };
 use crate::service::cache::coherence::{counts::Counts, lines::Segment, now};
 
@@ -198,12 +197,7 @@ impl Agent {
         } = asked;
         let lease = self.leases.get(&shard).ok_or(CallError::NoHome(shard))?;
         let held = self.admit(&key, &operation)?;
-        let identity = identity.unwrap_or_else(|| Identity {
-            client: self.client,
-            serial: Serial(self.serials.fetch_add(1, Ordering::Relaxed)),
-            is_repeat: false,
-            patience: PATIENCE,
-        });
+        let identity = identity.unwrap_or_else(|| self.next_identity());
         let now = now();
         if !operation.only_reads() {
             Counts::count(&self.counts.writes);
@@ -214,12 +208,7 @@ impl Agent {
         let id = CallId(self.calls.fetch_add(1, Ordering::Relaxed));
         let call = Call {
             id,
-            client: identity.client,
-            serial: identity.serial,
-            is_repeat: identity.is_repeat,
-            age: now.since(sent),
-            patience: identity.patience.min(PATIENCE),
-            operation,
+            ..identity.call(now.since(sent), operation)
         };
         let (sender, answer) = oneshot::channel();
         let hash = self.hash_of(&key);

@@ -27,7 +27,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{PAUSE, ShardHome, TICK};
+use super::{PAUSE, ShardHome, TICK, now};
 use crate::{
     net::request::RequestError, process::blocking::block_in_place_if, replica::proposer::Enqueued,
 };
@@ -80,6 +80,16 @@ impl ShardHome {
         let read =
             read.inspect_err(|error| tracing::error!(%error, "a cached value cannot be read"));
         CacheValue::new(&read.ok()??).ok()
+    }
+
+    /// Those of these keys of which an agent has a line.
+    pub fn held_keys<'k>(&self, keys: impl Iterator<Item = &'k CacheKey>) -> Vec<CacheKey> {
+        let (home, now) = (self.home.lock(), now());
+        let Some(home) = home.as_ref() else {
+            return Vec::new();
+        };
+        let held = keys.filter(|key| home.holders(now, key).next().is_some());
+        held.cloned().collect()
     }
 
     /// Takes keys from all agents. None if the home ends first, or it takes too long.

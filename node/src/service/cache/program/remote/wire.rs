@@ -5,7 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lockstep_model::cache::memory::receipt::{ProgramId, SlotId};
+use lockstep_model::{
+    Millis,
+    cache::memory::receipt::{ProgramId, SlotId},
+};
 use lockstep_proto::raft::v2::{
     self as pb, cache_program::Code as WireCode, cache_program_outcome::Outcome as WireOutcome,
 };
@@ -17,7 +20,9 @@ use crate::{
     service::{
         broker::Broker,
         cache::{
-            coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, reply_credit::ReplyBudget},
+            coherence::{
+                self, agent::CALL_TIMEOUT, namespaces::Namespace, reply_credit::ReplyBudget,
+            },
             convert, forward,
             program::{
                 check,
@@ -46,6 +51,10 @@ pub(super) fn encode(task: &Task, now: Instant) -> pb::CacheProgram {
         Code::FindCursor(cursor) => Some(WireCode::FindCursor(*cursor)),
         Code::SaveCursor(after) => Some(WireCode::SaveCursor(after.clone())),
         Code::Transact(request) => Some(WireCode::Transact(request.clone())),
+        Code::Writes(request, sent) => Some(WireCode::Writes(pb::CacheWrites {
+            request: request.clone(),
+            waited_ms: coherence::now().since(*sent).0,
+        })),
         Code::Elements(request) => Some(WireCode::Elements(request.clone())),
         Code::Import(request) => Some(WireCode::Import(request.clone())),
         Code::Read => Some(WireCode::Read(true)),
@@ -82,6 +91,9 @@ pub(super) fn decode(
             WireCode::FindCursor(cursor) => Code::FindCursor(cursor),
             WireCode::SaveCursor(after) => Code::SaveCursor(after),
             WireCode::Transact(request) => Code::Transact(request),
+            WireCode::Writes(pb::CacheWrites { request, waited_ms }) => {
+                Code::Writes(request, coherence::now().before(Millis(waited_ms)))
+            }
             WireCode::Elements(request) => Code::Elements(request),
             WireCode::Import(request) => Code::Import(request),
             WireCode::Read(_) => Code::Read,
