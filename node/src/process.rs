@@ -11,7 +11,6 @@ pub mod headroom;
 pub mod keygen;
 pub mod long_lock;
 pub mod memory;
-pub mod priority;
 pub mod reload;
 pub mod repoll;
 pub mod signals;

@@ -48,6 +48,10 @@ impl Lag {
         u32::try_from(part).map_or(Self::FULL, |part| Self(part).min(Self::FULL))
     }
 
+    const fn unless(may_rest: bool) -> Self {
+        if may_rest { Self::NONE } else { Self::FULL }
+    }
+
     fn rest_after(self, work: Duration) -> Duration {
         let whole = work.saturating_mul(REST_FACTOR).min(MAX_REST);
         whole * (Self::FULL.0 - self.0) / Self::FULL.0
@@ -146,6 +150,11 @@ impl Pace {
         self.rest_with(|| Lag::NONE);
     }
 
+    /// The same while the job `may_rest`.
+    pub(crate) fn rest_if(&mut self, may_rest: impl FnOnce() -> bool) {
+        self.rest_with(|| Lag::unless(may_rest()));
+    }
+
     /// The same after so many more bytes of work. `own` is a lag that only the job knows of.
     pub(crate) fn worked(&mut self, bytes: usize, own: impl FnOnce() -> Lag) {
         self.unchecked = self.unchecked.saturating_add(bytes);
@@ -165,7 +174,7 @@ impl Pace {
 
     /// A sink that paces the encoder which writes to it, while the job `may_rest`.
     pub(crate) fn sink<'a>(
-        mut self,
+        &'a mut self,
         out: &'a mut dyn Sink,
         may_rest: impl Fn() -> bool + 'a,
     ) -> impl Sink + 'a {
@@ -180,17 +189,15 @@ impl Pace {
 
 struct Paced<'a, F> {
     out: &'a mut dyn Sink,
-    pace: Pace,
+    pace: &'a mut Pace,
     may_rest: F,
 }
 
 impl<F: Fn() -> bool> Sink for Paced<'_, F> {
     fn extend_from_slice(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
-        self.pace.worked(bytes.len(), || match (self.may_rest)() {
-            true => Lag::NONE,
-            false => Lag::FULL,
-        });
+        self.pace
+            .worked(bytes.len(), || Lag::unless((self.may_rest)()));
     }
 }
 
@@ -251,7 +258,7 @@ pub(super) mod tests {
         pace.resumed = began.checked_sub(SLICE).unwrap();
         let mut sink = Paced {
             out: &mut out,
-            pace,
+            pace: &mut pace,
             may_rest: || true,
         };
         sink.extend_from_slice(&vec![7; CHECK_BYTES]);

@@ -7,6 +7,8 @@ use crate::{
     types::{body::BodyRef, id::LogIndex},
 };
 
+const COMPARISONS_PER_PAUSE: usize = 1 << 15;
+
 /// See the module. A batch of messages takes one run, so a backlog is listed in far less memory than its messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveBodies(Vec<Run>);
@@ -29,10 +31,10 @@ pub struct EntryBodies<'a>(&'a [Run]);
 pub struct UnsortedBodies(Vec<Run>);
 
 impl UnsortedBodies {
-    /// An empty list with just enough room for these, if they are added in this order. Every key of a cache may be a run until
-    /// they are sorted, and a list that grew by doubling would take up to three times the memory.
-    pub(crate) fn with_room_for(bodies: impl Iterator<Item = BodyRef>) -> Self {
-        let (mut last, mut count) = (None::<Run>, 0);
+    /// An empty list with room for these, if they are added in this order, and for so many `others`. Every key of a cache may
+    /// be a run until they are sorted, and a list that grew by doubling would take up to three times the memory.
+    pub(crate) fn with_room_for(bodies: impl Iterator<Item = BodyRef>, others: usize) -> Self {
+        let (mut last, mut count) = (None::<Run>, others);
         for run in bodies.map(Run::of) {
             if !last.as_mut().is_some_and(|last| last.absorb(&run)) {
                 last = Some(run);
@@ -52,8 +54,20 @@ impl UnsortedBodies {
     /// The finished list.
     #[must_use]
     pub fn sorted(self) -> LiveBodies {
-        let mut runs = self.0;
-        runs.sort_unstable();
+        self.sorted_with(|| {})
+    }
+
+    /// The same, with a call of `pause` about every tenth of a millisecond: millions of keys take long to sort.
+    #[must_use]
+    pub fn sorted_with(self, mut pause: impl FnMut()) -> LiveBodies {
+        let (mut runs, mut comparisons) = (self.0, 0_usize);
+        runs.sort_unstable_by(|one, other| {
+            comparisons += 1;
+            if comparisons.is_multiple_of(COMPARISONS_PER_PAUSE) {
+                pause();
+            }
+            one.cmp(other)
+        });
         // The cache's values come by key, so neighbours in an entry meet only now.
         runs.dedup_by(|next, run| run.absorb(next));
         runs.shrink_to_fit();
@@ -72,7 +86,7 @@ impl FromIterator<BodyRef> for LiveBodies {
 impl LiveBodies {
     /// Like collecting them, but it counts first: see [`UnsortedBodies::with_room_for`].
     pub(crate) fn counted<I: Iterator<Item = BodyRef>>(bodies: impl Fn() -> I) -> Self {
-        let mut list = UnsortedBodies::with_room_for(bodies());
+        let mut list = UnsortedBodies::with_room_for(bodies(), 0);
         bodies().for_each(|body| list.add(body));
         list.sorted()
     }
@@ -203,7 +217,7 @@ mod tests {
         let expected = LiveBodies(vec![run(5, 0, 1), run(5, 2, 1), run(7, 0, 4)]);
         assert_eq!(LiveBodies::counted(|| bodies.into_iter()), expected);
         assert_eq!(bodies.into_iter().collect::<LiveBodies>(), expected);
-        let mut list = UnsortedBodies::with_room_for(bodies.into_iter());
+        let mut list = UnsortedBodies::with_room_for(bodies.into_iter(), 0);
         bodies.into_iter().for_each(|body| list.add(body));
         assert_eq!((list.0.len(), list.0.capacity()), (5, 5));
     }

@@ -22,7 +22,7 @@ use super::{
     captures::{Capture, may_rest},
 };
 use crate::{
-    process::{blocking::spawn_blocking, priority::Priority},
+    process::blocking::spawn_blocking,
     raft::{
         snapshot_content::SnapshotContent,
         types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
@@ -41,8 +41,6 @@ use crate::{
 
 /// With fewer sessions and locks, the whole state is hardly larger than the smallest link.
 const MIN_ROWS: usize = 32_768;
-/// A smaller state is written too soon to delay requests.
-const MIN_LOW_PRIORITY_BYTES: u64 = 32 << 20;
 
 /// A checkpoint on disk.
 #[derive(Clone, Copy)]
@@ -70,23 +68,19 @@ struct Captured {
     state: snapshot::Written,
     capture: Capture,
     alive: oneshot::Sender<LiveBodies>,
-    priority: Priority,
     pace: Pace,
     core: Weak<Core>,
 }
 
 impl Content for Captured {
-    fn write(self, out: &mut dyn Sink) {
-        let mut out = self.pace.sink(out, || may_rest(&self.core));
-        let bodies = self.state.drain_into(&mut out);
+    fn write(mut self, out: &mut dyn Sink) {
+        let may_rest = || may_rest(&self.core);
+        let bodies = self.state.drain_into(&mut self.pace.sink(out, may_rest));
         // Changes copy nothing any more, so the shard waits neither for the sorting nor for the disk.
         drop(self.capture);
+        let sorted = bodies.sorted_with(|| self.pace.rest_if(may_rest));
         // An error means that the builder has stopped.
-        let _ = self.alive.send(bodies.sorted());
-    }
-
-    fn priority(&self) -> Priority {
-        self.priority
+        let _ = self.alive.send(sorted);
     }
 }
 
@@ -109,16 +103,6 @@ fn is_shutdown(error: &io::Error) -> bool {
 }
 
 impl Core {
-    /// Counting and sorting the bodies cannot be paced, so they at least give way to requests. But the longer a checkpoint
-    /// takes, the more pages are copied, and the more log is kept.
-    fn priority_of(&self, live_bytes: u64) -> Priority {
-        let can_wait = self.captures.has_room_for_a_copy() && self.shared.space.has_spare_room();
-        match can_wait && live_bytes >= MIN_LOW_PRIORITY_BYTES {
-            true => Priority::Low,
-            false => Priority::Normal,
-        }
-    }
-
     /// Deletes the purged entries that have none of the bodies of a new snapshot.
     async fn keep_only(&self, covers: Option<LogId>, alive: LiveBodies) -> io::Result<()> {
         let (kept, covers) = (Arc::clone(&self.kept), covers.map(|last| last.index));
@@ -143,7 +127,6 @@ impl Core {
             state,
             capture,
             alive: sender,
-            priority: self.priority_of(live_bytes),
             pace,
             core: Arc::downgrade(self),
         };

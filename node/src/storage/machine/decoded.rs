@@ -63,7 +63,10 @@ impl DecodedBatches {
 /// The places for the results of a batch's writes of collections, in order.
 fn results(batch: &mut Batch) -> impl Iterator<Item = &mut Option<Collection>> {
     let commits = batch.commands.iter_mut().filter_map(|command| {
-        let Command::Cache(CacheCommand::Commit(commit)) = command else {
+        let Command::Cache(
+            CacheCommand::Commit(commit) | CacheCommand::CommitAnswers { commit, .. },
+        ) = command
+        else {
             return None;
         };
         Some(&mut commit.collections)

@@ -175,7 +175,7 @@ impl MachineHandle {
         // A replica that stops does not wait for its hash.
         let core = Arc::downgrade(&self.0);
         let hashing = Arc::clone(&self.0.shared.hashing);
-        let pace = self.0.shared.pacing.begin(CAPTURE_TIME);
+        let mut pace = self.0.shared.pacing.begin(CAPTURE_TIME);
         drop(self);
         let turn = tokio::select! {
             biased;

@@ -169,8 +169,7 @@ impl SnapshotStore {
         content: impl Content,
     ) -> Result<Kept, io::Error> {
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let priority = content.priority();
-        let stored = self.shared.snapshot_worker.run(priority, move || {
+        let stored = self.shared.snapshot_worker.run(move || {
             store_chunks(
                 &shared.records,
                 shard,
@@ -201,8 +200,7 @@ impl SnapshotStore {
         };
         *partial = None;
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let priority = link.priority();
-        let stored = self.shared.snapshot_worker.run(priority, move || {
+        let stored = self.shared.snapshot_worker.run(move || {
             let current =
                 current_head(&shared.records, shard)?.filter(|head| head.meta.last_log_id == after);
             current

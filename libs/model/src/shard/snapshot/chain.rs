@@ -106,9 +106,10 @@ impl Written {
     pub fn drain_into(self, out: &mut dyn Sink) -> UnsortedBodies {
         let mut bodies = UnsortedBodies::default();
         if let Machine::Data(shard) = &self.point.0 {
-            bodies = UnsortedBodies::with_room_for(shard.bodies_after(LogIndex(0)));
-            let messages = shard.queues().bodies_after(LogIndex(0));
-            messages.for_each(|body| bodies.add(body));
+            let messages = || shard.queues().bodies_after(LogIndex(0));
+            // Counting the keys that have a body would take a pass of its own. Room that stays unused is never touched.
+            bodies = UnsortedBodies::with_room_for(messages(), shard.cache().row_count());
+            messages().for_each(|body| bodies.add(body));
         }
         match (self.point.0, self.link) {
             (Machine::Data(shard), Some(link)) => {

@@ -10,7 +10,7 @@ use lockstep_model::{ShardId, codec::Sink};
 
 use super::Origin;
 use crate::{
-    process::{crash, priority::Priority},
+    process::crash,
     storage::{
         database::{
             engine::{Engine, EngineError, PutRecord},
@@ -25,11 +25,6 @@ use crate::{
 pub(crate) trait Content: Send + 'static {
     /// Appends them.
     fn write(self, out: &mut dyn Sink);
-
-    /// With which they are written.
-    fn priority(&self) -> Priority {
-        Priority::Normal
-    }
 }
 
 impl Content for Bytes {

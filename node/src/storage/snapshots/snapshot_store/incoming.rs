@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Origin, SnapshotStore, add_chunks, begin_generation, current_head};
 use crate::{
-    process::{blocking::spawn_blocking, priority::Priority},
+    process::blocking::spawn_blocking,
     raft::types::SnapshotMeta,
     storage::{
         database::records::ReadError,
@@ -139,7 +139,7 @@ impl Incoming {
         let (shared, shard) = (Arc::clone(&self.store.shared), self.store.shard);
         let head = partial.head.clone();
         let worker = &self.store.shared.snapshot_worker;
-        let stored = worker.run(Priority::Normal, move || {
+        let stored = worker.run(move || {
             let (records, scratch) = (&shared.records, &shared.scratch);
             add_chunks(records, shard, head, table, scratch, Origin::Received)
         });

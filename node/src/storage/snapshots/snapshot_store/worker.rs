@@ -12,7 +12,7 @@ use std::{
     thread,
 };
 
-use crate::process::{blocking::spawn_blocking, priority::Priority};
+use crate::process::blocking::spawn_blocking;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -40,7 +40,6 @@ impl SnapshotWorker {
     /// Runs a job after those that came before.
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        priority: Priority,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
         let jobs = self.jobs.get_or_init(start).as_ref().cloned();
@@ -48,7 +47,7 @@ impl SnapshotWorker {
         let wait = move || {
             let (done, result) = mpsc::channel();
             // Either failure closes the channel of the result.
-            let _ = jobs.send(Box::new(move || drop(done.send(priority.run(job)))));
+            let _ = jobs.send(Box::new(move || drop(done.send(job()))));
             result
                 .recv()
                 .map_err(|_| io::Error::other("the thread that writes snapshots has panicked"))
