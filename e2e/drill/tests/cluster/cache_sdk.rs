@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{bail, ensure};
 use bytes::Bytes;
+use futures::future::try_join_all;
 use lockstep_client::{
     Cache, CacheEntry, CacheEvent, CacheWatch, Client, NamespaceSettings, Reason, RequestError,
 };
@@ -31,7 +32,7 @@ async fn writes_share_a_commit_and_reads_count_as_hits() -> anyhow::Result<()> {
         cluster.wait_settled("the leaders are placed", 3).await?;
         let cache = with_namespace(cluster, 0).await?.cache(NAMESPACE);
         cache.put("key", "first").await?;
-        cache.put_many([("key", "next"); 20]).await?;
+        try_join_all((0..20).map(|_| cache.put("key", "next").into_future())).await?;
         cache.get_many(["key"; 5]).await?;
         let other = with_namespace(cluster, 1).await?.cache(NAMESPACE);
         other.get("key").await?;
