@@ -56,7 +56,7 @@ use crate::{
 mod certified_cluster;
 mod component;
 mod describe;
-mod holdings;
+mod memory_monitor;
 mod opening;
 pub mod replica_host;
 mod security;
@@ -397,7 +397,7 @@ async fn start(
     let sending = broker::link::run(Arc::clone(&node.broker), Arc::clone(&router), stop.clone());
     components.spawn(component("the broker", sending));
     // Before the replicas are opened: replaying their logs takes memory, and those that are open serve.
-    let watching = holdings::watch(Arc::clone(node), stop.clone());
+    let watching = memory_monitor::run(Arc::clone(node), stop.clone());
     components.spawn(component("the watch over memory", watching));
     let check = OlderCopy::start(config, Arc::clone(&router), Arc::clone(storage)).await;
     let checking = stop

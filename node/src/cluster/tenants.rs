@@ -35,7 +35,8 @@ pub async fn follow(router: Arc<Router>, memory: Arc<Memory>, stop: Cancellation
     let shards = async {
         while !stop.is_cancelled() {
             if memory.has_quotas() {
-                read_other_shards(&router, &memory).await;
+                let leaders = other_shards_by_leader(&router).into_iter();
+                join_all(leaders.map(|(node, shards)| ask(&router, &memory, node, shards))).await;
             }
             router.ticks.sleep(SHARDS_PERIOD).await;
         }
@@ -47,8 +48,10 @@ pub async fn follow(router: Arc<Router>, memory: Arc<Memory>, stop: Cancellation
 /// Answers another node's question about these shards.
 #[must_use]
 pub fn report(memory: &Memory, shards: &[u32]) -> pb::GetTenantMemoryResponse {
+    let users = memory.users();
     let shards = shards.iter().filter_map(|&shard| {
-        let bytes = memory.tenant_bytes(ShardId(shard))?.into_iter().collect();
+        let bytes = users.by_shard.get(&ShardId(shard))?.clone();
+        let bytes = bytes.into_iter().collect();
         Some(pb::ShardTenantMemory { shard, bytes })
     });
     pb::GetTenantMemoryResponse {
@@ -93,14 +96,6 @@ async fn read_names(router: &Router, memory: &Memory) {
         memory.learn_names(queues.map(|(id, name)| (MemoryUser::Queue(id), name)));
         memory.learn_names(namespaces.map(|(id, name)| (MemoryUser::Namespace(id), name)));
     }
-}
-
-async fn read_other_shards(router: &Router, memory: &Memory) {
-    let mut asked = Vec::new();
-    for (leader, shards) in other_shards_by_leader(router) {
-        asked.push(ask(router, memory, leader, shards));
-    }
-    join_all(asked).await;
 }
 
 fn other_shards_by_leader(router: &Router) -> BTreeMap<NodeId, Vec<u32>> {

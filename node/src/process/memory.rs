@@ -5,35 +5,33 @@
 //!
 //! Invariant: resident memory decides only whether the fuse is blown.
 
-mod budgets;
+mod budget;
 mod buffers;
-mod claim;
 mod host;
 mod loan;
 mod pages;
 mod permit;
 mod tenants;
+mod thresholds;
 mod users;
-mod watch;
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 pub use self::{
-    budgets::Budgets,
-    buffers::{BufferCharge, Buffers, BuffersFull, MessageCharge, Outbox, StreamRoom},
-    claim::StateClaim,
+    budget::{Account, Reservation, Reservation as StateClaim},
+    buffers::{BufferCharge, Buffers, BuffersFull, MessageCharge, Outbox, Priority, StreamRoom},
     host::{limit, warn_if_unknown},
     loan::{Loan, Shortage},
-    pages::{fit_pages_to_limit, fit_pages_to_shards},
+    pages::{Pages, fit_pages_to_limit, fit_pages_to_shards},
     permit::{Allowance, Permit, PermitKind},
     tenants::{QuotaUse, TenantBytes},
+    thresholds::Budgets,
     users::{MemoryUser, NamedUser, ShardSizes, Users},
-    watch::{Holdings, StateSize, watch},
 };
 use super::headroom::Headroom;
 
@@ -42,6 +40,15 @@ use super::headroom::Headroom;
 const FUSE_PARTS: u64 = 8;
 /// A full node hovers around its soft limit. While it stays near that, a shortage is still reported for so many looks.
 const LINGERING_LOOKS: u64 = 100;
+
+/// The logical size of all states.
+#[derive(Clone, Copy, Debug)]
+pub struct StateSize {
+    /// In bytes.
+    pub bytes: u64,
+    /// False if a shard was busy, so that an earlier size stands in for it.
+    pub is_current: bool,
+}
 
 /// See the module. All in bytes.
 #[derive(Debug, Default)]
@@ -58,13 +65,10 @@ pub struct Memory {
     fused_limit: AtomicU64,
     /// What is left of [`LINGERING_LOOKS`].
     lingering: AtomicU64,
-    /// Of all [`Loan`]s.
-    lent: AtomicU64,
-    claims: claim::Claims,
-    permits: permit::Permits,
+    budget: budget::Budget,
+    ledger: Mutex<buffers::Ledger>,
     users: RwLock<Users>,
     tenants: tenants::Tenants,
-    buffers: buffers::Pool,
 }
 
 impl Memory {
@@ -84,6 +88,12 @@ impl Memory {
     #[must_use]
     pub fn buffers(self: &Arc<Self>) -> Buffers {
         Buffers(Arc::clone(self))
+    }
+
+    /// An empty reservation for the growth of admitted writes. To be dropped when they are applied, or lost.
+    #[must_use]
+    pub fn claim(self: &Arc<Self>) -> Reservation {
+        Reservation::new(self.buffers(), Account::Writes, 0)
     }
 
     /// What the process may use; 0 where nothing says so.
@@ -113,13 +123,13 @@ impl Memory {
     /// The state, with the writes that are admitted.
     #[must_use]
     pub fn stored(&self) -> u64 {
-        self.state.load(Relaxed) + self.claims.bytes()
+        self.state.load(Relaxed) + self.budget.used(Account::Writes) as u64
     }
 
     /// What counts against the state's limits: that, and what clients hold beyond their shares.
     #[must_use]
     pub fn counted(&self) -> u64 {
-        self.stored() + self.permits.excess(&self.budgets())
+        self.stored() + self.excess_of_permits()
     }
 
     /// What the state may still take. A blown fuse leaves little, and that only to small users.
@@ -212,7 +222,8 @@ impl Memory {
         } else {
             return None;
         };
-        let clients = self.permits.total() + self.buffers.used() as u64;
+        let permits: usize = self.permits().map(|(_, bytes)| bytes).sum();
+        let clients = (permits + self.budget.pooled()) as u64;
         let remedy = if self.is_fuse_blown() && clients > self.budgets().buffers {
             format!(
                 "clients hold {} MiB: disconnect some, or add memory",
@@ -223,10 +234,27 @@ impl Memory {
         } else {
             "delete data, or add memory".to_owned()
         };
-        let largest = tenants::listed("The largest users are", &self.users().largest);
+        let largest = users::listed("The largest users are", &self.users().largest);
         Some(format!(
             "memory is low, so it refuses {refused}: {remedy}{largest}"
         ))
+    }
+
+    /// Takes one look at the state, and at resident memory. `measure` is told whether it has to see the very latest entries.
+    /// `was_loaded`: the node had loaded all its states at the last look.
+    pub fn look(&self, measure: impl FnOnce(bool) -> StateSize, was_loaded: bool) {
+        self.budget.settle_writes(|has_ended| {
+            let state = measure(has_ended);
+            self.state.store(state.bytes, Relaxed);
+            state.is_current
+        });
+        self.learn_resident(host::resident().unwrap_or(0), was_loaded);
+        self.learn_shortage();
+    }
+
+    /// Takes in how much the copies that can be dropped take.
+    pub fn learn_copies(&self, bytes: u64) {
+        self.copies.store(bytes, Relaxed);
     }
 
     fn learn_shortage(&self) {
@@ -241,7 +269,8 @@ impl Memory {
         self.lingering.store(looks, Relaxed);
     }
 
-    fn read_limit(&self) {
+    /// Follows a container that was resized.
+    pub fn read_limit(&self) {
         if let Some(limit) = limit(self.configured) {
             let before = self.limit.swap(limit, Relaxed);
             if before != 0 && before != limit {

@@ -5,6 +5,7 @@
 use lockstep_model::{
     CacheCommand, Command, LockCommand, Machine, QueueCommand, SessionCommand, SessionId,
     name::Name,
+    shard::Shard,
     tenant::{self, OWNER_LABEL},
 };
 
@@ -15,7 +16,7 @@ use super::{
 use crate::{
     error::over_quota::OverQuota,
     net::request::RequestError,
-    process::memory::{Memory, MemoryUser},
+    process::memory::{Memory, MemoryUser, QuotaUse},
 };
 
 /// A session with at most so many holds and waits in a shard is not what fills a node.
@@ -109,11 +110,8 @@ impl Replica {
         command: &Command,
         tenant: Option<&str>,
     ) -> Option<RequestError> {
-        let refusal = self.refuses_user(room, MemoryUser::Locks, tenant)?;
-        let locks_of = |session| match self.machine.read_unless_heavy().as_deref() {
-            Some(Machine::Data(shard)) => shard.locks_of_session(session),
-            Some(Machine::Meta(_)) | None => 0,
-        };
+        let refusal = self.refuses_user(room, (MemoryUser::Locks, tenant), QuotaUse::stops)?;
+        let locks_of = |session| self.peek(|shard| shard.locks_of_session(session));
         let goes_on = matches!(refusal, RequestError::MemoryLow { .. })
             && is_spared(command, room, &self.memory, locks_of);
         (!goes_on).then_some(refusal)
@@ -127,47 +125,43 @@ impl Replica {
     ) -> Option<RequestError> {
         if let QueueCommand::ReceiveMoved { partition, .. } = command.unwrapped() {
             // Dead letters are part of draining, so they may take the quota's reserve.
-            let user = MemoryUser::Queue(partition.queue);
-            let quota = self.memory.quota_of(user, None);
-            return match quota.filter(|quota| !quota.has_reserve(0)) {
-                Some(quota) => Some(RequestError::OverQuota(OverQuota::new(user, &quota))),
-                None => self.lacks_room_for(room, user, None),
-            };
+            let of = (MemoryUser::Queue(partition.queue), None);
+            return self.refuses_user(room, of, |quota, _| !quota.has_reserve(0));
         }
         let QueueCommand::Publish { partition, .. } = command.unwrapped() else {
             return room.disk.is_used_up().then_some(RequestError::DiskLow);
         };
         let tenant = queue.and_then(|name| tenant::of_name(name.as_str()));
-        let refusal = self.refuses_user(room, MemoryUser::Queue(partition.queue), tenant)?;
+        let of = (MemoryUser::Queue(partition.queue), tenant);
+        let refusal = self.refuses_user(room, of, QuotaUse::stops)?;
         // A publisher that has lost its answer must still learn that its messages are stored. Its bodies would be logged
         // again, though.
-        let machine = self.machine.read_unless_heavy();
-        let is_repeat = match machine.as_deref() {
-            Some(Machine::Data(shard)) => shard.queues().is_repeat(command),
-            Some(Machine::Meta(_)) | None => false,
-        };
+        let is_repeat = self.peek(|shard| shard.queues().is_repeat(command));
         (!is_repeat || room.disk.is_used_up()).then_some(refusal)
     }
 
-    fn refuses_user(
-        &self,
-        room: Room,
-        user: MemoryUser,
-        tenant: Option<&str>,
-    ) -> Option<RequestError> {
-        let quota = self.memory.quota_of(user, tenant);
-        match quota.filter(|quota| quota.stops(user)) {
-            Some(quota) => Some(RequestError::OverQuota(OverQuota::new(user, &quota))),
-            None => self.lacks_room_for(room, user, tenant),
+    /// Reads the state, unless that would wait for a heavy entry.
+    fn peek<T: Default>(&self, read: impl FnOnce(&Shard) -> T) -> T {
+        match self.machine.read_unless_heavy().as_deref() {
+            Some(Machine::Data(shard)) => read(shard),
+            Some(Machine::Meta(_)) | None => T::default(),
         }
     }
 
-    fn lacks_room_for(
+    /// Why a user may not grow: its tenant's quota, if that `stops` it, or else the shard's room.
+    fn refuses_user(
         &self,
         room: Room,
-        user: MemoryUser,
-        tenant: Option<&str>,
+        (user, tenant): (MemoryUser, Option<&str>),
+        stops: impl FnOnce(&QuotaUse, MemoryUser) -> bool,
     ) -> Option<RequestError> {
+        if let Some(quota) = self
+            .memory
+            .quota_of(user, tenant)
+            .filter(|it| stops(it, user))
+        {
+            return Some(RequestError::OverQuota(OverQuota::new(user, &quota)));
+        }
         Some(match room.refuses_data(&self.memory, (user, tenant))? {
             NoRoom::Disk => RequestError::DiskLow,
             NoRoom::Memory => RequestError::MemoryLow {

@@ -44,19 +44,19 @@ impl Replica {
         bodies: Vec<Bytes>,
     ) -> Result<Reply, RequestError> {
         let cost = self.cost_of_entry(bodies.iter().map(Bytes::len).sum());
-        let reserved = cost.map(|cost| self.memory.borrow_anyway(cost));
-        let _reserved = reserved.transpose().map_err(|_| RequestError::Busy)?;
+        let loan = cost.map(|cost| self.memory.borrow_anyway(cost).ok_or(RequestError::Busy));
+        let _loan = loan.transpose()?;
         proposer.store(command, bodies).await
     }
 
-    fn cost_of_entry(&self, bytes: usize) -> Option<u64> {
+    fn cost_of_entry(&self, bytes: usize) -> Option<usize> {
         if bytes <= LARGE_BYTES {
             return None;
         }
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership().nodes().count();
-        Some((bytes * (LOCAL_COPIES + members.saturating_sub(1))) as u64)
+        Some(bytes * (LOCAL_COPIES + members.saturating_sub(1)))
     }
 
     /// Proposes a command with its bodies, if there is memory for them.

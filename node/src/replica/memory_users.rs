@@ -19,7 +19,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use super::Replica;
 use crate::process::{
     headroom::Headroom,
-    memory::{Memory, MemoryUser, ShardSizes, StateSize, Users},
+    memory::{Memory, MemoryUser, ShardSizes, StateSize},
 };
 
 /// The measuring of memory must go on while a shard applies a huge entry, so it waits no longer for one.
@@ -80,8 +80,8 @@ impl StateMeter {
         StateSize { bytes, is_current }
     }
 
-    /// The users of these replicas.
-    pub fn users(&mut self, replicas: &[Arc<Replica>], memory: &Memory) -> Users {
+    /// Tells `memory` the users of these replicas.
+    pub fn tally(&mut self, replicas: &[Arc<Replica>], memory: &Memory) {
         if self.rounds.is_multiple_of(SAMPLE_ROUNDS) {
             self.sampled.clear();
         }
@@ -94,7 +94,7 @@ impl StateMeter {
         }
         let meta = replicas.iter().find(|it| it.shard == ShardId::META);
         let is_short = replicas.iter().any(|it| it.room().memory.is_short());
-        memory.tally(&self.shards, is_short, |user| meta?.name_of(user))
+        memory.tally(&self.shards, is_short, |user| meta?.name_of(user));
     }
 
     fn read(&mut self, id: ShardId, shard: &Shard, sizes: &mut ShardSizes) {
@@ -125,12 +125,11 @@ impl Replica {
     /// The queues of this node that so little memory would not admit.
     pub(super) fn large_queues(&self, headroom: Headroom) -> BTreeSet<QueueId> {
         let users = self.memory.users();
-        let is_large = |user| !headroom.admits(|| users.judged_memory(user, None), 0);
-        let queues = users.all().filter_map(|user| match user {
-            MemoryUser::Queue(queue) => is_large(user).then_some(queue),
-            MemoryUser::Locks | MemoryUser::Namespace(_) => None,
-        });
-        queues.collect()
+        let size = |queue| users.judged_memory(MemoryUser::Queue(queue), None);
+        users
+            .queues()
+            .filter(|it| !headroom.admits(|| size(*it), 0))
+            .collect()
     }
 
     /// Frees old log entries, and what only a finished snapshot or backup needed. If memory `is_tight`, it also shortens
@@ -165,7 +164,7 @@ impl Replica {
             all: headroom.is_used_up(),
             ..RowLimits::default()
         };
-        let mut queues = self.memory.queues_without_reserve();
+        let mut queues: Vec<_> = self.memory.users().queues_without_reserve().collect();
         if headroom.is_short() {
             queues.extend(self.large_queues(headroom));
         }

@@ -120,13 +120,9 @@ impl VotersRoom {
         };
         let (exhausted, sound) = (count(|it| it.is_exhausted), count(|it| !it.is_exhausted));
         let mut known = self.0.write();
-        let [earlier @ .., _] = known.stored;
-        let mut recent = [stored; REPORT_AGE];
-        recent
-            .iter_mut()
-            .skip(1)
-            .zip(earlier)
-            .for_each(|(to, from)| *to = from);
+        let mut recent = known.stored;
+        recent.rotate_right(1);
+        recent[0] = stored;
         *known = OtherVoters {
             stored: recent,
             room: Room {

@@ -23,7 +23,7 @@ use crate::{
     auth::{Caller, Charge, Declaration},
     error::fault::Fault,
     frontend::buffered::REQUEST_COPIES,
-    process::memory::{BufferCharge, BuffersFull},
+    process::memory::{BufferCharge, BuffersFull, Priority},
 };
 
 /// Before each message: whether it is compressed, and its length.
@@ -186,7 +186,7 @@ impl Bounded {
             let (mut room, bytes) = (self.room.lock(), REQUEST_COPIES * length);
             match self.declaration.shape.streams_requests || !is_paced {
                 true => room.cover(bytes)?,
-                false => room.grow_in_transit(bytes)?,
+                false => room.grow(Priority::Transit, bytes)?,
             }
         }
         if length <= HARMLESS_BYTES {

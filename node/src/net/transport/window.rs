@@ -245,9 +245,9 @@ mod tests {
 
     #[test]
     fn only_what_no_handler_has_taken_counts() {
-        let buffers = Memory::using(20).buffers();
-        let total = || buffers.permits().map(|(_, bytes)| bytes).sum::<usize>();
-        let mut client = Client::new(&buffers);
+        let memory = Memory::using(20);
+        let total = || memory.permits().map(|(_, bytes)| bytes).sum::<usize>();
+        let mut client = Client::new(&memory.buffers());
         client.window.received(MIB);
         assert_eq!(total(), 0, "no body has data");
         client.send(MIB);

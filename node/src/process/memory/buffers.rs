@@ -11,25 +11,18 @@ mod outbox;
 mod tests;
 mod transit;
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::MutexGuard;
 use tokio::{sync::Notify, time::Instant};
 
-use self::transit::Transit;
+use self::charge::Holder;
 pub use self::{
-    charge::BufferCharge,
+    charge::{BufferCharge, Priority},
     outbox::Outbox,
     transit::{MessageCharge, StreamRoom},
 };
-use super::Memory;
+use super::{Account, Memory};
 
 /// Charges of up to this size never queue behind larger ones, and have a quarter of the pool to themselves.
 const SMALL_BYTES: usize = 256 << 10;
@@ -41,56 +34,39 @@ const SHORTAGE: Duration = Duration::from_secs(2);
 #[error("this node's buffers for clients are full: try again, or ask for less at a time")]
 pub struct BuffersFull;
 
-/// The state of the pool.
-#[derive(Debug, Default)]
-pub(super) struct Pool {
-    ledger: Mutex<Ledger>,
-    /// Outside the ledger, because they change with every published message.
-    mailboxes: Arc<AtomicUsize>,
-    transit: Transit,
-}
-
-impl Pool {
-    pub(super) fn used(&self) -> usize {
-        self.ledger.lock().bytes + self.mailboxes.load(Relaxed)
-    }
-}
-
 /// Charges that wait, by when they are due. The number breaks ties.
 type Line = BTreeMap<(Instant, u64), Arc<Notify>>;
 
+/// Who holds the pool, and who waits for it.
 #[derive(Debug, Default)]
-struct Ledger {
-    /// Of all charges.
-    bytes: usize,
-    /// Of the small ones that are not passive.
+pub(super) struct Ledger {
+    /// Of the small charges that are not passive.
     small_bytes: usize,
-    /// Large charges that neither wait nor are passive. They end soon, or their connections are closed.
+    /// Large charges of clients that do not wait. They end soon, or their connections are closed.
     running: usize,
     /// Large charges that are passive.
     passive: usize,
     small_line: Line,
     large_line: Line,
+    transit_line: Line,
     arrivals: u64,
     small_refused: Option<Instant>,
     refused: Option<Instant>,
 }
 
 impl Ledger {
-    const fn line(&mut self, bytes: usize) -> &mut Line {
-        match bytes <= SMALL_BYTES {
-            true => &mut self.small_line,
-            false => &mut self.large_line,
-        }
+    fn lines(&self) -> impl Iterator<Item = &Line> {
+        [&self.small_line, &self.large_line, &self.transit_line].into_iter()
     }
 
     fn wake(&self) {
-        for line in [&self.small_line, &self.large_line] {
-            if let Some(first) = line.values().next() {
-                first.notify_one();
-            }
-        }
+        let firsts = self.lines().filter_map(|line| line.values().next());
+        firsts.for_each(|first| first.notify_one());
     }
+}
+
+fn is_recent(refused: Option<Instant>) -> bool {
+    refused.is_some_and(|at| at.elapsed() < SHORTAGE)
 }
 
 /// A node's pool. Cheap to clone.
@@ -101,20 +77,20 @@ impl Buffers {
     /// An empty charge. Its holder must give way when [`BufferCharge::overstay`] returns.
     #[must_use]
     pub fn charge(&self) -> BufferCharge {
-        BufferCharge::new(self.clone(), false)
+        BufferCharge::new(self, Account::Buffers, Holder::Client)
     }
 
     /// An empty charge for a buffer that HTTP's flow control may hold for long. Nobody waits for it to end.
     #[must_use]
     pub fn passive_charge(&self) -> BufferCharge {
-        BufferCharge::new(self.clone(), true)
+        BufferCharge::new(self, Account::Buffers, Holder::Passive)
     }
 
     /// An empty charge for what work needs beside its reply, such as values from the disk, to be grown with
     /// [`BufferCharge::grow_now`]. It never overdraws the pool, and so does not keep that reply from doing so.
     #[must_use]
     pub fn load_charge(&self) -> BufferCharge {
-        BufferCharge::of_loaded_values(self.clone())
+        BufferCharge::new(self, Account::Buffers, Holder::Work)
     }
 
     /// The size of the pool, in bytes. While the fuse is blown it shrinks with what is left, down to a quarter.
@@ -129,44 +105,30 @@ impl Buffers {
     /// Bytes that are charged. They may exceed [`Self::capacity`].
     #[must_use]
     pub fn used(&self) -> usize {
-        self.pool().used()
+        self.0.budget.pooled()
+    }
+
+    /// Bytes of one account.
+    #[must_use]
+    pub fn used_for(&self, account: Account) -> usize {
+        self.0.budget.used(account)
     }
 
     /// How many charges wait for room.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        let ledger = self.ledger();
-        ledger.small_line.len() + ledger.large_line.len() + self.pool().transit.waiting()
-    }
-
-    /// The bytes in subscribers' mailboxes, which the broker keeps up to date.
-    #[must_use]
-    pub fn mailboxes(&self) -> &Arc<AtomicUsize> {
-        &self.pool().mailboxes
+        self.ledger().lines().map(Line::len).sum()
     }
 
     /// True while the fuse is blown, or the node has just refused a charge. A client that has stalled then has to give way.
     #[must_use]
     pub fn lacks_room(&self) -> bool {
-        let refused = {
-            let ledger = self.ledger();
-            ledger.refused.max(ledger.small_refused)
-        };
-        refused.is_some_and(|at| at.elapsed() < SHORTAGE) || self.0.is_fuse_blown()
-    }
-
-    fn pool(&self) -> &Pool {
-        &self.0.buffers
+        let ledger = self.ledger();
+        is_recent(ledger.refused.max(ledger.small_refused)) || self.0.is_fuse_blown()
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.pool().ledger.lock()
-    }
-
-    /// True if the pool can hold `total` bytes, with what the state can spare.
-    fn holds(&self, total: usize) -> bool {
-        let beyond = total.saturating_sub(self.capacity());
-        beyond == 0 || beyond as u64 <= self.0.spare()
+        self.0.ledger.lock()
     }
 
     /// True if a charge may pass the pool by so many more bytes.

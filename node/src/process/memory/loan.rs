@@ -1,11 +1,11 @@
-//! Lends what the state and the buffers leave of their budgets to work that needs megabytes for a moment: the copies of a
-//! large log entry, and a script's heap.
+//! Lends what the state and the pool leave to work that needs megabytes for a moment: the copies of a large log entry, and a
+//! script's heap.
 //!
-//! Invariant: the node's count is the sum of the loans that exist.
+//! Invariant: all loans together stay below the fuse, unless there is only one.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 
-use super::{Buffers, Memory};
+use super::{Account, Buffers, Memory, Reservation};
 
 /// Why memory was not lent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,10 +19,9 @@ pub enum Shortage {
 /// Memory that nobody else can borrow until this is dropped.
 #[derive(Debug)]
 pub struct Loan {
-    memory: Arc<Memory>,
+    reservation: Reservation,
     /// What was resident when it began. Later readings would count its own bytes twice.
     resident: u64,
-    bytes: u64,
 }
 
 impl Memory {
@@ -30,67 +29,47 @@ impl Memory {
     ///
     /// # Errors
     /// If they do not fit.
-    pub fn borrow(self: &Arc<Self>, bytes: u64) -> Result<Loan, Shortage> {
-        let mut loan = self.buffers().loan();
+    pub fn borrow(self: &Arc<Self>, bytes: usize) -> Result<Loan, Shortage> {
+        let mut loan = Loan::new(self.buffers());
         loan.grow(bytes).map(|()| loan)
     }
 
-    /// The same for work that cannot be refused any more. If it does not fit, it gets its turn alone.
-    ///
-    /// # Errors
-    /// If it has to wait.
-    pub fn borrow_anyway(self: &Arc<Self>, bytes: u64) -> Result<Loan, Shortage> {
-        self.borrow(bytes).or_else(|shortage| {
-            let alone = self.lent.compare_exchange(0, bytes, Relaxed, Relaxed);
-            alone.map_err(|_| shortage)?;
-            let mut loan = self.buffers().loan();
-            loan.bytes = bytes;
-            Ok(loan)
-        })
-    }
-}
-
-impl Buffers {
-    /// An empty loan in the pool's node.
+    /// The same for work that cannot be refused any more. If it does not fit, it gets its turn alone. None if it has to wait.
     #[must_use]
-    pub fn loan(&self) -> Loan {
-        Loan {
-            memory: Arc::clone(&self.0),
-            resident: self.0.resident(),
-            bytes: 0,
-        }
+    pub fn borrow_anyway(self: &Arc<Self>, bytes: usize) -> Option<Loan> {
+        let mut loan = Loan::new(self.buffers());
+        (loan.grow(bytes).is_ok() || loan.reservation.grow_within(bytes, bytes)).then_some(loan)
     }
 }
 
 impl Loan {
+    /// An empty one, in the pool's node.
+    #[must_use]
+    pub fn new(buffers: Buffers) -> Self {
+        Self {
+            resident: buffers.0.resident(),
+            reservation: Reservation::new(buffers, Account::Loans, 0),
+        }
+    }
+
     /// Grows to at least this size.
     ///
     /// # Errors
-    /// If that does not fit into the budgets, or would blow the fuse.
-    pub fn grow(&mut self, bytes: u64) -> Result<(), Shortage> {
-        let (memory, more) = (&self.memory, bytes.saturating_sub(self.bytes));
-        if more == 0 {
+    /// If the state and the pool leave too little, or it would blow the fuse.
+    pub fn grow(&mut self, bytes: usize) -> Result<(), Shortage> {
+        if bytes <= self.reservation.bytes {
             return Ok(());
         }
-        let budgets = memory.budgets();
-        let free = memory.unused() + budgets.buffers;
-        let left = budgets.total.saturating_sub(self.resident);
-        if bytes > free.min(left) || self.resident > budgets.fuse {
+        let memory = &self.reservation.buffers.0;
+        let thresholds = memory.budgets();
+        let free = memory.unused() + thresholds.buffers;
+        let left = thresholds.total.saturating_sub(self.resident);
+        if bytes as u64 > free.min(left) || self.resident > thresholds.fuse {
             return Err(Shortage::Lasting);
         }
-        let most = free
-            .saturating_sub(memory.buffers().used() as u64)
-            .min(budgets.fuse - self.resident);
-        let add = |lent: u64| Some(lent + more).filter(|sum| *sum <= most);
-        let added = memory.lent.try_update(Relaxed, Relaxed, add);
-        added.map_err(|_| Shortage::Passing)?;
-        self.bytes = bytes;
-        Ok(())
-    }
-}
-
-impl Drop for Loan {
-    fn drop(&mut self) {
-        self.memory.lent.fetch_sub(self.bytes, Relaxed);
+        let most = free.saturating_sub(memory.budget.pooled() as u64);
+        let most = most.min(thresholds.fuse - self.resident);
+        let has_grown = self.reservation.grow_within(bytes, most as usize);
+        has_grown.then_some(()).ok_or(Shortage::Passing)
     }
 }

@@ -23,7 +23,7 @@ const PROMPT_LOOKS: u64 = 100;
 
 /// Looks after the allocator.
 #[derive(Default)]
-pub(super) struct Pages {
+pub struct Pages {
     looks: u64,
     /// Until this look, freed pages go back to the system at once.
     prompt_until: u64,
@@ -32,7 +32,7 @@ pub(super) struct Pages {
 
 impl Pages {
     /// To be called at each look.
-    pub(super) fn tend(&mut self, memory: &Memory) {
+    pub fn tend(&mut self, memory: &Memory) {
         let below_fuse = memory.budgets().fuse.saturating_sub(memory.resident());
         lockstep_allocator::purge_promptly(self.must_purge(below_fuse));
         if self.looks.is_multiple_of(COLLECTION_LOOKS) {

@@ -4,14 +4,11 @@
 //! is smaller than what is left of that. So it takes at most half, which leaves room for what clients need at their peaks.
 //! All shares together would not fit beside a full state, so they shrink while the fuse is blown.
 //!
-//! Invariants: a kind's count is the sum of its permits. What fits into an [`Allowance`] is never refused.
+//! Invariant: what fits into an [`Allowance`] is never refused.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
+use std::sync::Arc;
 
-use super::{Budgets, Buffers, BuffersFull, Memory};
+use super::{Account, Budgets, Buffers, BuffersFull, Memory, Reservation};
 
 /// Most permits of an [`Allowance`] while the fuse is blown.
 const FUSED_PERMITS: usize = 16;
@@ -54,7 +51,7 @@ pub enum PermitKind {
 }
 
 /// Each kind in its order, with its name and its share: in percent of the limit, but at least so many MiB.
-const KINDS: [(PermitKind, &str, u64, u64); PermitKind::PeersClients as usize + 1] = [
+const KINDS: [(PermitKind, &str, u64, u64); PermitKind::COUNT] = [
     (PermitKind::GrpcConnections, "grpc_connections", 2, 0),
     (PermitKind::RedisConnections, "redis_connections", 2, 0),
     (PermitKind::SqsConnections, "sqs_connections", 2, 0),
@@ -75,35 +72,41 @@ const KINDS: [(PermitKind, &str, u64, u64); PermitKind::PeersClients as usize + 
     (PermitKind::PeersClients, "peers_clients", 5, 0),
 ];
 
-/// Of one node: the bytes of each kind.
-#[derive(Debug, Default)]
-pub(super) struct Permits([AtomicUsize; KINDS.len()]);
+impl PermitKind {
+    pub(super) const COUNT: usize = Self::PeersClients as usize + 1;
 
-#[expect(
-    clippy::indexing_slicing,
-    reason = "both arrays have a row for each kind"
-)]
-impl Permits {
-    /// Bytes that count against the state's budget.
-    pub(super) fn excess(&self, budgets: &Budgets) -> u64 {
-        let excess = KINDS.iter().map(|row| self.excess_of(row.0, 0, budgets));
-        excess.sum()
+    /// The part of so many bytes that is beyond its share.
+    #[expect(clippy::indexing_slicing, reason = "each kind has a row")]
+    fn excess(self, bytes: usize, thresholds: &Budgets) -> u64 {
+        let (_, _, percent, least_mib) = KINDS[self as usize];
+        (bytes as u64).saturating_sub(thresholds.share(percent).max(least_mib << 20))
+    }
+}
+
+impl Memory {
+    /// The name of each kind, and the bytes of its permits.
+    pub fn permits(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        let held = |kind| self.budget.used(Account::Clients(kind));
+        KINDS.iter().map(move |row| (row.1, held(row.0)))
     }
 
-    /// Of all kinds.
-    pub(super) fn total(&self) -> u64 {
-        self.0.iter().map(|held| held.load(Relaxed) as u64).sum()
+    /// What all kinds hold beyond their shares.
+    pub(super) fn excess_of_permits(&self) -> u64 {
+        let thresholds = self.budgets();
+        let rows = KINDS.iter().zip(self.permits());
+        rows.map(|(row, (_, held))| row.0.excess(held, &thresholds))
+            .sum()
     }
 
-    /// What a kind would hold beyond its share with so many more bytes.
-    fn excess_of(&self, kind: PermitKind, more: usize, budgets: &Budgets) -> u64 {
-        let (_, _, percent, least_mib) = KINDS[kind as usize];
-        let held = self.held(kind).load(Relaxed).saturating_add(more);
-        (held as u64).saturating_sub(budgets.share(percent).max(least_mib << 20))
-    }
-
-    const fn held(&self, kind: PermitKind) -> &AtomicUsize {
-        &self.0[kind as usize]
+    /// True if the permits of a kind may have so many bytes together.
+    fn admits_permits(&self, kind: PermitKind, bytes: usize) -> bool {
+        let thresholds = self.budgets();
+        // However little is left, an administrator must be able to connect.
+        let most = self.left_after_fuse();
+        let most = most.map(|left| (left / 4).max(thresholds.share(1)));
+        let excess = kind.excess(bytes, &thresholds);
+        most.is_none_or(|most| bytes as u64 <= most)
+            && (excess == 0 || excess < self.headroom().hard)
     }
 }
 
@@ -138,9 +141,8 @@ impl Allowance {
 /// Bytes that a client may make the node hold, until this is dropped.
 #[derive(Debug)]
 pub struct Permit {
-    memory: Arc<Memory>,
+    reservation: Reservation,
     kind: PermitKind,
-    bytes: usize,
     allowance: Option<Arc<()>>,
 }
 
@@ -175,20 +177,11 @@ impl Buffers {
     /// See [`Permit::resize_anyway`].
     #[must_use]
     pub fn permit_anyway(&self, kind: PermitKind, bytes: usize) -> Permit {
-        let mut permit = Permit {
-            memory: Arc::clone(&self.0),
+        Permit {
+            reservation: Reservation::new(self.clone(), Account::Clients(kind), bytes),
             kind,
-            bytes: 0,
             allowance: None,
-        };
-        permit.resize_anyway(bytes);
-        permit
-    }
-
-    /// The name of each kind, and the bytes of its permits.
-    pub fn permits(&self) -> impl Iterator<Item = (&'static str, usize)> {
-        let held = |kind| self.0.permits.held(kind).load(Relaxed);
-        KINDS.iter().map(move |row| (row.1, held(row.0)))
+        }
     }
 }
 
@@ -196,7 +189,7 @@ impl Permit {
     /// Its size.
     #[must_use]
     pub const fn bytes(&self) -> usize {
-        self.bytes
+        self.reservation.bytes
     }
 
     /// Changes the size. To be called before the memory is allocated.
@@ -205,7 +198,7 @@ impl Permit {
     /// If it would grow although its kind has its own share, and is too large for what the state leaves; or if the fuse
     /// is blown, and its kind is too large for the memory that is left.
     pub fn resize(&mut self, bytes: usize) -> Result<(), BuffersFull> {
-        if bytes > self.bytes && !self.has_room_for(bytes - self.bytes) {
+        if bytes > self.bytes() && !self.may_have(bytes) {
             return Err(BuffersFull);
         }
         self.resize_anyway(bytes);
@@ -214,35 +207,21 @@ impl Permit {
 
     /// Changes the size whether or not there is room: for what cannot be refused, and is bounded in another way.
     pub fn resize_anyway(&mut self, bytes: usize) {
-        let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
-        if change != 0 {
-            let held = self.memory.permits.held(self.kind);
-            held.fetch_add(change, Relaxed);
-        }
+        self.reservation.set(bytes);
     }
 
     /// True if its kind holds more than it may.
     #[must_use]
     pub fn is_overdrawn(&self) -> bool {
-        !self.has_room_for(0)
+        !self.may_have(self.bytes())
     }
 
-    fn has_room_for(&self, more: usize) -> bool {
-        let memory = &self.memory;
-        let excess = memory.permits.excess_of(self.kind, more, &memory.budgets());
-        let held = memory.permits.held(self.kind).load(Relaxed);
-        // However little is left, an administrator must be able to connect.
-        let most = memory
-            .left_after_fuse()
-            .map(|left| (left / 4).max(memory.budgets().share(1)));
-        let is_within_fuse = most.is_none_or(|most| held.saturating_add(more) as u64 <= most);
-        is_within_fuse && (excess == 0 || excess < memory.headroom().hard)
-    }
-}
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        self.resize_anyway(0);
+    /// True if its kind would have room for it at this size.
+    #[must_use]
+    pub fn may_have(&self, bytes: usize) -> bool {
+        let memory = &self.reservation.buffers.0;
+        let others = memory.budget.used(self.reservation.account) - self.bytes();
+        memory.admits_permits(self.kind, others.saturating_add(bytes))
     }
 }
 
@@ -260,11 +239,11 @@ mod tests {
         for (nth, (kind, name, percent, least_mib)) in KINDS.into_iter().enumerate() {
             assert_eq!(kind as usize, nth);
             permits.extend(from_fn(|| memory.buffers().permit(kind, BYTES).ok()));
-            let held = memory.buffers().permits().nth(nth);
+            let held = memory.permits().nth(nth);
             assert_eq!(held, Some((name, (percent.max(least_mib) as usize) << 20)));
         }
         drop(permits);
-        assert!(memory.buffers().permits().all(|(_, bytes)| bytes == 0));
+        assert!(memory.permits().all(|(_, bytes)| bytes == 0));
     }
 
     #[test]

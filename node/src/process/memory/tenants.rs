@@ -7,10 +7,10 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use lockstep_model::{ShardId, name::Name, queue::id::QueueId};
-use parking_lot::{Mutex, RwLock};
+use lockstep_model::{ShardId, name::Name};
+use parking_lot::Mutex;
 
-use super::{Memory, MemoryUser, NamedUser, ShardSizes, Users};
+use super::{Memory, MemoryUser, ShardSizes, Users, users::listed};
 
 /// How much a tenant over its quota may still add by draining: scripts that take jobs, new TTLs, and dead letters.
 const RESERVE_BYTES: u64 = 32 << 20;
@@ -81,10 +81,6 @@ pub(super) struct Tenants {
     /// True if every caller may see every name.
     are_names_public: AtomicBool,
     learned: Mutex<Learned>,
-    /// As of the last measurement.
-    uses: RwLock<BTreeMap<Name, QuotaUse>>,
-    /// What tenants with a quota took in each local replica then.
-    local: Mutex<BTreeMap<ShardId, TenantBytes>>,
 }
 
 /// The inputs of the next measurement that come from other shards.
@@ -100,50 +96,47 @@ struct Learned {
 impl Memory {
     /// Measures the users of these replicas, and the use of each quota. `is_short`: a shard's voters lack memory.
     /// `name_of` is asked about new users.
-    #[must_use]
     pub fn tally(
         &self,
         shards: &BTreeMap<ShardId, ShardSizes>,
         is_short: bool,
         name_of: impl Fn(MemoryUser) -> Option<Name>,
-    ) -> Users {
+    ) {
         let fetched = std::mem::take(&mut self.tenants.learned.lock().names);
-        let users = {
-            let before = self.users.read();
-            let mut users = Users::new(shards.values(), |user| {
-                let known = before.names.get(&user).or_else(|| fetched.get(&user));
-                known.cloned().or_else(|| name_of(user))
-            });
-            if is_short {
-                users.count_growth(&before);
-            }
-            users
-        };
-        let mut learned = self.tenants.learned.lock();
-        learned
-            .remote
-            .retain(|shard, _| !shards.contains_key(shard));
-        let of_shard = |sizes: &ShardSizes| bytes_with_quota(sizes, &users, &learned.quotas);
-        let local = shards.iter().map(|(id, sizes)| (*id, of_shard(sizes)));
-        let local: BTreeMap<_, _> = local.collect();
-        let mut sums = BTreeMap::<&str, u64>::new();
-        for (tenant, bytes) in local.values().chain(learned.remote.values()).flatten() {
-            let sum = sums.entry(tenant.as_str()).or_default();
-            *sum = sum.saturating_add(*bytes);
+        let mut users = Users::new(shards.values(), |user| {
+            let known = self.users().names.get(&user).cloned();
+            known
+                .or_else(|| fetched.get(&user).cloned())
+                .or_else(|| name_of(user))
+        });
+        if is_short {
+            users.count_growth(&self.users());
         }
-        let uses: BTreeMap<_, _> = {
-            let before = self.tenants.uses.read();
-            let uses = learned.quotas.iter().map(|(tenant, quota)| {
-                let used = sums.get(tenant.as_str()).copied().unwrap_or(0);
-                let locks = users.locks_of(tenant.as_str());
-                let now = QuotaUse::new(tenant.clone(), *quota, used, locks, before.get(tenant));
-                (tenant.clone(), now)
-            });
-            uses.collect()
-        };
-        *self.tenants.uses.write() = uses;
-        *self.tenants.local.lock() = local;
-        users
+        let Learned { quotas, remote, .. } = &mut *self.tenants.learned.lock();
+        remote.retain(|shard, _| !shards.contains_key(shard));
+        for (id, sizes) in shards {
+            let bytes = bytes_with_quota(sizes, &users, quotas);
+            users.by_shard.insert(*id, bytes);
+        }
+        for (tenant, quota) in quotas {
+            let (name, all) = (
+                tenant.as_str(),
+                users.by_shard.values().chain(remote.values()),
+            );
+            let used = all
+                .filter_map(|it| it.get(name).copied())
+                .fold(0, u64::saturating_add);
+            let locks = users.locks_of(name);
+            let now = QuotaUse::new(
+                tenant.clone(),
+                *quota,
+                used,
+                locks,
+                self.users().quotas.get(name),
+            );
+            users.quotas.insert(tenant.clone(), now);
+        }
+        *self.users.write() = users;
     }
 
     /// True if any tenant has a quota.
@@ -152,56 +145,11 @@ impl Memory {
         self.tenants.has_quotas.load(Ordering::Relaxed)
     }
 
-    /// The quota that a user counts against. A caller that knows the `tenant` passes it, because a new user is not
-    /// measured yet.
+    /// As [`Users::quota_of`]. It takes no lock while there are no quotas.
     #[must_use]
     pub fn quota_of(&self, user: MemoryUser, tenant: Option<&str>) -> Option<QuotaUse> {
-        if !self.has_quotas() {
-            return None;
-        }
-        if let Some(tenant) = tenant {
-            return self.tenant_quota(tenant);
-        }
-        let users = self.users.read();
-        self.tenant_quota(users.tenant_of(user)?)
-    }
-
-    /// A tenant's quota; none if it has none, or that is not measured yet.
-    #[must_use]
-    pub fn tenant_quota(&self, tenant: &str) -> Option<QuotaUse> {
-        self.tenants.uses.read().get(tenant).cloned()
-    }
-
-    /// All quotas that are measured, by tenant.
-    #[must_use]
-    pub fn quotas(&self) -> Vec<QuotaUse> {
-        self.tenants.uses.read().values().cloned().collect()
-    }
-
-    /// The queues of tenants that have used up their quota and its reserve.
-    #[must_use]
-    pub fn queues_without_reserve(&self) -> Vec<QueueId> {
-        let mut spent = self.quotas();
-        spent.retain(|quota| !quota.has_reserve(0));
-        if spent.is_empty() {
-            return Vec::new();
-        }
-        let users = self.users.read();
-        let queues = users.names.keys().filter_map(|&user| {
-            let MemoryUser::Queue(queue) = user else {
-                return None;
-            };
-            let tenant = users.tenant_of(user)?;
-            let is_spent = spent.iter().any(|quota| quota.tenant.as_str() == tenant);
-            is_spent.then_some(queue)
-        });
-        queues.collect()
-    }
-
-    /// What tenants with a quota take in a local replica; none if it was not measured.
-    #[must_use]
-    pub fn tenant_bytes(&self, shard: ShardId) -> Option<TenantBytes> {
-        self.tenants.local.lock().get(&shard).cloned()
+        let users = self.has_quotas().then(|| self.users())?;
+        users.quota_of(user, tenant).cloned()
     }
 
     /// Up to `most` queues and namespaces whose names this node lacks.
@@ -229,12 +177,12 @@ impl Memory {
         learned.quotas = quotas;
         if !has_quotas {
             learned.remote.clear();
-            self.tenants.uses.write().clear();
+            self.users.write().quotas.clear();
         }
         self.tenants.has_quotas.store(has_quotas, Ordering::Relaxed);
     }
 
-    /// Takes in the [`Self::tenant_bytes`] of another node.
+    /// Takes in what another node has [measured](Users::by_shard).
     pub fn learn_tenant_bytes(&self, shard: ShardId, bytes: TenantBytes) {
         self.tenants.learned.lock().remote.insert(shard, bytes);
     }
@@ -256,15 +204,6 @@ impl Memory {
     }
 }
 
-/// A sentence that follows another one; nothing if there are no users.
-pub(super) fn listed(beginning: &str, users: &[NamedUser]) -> String {
-    if users.is_empty() {
-        return String::new();
-    }
-    let names: Vec<_> = users.iter().map(NamedUser::to_string).collect();
-    format!(". {beginning} {}", names.join(", "))
-}
-
 fn bytes_with_quota(
     sizes: &ShardSizes,
     users: &Users,
@@ -275,7 +214,7 @@ fn bytes_with_quota(
         return sums;
     }
     let data = sizes.memory.iter().filter(|(_, bytes)| *bytes > 0);
-    let data = data.filter_map(|(user, bytes)| Some((users.tenant_of(*user)?, *bytes)));
+    let data = data.filter_map(|(user, bytes)| Some((users.tenant_of(*user, None)?, *bytes)));
     let locks = sizes.tenant_locks.iter();
     let locks = locks.map(|(tenant, bytes)| (tenant.as_str(), *bytes));
     for (tenant, bytes) in data.chain(locks) {

@@ -27,8 +27,7 @@ impl Memory {
             ..ShardSizes::default()
         };
         let is_short = self.headroom().is_short();
-        let users = self.tally(&BTreeMap::from([(ShardId(1), sizes)]), is_short, |_| None);
-        *self.users.write() = users;
+        self.tally(&BTreeMap::from([(ShardId(1), sizes)]), is_short, |_| None);
     }
 }
 
@@ -101,14 +100,14 @@ fn a_claim_counts_until_a_measurement_has_seen_its_write() {
     let memory = Memory::using(25);
     let mut claim = memory.claim();
     claim.add(7);
-    memory.claims.settle(|has_ended| {
+    memory.budget.settle_writes(|has_ended| {
         drop(claim);
         !has_ended
     });
     assert_eq!(memory.counted(), 7, "it was applied during the measurement");
-    memory.claims.settle(|_| false);
+    memory.budget.settle_writes(|_| false);
     assert_eq!(memory.counted(), 7, "its shard was busy");
-    memory.claims.settle(|has_ended| {
+    memory.budget.settle_writes(|has_ended| {
         memory.state.store(5, Relaxed);
         has_ended
     });
@@ -131,21 +130,21 @@ fn copies_give_way_to_the_state_and_to_the_fuse() {
 fn loans_share_what_the_state_and_the_buffers_leave() {
     // 16.25 MiB of the state's budget, and 12 of the buffers'. The fuse leaves 20.
     let memory = Memory::using(65);
-    let refusal = |mib: u64| memory.borrow(mib * MIB).err();
+    let refusal = |mib: usize| memory.borrow(mib << 20).err();
     assert_eq!(
         [29, 21, 19].map(refusal),
         [Some(Shortage::Lasting), Some(Shortage::Passing), None]
     );
-    let first = memory.borrow(10 * MIB).unwrap();
+    let first = memory.borrow(10 << 20).unwrap();
     assert_eq!([11, 10].map(refusal), [Some(Shortage::Passing), None]);
-    assert!(memory.borrow_anyway(40 * MIB).is_err());
+    assert!(memory.borrow_anyway(40 << 20).is_none());
     drop(first);
-    let alone = memory.borrow_anyway(40 * MIB).unwrap();
+    let alone = memory.borrow_anyway(40 << 20).unwrap();
     assert_eq!(refusal(1), Some(Shortage::Passing));
     drop(alone);
     let blown = Memory::using(25);
     blown.learn_resident(86 * MIB, true);
-    assert_eq!(blown.borrow(MIB).err(), Some(Shortage::Lasting));
+    assert_eq!(blown.borrow(1 << 20).err(), Some(Shortage::Lasting));
     let _charge = memory.buffers().in_transit(20 << 20);
     assert_eq!([9, 8].map(refusal), [Some(Shortage::Passing), None]);
 }

@@ -5,7 +5,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt};
 
-use lockstep_model::{cache::id::NamespaceId, name::Name, queue::id::QueueId, tenant};
+use lockstep_model::{ShardId, cache::id::NamespaceId, name::Name, queue::id::QueueId, tenant};
+
+use super::{QuotaUse, TenantBytes};
 
 /// How many users are named in refusals, the status and the metrics.
 const NAMED: usize = 3;
@@ -61,6 +63,15 @@ impl fmt::Display for NamedUser {
     }
 }
 
+/// A sentence that follows another one; nothing if there are no users.
+pub(super) fn listed(beginning: &str, users: &[NamedUser]) -> String {
+    if users.is_empty() {
+        return String::new();
+    }
+    let names: Vec<_> = users.iter().map(NamedUser::to_string).collect();
+    format!(". {beginning} {}", names.join(", "))
+}
+
 /// What one replica holds. A user may come more than once in a list.
 #[derive(Clone, Debug, Default)]
 pub struct ShardSizes {
@@ -69,7 +80,7 @@ pub struct ShardSizes {
     /// Bytes of keys, values and bodies by user.
     pub disk: Vec<(MemoryUser, u64)>,
     /// The tenants' parts of [`MemoryUser::Locks`].
-    pub tenant_locks: BTreeMap<String, u64>,
+    pub tenant_locks: TenantBytes,
 }
 
 /// What a tenant takes on this node, in bytes.
@@ -128,11 +139,15 @@ impl Sizes {
     }
 }
 
-/// See the module.
-#[derive(Clone, Debug, Default)]
+/// One measurement: see the module.
+#[derive(Debug, Default)]
 pub struct Users {
     /// A few users of memory, the largest first.
     pub largest: Vec<NamedUser>,
+    /// The use of each tenant's quota.
+    pub quotas: BTreeMap<Name, QuotaUse>,
+    /// What those tenants take in each replica of this node.
+    pub by_shard: BTreeMap<ShardId, TenantBytes>,
     /// Of the queues and namespaces, as far as they are known.
     pub(super) names: BTreeMap<MemoryUser, Name>,
     memory: Sizes,
@@ -185,6 +200,14 @@ impl Users {
         self.memory.users.keys().copied()
     }
 
+    /// The queues among them.
+    pub fn queues(&self) -> impl Iterator<Item = QueueId> {
+        self.all().filter_map(|user| match user {
+            MemoryUser::Queue(queue) => Some(queue),
+            MemoryUser::Locks | MemoryUser::Namespace(_) => None,
+        })
+    }
+
     /// Bytes of memory that a user takes itself.
     #[must_use]
     pub fn size(&self, user: MemoryUser) -> u64 {
@@ -198,11 +221,10 @@ impl Users {
         least.map_or(0, |least| self.size(user).saturating_sub(*least))
     }
 
-    /// The size in memory by which a user is refused or not. A caller that knows the `tenant` passes it: a new queue or
-    /// namespace is not measured yet, and locks are judged by the tenant that asks.
+    /// The size in memory by which a user is refused or not.
     #[must_use]
     pub fn judged_memory(&self, user: MemoryUser, tenant: Option<&str>) -> u64 {
-        let tenant = tenant.or_else(|| self.tenant_of(user));
+        let tenant = self.tenant_of(user, tenant);
         let locks = self.memory.of_tenant(tenant).locks;
         match user {
             MemoryUser::Locks if self.is_separate(locks) => locks,
@@ -216,9 +238,9 @@ impl Users {
     pub fn judged_disk(&self, user: MemoryUser, tenant: Option<&str>) -> u64 {
         match user {
             MemoryUser::Locks => 0,
-            MemoryUser::Queue(_) | MemoryUser::Namespace(_) => self
-                .disk
-                .judged(user, tenant.or_else(|| self.tenant_of(user))),
+            MemoryUser::Queue(_) | MemoryUser::Namespace(_) => {
+                self.disk.judged(user, self.tenant_of(user, tenant))
+            }
         }
     }
 
@@ -226,9 +248,31 @@ impl Users {
         locks > 0 && locks >= self.size(MemoryUser::Locks) / SEPARATE_LOCKS_PARTS
     }
 
-    /// The tenant of a queue or namespace whose name is known.
-    pub(super) fn tenant_of(&self, user: MemoryUser) -> Option<&str> {
-        tenant::of_name(self.names.get(&user)?.as_str())
+    /// The tenant of a user. A caller that has it `known` passes it: a new queue or namespace is not measured yet, and
+    /// locks belong to the tenant that asks.
+    pub(super) fn tenant_of<'a>(
+        &'a self,
+        user: MemoryUser,
+        known: Option<&'a str>,
+    ) -> Option<&'a str> {
+        known.or_else(|| tenant::of_name(self.names.get(&user)?.as_str()))
+    }
+
+    /// The quota that a user counts against.
+    #[must_use]
+    pub fn quota_of(&self, user: MemoryUser, tenant: Option<&str>) -> Option<&QuotaUse> {
+        self.quotas.get(self.tenant_of(user, tenant)?)
+    }
+
+    /// The queues of tenants that have used up their quota and its reserve.
+    pub fn queues_without_reserve(&self) -> impl Iterator<Item = QueueId> {
+        let is_spent = |quota: &QuotaUse| !quota.has_reserve(0);
+        let queues = self.quotas.values().any(is_spent).then(|| self.queues());
+        let queues = queues.into_iter().flatten();
+        queues.filter(move |it| {
+            self.quota_of(MemoryUser::Queue(*it), None)
+                .is_some_and(is_spent)
+        })
     }
 
     /// Bytes of a tenant's locks and sessions.
@@ -238,7 +282,7 @@ impl Users {
 
     /// The user itself and its tenant, as far as they are large. Whoever adds to them knows these names.
     pub(super) fn name_own(&self, user: MemoryUser, tenant: Option<&str>) -> Vec<NamedUser> {
-        let tenant = tenant.or_else(|| self.tenant_of(user));
+        let tenant = self.tenant_of(user, tenant);
         let tenant = tenant.and_then(|name| self.name_tenant(name));
         self.name_user(user).into_iter().chain(tenant).collect()
     }

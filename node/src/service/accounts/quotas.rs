@@ -66,12 +66,12 @@ impl AuthServer {
         };
         let memory = self.entry.memory();
         let quotas = quotas.0.into_iter().map(|(tenant, quota)| {
-            let measured = memory.tenant_quota(tenant.as_str());
+            let used = memory.users().quotas.get(tenant.as_str()).map(|it| it.used);
             pb::Quota {
                 tenant: tenant.to_string(),
                 memory_bytes: quota.memory_bytes,
                 manager: quota.manager,
-                used_memory_bytes: measured.map(|it| it.used),
+                used_memory_bytes: used,
             }
         });
         Ok(pb::ListQuotasResponse {

@@ -6,7 +6,7 @@ use std::{
     collections::VecDeque,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -15,7 +15,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{Scope, Topic};
-use crate::telemetry::metrics;
+use crate::{
+    process::memory::{Account, Buffers, Reservation},
+    telemetry::metrics,
+};
 
 /// What may wait for one subscriber: Redis's default too.
 const MAX_BYTES: usize = 32 << 20;
@@ -31,43 +34,21 @@ pub enum Closed {
     Revoked,
 }
 
-/// Bytes that count among those of the node's mailboxes until it is dropped.
-struct Counted {
-    bytes: usize,
-    node_bytes: Arc<AtomicUsize>,
-}
-
-impl Counted {
-    fn new(bytes: usize, node_bytes: &Arc<AtomicUsize>) -> Self {
-        node_bytes.fetch_add(bytes, Relaxed);
-        Self {
-            bytes,
-            node_bytes: Arc::clone(node_bytes),
-        }
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.node_bytes.fetch_sub(self.bytes, Relaxed);
-    }
-}
-
 /// A message, which all its deliveries share.
 pub struct Content {
     /// Where it was published.
     pub channel: Bytes,
     /// What was published.
     pub payload: Bytes,
-    counted: Counted,
+    reservation: Reservation,
 }
 
 impl Content {
-    /// It counts in `node_bytes` until the last subscriber has taken it.
-    pub(super) fn new(channel: &Bytes, payload: &[u8], node_bytes: &Arc<AtomicUsize>) -> Arc<Self> {
+    /// It counts among the pool's mailboxes until the last subscriber has taken it.
+    pub(super) fn new(channel: &Bytes, payload: &[u8], buffers: &Buffers) -> Arc<Self> {
         let bytes = size_of::<Self>() + channel.len() + payload.len();
         Arc::new(Self {
-            counted: Counted::new(bytes, node_bytes),
+            reservation: Reservation::new(buffers.clone(), Account::Mailboxes, bytes),
             channel: channel.clone(),
             // A copy, or a small message would keep a peer's whole request in memory.
             payload: Bytes::copy_from_slice(payload),
@@ -81,21 +62,26 @@ pub struct Delivery {
     pub topic: Topic,
     /// What they get.
     pub content: Arc<Content>,
-    _counted: Counted,
+    _reservation: Reservation,
 }
 
 impl Delivery {
-    pub(super) fn new(topic: &Topic, content: &Arc<Content>, subscribers: usize) -> Self {
+    pub(super) fn new(
+        topic: &Topic,
+        content: &Arc<Content>,
+        subscribers: usize,
+        buffers: &Buffers,
+    ) -> Self {
         let bytes = size_of::<Self>() + subscribers * size_of::<Arc<Self>>();
         Self {
             topic: topic.clone(),
             content: Arc::clone(content),
-            _counted: Counted::new(bytes, &content.counted.node_bytes),
+            _reservation: Reservation::new(buffers.clone(), Account::Mailboxes, bytes),
         }
     }
 
     fn bytes(&self) -> usize {
-        self.topic.name.len() + self.content.counted.bytes
+        self.topic.name.len() + self.content.reservation.bytes()
     }
 }
 

@@ -5,7 +5,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     time::Instant,
 };
 
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     process::{
         blocking::block_in_place_if,
-        memory::{Buffers, Permit, PermitKind},
+        memory::{Account, Buffers, Permit, PermitKind},
     },
     telemetry::metrics,
 };
@@ -338,7 +338,7 @@ impl Subscriptions {
                 name: name.clone(),
             })
         });
-        let (waiting, mut content) = (self.buffers.mailboxes(), None);
+        let mut content = None;
         for (topic, all) in self
             .topics
             .get_key_value(&channel)
@@ -346,12 +346,9 @@ impl Subscriptions {
             .chain(patterns)
         {
             let mut share = || {
-                let copy = || Content::new(&channel.name, &message.payload, waiting);
-                Arc::new(Delivery::new(
-                    topic,
-                    content.get_or_insert_with(copy),
-                    all.len(),
-                ))
+                let copy = || Content::new(&channel.name, &message.payload, &self.buffers);
+                let content = content.get_or_insert_with(copy);
+                Arc::new(Delivery::new(topic, content, all.len(), &self.buffers))
             };
             let mut delivery = None;
             for Subscription { mailbox, since } in all {
@@ -371,9 +368,14 @@ impl Subscriptions {
     /// Hands one copy of a notice to its recipients on this node, and returns the others.
     pub(super) fn deliver_notice(&self, notice: &Notice) -> Vec<u64> {
         self.close_slowest();
-        let content = Content::new(&Bytes::new(), &notice.payload, self.buffers.mailboxes());
+        let content = Content::new(&Bytes::new(), &notice.payload, &self.buffers);
         let topic = Topic::new(Kind::Tracking, b"");
-        let delivery = Arc::new(Delivery::new(&topic, &content, notice.to.len()));
+        let delivery = Arc::new(Delivery::new(
+            &topic,
+            &content,
+            notice.to.len(),
+            &self.buffers,
+        ));
         let mut elsewhere = Vec::new();
         for &client in &notice.to {
             let all = self.topics.get(&Topic::of_client(client));
@@ -402,14 +404,15 @@ impl Subscriptions {
     /// Keeps the mailboxes within half of the pool. It frees a quarter of that, because finding the slowest takes a pass
     /// over all.
     fn close_slowest(&self) {
-        let (waiting, most) = (self.buffers.mailboxes(), self.buffers.capacity() / 2);
-        if waiting.load(Relaxed) <= most {
+        let waiting = || self.buffers.used_for(Account::Mailboxes);
+        let most = self.buffers.capacity() / 2;
+        if waiting() <= most {
             return;
         }
         let mut all: Vec<&Subscription> = self.topics.values().flatten().collect();
         all.sort_by_cached_key(|it| Reverse(it.mailbox.bytes()));
         all.into_iter()
-            .take_while(|_| waiting.load(Relaxed) > most / 4 * 3)
+            .take_while(|_| waiting() > most / 4 * 3)
             .filter(|it| it.mailbox.bytes() > 0)
             .for_each(|it| it.mailbox.close(Closed::Slow));
     }

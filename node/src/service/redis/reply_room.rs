@@ -3,7 +3,7 @@
 //! Invariant: once it has refused, it refuses everything, so a script cannot catch the error and go on.
 
 use super::reply::{Cause, Error, MAX_REPLY_BYTES};
-use crate::process::memory::BufferCharge;
+use crate::process::memory::{BufferCharge, Priority};
 
 /// Replies of up to this size are charged only if the socket does not take them at once.
 pub(crate) const UNCHARGED_BYTES: usize = 128 << 10;
@@ -88,11 +88,11 @@ impl<'a> ReplyRoom<'a> {
         self.has_refused |= self.limit.is_some_and(|limit| bytes > limit);
         if let Some(charge) = self.charge.as_mut().filter(|_| bytes > UNCHARGED_BYTES) {
             let wanted = self.base + bytes.next_multiple_of(STEP_BYTES);
-            self.has_refused = self.has_refused
-                || match self.can_queue {
-                    true => charge.try_grow(wanted).is_err(),
-                    false => charge.grow_now(wanted).is_err(),
-                };
+            let priority = match self.can_queue {
+                true => Priority::Queued,
+                false => Priority::Urgent,
+            };
+            self.has_refused = self.has_refused || charge.grow(priority, wanted).is_err();
         }
         match self.has_refused {
             true => Err(NO_ROOM),

@@ -110,7 +110,7 @@ impl Memory {
             }
             self.quotas.clear();
             self.quotas_used.clear();
-            for quota in node.memory.quotas() {
+            for quota in node.memory.users().quotas.values() {
                 let labels = [("tenant", quota.tenant.to_string())];
                 self.quotas.get_or_create(&labels).set(quota.quota);
                 self.quotas_used.get_or_create(&labels).set(quota.used);
@@ -119,7 +119,7 @@ impl Memory {
             self.buffers_used.set(buffers.used() as u64);
             self.buffers_capacity.set(buffers.capacity() as u64);
             self.buffers_waiting.set(buffers.waiting() as u64);
-            for (kind, bytes) in buffers.permits() {
+            for (kind, bytes) in node.memory.permits() {
                 self.permits
                     .get_or_create(&[("kind", kind)])
                     .set(bytes as u64);

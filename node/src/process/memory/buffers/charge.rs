@@ -3,16 +3,18 @@
 //! Invariant: the ledger shows exactly the charges that exist. A wait that is cancelled leaves its line.
 
 use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
+    ops::{AddAssign, SubAssign},
+    sync::Arc,
     time::Duration,
 };
 
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{Buffers, BuffersFull, Ledger, SHORTAGE, SMALL_BYTES};
+use super::{Buffers, BuffersFull, Ledger, Line, SMALL_BYTES, is_recent};
+use crate::process::memory::{Account, Reservation};
 
 /// How often a wait checks what wakes nobody: the limit, the memory in use, and the mailboxes.
 const RECHECK: Duration = Duration::from_millis(100);
@@ -23,15 +25,33 @@ const MIN_BYTES_PER_SECOND: usize = 1 << 20;
 /// The longest time by which smaller charges may overtake a large one.
 const MAX_HANDICAP: Duration = Duration::from_secs(10);
 
+/// Who holds a charge: see the constructors of [`Buffers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Holder {
+    Client,
+    Passive,
+    Work,
+}
+
+/// The more harm a refusal does, the further a charge may fill the pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// A request, which can wait. It overtakes nobody, and a large one leaves a quarter of the pool.
+    Queued,
+    /// Messages on their way through the node. They leave a quarter of the pool, but may borrow [spare](super::Memory::spare) memory.
+    Transit,
+    /// Work that cannot wait, but can be repeated. It may take the whole pool, and spare memory.
+    Urgent,
+    /// A buffer that exists already. A refusal loses an answer or ends a stream, so it may take all that the state leaves.
+    Allocated,
+}
+
 /// Bytes of the pool, until it is dropped.
 #[derive(Debug)]
 pub struct BufferCharge {
-    buffers: Buffers,
-    bytes: usize,
-    is_passive: bool,
+    reservation: Reservation,
+    holder: Holder,
     is_waiting: bool,
-    /// Above this size it is among the large charges that take turns at overdrawing the pool.
-    counted_above: usize,
     /// See [`Self::hold_up_others`].
     holds_up_others: bool,
     /// The size of the last attempt that failed.
@@ -47,14 +67,33 @@ fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / MIN_BYTES_PER_SECOND as f64)
 }
 
+impl Ledger {
+    fn line(&mut self, priority: Priority, bytes: usize) -> &mut Line {
+        match (priority == Priority::Transit, bytes <= SMALL_BYTES) {
+            (true, _) => &mut self.transit_line,
+            (false, true) => &mut self.small_line,
+            (false, false) => &mut self.large_line,
+        }
+    }
+
+    /// Adds a charge to the total that it belongs to, or subtracts it.
+    fn count(&mut self, charge: &BufferCharge, change: impl Fn(&mut usize, usize)) {
+        let is_running = usize::from(!charge.is_waiting);
+        match (charge.holder, charge.bytes() <= SMALL_BYTES) {
+            (Holder::Client | Holder::Work, true) => change(&mut self.small_bytes, charge.bytes()),
+            (Holder::Client, false) => change(&mut self.running, is_running),
+            (Holder::Passive, false) => change(&mut self.passive, is_running),
+            (Holder::Passive, true) | (Holder::Work, false) => {}
+        }
+    }
+}
+
 impl BufferCharge {
-    pub(super) const fn new(buffers: Buffers, is_passive: bool) -> Self {
+    pub(super) fn new(buffers: &Buffers, account: Account, holder: Holder) -> Self {
         Self {
-            buffers,
-            bytes: 0,
-            is_passive,
+            reservation: Reservation::new(buffers.clone(), account, 0),
+            holder,
             is_waiting: false,
-            counted_above: SMALL_BYTES,
             holds_up_others: false,
             refused: 0,
             since: None,
@@ -62,43 +101,38 @@ impl BufferCharge {
         }
     }
 
-    pub(super) const fn of_loaded_values(buffers: Buffers) -> Self {
-        let mut charge = Self::new(buffers, false);
-        charge.counted_above = usize::MAX;
-        charge
-    }
-
     /// Its size.
     #[must_use]
     pub const fn bytes(&self) -> usize {
-        self.bytes
+        self.reservation.bytes
     }
 
     /// Its pool.
     #[must_use]
     pub const fn buffers(&self) -> &Buffers {
-        &self.buffers
+        &self.reservation.buffers
     }
 
     /// A size to wait for after [`Self::try_grow`] has failed. Doubling keeps the number of attempts small.
     #[must_use]
     pub fn next_attempt(&self) -> usize {
         let doubled = self.refused.saturating_mul(2);
-        doubled.min(self.buffers.capacity()).max(self.refused)
+        doubled.min(self.buffers().capacity()).max(self.refused)
     }
 
     /// Moves the bytes into a new charge, and leaves this one empty.
     #[must_use]
     pub fn take(&mut self) -> Self {
-        std::mem::replace(self, Self::new(self.buffers.clone(), self.is_passive))
+        let empty = Self::new(self.buffers(), self.reservation.account, self.holder);
+        std::mem::replace(self, empty)
     }
 
     /// Changes the size whether or not there is room: for memory that is bounded in another way.
     pub fn set(&mut self, bytes: usize) {
-        if bytes == self.bytes {
+        if bytes == self.bytes() {
             return;
         }
-        if bytes < self.bytes {
+        if bytes < self.bytes() {
             self.since = None;
         }
         if bytes == 0 {
@@ -107,66 +141,48 @@ impl BufferCharge {
         self.update(|_, _| Some((bytes, false)));
     }
 
-    /// Grows to this size if that needs no wait, and overtakes nobody.
+    /// Grows to this size if that needs no wait.
+    ///
+    /// # Errors
+    /// If it has not grown. Slow clients then have to give way, unless it could have queued.
+    pub fn grow(&mut self, priority: Priority, bytes: usize) -> Result<(), BuffersFull> {
+        let decide = |charge: &Self, others: &mut Ledger| {
+            // One that was let in has to finish before its room comes free.
+            let is_next = priority != Priority::Queued
+                || charge.bytes() > SMALL_BYTES
+                || others.line(priority, bytes).is_empty();
+            (is_next && charge.fits(others, priority, bytes)).then_some((bytes, false))
+        };
+        if bytes <= self.bytes() || self.update(decide) {
+            return Ok(());
+        }
+        self.refused = bytes;
+        Err(BuffersFull)
+    }
+
+    /// [Grows](Self::grow) for a request.
+    ///
+    /// # Errors
+    /// If that would have to wait.
+    pub fn try_grow(&mut self, bytes: usize) -> Result<(), BuffersFull> {
+        self.grow(Priority::Queued, bytes)
+    }
+
+    /// [Grows](Self::grow) for work that cannot wait.
     ///
     /// # Errors
     /// If it has not grown.
-    pub fn try_grow(&mut self, bytes: usize) -> Result<(), BuffersFull> {
-        self.grow_if(bytes, |charge, ledger| {
-            // One that was let in has to finish before its room comes free.
-            let is_next = charge.bytes > SMALL_BYTES || ledger.line(bytes).is_empty();
-            is_next && charge.has_turn(ledger, bytes)
-        })
-    }
-
-    /// Grows to this size for work that cannot wait. A refusal makes slow clients give way, as a wait in line does.
-    ///
-    /// # Errors
-    /// If neither the pool nor spare memory has room.
     pub fn grow_now(&mut self, bytes: usize) -> Result<(), BuffersFull> {
-        self.grow_if(bytes, |charge, ledger| {
-            let may = charge.may_borrow(ledger, bytes);
-            match (may, bytes <= SMALL_BYTES) {
-                (true, _) => {}
-                (false, true) => ledger.small_refused = Some(Instant::now()),
-                (false, false) => ledger.refused = Some(Instant::now()),
-            }
-            may
-        })
+        self.grow(Priority::Urgent, bytes)
     }
 
-    /// Grows to this size for messages on their way through the node. It leaves a quarter of the pool to what only
-    /// [`Self::cover`] can charge, because a refusal there loses an answer or ends a stream.
-    ///
-    /// # Errors
-    /// If that has no room, even with a loan.
-    pub fn grow_in_transit(&mut self, bytes: usize) -> Result<(), BuffersFull> {
-        self.grow_if(bytes, |charge, ledger| {
-            let buffers = &charge.buffers;
-            let total = charge.total(ledger, bytes);
-            let may = buffers.holds(total.saturating_add(buffers.capacity() / 4))
-                || charge.may_overdraw(ledger, bytes);
-            if !may {
-                ledger.refused = Some(Instant::now());
-            }
-            may
-        })
-    }
-
-    /// Changes the size to that of a buffer which exists already. It may take all that the state leaves, so work that can
-    /// be refused without harm never costs a client its answer.
+    /// Changes the size to that of a buffer which exists already.
     ///
     /// # Errors
     /// If the node is in danger, so that the buffer has to be dropped.
     pub fn cover(&mut self, bytes: usize) -> Result<(), BuffersFull> {
-        self.set(self.bytes.min(bytes));
-        let is_covered = self.grow_if(bytes, |charge, ledger| {
-            let beyond = charge
-                .total(ledger, bytes)
-                .saturating_sub(charge.buffers.capacity());
-            beyond as u64 <= charge.buffers.0.unused()
-        });
-        is_covered.or_else(|BuffersFull| self.grow_now(bytes))
+        self.set(self.bytes().min(bytes));
+        self.grow(Priority::Allocated, bytes)
     }
 
     /// Changes the size, and waits its turn to grow. Cancel safe.
@@ -174,11 +190,11 @@ impl BufferCharge {
     /// # Errors
     /// If there is no room within `patience`.
     pub async fn resize(&mut self, bytes: usize, patience: Duration) -> Result<(), BuffersFull> {
-        self.set(self.bytes.min(bytes));
+        self.set(self.bytes().min(bytes));
         if self.try_grow(bytes).is_ok() {
             return Ok(());
         }
-        Box::pin(self.wait(self.bytes, bytes, patience)).await
+        Box::pin(self.wait(self.bytes(), bytes, patience)).await
     }
 
     /// Keeps only `held` bytes while it waits its turn to grow to `wanted`. Cancel safe.
@@ -191,22 +207,31 @@ impl BufferCharge {
         wanted: usize,
         patience: Duration,
     ) -> Result<(), BuffersFull> {
-        let since = *self.since.get_or_insert_with(Instant::now);
-        let mut place = (since + transfer_time(wanted).min(MAX_HANDICAP), 0);
-        let woken = Arc::new(Notify::new());
+        let waited = timeout(patience, self.queue(Priority::Queued, held, wanted)).await;
+        waited.map_err(|_| BuffersFull)
+    }
+
+    /// The same without a deadline, in the line of this priority.
+    pub(super) async fn queue(&mut self, priority: Priority, held: usize, wanted: usize) {
+        let mut due = *self.since.get_or_insert_with(Instant::now);
+        if priority == Priority::Queued {
+            due += transfer_time(wanted).min(MAX_HANDICAP);
+        }
+        let (mut place, woken) = ((due, 0), Arc::new(Notify::new()));
         self.update(|_, ledger| {
             ledger.arrivals += 1;
             place.1 = ledger.arrivals;
-            ledger.line(wanted).insert(place, Arc::clone(&woken));
+            let line = ledger.line(priority, wanted);
+            line.insert(place, Arc::clone(&woken));
             Some((held, true))
         });
         let waiter = Waiter {
             charge: self,
+            priority,
             wanted,
             place,
         };
-        let waited = timeout(patience, waiter.turn(&woken)).await;
-        waited.map_err(|_| BuffersFull)
+        waiter.turn(&woken).await;
     }
 
     /// Notes that the client has sent or read so many bytes.
@@ -228,7 +253,7 @@ impl BufferCharge {
 
     /// To be awaited while the node waits for the client. Returns once the client is slow, and others lack its room.
     pub async fn overstay(&mut self) {
-        if self.bytes == 0 {
+        if self.bytes() == 0 {
             return std::future::pending().await;
         }
         let stay = Stay {
@@ -246,93 +271,83 @@ impl BufferCharge {
     }
 
     fn is_in_the_way(&self) -> bool {
-        let ledger = self.buffers.ledger();
-        let is_recent =
-            |refused: Option<Instant>| refused.is_some_and(|it| it.elapsed() < SHORTAGE);
+        let ledger = self.buffers().ledger();
         let small_ones_lack = !ledger.small_line.is_empty() || is_recent(ledger.small_refused);
-        let large_ones_lack =
-            is_recent(ledger.refused) || !(self.is_passive || ledger.large_line.is_empty());
-        let is_large = self.bytes > SMALL_BYTES || self.holds_up_others;
-        small_ones_lack || (is_large && large_ones_lack)
+        let is_awaited = self.holder != Holder::Passive && !ledger.large_line.is_empty();
+        let is_large = self.bytes() > SMALL_BYTES || self.holds_up_others;
+        small_ones_lack || (is_large && (is_awaited || is_recent(ledger.refused)))
     }
 
-    /// What all charges would have if this one grew to `bytes`.
-    fn total(&self, ledger: &Ledger, bytes: usize) -> usize {
-        let others = ledger.bytes - self.bytes + self.buffers.mailboxes().load(Relaxed);
-        others.saturating_add(bytes)
-    }
-
-    fn fits_small_reserve(&self, ledger: &Ledger, bytes: usize) -> bool {
-        bytes <= SMALL_BYTES
-            && !self.is_passive
-            && ledger.small_bytes + bytes - self.bytes <= self.buffers.capacity() / 4
-    }
-
-    /// 1 if the ledger counts it as running or passive.
-    fn own_count(&self) -> usize {
-        usize::from(self.bytes > self.counted_above && !self.is_waiting)
-    }
-
-    fn has_turn(&self, ledger: &Ledger, bytes: usize) -> bool {
-        let total = self.total(ledger, bytes);
-        if bytes <= SMALL_BYTES {
-            return self.fits_small_reserve(ledger, bytes) || self.buffers.holds(total);
-        }
-        let is_alone = ledger.running <= self.own_count();
-        total <= self.buffers.capacity() / 4 * 3
-            || (is_alone && self.buffers.can_overdraw(bytes - self.bytes))
-    }
-
-    fn may_borrow(&self, ledger: &Ledger, bytes: usize) -> bool {
-        self.fits_small_reserve(ledger, bytes)
-            || self.buffers.holds(self.total(ledger, bytes))
-            || self.may_overdraw(ledger, bytes)
-    }
-
-    fn may_overdraw(&self, ledger: &Ledger, bytes: usize) -> bool {
-        // The other one may be the request that this charge answers.
-        let is_alone =
-            bytes > self.counted_above && ledger.running + ledger.passive <= self.own_count() + 1;
-        is_alone && self.buffers.can_overdraw(bytes - self.bytes)
-    }
-
-    fn grow_if(
-        &mut self,
-        bytes: usize,
-        may: impl FnOnce(&Self, &mut Ledger) -> bool,
-    ) -> Result<(), BuffersFull> {
-        if bytes <= self.bytes
-            || self.update(|it, ledger| may(it, ledger).then_some((bytes, false)))
+    /// True if it may grow to `bytes` beside the `others`: within the small charges' quarter, within its priority's part of
+    /// the pool and of what the state leaves, or else as the one that overdraws the pool. It notes a refusal.
+    fn fits(&self, others: &mut Ledger, priority: Priority, bytes: usize) -> bool {
+        let (buffers, is_small) = (self.buffers(), bytes <= SMALL_BYTES);
+        let (capacity, more) = (buffers.capacity(), bytes.saturating_sub(self.bytes()));
+        if is_small && self.holder != Holder::Passive && others.small_bytes + bytes <= capacity / 4
         {
-            return Ok(());
+            return true;
         }
-        self.refused = bytes;
-        Err(BuffersFull)
+        let (part, may_borrow) = match priority {
+            Priority::Queued if !is_small => (capacity / 4 * 3, false),
+            Priority::Transit => (capacity / 4 * 3, true),
+            Priority::Queued | Priority::Urgent | Priority::Allocated => (capacity, true),
+        };
+        let borrowable = || match priority == Priority::Allocated {
+            true => buffers.0.unused(),
+            false => buffers.0.spare(),
+        };
+        let beyond = buffers.used().saturating_add(more).saturating_sub(part) as u64;
+        let is_alone = match priority == Priority::Queued {
+            true => others.running == 0,
+            // The other one may be the request that this charge answers.
+            false => others.running + others.passive <= 1,
+        };
+        let fits = beyond == 0
+            || (may_borrow && beyond <= borrowable())
+            || (is_alone && !is_small && self.holder != Holder::Work && buffers.can_overdraw(more));
+        if !fits && priority != Priority::Queued {
+            match is_small && priority != Priority::Transit {
+                true => others.small_refused = Some(Instant::now()),
+                false => others.refused = Some(Instant::now()),
+            }
+        }
+        fits
     }
 
-    /// Takes on the size that `decide` returns, and whether it now waits. False if that returns none.
-    fn update(&mut self, decide: impl FnOnce(&Self, &mut Ledger) -> Option<(usize, bool)>) -> bool {
-        let mut ledger = self.buffers.ledger();
-        let Some((bytes, is_waiting)) = decide(self, &mut ledger) else {
-            return false;
-        };
-        let small = |bytes: usize| match bytes <= SMALL_BYTES && !self.is_passive {
-            true => bytes,
-            false => 0,
-        };
-        ledger.bytes = ledger.bytes - self.bytes + bytes;
-        ledger.small_bytes = ledger.small_bytes - small(self.bytes) + small(bytes);
-        let count = match self.is_passive {
-            true => &mut ledger.passive,
-            false => &mut ledger.running,
-        };
-        *count = *count - self.own_count() + usize::from(bytes > self.counted_above && !is_waiting);
-        if bytes < self.bytes || is_waiting != self.is_waiting {
-            ledger.wake();
+    /// True if it may grow as the first in line. It `is_overdue` once it has been that for a whole [`RECHECK`].
+    fn has_turn(
+        &self,
+        others: &mut Ledger,
+        priority: Priority,
+        bytes: usize,
+        is_overdue: bool,
+    ) -> bool {
+        if priority != Priority::Transit {
+            return self.fits(others, priority, bytes);
         }
-        drop(ledger);
-        (self.bytes, self.is_waiting) = (bytes, is_waiting);
-        true
+        // Messages that waited for more than half of the pool might hold up their line for ever. And queues must drain
+        // even if those who fill the pool never give way.
+        self.fits(others, priority, bytes.min(self.buffers().capacity() / 2))
+            || (is_overdue && self.buffers().can_overdraw(bytes))
+    }
+
+    /// Takes on the size that `decide` returns, and whether it now waits. False if that returns none. The ledger's totals
+    /// leave this charge out meanwhile.
+    fn update(&mut self, decide: impl FnOnce(&Self, &mut Ledger) -> Option<(usize, bool)>) -> bool {
+        let buffers = &self.reservation.buffers;
+        let mut ledger = buffers.ledger();
+        ledger.count(self, SubAssign::sub_assign);
+        let decided = decide(self, &mut ledger);
+        if let Some((bytes, is_waiting)) = decided {
+            if bytes < self.bytes() || is_waiting != self.is_waiting {
+                ledger.wake();
+            }
+            let (account, held) = (self.reservation.account, &mut self.reservation.bytes);
+            buffers.0.budget.resize(account, held, bytes);
+            self.is_waiting = is_waiting;
+        }
+        ledger.count(self, AddAssign::add_assign);
+        decided.is_some()
     }
 }
 
@@ -345,23 +360,29 @@ impl Drop for BufferCharge {
 /// A charge in a line.
 struct Waiter<'a> {
     charge: &'a mut BufferCharge,
+    priority: Priority,
     wanted: usize,
     place: (Instant, u64),
 }
 
 impl Waiter<'_> {
     async fn turn(self, woken: &Notify) {
-        let (wanted, place) = (self.wanted, self.place);
+        let (priority, wanted, place) = (self.priority, self.wanted, self.place);
+        let mut overdue_at = None;
         loop {
-            let mut is_first = false;
-            let has_grown = self.charge.update(|charge, ledger| {
-                is_first = ledger.line(wanted).keys().next() == Some(&place);
-                (is_first && charge.has_turn(ledger, wanted)).then_some((wanted, false))
+            let (now, mut is_first) = (Instant::now(), false);
+            let is_overdue = overdue_at.is_some_and(|at| now >= at);
+            let has_grown = self.charge.update(|charge, others| {
+                is_first = others.line(priority, wanted).keys().next() == Some(&place);
+                let may = is_first && charge.has_turn(others, priority, wanted, is_overdue);
+                may.then_some((wanted, false))
             });
             if has_grown {
                 return;
             } else if is_first {
-                let _unwoken = timeout(RECHECK, woken.notified()).await;
+                let at = *overdue_at.get_or_insert(now + RECHECK);
+                let recheck = if is_overdue { now + RECHECK } else { at };
+                let _unwoken = timeout_at(recheck, woken.notified()).await;
             } else {
                 woken.notified().await;
             }
@@ -371,11 +392,11 @@ impl Waiter<'_> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let (wanted, place) = (self.wanted, self.place);
         self.charge.update(|charge, ledger| {
-            ledger.line(wanted).remove(&place);
+            let left = ledger.line(self.priority, self.wanted).remove(&self.place);
+            debug_assert!(left.is_some(), "only a waiter takes itself out of its line");
             ledger.wake();
-            Some((charge.bytes, false))
+            Some((charge.bytes(), false))
         });
     }
 }

@@ -131,6 +131,25 @@ async fn messages_wait_in_order_but_not_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn messages_take_freed_room_at_once_and_overdraw_the_pool_one_by_one() {
+    let (buffers, began) = (pool(100 * MIB, 84 * MIB), Instant::now());
+    let mut held = reserve_all(&buffers);
+    let waiter = async |bytes| (buffers.reserve(bytes).await, began.elapsed().as_millis());
+    let freeing = async {
+        sleep(Duration::from_millis(1)).await;
+        held.pop();
+        // Wake-ups that bring no room must not put off the overdraft.
+        for _ in 0..10 {
+            sleep(Duration::from_millis(30)).await;
+            drop(holding(&buffers, 1));
+        }
+    };
+    let (served, ()) = tokio::join!(join_all([MIB, 2 * MIB, MIB].map(waiter)), freeing);
+    let times: Vec<_> = served.iter().map(|it| it.1).collect();
+    assert_eq!(times, [1, 101, 201]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_what_came_from_peers_stops_the_reading_from_them() {
     let buffers = pool(100 * MIB, 86 * MIB);
     let _unsent = reserve_all(&buffers);

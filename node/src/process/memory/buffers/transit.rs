@@ -5,58 +5,20 @@
 //! Invariants: they leave a quarter of the pool to everything else. A node stops reading from a peer only for what it has
 //! received, never for what it has yet to send, so two nodes cannot wait for each other.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::{
-    sync::{Mutex, OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep},
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::sleep,
 };
 
-use super::{BufferCharge, Buffers, BuffersFull};
+use super::{Account, BufferCharge, Buffers, BuffersFull, Holder, Priority};
 
 /// Smaller messages are not charged and never wait, so a flood of large ones does not delay them. A stream that can have
 /// many under way goes through its [`StreamRoom`].
 const FREE_BYTES: usize = 8 << 10;
-/// How often the first in line checks for room.
-const RECHECK: Duration = Duration::from_millis(5);
-/// The same for each stream from a peer. Hundreds may wait.
-const RECHECK_RECEIVING: Duration = Duration::from_millis(20);
-/// After so long the first in line overdraws the pool. Queues must drain even if those who fill the pool never give way.
-const PATIENCE: Duration = Duration::from_millis(100);
-
-/// A part of the pool's state.
-#[derive(Debug, Default)]
-pub(super) struct Transit {
-    /// Held by the first in line.
-    line: Mutex<()>,
-    /// Each one in line holds a clone.
-    waiters: Arc<()>,
-    /// Bytes that came from peers, and wait for this node's clients.
-    received: AtomicUsize,
-}
-
-impl Transit {
-    pub(super) fn waiting(&self) -> usize {
-        Arc::strong_count(&self.waiters) - 1
-    }
-}
-
-/// Charges messages from a peer until it is dropped.
-#[derive(Debug)]
-struct ReceivedCharge(BufferCharge);
-
-impl Drop for ReceivedCharge {
-    fn drop(&mut self) {
-        let transit = &self.0.buffers().pool().transit;
-        transit.received.fetch_sub(self.0.bytes(), Relaxed);
-    }
-}
+/// How often a stream from a peer checks for room. It needs no turn, since it charges only what it has read.
+const RECHECK: Duration = Duration::from_millis(20);
 
 /// Room for the messages of one stream. Its permit covers the first few, so a stream that is read never waits for others.
 #[derive(Debug)]
@@ -74,7 +36,6 @@ pub struct MessageCharge(#[expect(dead_code, reason = "it is only dropped")] Pay
 enum Payer {
     Stream(OwnedSemaphorePermit),
     Pool(BufferCharge),
-    Received(ReceivedCharge),
 }
 
 impl StreamRoom {
@@ -102,7 +63,7 @@ impl StreamRoom {
     /// Charges a message that is in memory already, whether or not there is room.
     #[must_use]
     pub fn in_transit(&self, bytes: usize) -> MessageCharge {
-        let pooled = || Payer::Pool(self.buffers.forced_charge(bytes));
+        let pooled = || Payer::Pool(self.buffers.forced_charge(Account::Buffers, bytes));
         MessageCharge(self.own(bytes).unwrap_or_else(pooled))
     }
 
@@ -112,9 +73,7 @@ impl StreamRoom {
             if bytes < Self::OWN_BYTES {
                 self.buffers.room_to_receive(FREE_BYTES).await;
             }
-            let received = &self.buffers.pool().transit.received;
-            received.fetch_add(bytes, Relaxed);
-            Payer::Received(ReceivedCharge(self.buffers.forced_charge(bytes)))
+            Payer::Pool(self.buffers.forced_charge(Account::Received, bytes))
         };
         self.own_or(bytes, pooled).await
     }
@@ -151,20 +110,22 @@ impl Buffers {
     pub fn try_reserve(&self, bytes: usize) -> Result<BufferCharge, BuffersFull> {
         let mut charge = self.passive_charge();
         if bytes >= FREE_BYTES {
-            if self.pool().transit.waiting() > 0 {
+            if !self.ledger().transit_line.is_empty() {
                 return Err(BuffersFull);
             }
-            charge.grow_in_transit(bytes)?;
+            charge.grow(Priority::Transit, bytes)?;
         }
         Ok(charge)
     }
 
     /// Waits its turn for room for messages that are yet to be read from the disk. Cancel safe.
     pub async fn reserve(&self, bytes: usize) -> BufferCharge {
-        match self.try_reserve(bytes) {
-            Ok(charge) => charge,
-            Err(BuffersFull) => Box::pin(self.wait_in_line(bytes)).await,
+        if let Ok(charge) = self.try_reserve(bytes) {
+            return charge;
         }
+        let mut charge = self.passive_charge();
+        Box::pin(charge.queue(Priority::Transit, 0, bytes)).await;
+        charge
     }
 
     /// Charges an answer whose size is known only once it has come. If that exceeds the `estimate` and finds no room, it is
@@ -181,7 +142,7 @@ impl Buffers {
         let mut charge = self.reserve(estimate).await;
         let mut fetched = fetch().await?;
         let bytes = bytes_of(&fetched);
-        if bytes >= FREE_BYTES && charge.grow_in_transit(bytes).is_err() {
+        if bytes >= FREE_BYTES && charge.grow(Priority::Transit, bytes).is_err() {
             drop((fetched, charge));
             charge = self.reserve(bytes).await;
             fetched = fetch().await?;
@@ -190,43 +151,27 @@ impl Buffers {
         Ok((fetched, charge))
     }
 
-    async fn wait_in_line(&self, bytes: usize) -> BufferCharge {
-        let transit = &self.pool().transit;
-        let _waiter = Arc::clone(&transit.waiters);
-        let _first = transit.line.lock().await;
-        let (mut charge, since) = (self.passive_charge(), Instant::now());
-        // One that waited for more than half of the pool might hold up the line for ever.
-        while charge
-            .grow_in_transit(bytes.min(self.capacity() / 2))
-            .is_err()
-        {
-            if since.elapsed() >= PATIENCE && self.can_overdraw(bytes) {
-                break;
-            }
-            sleep(RECHECK).await;
-        }
-        charge.set(bytes);
-        charge
-    }
-
     /// Waits until the node may take so many more bytes of messages from a peer. Cancel safe.
     pub async fn room_to_receive(&self, bytes: usize) {
         while bytes >= FREE_BYTES
-            && self.pool().transit.received.load(Relaxed) > self.capacity() / 4
-            && self.passive_charge().grow_in_transit(bytes).is_err()
+            && self.used_for(Account::Received) > self.capacity() / 4
+            && self
+                .passive_charge()
+                .grow(Priority::Transit, bytes)
+                .is_err()
         {
-            sleep(RECHECK_RECEIVING).await;
+            sleep(RECHECK).await;
         }
     }
 
     /// Charges messages that are in memory already, whether or not there is room; none if they are small.
     #[must_use]
     pub fn in_transit(&self, bytes: usize) -> Option<BufferCharge> {
-        (bytes >= FREE_BYTES).then(|| self.forced_charge(bytes))
+        (bytes >= FREE_BYTES).then(|| self.forced_charge(Account::Buffers, bytes))
     }
 
-    fn forced_charge(&self, bytes: usize) -> BufferCharge {
-        let mut charge = self.passive_charge();
+    fn forced_charge(&self, account: Account, bytes: usize) -> BufferCharge {
+        let mut charge = BufferCharge::new(self, account, Holder::Passive);
         charge.set(bytes);
         charge
     }

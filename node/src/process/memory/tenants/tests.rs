@@ -1,4 +1,4 @@
-use lockstep_model::cache::id::NamespaceId;
+use lockstep_model::{cache::id::NamespaceId, queue::id::QueueId};
 
 use super::*;
 
@@ -53,8 +53,7 @@ fn measure(memory: &Memory, users: &[(MemoryUser, u64)], locks: &[(&str, u64)]) 
         tenant_locks: locks.collect(),
         ..ShardSizes::default()
     };
-    let users = memory.tally(&BTreeMap::from([(ShardId(1), sizes)]), false, name_of);
-    *memory.users.write() = users;
+    memory.tally(&BTreeMap::from([(ShardId(1), sizes)]), false, name_of);
 }
 
 #[test]
@@ -95,7 +94,9 @@ fn the_disk_has_its_own_sizes_and_locks_take_none_of_it() {
         ],
         ..ShardSizes::default()
     };
-    let users = nearly_full().tally(&BTreeMap::from([(ShardId(1), sizes)]), false, name_of);
+    let memory = nearly_full();
+    memory.tally(&BTreeMap::from([(ShardId(1), sizes)]), false, name_of);
+    let users = memory.users();
     let judged = [queue(1), queue(3), queue(200)].map(|user| users.judged_disk(user, None));
     assert_eq!(judged, [500, 50, 7]);
     assert_eq!(users.judged_disk(MemoryUser::Locks, SHOP), 0);
@@ -140,7 +141,7 @@ fn a_quota_counts_each_shard_once() {
     let quota = memory.quota_of(queue(1), None).unwrap();
     assert_eq!((quota.used, quota.stops(NEW)), (8 * MIB, false));
     let here = TenantBytes::from([("shop".to_owned(), 4 * MIB)]);
-    assert_eq!(memory.tenant_bytes(ShardId(1)), Some(here));
+    assert_eq!(memory.users().by_shard, [(ShardId(1), here)].into());
     assert_eq!(memory.quota_of(queue(200), None), None);
 
     elsewhere(2, 6);
@@ -148,7 +149,7 @@ fn a_quota_counts_each_shard_once() {
     let quota = memory.quota_of(NEW, SHOP).unwrap();
     assert!(quota.stops(NEW) && !quota.stops(MemoryUser::Locks));
     measure(&memory, &[], &[("shop", 10)]);
-    assert!(memory.quotas()[0].stops(MemoryUser::Locks));
+    assert!(memory.users().quotas["shop"].stops(MemoryUser::Locks));
 
     memory.learn_quotas(BTreeMap::new());
     assert_eq!(memory.quota_of(NEW, SHOP), None);
@@ -163,7 +164,7 @@ fn a_tenant_far_over_a_new_quota_has_a_reserve_to_drain() {
     }
     let without_reserve_at = |mib| {
         measure(&memory, &[(queue(1), mib), (queue(200), 1)], &[]);
-        memory.queues_without_reserve().len()
+        memory.users().queues_without_reserve().count()
     };
     assert_eq!([232, 233, 100].map(without_reserve_at), [0, 1, 0]);
 }
@@ -176,10 +177,7 @@ fn a_node_without_the_meta_shard_asks_for_each_name_once() {
         ..ShardSizes::default()
     };
     let shards = BTreeMap::from([(ShardId(1), sizes)]);
-    let measure = || {
-        let users = memory.tally(&shards, false, |_| None);
-        *memory.users.write() = users;
-    };
+    let measure = || memory.tally(&shards, false, |_| None);
     measure();
     assert_eq!(memory.unnamed_users(10), [queue(1)]);
     memory.learn_names([(queue(1), name("shop.a"))].into_iter());
@@ -187,5 +185,5 @@ fn a_node_without_the_meta_shard_asks_for_each_name_once() {
         assert!(memory.unnamed_users(10).is_empty());
         measure();
     }
-    assert_eq!(memory.users.read().tenant_of(queue(1)), SHOP);
+    assert_eq!(memory.users.read().tenant_of(queue(1), None), SHOP);
 }

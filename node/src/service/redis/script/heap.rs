@@ -34,8 +34,8 @@ impl HeapCharge {
         {
             let bytes = bytes.next_multiple_of(STEP_BYTES);
             let mut loan = self.loan.borrow_mut();
-            let loan = loan.get_or_insert_with(|| charge.buffers().loan());
-            if loan.grow((bytes - FREE_BYTES) as u64).is_err() || charge.cover(bytes).is_err() {
+            let loan = loan.get_or_insert_with(|| Loan::new(charge.buffers().clone()));
+            if loan.grow(bytes - FREE_BYTES).is_err() || charge.cover(bytes).is_err() {
                 self.was_refused.set(true);
             }
         }
