@@ -1,4 +1,4 @@
-//! Counts what a node holds against the [budgets](Budgets) of its memory. `docs/internals/memory.md` has the design.
+//! Holds what a node keeps in memory to the [`Thresholds`] of its limit. `docs/internals/memory.md` has the design.
 //!
 //! The state counts by its logical size, on which all replicas agree, and which falls as soon as something is deleted.
 //! [`Headroom`] says who may add to it.
@@ -23,14 +23,16 @@ use std::sync::{
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 pub use self::{
-    budget::{Account, Reservation, Reservation as StateClaim},
-    buffers::{BufferCharge, Buffers, BuffersFull, MessageCharge, Outbox, Priority, StreamRoom},
+    budget::{Account, Reservation},
+    buffers::{
+        BufferCharge, Buffers, BuffersFull, MessageCharge, Outbox, Priority, StreamAllowance,
+    },
     host::{limit, warn_if_unknown},
     loan::{Loan, Shortage},
     pages::{Pages, fit_pages_to_limit, fit_pages_to_shards},
     permit::{Allowance, Permit, PermitKind},
     tenants::{QuotaUse, TenantBytes},
-    thresholds::Budgets,
+    thresholds::Thresholds,
     users::{MemoryUser, NamedUser, ShardSizes, Users},
 };
 use super::headroom::Headroom;
@@ -104,14 +106,14 @@ impl Memory {
 
     /// How that is divided.
     #[must_use]
-    pub fn budgets(&self) -> Budgets {
-        Budgets::of(self.limit())
+    pub fn thresholds(&self) -> Thresholds {
+        Thresholds::of(self.limit())
     }
 
     /// The state's soft limit; 0 without a limit.
     #[must_use]
     pub fn soft_limit(&self) -> u64 {
-        self.budgets().soft_limit.min(self.limit())
+        self.thresholds().soft_limit.min(self.limit())
     }
 
     /// What was resident at the last look.
@@ -135,10 +137,10 @@ impl Memory {
     /// What the state may still take. A blown fuse leaves little, and that only to small users.
     #[must_use]
     pub fn headroom(&self) -> Headroom {
-        let (budgets, counted) = (self.budgets(), self.counted());
+        let (limits, counted) = (self.thresholds(), self.counted());
         match self.fused_limit.load(Relaxed) {
-            0 => Headroom::new(counted, budgets.soft_limit, budgets.hard_limit),
-            fused => Headroom::new(counted, 0, fused.min(budgets.hard_limit)),
+            0 => Headroom::new(counted, limits.soft_limit, limits.hard_limit),
+            fused => Headroom::new(counted, 0, fused.min(limits.hard_limit)),
         }
     }
 
@@ -169,12 +171,12 @@ impl Memory {
     /// What copies that can be dropped may take. They always get a little, or every read would go to a leader.
     #[must_use]
     pub fn room_for_copies(&self) -> u64 {
-        let budgets = self.budgets();
+        let limits = self.thresholds();
         let left = match self.is_fuse_blown() {
             true => 0,
-            false => budgets.copies.saturating_sub(self.counted()),
+            false => limits.copies.saturating_sub(self.counted()),
         };
-        left.max(budgets.share(1))
+        left.max(limits.share(1))
     }
 
     /// True if the state would fit into its budget twice, so that changes may copy all of a captured one.
@@ -186,7 +188,7 @@ impl Memory {
     /// What buffers may take beyond their pool: half of what the state leaves, as for any other user of its budget.
     #[must_use]
     pub fn spare(&self) -> u64 {
-        self.unused().min(self.budgets().total) / 2
+        self.unused().min(self.thresholds().total) / 2
     }
 
     /// What neither the state nor copies take of the state's budget.
@@ -224,12 +226,12 @@ impl Memory {
         };
         let permits: usize = self.permits().map(|(_, bytes)| bytes).sum();
         let clients = (permits + self.budget.pooled()) as u64;
-        let remedy = if self.is_fuse_blown() && clients > self.budgets().buffers {
+        let remedy = if self.is_fuse_blown() && clients > self.thresholds().buffers {
             format!(
                 "clients hold {} MiB: disconnect some, or add memory",
                 clients >> 20
             )
-        } else if self.is_fuse_blown() && self.counted() < self.budgets().soft_limit {
+        } else if self.is_fuse_blown() && self.counted() < self.thresholds().soft_limit {
             "its data would fit, so if this lasts, the memory is fragmented: restart the nodes one at a time".to_owned()
         } else {
             "delete data, or add memory".to_owned()
@@ -283,7 +285,7 @@ impl Memory {
     /// That holds only if the state `was_loaded` at the last look, since what is still being loaded is not counted yet.
     fn learn_resident(&self, resident: u64, was_loaded: bool) {
         self.resident.store(resident, Relaxed);
-        let fused = (resident > self.budgets().fuse).then(|| {
+        let fused = (resident > self.thresholds().fuse).then(|| {
             let left = self.limit().saturating_sub(resident);
             let limit = (self.counted() + left / FUSE_PARTS).max(1);
             match self.fused_limit.load(Relaxed) {

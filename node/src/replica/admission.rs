@@ -193,7 +193,7 @@ fn is_spared(
     let is_new = matches!(command, Command::Session(SessionCommand::Open { .. }));
     let users = memory.users();
     let growth = || users.growth(MemoryUser::Locks) * if is_new { 2 } else { 1 };
-    let fits_budget = users.size(MemoryUser::Locks) <= memory.budgets().locks;
+    let fits_budget = users.size(MemoryUser::Locks) <= memory.thresholds().locks;
     locks <= FEW_LOCKS && (fits_budget || room.memory.admits(growth, 0))
 }
 

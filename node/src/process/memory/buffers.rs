@@ -20,7 +20,7 @@ use self::charge::Holder;
 pub use self::{
     charge::{BufferCharge, Priority},
     outbox::Outbox,
-    transit::{MessageCharge, StreamRoom},
+    transit::{MessageCharge, StreamAllowance},
 };
 use super::{Account, Memory};
 
@@ -96,7 +96,7 @@ impl Buffers {
     /// The size of the pool, in bytes. While the fuse is blown it shrinks with what is left, down to a quarter.
     #[must_use]
     pub fn capacity(&self) -> usize {
-        let whole = self.0.budgets().buffers;
+        let whole = self.0.thresholds().buffers;
         let left = self.0.left_after_fuse();
         let size = left.map_or(whole, |left| (left / 2).clamp(whole / 4, whole));
         usize::try_from(size).unwrap_or(usize::MAX)
@@ -133,7 +133,7 @@ impl Buffers {
 
     /// True if a charge may pass the pool by so many more bytes.
     fn can_overdraw(&self, bytes: usize) -> bool {
-        let left = self.0.budgets().total.saturating_sub(self.0.resident());
+        let left = self.0.thresholds().total.saturating_sub(self.0.resident());
         !self.0.is_fuse_blown() && bytes as u64 <= left
     }
 }

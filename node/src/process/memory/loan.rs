@@ -61,7 +61,7 @@ impl Loan {
             return Ok(());
         }
         let memory = &self.reservation.buffers.0;
-        let thresholds = memory.budgets();
+        let thresholds = memory.thresholds();
         let free = memory.unused() + thresholds.buffers;
         let left = thresholds.total.saturating_sub(self.resident);
         if bytes as u64 > free.min(left) || self.resident > thresholds.fuse {

@@ -33,7 +33,7 @@ pub struct Pages {
 impl Pages {
     /// To be called at each look.
     pub fn tend(&mut self, memory: &Memory) {
-        let below_fuse = memory.budgets().fuse.saturating_sub(memory.resident());
+        let below_fuse = memory.thresholds().fuse.saturating_sub(memory.resident());
         lockstep_allocator::purge_promptly(self.must_purge(below_fuse));
         if self.looks.is_multiple_of(COLLECTION_LOOKS) {
             lockstep_allocator::collect();

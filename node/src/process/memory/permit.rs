@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use super::{Account, Budgets, Buffers, BuffersFull, Memory, Reservation};
+use super::{Account, Buffers, BuffersFull, Memory, Reservation, Thresholds};
 
 /// Most permits of an [`Allowance`] while the fuse is blown.
 const FUSED_PERMITS: usize = 16;
@@ -77,7 +77,7 @@ impl PermitKind {
 
     /// The part of so many bytes that is beyond its share.
     #[expect(clippy::indexing_slicing, reason = "each kind has a row")]
-    fn excess(self, bytes: usize, thresholds: &Budgets) -> u64 {
+    fn excess(self, bytes: usize, thresholds: &Thresholds) -> u64 {
         let (_, _, percent, least_mib) = KINDS[self as usize];
         (bytes as u64).saturating_sub(thresholds.share(percent).max(least_mib << 20))
     }
@@ -92,7 +92,7 @@ impl Memory {
 
     /// What all kinds hold beyond their shares.
     pub(super) fn excess_of_permits(&self) -> u64 {
-        let thresholds = self.budgets();
+        let thresholds = self.thresholds();
         let rows = KINDS.iter().zip(self.permits());
         rows.map(|(row, (_, held))| row.0.excess(held, &thresholds))
             .sum()
@@ -100,7 +100,7 @@ impl Memory {
 
     /// True if the permits of a kind may have so many bytes together.
     fn admits_permits(&self, kind: PermitKind, bytes: usize) -> bool {
-        let thresholds = self.budgets();
+        let thresholds = self.thresholds();
         // However little is left, an administrator must be able to connect.
         let most = self.left_after_fuse();
         let most = most.map(|left| (left / 4).max(thresholds.share(1)));
@@ -273,7 +273,7 @@ mod tests {
         let memory = Memory::using(25);
         let one = || memory.buffers().permit(PermitKind::Consumers, BYTES).ok();
         let _flood: Vec<_> = from_fn(one).collect();
-        let half = memory.budgets().hard_limit / 2;
+        let half = memory.thresholds().hard_limit / 2;
         assert!(memory.counted().abs_diff(half) <= BYTES as u64);
     }
 

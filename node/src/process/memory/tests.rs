@@ -34,7 +34,7 @@ impl Memory {
 #[test]
 fn the_budgets_are_those_of_the_manual() {
     let mebibytes = |limit: u64| {
-        let it = Budgets::of(limit * MIB);
+        let it = Thresholds::of(limit * MIB);
         [it.copies, it.soft_limit, it.hard_limit, it.buffers, it.fuse]
             .map(|it| (it + MIB / 2) / MIB)
     };

@@ -15,7 +15,7 @@ const ASSUMED_LIMIT: u64 = 4 << 30;
 
 /// In bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Budgets {
+pub struct Thresholds {
     /// The limit, or an assumed one.
     pub total: u64,
     /// From this size of the state on, large users are refused.
@@ -32,7 +32,7 @@ pub struct Budgets {
     pub fuse: u64,
 }
 
-impl Budgets {
+impl Thresholds {
     /// Of a limit in bytes; 0: unknown.
     #[must_use]
     pub fn of(limit: u64) -> Self {

@@ -29,7 +29,7 @@ use tokio::{
 use crate::{
     cluster::router::{RouteError, Router},
     net::framing,
-    process::memory::{Buffers, MessageCharge, StreamRoom},
+    process::memory::{Buffers, MessageCharge, StreamAllowance},
     replica::{Replica, history::Compacted, staleness::Health},
     service::locks::changes::target::Target,
 };
@@ -39,7 +39,7 @@ const PAGE: usize = 500;
 /// What a change takes in a message beside its name and value, about.
 const CHANGE_BYTES: usize = 256;
 /// What following a shard takes.
-pub const FOLLOWER_BYTES: usize = StreamRoom::OWN_BYTES + (8 << 10);
+pub const FOLLOWER_BYTES: usize = StreamAllowance::OWN_BYTES + (8 << 10);
 /// The method that serves a watch to another node.
 const PATH: &str = "/lockstep.raft.v2.PeerService/WatchShard";
 /// How far a watch that has nothing to tell gets before it says where it is.
@@ -100,7 +100,7 @@ impl From<RouteError> for End {
 struct Telling {
     news: mpsc::Sender<Result<News, Broken>>,
     buffers: Buffers,
-    room: StreamRoom,
+    room: StreamAllowance,
     position: Option<Revision>,
     /// Whether present holders were told, but not yet all.
     half_told: bool,
@@ -114,7 +114,7 @@ impl Telling {
     ) -> Self {
         Self {
             news,
-            room: buffers.stream_room(),
+            room: buffers.stream_allowance(),
             buffers,
             position,
             half_told: false,

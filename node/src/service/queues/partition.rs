@@ -29,7 +29,7 @@ use crate::{
     auth::charged,
     error::{fault::Fault, reason::Reason},
     net::request::RequestError,
-    process::memory::{MessageCharge, StreamRoom},
+    process::memory::{MessageCharge, StreamAllowance},
     replica::{
         Replica,
         consumers::{ConsumerEvent, Registration},
@@ -43,7 +43,7 @@ const MESSAGE_BYTES: usize = 256 << 10;
 /// What a delivery on its way takes beside its body.
 pub(super) const DELIVERY_BYTES: usize = 128;
 /// What a consumer takes for each partition, on its own node and on the leader.
-pub const CONSUMER_BYTES: usize = StreamRoom::OWN_BYTES + (8 << 10);
+pub const CONSUMER_BYTES: usize = StreamAllowance::OWN_BYTES + (8 << 10);
 
 /// How long a consumer's stream pauses after messages were given back, so that it is not offered them in a loop.
 const GIVE_BACK_PAUSE: Duration = Duration::from_millis(100);
@@ -73,7 +73,7 @@ pub async fn serve(
         replica: &replica,
         partition,
         answers,
-        room: replica.node_memory().buffers().stream_room(),
+        room: replica.node_memory().buffers().stream_allowance(),
     };
     session.run(attach, requests).await
 }
@@ -86,7 +86,7 @@ struct Session<'a> {
     replica: &'a Replica,
     partition: PartitionId,
     answers: &'a Answers,
-    room: StreamRoom,
+    room: StreamAllowance,
 }
 
 impl Session<'_> {

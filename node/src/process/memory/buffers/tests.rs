@@ -155,7 +155,7 @@ async fn only_what_came_from_peers_stops_the_reading_from_them() {
     let _unsent = reserve_all(&buffers);
     let may_read = |bytes| buffers.room_to_receive(bytes).now_or_never().is_some();
     assert!(may_read(16 << 10));
-    let received = buffers.stream_room().received(4 * MIB).await;
+    let received = buffers.stream_allowance().received(4 * MIB).await;
     assert_eq!([may_read(16 << 10), may_read(100)], [false, true]);
     drop(received);
     assert!(may_read(16 << 10));
@@ -164,12 +164,12 @@ async fn only_what_came_from_peers_stops_the_reading_from_them() {
 #[tokio::test(start_paused = true)]
 async fn a_stream_has_only_a_few_small_messages_that_wait_for_nobody() {
     let buffers = pool(100 * MIB, 92 * MIB);
-    let (_held, stream) = (reserve_all(&buffers), buffers.stream_room());
+    let (_held, stream) = (reserve_all(&buffers), buffers.stream_allowance());
     let mut unread: Vec<_> = std::iter::from_fn(|| stream.try_reserve(1_024).ok()).collect();
-    assert_eq!(unread.len(), StreamRoom::OWN_BYTES / 1_024);
+    assert_eq!(unread.len(), StreamAllowance::OWN_BYTES / 1_024);
     let mut next = Box::pin(stream.reserve(1_024));
     assert!(timeout(LONG / 60, &mut next).await.is_err());
-    assert!(buffers.stream_room().try_reserve(1_024).is_ok());
+    assert!(buffers.stream_allowance().try_reserve(1_024).is_ok());
     unread.pop();
     assert!(next.now_or_never().is_some());
 }

@@ -15,19 +15,19 @@ use tokio::{
 use super::{Account, BufferCharge, Buffers, BuffersFull, Holder, Priority};
 
 /// Smaller messages are not charged and never wait, so a flood of large ones does not delay them. A stream that can have
-/// many under way goes through its [`StreamRoom`].
+/// many under way goes through its [`StreamAllowance`].
 const FREE_BYTES: usize = 8 << 10;
 /// How often a stream from a peer checks for room. It needs no turn, since it charges only what it has read.
 const RECHECK: Duration = Duration::from_millis(20);
 
 /// Room for the messages of one stream. Its permit covers the first few, so a stream that is read never waits for others.
 #[derive(Debug)]
-pub struct StreamRoom {
+pub struct StreamAllowance {
     buffers: Buffers,
     own: Arc<Semaphore>,
 }
 
-/// A message's part of a [`StreamRoom`], until it is dropped.
+/// A message's part of a [`StreamAllowance`], until it is dropped.
 #[derive(Debug)]
 pub struct MessageCharge(#[expect(dead_code, reason = "it is only dropped")] Payer);
 
@@ -38,7 +38,7 @@ enum Payer {
     Pool(BufferCharge),
 }
 
-impl StreamRoom {
+impl StreamAllowance {
     /// What the stream's permit has to cover.
     pub const OWN_BYTES: usize = 16 << 10;
 
@@ -96,10 +96,10 @@ impl StreamRoom {
 impl Buffers {
     /// For a new stream.
     #[must_use]
-    pub fn stream_room(&self) -> StreamRoom {
-        StreamRoom {
+    pub fn stream_allowance(&self) -> StreamAllowance {
+        StreamAllowance {
             buffers: self.clone(),
-            own: Arc::new(Semaphore::new(StreamRoom::OWN_BYTES)),
+            own: Arc::new(Semaphore::new(StreamAllowance::OWN_BYTES)),
         }
     }
 

@@ -5,21 +5,14 @@
 //!
 //! Invariant: beyond [`MIN_BATCH_BYTES`] each, the batches under way have less credit than their sender's pool had free.
 
-use std::{
-    ops::RangeInclusive,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{ops::RangeInclusive, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::{
     net::transport::MAX_PEER_MESSAGE_BYTES,
-    process::memory::{BufferCharge, Buffers, BuffersFull},
+    process::memory::{Account, BufferCharge, Buffers, BuffersFull, Reservation},
 };
 
 /// A reply of up to this size needs no credit. A connection buffers as much without a charge.
@@ -35,35 +28,14 @@ const MAX_MESSAGE_BYTES: usize = MAX_PEER_MESSAGE_BYTES / 4 * 3;
 /// The first and the longest pause while a program waits for room.
 const PAUSES: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration::from_millis(100);
 
-/// The credit of all batches that this node has sent, and that are not answered yet.
-#[derive(Debug, Default)]
-pub struct OutstandingCredit(Arc<AtomicUsize>);
-
-/// The credit of one batch. It is outstanding until this is dropped.
-#[derive(Debug)]
-pub struct BatchCredit {
-    /// For all replies that are not covered by their program's own credit.
-    pub bytes: usize,
-    outstanding: Arc<AtomicUsize>,
-}
-
-impl OutstandingCredit {
-    /// Gives a batch a part of what is free in the pool. Nothing is charged, because most batches use little of it.
-    #[must_use]
-    pub fn grant(&self, buffers: &Buffers) -> BatchCredit {
-        let taken = buffers.used() + COPIES * self.0.load(Relaxed);
-        let bytes = buffers.capacity().saturating_sub(taken) / (PARTS * COPIES);
-        let bytes = bytes.clamp(MIN_BATCH_BYTES, MAX_MESSAGE_BYTES);
-        self.0.fetch_add(bytes, Relaxed);
-        let outstanding = Arc::clone(&self.0);
-        BatchCredit { bytes, outstanding }
-    }
-}
-
-impl Drop for BatchCredit {
-    fn drop(&mut self) {
-        self.outstanding.fetch_sub(self.bytes, Relaxed);
-    }
+/// Gives a batch a part of what is free in the pool, for all replies that are not covered by their program's own credit.
+/// Nothing is charged, because most batches use little of it. To be dropped when the batch is answered.
+#[must_use]
+pub fn grant_to_batch(buffers: &Buffers) -> Reservation {
+    let taken = buffers.used() + COPIES * buffers.used_for(Account::ReplyCredit);
+    let bytes = buffers.capacity().saturating_sub(taken) / (PARTS * COPIES);
+    let bytes = bytes.clamp(MIN_BATCH_BYTES, MAX_MESSAGE_BYTES);
+    Reservation::new(buffers.clone(), Account::ReplyCredit, bytes)
 }
 
 /// The credit of one program. It is charged to the pool until this is dropped.
@@ -182,12 +154,12 @@ mod tests {
 
     #[test]
     fn the_batches_of_many_databases_share_the_free_pool() {
-        let (buffers, outstanding) = (Memory::using(50).buffers(), OutstandingCredit::default());
-        let credits: Vec<_> = (0..100).map(|_| outstanding.grant(&buffers)).collect();
-        let above_least: usize = credits.iter().map(|it| it.bytes - MIN_BATCH_BYTES).sum();
+        let buffers = pool();
+        let credits: Vec<_> = (0..100).map(|_| grant_to_batch(&buffers)).collect();
+        let above_least: usize = credits.iter().map(|it| it.bytes() - MIN_BATCH_BYTES).sum();
         assert!(0 < above_least && COPIES * above_least <= buffers.capacity());
-        let first = credits[0].bytes;
+        let first = credits[0].bytes();
         drop(credits);
-        assert_eq!(outstanding.grant(&buffers).bytes, first);
+        assert_eq!(grant_to_batch(&buffers).bytes(), first);
     }
 }

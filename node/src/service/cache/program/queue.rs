@@ -19,10 +19,7 @@ use tokio::{
 };
 
 use super::task::{Outcome, Task};
-use crate::{
-    process::memory::Memory,
-    service::cache::coherence::{namespaces::Namespace, reply_credit::OutstandingCredit},
-};
+use crate::{process::memory::Memory, service::cache::coherence::namespaces::Namespace};
 
 /// Most bytes of programs that wait: a few of the largest.
 const MAX_WAITING_BYTES: usize = 64 << 20;
@@ -57,8 +54,6 @@ pub(crate) type Queue = mpsc::UnboundedReceiver<Job>;
 
 /// See the module.
 pub(crate) struct Programs {
-    /// For the replies of the programs that this node has sent to their homes.
-    pub(crate) credit: OutstandingCredit,
     queues: RwLock<HashMap<(ShardId, NamespaceId), mpsc::UnboundedSender<Job>>>,
     room: Arc<Semaphore>,
     /// The last id of each. There are as many as programs have ever waited at once.
@@ -80,7 +75,6 @@ impl Job {
 impl Default for Programs {
     fn default() -> Self {
         Self {
-            credit: OutstandingCredit::default(),
             queues: RwLock::default(),
             free_slots: Mutex::default(),
             room: Arc::new(Semaphore::new(MAX_WAITING_BYTES)),

@@ -35,11 +35,12 @@ use crate::{
     error::fault::Fault,
     net::peer::PeerClient,
     process::blocking::block_in_place_if,
+    process::memory::Reservation,
     service::{
         cache::{
             coherence::{
                 namespaces::Namespace,
-                reply_credit::{BatchCredit, ReplyBudget},
+                reply_credit::{ReplyBudget, grant_to_batch},
             },
             forward,
         },
@@ -68,7 +69,7 @@ struct SentBatch {
     bytes: usize,
     deadline: Instant,
     _turn: WindowPermit,
-    _credit: BatchCredit,
+    _credit: Reservation,
 }
 
 impl SentBatch {
@@ -113,13 +114,13 @@ impl Forwarder {
                 .map(|job| wire::encode(&job.task, now))
                 .collect()
         };
-        let credit = context.programs.credit.grant(context.broker.buffers());
+        let credit = grant_to_batch(context.broker.buffers());
         let time_left = Some(earliest.saturating_duration_since(now));
         let request = pb::RunCacheProgramsRequest {
             to: None,
             namespace: record.map(encode_versioned).unwrap_or_default().into(),
             programs: block_in_place_if(bytes > MAX_LIGHT_BYTES, encode),
-            reply_credit: credit.bytes as u64,
+            reply_credit: credit.bytes() as u64,
             deadline: (context.router).transit_deadline(stream.home, bytes, time_left),
         };
         let sent = stream.unanswered.send(SentBatch {

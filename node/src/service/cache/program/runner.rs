@@ -41,7 +41,7 @@ use crate::{
     process::{
         blocking::{block_in_place, block_in_place_if, poll_blocking},
         long_lock::LongMutex,
-        memory::{Loan, MemoryUser, QuotaUse, Shortage, StateClaim},
+        memory::{self, Loan, MemoryUser, QuotaUse, Shortage},
     },
     replica::{admission::Growth, room::NoRoom},
     service::{
@@ -87,7 +87,7 @@ struct Batch {
     budget: Option<Budget>,
     has_ample_room: bool,
     /// What its programs add to the state.
-    claim: StateClaim,
+    claim: memory::Reservation,
     /// Set if its tenant has used up its quota.
     quota: Option<QuotaUse>,
     /// Written, or in replies.

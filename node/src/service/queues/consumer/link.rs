@@ -275,7 +275,7 @@ impl Link {
 
 /// Hands on the answers of a partition on another node, and charges their bodies for as long as the last of them lives.
 async fn forward(body: Body, buffers: Buffers, answers: partition::Answers) {
-    let room = buffers.stream_room();
+    let room = buffers.stream_allowance();
     let mut stream = framing::decode_paced::<wire::ConsumePartitionResponse>(body, buffers);
     while let Some(mut answer) = stream.next().await {
         if let Ok(answer) = &mut answer

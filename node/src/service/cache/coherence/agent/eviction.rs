@@ -47,7 +47,7 @@ impl Agent {
             }
         }
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-        let max_waiting = bytes(memory.budgets().total / WAITING_PART).min(MAX_WAITING_BYTES);
+        let max_waiting = bytes(memory.thresholds().total / WAITING_PART).min(MAX_WAITING_BYTES);
         self.max_waiting.store(max_waiting, Ordering::Relaxed);
         self.unread.fit(memory);
         let used = self.room.used();

@@ -52,7 +52,7 @@ impl Unread {
 
     /// Allows half of the memory that buffers may borrow: encoding a value copies it.
     pub(super) fn fit(&self, memory: &Memory) {
-        let most = (memory.spare() / 2).max(memory.budgets().total / PART);
+        let most = (memory.spare() / 2).max(memory.thresholds().total / PART);
         self.most
             .store(usize::try_from(most).unwrap_or(usize::MAX), Relaxed);
     }

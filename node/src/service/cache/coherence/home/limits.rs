@@ -164,7 +164,7 @@ impl ShardHome {
         if self.saves_memory() {
             return 0;
         }
-        let most = self.node_memory().budgets().share(PATCH_PERCENT);
+        let most = self.node_memory().thresholds().share(PATCH_PERCENT);
         most.saturating_sub(self.memory(Memory::patch_bytes).unwrap_or(most))
     }
 
@@ -172,7 +172,7 @@ impl ShardHome {
     #[must_use]
     pub fn reply_room(&self) -> usize {
         let memory = self.node_memory();
-        let most = (memory.headroom().soft / REPLIES_PARTS).max(memory.budgets().share(1));
+        let most = (memory.headroom().soft / REPLIES_PARTS).max(memory.thresholds().share(1));
         let most = usize::try_from(most).unwrap_or(usize::MAX);
         most.saturating_sub(self.memory(Memory::reply_bytes).unwrap_or(most))
     }
