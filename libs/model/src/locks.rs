@@ -50,6 +50,7 @@ use self::{
     change::Change,
     command::LockCommand,
     deadlock::Deadlock,
+    footprint::SharedValues,
     hold_limit::HoldLimits,
     lock::Lock,
     record::LockRecord,
@@ -97,6 +98,8 @@ pub(crate) struct Locks {
     changes: VecDeque<Change>,
     /// What the entries of these maps point to: see [`footprint`].
     allocated: Tally,
+    /// Derived from `table`.
+    values: SharedValues,
 }
 
 /// The numbers of locks, holders and waiters.
@@ -140,6 +143,7 @@ impl Locks {
             changed: VecDeque::new(),
             changes: VecDeque::new(),
             allocated: Tally(0),
+            values: SharedValues::new(),
         }
     }
 

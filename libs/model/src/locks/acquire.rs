@@ -253,7 +253,8 @@ impl Locks {
             },
             value: value.clone(),
         };
-        if !(is_free && lock.add_hold(name, &mut self.allocated, mode, token, hold)) {
+        let counts = (&mut self.allocated, &mut self.values);
+        if !(is_free && lock.add_hold(name, counts, mode, token, hold)) {
             return Taking::Blocked;
         }
         self.last_token = token;

@@ -1,10 +1,11 @@
 //! Estimates the memory that locks take.
 //!
-//! A lock keeps its name once. Other names and values count at each use, although they may be shared for now.
+//! A lock keeps its name once, and a shard each value of its holds. Other names, and the values of waiting requests, count at
+//! each use, although they may be shared for now.
 //!
 //! Invariant: the estimate follows from the replicated state alone, but is no part of it, and no command depends on it.
 
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use super::{
     Holdings, Locks,
@@ -15,7 +16,7 @@ use super::{
     wait::{Goal, WaitKey, WaitingRequest},
 };
 use crate::{
-    collections::allocation::{Tally, entry, list, map, shared, small_text},
+    collections::allocation::{Tally, entry, free_if_empty, list, map, shared, small_text},
     types::{
         id::{FencingToken, LockName, Owner, Serial, SessionId, ShardTime, WaitEpoch},
         value::Value,
@@ -35,10 +36,67 @@ fn of_holdings(holdings: &Holdings) -> u64 {
     map::<HoldingKey, FencingToken>(holdings.len())
 }
 
+/// The values of a shard's holds, each with the number of holds that share it. Locks that are acquired together have one
+/// value, but only equal bytes show that after a snapshot. So equal values are always shared.
+#[derive(Clone, Debug)]
+pub(super) struct SharedValues {
+    holds: BTreeMap<Value, u64>,
+    allocated: Tally,
+}
+
+impl SharedValues {
+    pub(super) const fn new() -> Self {
+        Self {
+            holds: BTreeMap::new(),
+            allocated: Tally(0),
+        }
+    }
+
+    /// Counts one more hold of a value, and returns the copy that it is to keep.
+    pub(super) fn add(&mut self, value: &Value) -> Value {
+        if *value == Value::EMPTY {
+            return Value::EMPTY;
+        }
+        let entry = self.holds.entry(value.clone());
+        let shared = entry.key().clone();
+        let holds = entry.or_default();
+        self.allocated
+            .add(if *holds == 0 { of_value(value) } else { 0 });
+        *holds += 1;
+        shared
+    }
+
+    pub(super) fn remove(&mut self, value: &Value) {
+        if *value == Value::EMPTY {
+            return;
+        }
+        let holds = self.holds.get_mut(value);
+        debug_assert!(holds.is_some(), "each hold's value is counted");
+        match holds {
+            Some(holds) if *holds > 1 => *holds -= 1,
+            Some(_) | None => {
+                self.holds.remove(value);
+                self.allocated.subtract(of_value(value));
+                free_if_empty(&mut self.holds);
+            }
+        }
+    }
+
+    /// One hold's part of a value.
+    fn part_of(&self, value: &Value) -> u64 {
+        let holds = self.holds.get(value);
+        holds.map_or(0, |holds| of_value(value) / holds)
+    }
+
+    fn memory(&self) -> u64 {
+        map::<Value, u64>(self.holds.len()) + self.allocated.0
+    }
+}
+
 impl Hold {
-    /// Of its owner and its value.
+    /// Of its owner. Its value counts among the [`SharedValues`].
     pub(super) fn memory(&self) -> u64 {
-        small_text(self.owner.as_str()) + of_value(&self.value)
+        small_text(self.owner.as_str())
     }
 }
 
@@ -73,25 +131,31 @@ impl Lock {
     pub(super) fn add_hold(
         &mut self,
         name: &LockName,
-        allocated: &mut Tally,
+        (allocated, values): (&mut Tally, &mut SharedValues),
         mode: Mode,
         token: FencingToken,
         hold: Hold,
     ) -> bool {
-        let bytes = hold.memory();
+        let (bytes, has_value) = (hold.memory(), hold.value != Value::EMPTY);
         let is_added = self.change(name, allocated, |it| it.held.add(mode, token, hold));
         allocated.add(if is_added { bytes } else { 0 });
+        if is_added
+            && has_value
+            && let Some(hold) = self.held.get_mut(token)
+        {
+            hold.value = values.add(&hold.value);
+        }
         is_added
     }
 
-    fn memory_of_holds(&self) -> u64 {
-        match &self.held {
-            Held::Free => 0,
-            Held::Exclusive(_, hold) | Held::Led(_, hold) => hold.memory(),
-            Held::Shared(holds) | Held::Permits { holds, .. } => {
-                holds.values().map(Hold::memory).sum()
-            }
-        }
+    /// Unlike [`Held::iter`], it allocates nothing.
+    fn holds(&self) -> impl Iterator<Item = &Hold> {
+        let (one, many) = match &self.held {
+            Held::Free => (None, None),
+            Held::Exclusive(_, hold) | Held::Led(_, hold) => (Some(hold), None),
+            Held::Shared(holds) | Held::Permits { holds, .. } => (None, Some(holds.values())),
+        };
+        one.into_iter().chain(many.into_iter().flatten())
     }
 }
 
@@ -119,6 +183,7 @@ impl Locks {
             + map::<WaitEpoch, WaitKey>(self.waiting.len())
             + map::<LockName, LockRecord>(self.records.len())
             + self.limits.memory()
+            + self.values.memory()
             + self.allocated.0
     }
 
@@ -126,7 +191,8 @@ impl Locks {
     pub(crate) fn memory_by_name(&self) -> impl Iterator<Item = (&LockName, u64)> {
         let locks = self.table.iter().map(|(name, lock)| {
             let holdings = lock.held.count() as u64 * entry::<HoldingKey, FencingToken>();
-            let own = lock.memory(name) + lock.memory_of_holds();
+            let of_hold = |hold: &Hold| hold.memory() + self.values.part_of(&hold.value);
+            let own = lock.memory(name) + lock.holds().map(of_hold).sum::<u64>();
             (name, entry::<LockName, Lock>() + holdings + own)
         });
         let waits = self.waits.values().filter_map(|wait| {
@@ -142,8 +208,14 @@ impl Locks {
 
     /// Counts everything anew, after the state was replaced.
     pub(super) fn recount_memory(&mut self) {
-        let locks = self.table.iter();
-        let locks = locks.map(|(name, lock)| lock.memory(name) + lock.memory_of_holds());
+        self.values = SharedValues::new();
+        let locks = self.table.iter().map(|(name, lock)| {
+            // The snapshot's decoder has shared them already.
+            let holds = lock
+                .holds()
+                .inspect(|hold| drop(self.values.add(&hold.value)));
+            lock.memory(name) + holds.map(Hold::memory).sum::<u64>()
+        });
         let holdings = self.holdings.values().map(of_holdings);
         let waits = self.waits.values().map(WaitingRequest::memory);
         let records = self.records.iter().map(|it| small_text(it.0.as_str()));

@@ -90,6 +90,7 @@ impl Locks {
         let mode = lock.held.mode_of(lock.held.get(token)?)?;
         let hold = lock.change(name, &mut self.allocated, |it| it.held.remove(token))?;
         self.allocated.subtract(hold.memory());
+        self.values.remove(&hold.value);
         self.limits.remove(token);
         let change = self.change(kernel, ChangeKind::Released, name, token, &hold, mode);
         self.publish(change);

@@ -27,22 +27,20 @@ impl Locks {
         value: Value,
     ) -> Outcome {
         let fingerprint = fingerprint(Kind::Proclaim, &[&name, &token, &value]);
-        self.once(
-            kernel,
-            request,
-            fingerprint,
-            Wait::Try,
-            |locks, kernel| match locks.granted_hold(request.session, &name, token) {
-                Err(refusal) => Step::refused(refusal),
-                Ok((hold, _)) => {
-                    let old = hold.memory();
-                    hold.value = value;
-                    let new = hold.memory();
-                    locks.allocated.resize(old, new);
+        self.once(kernel, request, fingerprint, Wait::Try, |locks, kernel| {
+            let value = locks.values.add(&value);
+            let hold = locks.granted_hold(request.session, &name, token);
+            match hold.map(|(hold, _)| std::mem::replace(&mut hold.value, value.clone())) {
+                Err(refusal) => {
+                    locks.values.remove(&value);
+                    Step::refused(refusal)
+                }
+                Ok(old) => {
+                    locks.values.remove(&old);
                     locks.note(kernel, ChangeKind::Proclaimed, &name, token);
                     Step::Done(Reply::Done)
                 }
-            },
-        )
+            }
+        })
     }
 }

@@ -43,7 +43,8 @@ impl Locks {
         };
         let change = self.change(kernel, ChangeKind::Acquired, name, token, &hold, mode);
         let lock = self.table.get_or_default(name);
-        if !(lock.is_idle() && lock.add_hold(name, &mut self.allocated, mode, token, hold)) {
+        let counts = (&mut self.allocated, &mut self.values);
+        if !(lock.is_idle() && lock.add_hold(name, counts, mode, token, hold)) {
             return None;
         }
         self.last_token = token;
@@ -93,6 +94,7 @@ impl Locks {
         self.limits.remove(token);
         let hold = lock.held.get(token)?;
         self.allocated.subtract(lock.memory(name) + hold.memory());
+        self.values.remove(&hold.value);
         let mode = lock.held.mode_of(hold)?;
         let change = self.change(kernel, ChangeKind::Released, name, token, hold, mode);
         self.publish(change);

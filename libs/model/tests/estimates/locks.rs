@@ -14,7 +14,7 @@ use lockstep_model::{
 };
 
 use crate::{
-    table::{Band, ONE_TREE, Table, USUAL},
+    table::{ONE_TREE, Table, USUAL},
     world::{World, scattered, text},
 };
 
@@ -271,25 +271,44 @@ fn holds() {
     table.finish();
 }
 
-/// Where names or values may be shared, the estimate counts each use, because a later change can end the sharing.
+/// A lock keeps its name once, and a shard each value of its holds.
 #[test]
 fn holds_with_shared_bytes() {
     let mut table = Table::new();
-    let up_to = |most| Band {
-        most,
-        most_restored: most,
-        ..USUAL
-    };
     let mut acquire = PLAIN;
     (acquire.name, acquire.mode) = (MAX_LOCK_NAME_BYTES, Mode::Shared);
     table.check("shared locks, 500 holders, longest names", USUAL, |world| {
         acquire.hold_all(world, |nth| nth % 4);
     });
     (acquire, acquire.locks, acquire.value) = (PLAIN, 8, MAX_VALUE_BYTES);
-    table.check("locks, 8 with one largest value", up_to(600), |world| {
+    table.check("locks, 8 with one largest value", USUAL, |world| {
         open(world, 1, &Labels::new());
         for nth in 0..COUNT / 8 {
             acquire.hold(world, request(0, nth), scattered(nth));
+        }
+    });
+    table.check("locks, 8 with one value, 7 released", USUAL, |world| {
+        open(world, 1, &Labels::new());
+        for nth in 0..COUNT {
+            let outcome = world.apply(acquire.command(request(0, 8 * nth), scattered(nth)));
+            let Outcome::Done(Reply::Lock(LockReply::Granted(grants))) = outcome else {
+                panic!("{outcome:?}");
+            };
+            for (serial, grant) in (8 * nth + 1..).zip(&grants[1..]) {
+                release(world, request(0, serial), grant.name.clone(), grant.token);
+            }
+        }
+    });
+    acquire.locks = 1;
+    table.check("shared locks, one value proclaimed", USUAL, |world| {
+        acquire.mode = Mode::Shared;
+        for (nth, hold) in (0..).zip(acquire.hold_all(world, |nth| nth % 4)) {
+            world.apply(LockCommand::Proclaim {
+                request: request(nth % 10, COUNT + nth),
+                name: hold.name,
+                token: hold.token,
+                value: Value::new(text(0, MAX_VALUE_BYTES).as_bytes()).unwrap(),
+            });
         }
     });
     table.finish();
