@@ -178,6 +178,8 @@ def test_a_full_node_refuses_huge_values_even_in_an_empty_database(node: Cluster
     assert [other("SELECT", 1), other("SET", "small", 1)] == ["+OK", "+OK"]
     fill(wire, lambda page: ("RPUSH", page, *names(page, 500)))
     # Three copies of 15 MB are over a third of the node's memory.
-    assert is_refused(other("SETBIT", "bits", 120_000_000, 1))
+    refusal = other("SETBIT", "bits", 120_000_000, 1)
+    assert is_refused(refusal)
+    assert "a write of 15 MiB is too large" in refusal
     until("small writes go on", lambda: other("SET", "small", 2) == "+OK", 20)
     assert [other("EXISTS", "bits"), wire("DEL", 0)] == [0, 1]

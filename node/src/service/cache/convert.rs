@@ -29,6 +29,7 @@ use crate::{
     cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
     process::memory::{Memory, MemoryUser},
+    raft::batch_bytes::LARGE_BYTES,
     replica::room::NoRoom,
     service::cache::coherence::{
         agent::{CallError, Identity, PATIENCE},
@@ -493,17 +494,29 @@ pub fn left(expires: Option<ShardTime>, now: ShardTime) -> u64 {
     expires.map_or(0, |expires| expires.since(now).0.max(1))
 }
 
-/// The refusal of a write to a shard that lacks memory or disk space.
+/// The refusal of a write of so many `bytes` to a shard that lacks memory or disk space.
 #[must_use]
-pub fn no_room(memory: &Memory, record: &NamespaceRecord, shard: ShardId, why: NoRoom) -> Fault {
+pub fn no_room(
+    memory: &Memory,
+    record: &NamespaceRecord,
+    shard: ShardId,
+    why: NoRoom,
+    bytes: usize,
+) -> Fault {
     if why == NoRoom::Disk {
         return RouteError::DiskLow { shard }.into();
     }
     let user = MemoryUser::Namespace(record.namespace);
     let users = memory.explain(user, tenant::of_name(record.name.as_str()));
-    let words = format!(
-        "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the largest namespaces and queues stop growing first, so that the others go on. `lockstepctl status` names the largest namespaces and queues: delete from them, or give the nodes more memory, then try again{users}"
-    );
+    let words = match bytes > LARGE_BYTES {
+        true => format!(
+            "a write of {} MiB is too large for the memory that the nodes of shard {shard} have left: write less at a time, delete data, or give the nodes more memory{users}",
+            bytes.div_ceil(1 << 20)
+        ),
+        false => format!(
+            "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the largest namespaces and queues stop growing first, so that the others go on. `lockstepctl status` names the largest namespaces and queues: delete from them, or give the nodes more memory, then try again{users}"
+        ),
+    };
     let fault = Fault::new(Code::ResourceExhausted, Reason::MemoryLow, words);
     fault.with("shard", shard).retriable()
 }

@@ -245,8 +245,14 @@ fn admit(
     if let Operation::Put { value, .. } = operation
         && !has_memory_for(context, shard, value.as_bytes().len())
     {
-        let why = NoRoom::Memory;
-        return Err(convert::no_room(memory, &namespace.record, shard, why));
+        let (why, bytes) = (NoRoom::Memory, value.as_bytes().len());
+        return Err(convert::no_room(
+            memory,
+            &namespace.record,
+            shard,
+            why,
+            bytes,
+        ));
     }
     let Some(lease) = context.cache.agent.lease(shard) else {
         return Ok(());
@@ -284,6 +290,6 @@ fn admit(
         lease.refuses_growth().filter(|_| !is_admitted)
     };
     why.map_or(Ok(()), |why| {
-        Err(convert::no_room(memory, &namespace.record, shard, why))
+        Err(convert::no_room(memory, &namespace.record, shard, why, 0))
     })
 }

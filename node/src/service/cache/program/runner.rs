@@ -441,7 +441,12 @@ impl Batch {
             return Err(Failure::Refused(over.fault()));
         }
         let refuse = |why: NoRoom| {
-            let fault = convert::no_room(home.node_memory(), record, home.shard(), why);
+            let bytes = match view.memory_need() {
+                Need::Nothing => 0,
+                Need::Reserve(bytes) | Need::Room(bytes) => bytes as usize,
+            };
+            let bytes = bytes.max(stored_bytes(view));
+            let fault = convert::no_room(home.node_memory(), record, home.shard(), why, bytes);
             Failure::Refused(fault)
         };
         let growth = match self.has_ample_room && view.written_bytes() < WEIGHED_BYTES {
