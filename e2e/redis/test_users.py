@@ -4,11 +4,14 @@ import base64
 import contextlib
 import hashlib
 import http.client
+import itertools
 import json
 import re
+import resource
 import string
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -174,3 +177,33 @@ def test_an_old_token_and_a_given_one_work_on_every_port(secure: Deployment, tmp
     until("the old token is refused", lambda: not any(accepted(old)))
     assert before("PING").startswith("-")
     assert after("PING") == "+PONG"
+
+
+def test_a_crowd_on_a_full_node_does_not_keep_other_users_out(tmp_path: Path) -> None:
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    full = Deployment(tmp_path, {"SHARDS": "1", "MEMORY_MIB": "256"}, nodes=1)
+
+    def log_in(token: str) -> Wire | None:
+        with contextlib.suppress(OSError):
+            wire = Wire(full.redis_addresses[0], full.tls)
+            if (reply := wire("AUTH", token)) == "+OK":
+                return wire
+            assert [reply, wire.read()] == ["-ERR max number of clients reached", None]
+        return None
+
+    try:
+        crowd, other = (full.user(*USERS[prefix]).token for prefix in ("shop.", "bank."))
+        filler = connect(full, crowd)
+        while isinstance(reply := filler("RPUSH", "list", *[bytes(500)] * 1_000), int):
+            pass
+        assert reply.startswith("-OOM")
+        with ThreadPoolExecutor(32) as pool:
+            wires = [wire for wire in pool.map(log_in, [crowd] * 1_500) if wire]
+        assert 400 < len(wires) < 1_500
+        few = list(itertools.islice(iter(lambda: log_in(other), None), 100))
+        assert len(few) == 16
+        assert log_in(crowd) is None
+        assert wires[-1].pipeline([["RESET"], ["AUTH", crowd], ["PING"]]) == ["+RESET", "+OK", "+PONG"]
+    finally:
+        full.stop()

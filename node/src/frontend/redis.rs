@@ -24,6 +24,9 @@ use crate::{
     service::Services,
 };
 
+/// Connections beyond those that the node has memory for. Only users with few connections keep these places.
+const SPARE_PLACES: usize = 128;
+
 /// Serves Redis's clients until the node stops. Then, and while it cannot serve, connections finish the commands that
 /// are running and are closed: clients take that for its death, and connect to another.
 ///
@@ -39,6 +42,9 @@ pub async fn serve(
         services.entry.memory().buffers(),
         PermitKind::RedisConnections,
     );
+    if services.authorizer.authenticates() {
+        acceptor.add_spare_places(SPARE_PLACES);
+    }
     let (clients, drain) = (clients::Clients::new(), services.entry.drain());
     let connected = services.entry.connected();
     connected.set_redis(Arc::<clients::Clients>::clone(&clients));

@@ -15,6 +15,8 @@ use crate::service::{connected::RedisClients, redis::reply::MAX_REPLY_BYTES};
 
 /// Ids begin at a random multiple of 2^20 below 2^52: those of different nodes then differ, and fit a double.
 const ID_SHIFT: u32 = 20;
+/// A user may have so many connections on a node that lacks memory for more: an application's pool.
+const FEW_CONNECTIONS: usize = 16;
 
 pub(super) struct Clients {
     pub(super) started: Instant,
@@ -31,6 +33,8 @@ struct State {
 struct Client {
     address: Option<SocketAddr>,
     since: Instant,
+    /// The first user that has logged in on it.
+    admitted_for: Option<Arc<str>>,
     profile: Profile,
     last_command: LastCommand,
 }
@@ -70,6 +74,7 @@ impl Clients {
         let client = Client {
             address,
             since: Instant::now(),
+            admitted_for: None,
             profile: Profile::default(),
             last_command: Arc::clone(&last_command),
         };
@@ -96,6 +101,27 @@ impl Clients {
 impl Registration {
     pub(super) fn note_command(&self, name: &'static str) {
         *self.last_command.lock() = name;
+    }
+
+    /// False if the connection has to end at its first login: the node has no memory for it, and its user has many.
+    /// `fits` says whether it has memory for so many connections.
+    pub(super) fn admit(&self, user: &Arc<str>, fits: impl Fn(usize) -> bool) -> bool {
+        let all = &mut self.clients.state.lock().connected;
+        let is_new = all
+            .get(&self.id)
+            .is_some_and(|it| it.admitted_for.is_none());
+        if is_new && !fits(all.len()) {
+            // Strangers do not count, because they give way to new connections.
+            let users = || all.values().filter_map(|it| it.admitted_for.as_ref());
+            let own = users().filter(|it| *it == user).count();
+            if own >= FEW_CONNECTIONS && !fits(users().count() + 1) {
+                return false;
+            }
+        }
+        if let Some(client) = all.get_mut(&self.id) {
+            client.admitted_for.get_or_insert_with(|| Arc::clone(user));
+        }
+        true
     }
 
     pub(super) fn with_profile<T: Default>(&self, visit: impl FnOnce(&mut Profile) -> T) -> T {
@@ -149,5 +175,27 @@ impl Client {
 impl Drop for Registration {
     fn drop(&mut self) {
         self.clients.state.lock().connected.remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strangers_keep_no_user_out_and_a_crowd_only_its_own() {
+        let clients = Clients::new();
+        let _strangers: Vec<_> = (0..100).map(|_| clients.register(None)).collect();
+        let log_in_all = |user: &str| -> Vec<Registration> {
+            let all = std::iter::repeat_with(|| clients.register(None));
+            let admitted = all.take_while(|it| it.admit(&user.into(), |count| count <= 50));
+            admitted.take(1_000).collect()
+        };
+        let (crowd, other) = (log_in_all("crowd"), log_in_all("other"));
+        assert_eq!([crowd.len(), other.len()], [50, FEW_CONNECTIONS]);
+        assert!(
+            crowd[0].admit(&"crowd".into(), |_| false),
+            "it has its place"
+        );
     }
 }

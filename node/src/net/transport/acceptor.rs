@@ -46,7 +46,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// What an idle connection takes, about.
 const CONNECTION_BYTES: usize = 32 << 10;
 /// The same on the Redis port, where it has no buffers.
-const REDIS_CONNECTION_BYTES: usize = 12 << 10;
+pub const REDIS_CONNECTION_BYTES: usize = 12 << 10;
 /// Silence after which TCP probes a connection, as in Redis. HTTP's own checks come sooner.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
@@ -96,6 +96,8 @@ struct Present {
     permit: Option<Permit>,
     /// What each counts for.
     bytes_each: usize,
+    /// So many may overdraw that permit.
+    spare: usize,
     arrivals: u64,
     /// Those that may be told to close, longest silent first.
     silent: BTreeMap<Place, Arc<Order>>,
@@ -139,9 +141,9 @@ impl Room {
     pub(super) fn enter(&self, order: &Arc<Order>) -> Option<Place> {
         let mut present = self.present.lock();
         let count = present.count + 1;
-        let bytes = count * present.bytes_each;
-        let lacks_memory = |it: &mut Permit| it.resize(bytes).is_err();
-        let is_full = count > self.most || present.permit.as_mut().is_some_and(lacks_memory);
+        let bytes = count.saturating_sub(present.spare) * present.bytes_each;
+        let lacks_memory = |it: &Permit| !it.may_have(bytes);
+        let is_full = count > self.most || present.permit.as_ref().is_some_and(lacks_memory);
         if is_full {
             self.say_full();
             if present.count >= self.most + LEAVING {
@@ -227,6 +229,11 @@ impl Acceptor {
         drop(present);
         self.room.buffers.get_or_init(|| buffers);
         self
+    }
+
+    /// Takes so many connections more than the node has memory for. Its front end decides who may keep these places.
+    pub fn add_spare_places(&self, places: usize) {
+        self.room.present.lock().spare += places;
     }
 
     /// The next connection.

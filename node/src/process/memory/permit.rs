@@ -99,7 +99,8 @@ impl Memory {
     }
 
     /// True if the permits of a kind may have so many bytes together.
-    fn admits_permits(&self, kind: PermitKind, bytes: usize) -> bool {
+    #[must_use]
+    pub fn admits_permits(&self, kind: PermitKind, bytes: usize) -> bool {
         let thresholds = self.thresholds();
         // However little is left, an administrator must be able to connect.
         let most = self.left_after_fuse();

@@ -1,6 +1,6 @@
 //! `HELLO`, `AUTH`, `RESET` and `CLIENT`: who is on a connection, and what it speaks.
 //!
-//! Invariant: a command that fails changes nothing about the connection.
+//! Invariant: a command that fails changes nothing about the connection, unless it ends it.
 
 use bytes::Bytes;
 use tonic::Code;
@@ -10,7 +10,8 @@ use crate::{
     auth::{Caller, Urgency},
     error::fault::Fault,
     frontend::redis::clients::Profile,
-    net::transport::origin::Origin,
+    net::transport::{REDIS, REDIS_CONNECTION_BYTES, origin::Origin},
+    process::memory::PermitKind,
     service::redis::{
         commands::{Action, Command, REDIS_VERSION, SessionCommand, split, word},
         number,
@@ -20,6 +21,8 @@ use crate::{
 };
 
 pub(super) const NO_AUTH: Error = Error::fixed("NOAUTH Authentication required.");
+/// Redis's words, by which clients know to connect again.
+const TOO_MANY_CLIENTS: Error = Error::fixed("ERR max number of clients reached");
 /// Longest name of a connection.
 const MAX_NAME_BYTES: usize = 1_024;
 
@@ -69,8 +72,12 @@ impl Session {
         if !self.services.authorizer.authenticates()
             || matches!(self.remote.origin, Origin::Certified(_))
         {
-            // The first command tries again, and gets the error.
-            let _refused = self.identify_by_certificate("connect").await;
+            // If the connection goes on, its first command tries again, and gets the error.
+            if let Err(error) = self.identify_by_certificate("connect").await
+                && self.is_closing
+            {
+                self.close_with(error);
+            }
         }
     }
 
@@ -102,6 +109,13 @@ impl Session {
     }
 
     fn adopt(&mut self, caller: Caller) -> Result<(), Error> {
+        let (memory, kind) = (self.services.entry.memory(), PermitKind::RedisConnections);
+        let fits = |count| memory.admits_permits(kind, count * REDIS_CONNECTION_BYTES);
+        if caller.name().is_some_and(|it| !self.client.admit(it, fits)) {
+            metrics::get().connections.turned_away(REDIS.name);
+            self.is_closing = true;
+            return Err(TOO_MANY_CLIENTS);
+        }
         let stream = caller.stream()?;
         self.client
             .with_profile(|it| it.user = caller.name().cloned());
