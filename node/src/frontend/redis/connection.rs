@@ -99,13 +99,15 @@ fn stopping(is_stopping: &AtomicBool) -> impl Future<Output = ()> {
 }
 
 /// Serves a connection to its end. `running` keeps the node from stopping before the last reply is written.
-pub(super) async fn serve(
+///
+/// Every idle connection keeps this future. An `async fn` would hold the arguments in it beside their moved copies.
+pub(super) fn serve(
     mut stream: Connection,
     session: Session,
     stalls: Arc<Stalls>,
     stop: CancellationToken,
     running: TaskTrackerToken,
-) {
+) -> impl Future<Output = ()> {
     stream.allow_idle();
     let (reader, writer) = split(stream);
     let is_stopping = Arc::<AtomicBool>::default();
@@ -122,21 +124,24 @@ pub(super) async fn serve(
         late: Box::pin(sleep(Duration::ZERO)),
         is_stopping: Arc::clone(&is_stopping),
     };
-    let overdue = async {
-        stop.cancelled().await;
-        is_stopping.store(true, Relaxed);
-        sleep(GRACE).await;
-    };
-    let ended = tokio::select! {
-        biased;
-        () = overdue => Ok(()),
-        ended = link.converse() => ended,
-    };
-    drop(running);
-    if let Err(error) = ended {
-        tracing::debug!(%error, "a Redis connection failed");
-    } else {
-        let _late = timeout(LINGER, link.close()).await;
+    async move {
+        let overdue = async {
+            stop.cancelled().await;
+            is_stopping.store(true, Relaxed);
+            sleep(GRACE).await;
+        };
+        let ended = tokio::select! {
+            biased;
+            () = overdue => Ok(()),
+            ended = link.converse() => ended,
+        };
+        drop(running);
+        if let Err(error) = ended {
+            tracing::debug!(%error, "a Redis connection failed");
+        } else {
+            // Boxed for the same reason: it takes the whole link.
+            let _late = timeout(LINGER, Box::pin(link.close())).await;
+        }
     }
 }
 
@@ -396,5 +401,20 @@ impl Link {
             self.input = BytesMut::from(&self.input[..]);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size_of_task<A, B, C, D, E, F>(_: impl Fn(A, B, C, D, E) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn the_task_of_an_idle_connection_is_small() {
+        let bytes = size_of_task(serve);
+        assert!(bytes <= 2_048, "{bytes}");
     }
 }
