@@ -26,7 +26,7 @@ use crate::{
             fault::may_be_of_a_neighbor,
             frames,
             interpreter::{self, Thread},
-            program::{Finished, Program, Step, bytes_of, writing_steps},
+            program::{Finished, Program, Step, writing_steps},
             reply::{Cause, Error, Protocol, Reply},
             reply_room::{NO_ROOM, ReplyRoom, UNCHARGED_BYTES},
         },
@@ -83,11 +83,7 @@ impl Size {
                 .iter()
                 .filter(|call| call.command.uses_lua())
                 .count(),
-            bytes: step
-                .calls()
-                .iter()
-                .map(|call| bytes_of(&call.request))
-                .sum(),
+            bytes: step.bytes(),
         }
     }
 

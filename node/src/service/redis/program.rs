@@ -29,6 +29,13 @@ pub(crate) fn bytes_of(request: &[Bytes]) -> usize {
     request.iter().map(Bytes::len).sum::<usize>() + size_of_val(request)
 }
 
+/// The memory that the commands and the watched keys of a transaction take.
+pub(crate) fn bytes_of_transaction(watched: &[Watched], calls: &[Call]) -> usize {
+    let keys = watched.iter().map(|it| it.key.len());
+    let calls = calls.iter().map(|call| bytes_of(&call.request));
+    size_of_val(watched) + keys.chain(calls).sum::<usize>()
+}
+
 /// Steps that run atomically. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Program {
@@ -125,6 +132,14 @@ impl Step {
         match self {
             Self::Single(_) => &[],
             Self::Transaction { watched, .. } => watched,
+        }
+    }
+
+    /// The memory that it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Single(call) => bytes_of(&call.request),
+            Self::Transaction { watched, calls } => bytes_of_transaction(watched, calls),
         }
     }
 

@@ -34,14 +34,13 @@ pub(super) enum Deferred {
 impl Deferred {
     /// The memory that its commands take.
     pub(super) fn bytes(&self) -> usize {
-        let calls = match self {
-            Self::Step(step) => step.calls(),
-            Self::Control(_, call) | Self::Pieces(call) => std::slice::from_ref(call),
-            Self::Transaction(queued) => &queued.calls,
-            Self::Blocking(blocked) => return blocked.bytes(),
-            Self::Fail(_) | Self::Close(_) => &[],
-        };
-        calls.iter().map(|it| bytes_of(&it.request)).sum()
+        match self {
+            Self::Step(step) => step.bytes(),
+            Self::Control(_, call) | Self::Pieces(call) => bytes_of(&call.request),
+            Self::Transaction(queued) => queued.bytes(),
+            Self::Blocking(blocked) => blocked.bytes(),
+            Self::Fail(_) | Self::Close(_) => 0,
+        }
     }
 }
 

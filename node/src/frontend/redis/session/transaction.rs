@@ -16,7 +16,7 @@ use crate::{
         redis::{
             commands::{Action, SessionCommand, arguments, word},
             frames,
-            program::{Call, Step, Watched, bytes_of},
+            program::{Call, Step, Watched, bytes_of, bytes_of_transaction},
             reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
         },
     },
@@ -45,7 +45,13 @@ pub(super) struct Transaction {
 pub(super) struct Queued {
     database: u8,
     watched: Vec<Watched>,
-    pub(super) calls: Vec<Call>,
+    calls: Vec<Call>,
+}
+
+impl Queued {
+    pub(super) fn bytes(&self) -> usize {
+        bytes_of_transaction(&self.watched, &self.calls)
+    }
 }
 
 /// The command, if it needs no key but the connection. It runs here, once the rest of its transaction is committed.
@@ -318,5 +324,36 @@ impl Session {
             audit.finish(&Ok::<(), Fault>(()));
         }
         Ok(reply)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::cache::id::Version;
+
+    use super::*;
+
+    #[test]
+    fn watched_keys_are_charged_wherever_their_transaction_waits() {
+        let key = Watched {
+            key: vec![0; 1_000].into(),
+            version: Version::NONE,
+            had_value: true,
+        };
+        let watched = || vec![key.clone(); 100];
+        let step = || Step::Transaction {
+            watched: watched(),
+            calls: Vec::new(),
+        };
+        let alone = Queued {
+            database: 0,
+            watched: watched(),
+            calls: Vec::new(),
+        };
+        let mut batch = batch::Batch::default();
+        batch.push(step(), None);
+        let deferred = [Deferred::Step(step()), Deferred::Transaction(alone)];
+        let charged = [batch.bytes(), deferred[0].bytes(), deferred[1].bytes()];
+        assert_eq!(charged, [100 * (1_000 + size_of::<Watched>()); 3]);
     }
 }
