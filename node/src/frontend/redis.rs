@@ -45,7 +45,8 @@ pub async fn serve(
     if services.authorizer.authenticates() {
         acceptor.add_spare_places(SPARE_PLACES);
     }
-    let (clients, drain) = (clients::Clients::new(), services.entry.drain());
+    let clients = clients::Clients::new(acceptor.connection_bytes());
+    let drain = services.entry.drain();
     let connected = services.entry.connected();
     connected.set_redis(Arc::<clients::Clients>::clone(&clients));
     // Shared by the connections that have not been sent away.

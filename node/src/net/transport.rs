@@ -27,7 +27,7 @@ use tonic::transport::Server;
 
 use self::tls::{Port, Tls};
 pub use self::{
-    acceptor::{Acceptor, ListenerPolicy, REDIS_CONNECTION_BYTES, incoming},
+    acceptor::{Acceptor, ListenerPolicy, incoming},
     connection::Connection,
     dialer::{DialError, Dialer},
     gathered::{Gathered, wake_behind_others},

@@ -21,6 +21,8 @@ const FEW_CONNECTIONS: usize = 16;
 pub(super) struct Clients {
     pub(super) started: Instant,
     first_id: u64,
+    /// What each connection counts for.
+    connection_bytes: usize,
     state: Mutex<State>,
 }
 
@@ -61,10 +63,11 @@ pub(super) struct Registration {
 }
 
 impl Clients {
-    pub(super) fn new() -> Arc<Self> {
+    pub(super) fn new(connection_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             started: Instant::now(),
             first_id: u64::from(rand::random::<u32>()) << ID_SHIFT,
+            connection_bytes,
             state: Mutex::default(),
         })
     }
@@ -104,8 +107,9 @@ impl Registration {
     }
 
     /// False if the connection has to end at its first login: the node has no memory for it, and its user has many.
-    /// `fits` says whether it has memory for so many connections.
+    /// `fits` says whether it has memory for connections of so many bytes together.
     pub(super) fn admit(&self, user: &Arc<str>, fits: impl Fn(usize) -> bool) -> bool {
+        let fits = |count| fits(count * self.clients.connection_bytes);
         let all = &mut self.clients.state.lock().connected;
         let is_new = all
             .get(&self.id)
@@ -184,11 +188,11 @@ mod tests {
 
     #[test]
     fn strangers_keep_no_user_out_and_a_crowd_only_its_own() {
-        let clients = Clients::new();
+        let clients = Clients::new(1);
         let _strangers: Vec<_> = (0..100).map(|_| clients.register(None)).collect();
         let log_in_all = |user: &str| -> Vec<Registration> {
             let all = std::iter::repeat_with(|| clients.register(None));
-            let admitted = all.take_while(|it| it.admit(&user.into(), |count| count <= 50));
+            let admitted = all.take_while(|it| it.admit(&user.into(), |bytes| bytes <= 50));
             admitted.take(1_000).collect()
         };
         let (crowd, other) = (log_in_all("crowd"), log_in_all("other"));

@@ -46,7 +46,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// What an idle connection takes, about.
 const CONNECTION_BYTES: usize = 32 << 10;
 /// The same on the Redis port, where it has no buffers.
-pub const REDIS_CONNECTION_BYTES: usize = 12 << 10;
+const REDIS_CONNECTION_BYTES: usize = 5 << 10;
+/// The same with those of TLS.
+const REDIS_TLS_CONNECTION_BYTES: usize = 12 << 10;
 /// Silence after which TCP probes a connection, as in Redis. HTTP's own checks come sooner.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
@@ -223,6 +225,7 @@ impl Acceptor {
         let mut present = self.room.present.lock();
         present.permit = Some(buffers.permit_anyway(kind, 0));
         present.bytes_each = match kind == PermitKind::RedisConnections {
+            true if self.tls.mode().is_some() => REDIS_TLS_CONNECTION_BYTES,
             true => REDIS_CONNECTION_BYTES,
             false => CONNECTION_BYTES,
         };
@@ -234,6 +237,12 @@ impl Acceptor {
     /// Takes so many connections more than the node has memory for. Its front end decides who may keep these places.
     pub fn add_spare_places(&self, places: usize) {
         self.room.present.lock().spare += places;
+    }
+
+    /// What each connection counts for.
+    #[must_use]
+    pub fn connection_bytes(&self) -> usize {
+        self.room.present.lock().bytes_each
     }
 
     /// The next connection.

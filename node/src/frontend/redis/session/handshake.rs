@@ -10,7 +10,7 @@ use crate::{
     auth::{Caller, Urgency},
     error::fault::Fault,
     frontend::redis::clients::Profile,
-    net::transport::{REDIS, REDIS_CONNECTION_BYTES, origin::Origin},
+    net::transport::{REDIS, origin::Origin},
     process::memory::PermitKind,
     service::redis::{
         commands::{Action, Command, REDIS_VERSION, SessionCommand, split, word},
@@ -110,7 +110,7 @@ impl Session {
 
     fn adopt(&mut self, caller: Caller) -> Result<(), Error> {
         let (memory, kind) = (self.services.entry.memory(), PermitKind::RedisConnections);
-        let fits = |count| memory.admits_permits(kind, count * REDIS_CONNECTION_BYTES);
+        let fits = |bytes| memory.admits_permits(kind, bytes);
         if caller.name().is_some_and(|it| !self.client.admit(it, fits)) {
             metrics::get().connections.turned_away(REDIS.name);
             self.is_closing = true;
