@@ -17,6 +17,8 @@ MESSAGES = 5_000_000
 _SMALL = 20 * BATCH
 _SMALL_RUNS = 10
 _DATA_BYTES = 50
+# The most that a message without a key takes.
+_GOAL_BYTES = 6
 _REPORTED = 500 * BATCH
 
 
@@ -79,6 +81,12 @@ class _Backlog:
         self.peak = max(self.peak, *map(resident_bytes, self._access.cluster.pids))
 
 
+def _memory(cluster: LimitedDeployment, timeout: float) -> tuple[int, int]:
+    """The most bytes that a node counts for its data, and the most that one has resident."""
+    data = max(cluster.metric(it, "lockstep_memory_live_bytes", timeout) for it in cluster.http_addresses)
+    return data, max(map(resident_bytes, cluster.pids))
+
+
 def measure(cluster: LimitedDeployment, mib: int, keys: int, report: Report) -> None:
     """Print the figures of a backlog with so many keys."""
     access = Access(cluster, mib, report, cluster.user("large", *RULES).token, cluster.ca, cluster.tls)
@@ -88,8 +96,12 @@ def measure(cluster: LimitedDeployment, mib: int, keys: int, report: Report) -> 
             backlog.fill(_SMALL)
             rates.append(backlog.drain())
         small = sorted(rates)[_SMALL_RUNS // 2]
+        data_before, resident_before = _memory(cluster, access.patience)
         backlog.fill(keys)
+        data, resident = _memory(cluster, access.patience)
         report.figure("stored", keys, "count")
+        report.figure("data_per_message", (data - data_before) / keys, "bytes", goal=_GOAL_BYTES)
+        report.figure("resident_per_message", (resident - resident_before) / keys, "bytes")
         large = backlog.drain()
     finally:
         access.close()

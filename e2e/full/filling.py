@@ -4,7 +4,6 @@ Invariant: the figures of kills and of the other user are printed even if the dr
 """
 
 import contextlib
-import http.client
 import subprocess
 import threading
 import time
@@ -37,7 +36,7 @@ _STATUS_INTERVAL = 0.1
 _PROGRESS_INTERVAL = 15.0
 # The manual asks for this much. On smaller nodes, a backup or a snapshot can cause refusals for a moment.
 _LEAST_MIB_WITHOUT_REFUSALS = 512
-_TAKEOVERS = "lockstep_raft_takeovers_total "
+_TAKEOVERS = "lockstep_raft_takeovers_total"
 # Of `NodeLifecycle` and `ReplicaVerdict`.
 _ACTIVE = 1
 _DIVERGED, _UNDECIDED = 2, 3
@@ -207,13 +206,7 @@ class Filling:
         return int(terms - takeovers)
 
     def _takeovers(self, address: str) -> int:
-        connection = http.client.HTTPSConnection(address, timeout=self._admin.patience, context=self._cluster.tls)
-        with contextlib.closing(connection):
-            connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {self._admin.token}"})
-            response = connection.getresponse()
-            text = response.read().decode()
-        assert response.status == http.client.OK, text
-        return sum(int(line.split()[1]) for line in text.splitlines() if line.startswith(_TAKEOVERS))
+        return self._cluster.metric(address, _TAKEOVERS, self._admin.patience)
 
     def _largest(self) -> int:
         return max(map(resident_bytes, self._cluster.pids))

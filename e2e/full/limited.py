@@ -3,6 +3,8 @@
 Invariant: the groups are children of this process's own, and are removed at the end.
 """
 
+import contextlib
+import http.client
 import os
 import shutil
 import tempfile
@@ -104,3 +106,13 @@ class LimitedCluster(Cluster):
 
 class LimitedDeployment(LimitedCluster, Deployment):
     """Three such nodes, with TLS and users."""
+
+    def metric(self, address: str, name: str, timeout: float) -> int:
+        """A metric without labels, of the node that has this HTTP address."""
+        connection = http.client.HTTPSConnection(address, timeout=timeout, context=self.tls)
+        with contextlib.closing(connection):
+            connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {self.admin.token}"})
+            response = connection.getresponse()
+            text = response.read().decode()
+        assert response.status == http.client.OK, text
+        return sum(int(line.split()[1]) for line in text.splitlines() if line.startswith(f"{name} "))

@@ -170,7 +170,7 @@ class OrderedMessages(Messages):
 class KeyedMessages(Messages):
     """Messages that each have a key of their own and a TTL, and that workers lease all at once.
 
-    Without the TTL it would take ten million to fill 512 MiB: see `backlog.py`.
+    Without the TTL they would fill the disk, and not the memory: see `backlog.py`.
     """
 
     def __init__(self, access: Access) -> None:

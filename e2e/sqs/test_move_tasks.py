@@ -167,6 +167,18 @@ def test_what_a_deleted_destination_did_not_take_stays(cluster: Deployment, sqs:
     assert (sorted(drain(sqs, dead)), length(sqs, name)) == (list("abc"), 0)
 
 
+def test_a_task_moves_messages_from_beyond_the_key_window(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 1, {"KEY_WINDOW": "16"}, front_ends=True)
+    with contextlib.ExitStack() as stack:
+        stack.callback(cluster.stop)
+        sqs = sdk.client(cluster.sqs_addresses[0])
+        create(sqs, "jobs.fifo", create(sqs, "dead.fifo"))
+        send(sqs, "dead.fifo", MANY[:40])
+        start(sqs, "dead.fifo", "jobs.fifo")
+        assert outcome(sqs, "dead.fifo") == ("COMPLETED", 40)
+        assert (drain(sqs, "jobs.fifo"), length(sqs, "dead.fifo")) == (MANY[:40], 0)
+
+
 def test_a_task_outlives_all_nodes_and_a_restore(tmp_path_factory: pytest.TempPathFactory, tmp_path: Path) -> None:
     with contextlib.ExitStack() as stack:
 

@@ -46,6 +46,8 @@ pub enum LoadKind {
 }
 
 impl LoadKind {
+    /// These publish messages with keys.
+    const KEYED: &[Self] = &[Self::Queue, Self::Sqs, Self::Topic, Self::Backlog];
     /// These are drawn by [`add_rare`].
     const RARE: &[Self] = &[
         Self::Jobs,
@@ -266,6 +268,8 @@ pub struct Plan {
     pub lock_shards: LockShards,
     pub replication_factor: u32,
     pub snapshot_entries: u64,
+    /// The size of each queue's key window; none for the default, which no load reaches.
+    pub key_window: Option<u32>,
     pub worker_threads: usize,
     pub peer_latency: Duration,
     pub sync_time: Duration,
@@ -305,6 +309,7 @@ impl Plan {
             faults,
             shards: pick(rng, [1, 1, 2, 3]),
             snapshot_entries: pick(rng, [10, 40, 200, 20_000]),
+            key_window: None,
             worker_threads: rng.random_range(2..=3) + spare_threads,
             peer_latency: log_uniform(rng, 100 * MICROSECOND, 8 * MILLISECOND),
             sync_time: log_uniform(rng, 200 * MICROSECOND, 16 * MILLISECOND),
@@ -316,6 +321,9 @@ impl Plan {
             replication_factor: if founders == 5 { pick(rng, [3, 5]) } else { 3 },
         };
         plan.lasting = draw_lasting(extra, &plan.faults, plan.replication_factor);
+        if plan.loads.iter().any(|it| LoadKind::KEYED.contains(it)) {
+            plan.key_window = pick(extra, [None, Some(4), Some(16)]);
+        }
         if let Some(seconds) = selection.fault_seconds {
             plan.fault_phase = Duration::from_secs(seconds.into());
         } else if !plan.lasting.is_empty() {

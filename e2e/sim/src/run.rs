@@ -36,6 +36,9 @@ const STALL_BOOST: f64 = 4.0;
 
 /// Runs the plan in the current directory, and ends the process.
 pub fn run(plan: &Plan) -> ! {
+    if let Some(size) = plan.key_window {
+        lockstep_node::process::crash::set_key_window(size);
+    }
     os::boot(plan.seed, HostId::SPARE.0 + 1, plan.tcp_window);
     // A new thread, because this one's hash maps have real random keys.
     let simulate = || {

@@ -111,6 +111,16 @@ fn nodes_are_filled_and_emptied_through_changes_of_leader() {
 }
 
 #[test]
+fn backlogs_outgrow_their_key_windows() {
+    let drained = simulate(
+        "--seed=1 --loads=queue --faults=handover,crash --fault-seconds=10 --log=lockstep_node::service::queues=debug",
+        &[],
+    );
+    assert_eq!(drained.code, Some(0), "{}", drained.text);
+    assert!(drained.log.contains("keys of a backlog were indexed"));
+}
+
+#[test]
 fn a_seed_repeats_although_its_restarts_cause_compactions() {
     let repeated = simulate("--seed=70002 --loads=locks --lock-shards=all --twice", &[]);
     assert_eq!(repeated.code, Some(0), "{}", repeated.text);

@@ -18,7 +18,7 @@
 //! alternate. A key's order beats priority: a key ranks as its first message does. A message that failed keeps its
 //! place, and one with a key holds back the others of its key until it is tried again. One that was published for later
 //! has no place until it is due, and then the one of its sequence; within [`QueueCommand::HoldingKeys`] it has that
-//! place at once.
+//! place at once. All this holds within the [`KeyWindow`]: messages with keys beyond it wait until it reaches them.
 //!
 //! # Time
 //! That of the shard's [expiry clock](crate::types::clock). TTLs and delays end when it advances. Leases run out only by
@@ -44,6 +44,7 @@ mod import;
 mod index;
 mod key_hashes;
 mod key_order;
+mod key_window;
 pub mod labels;
 mod lease;
 mod message;
@@ -81,6 +82,7 @@ pub use command::{Head, QueueCommand};
 pub use definition::{Definition, Overflow};
 pub use effect::{Delivery, MoveOrder, Origin, QueueEffect};
 pub use failure::{ErrorText, MAX_ERROR_BYTES};
+pub use key_window::{KeyDemand, KeyWindow};
 pub use labels::Labels;
 pub use lease::{CONSUMER_LIFE, MAX_CONSUMERS};
 pub use partition::{Counts, Totals};
@@ -130,8 +132,9 @@ pub struct Queues {
     gone: SequenceSet,
     partitions: CowMap<PartitionId, Partition>,
     rows: Rows,
-    /// The keys of plain messages.
+    /// The keys of plain messages, unless they are in a tail.
     hashes: KeyHashes,
+    key_window: KeyWindow,
     /// None until the leader first logs them.
     row_limits: Option<RowLimits>,
     leases: CowMap<MessageAt, Lease>,
@@ -223,6 +226,8 @@ impl Queues {
             QueueCommand::DropEach { partition, sequences } => self.drop_each(partition, &sequences),
             QueueCommand::Settle { partition, consumer, verdicts } => self.settle(partition, consumer, &verdicts),
             QueueCommand::LimitRows(limits) => Ok(self.limit_rows(limits)),
+            QueueCommand::IndexKeys { partition, keys } => self.index_keys(partition, &keys),
+            QueueCommand::SetKeyWindow(size) => Ok(self.set_key_window(size)),
             QueueCommand::ExpireDue => Ok(self.expire_due()),
             QueueCommand::ReceiveMoved { partition, source, confirmed_below, messages } => {
                 self.receive_moved(partition, source, confirmed_below, messages)
@@ -244,6 +249,9 @@ impl Queues {
     pub fn finish(&mut self) -> Vec<QueueEffect> {
         for partition in std::mem::take(&mut self.touched) {
             self.time_retention(partition);
+            if self.key_demand(partition).is_some() {
+                self.effects.push(QueueEffect::KeysWanted);
+            }
             match self.head(partition, self.entry.at) {
                 None => {}
                 Some(head) if head == Head::Plain || !self.is_advanced => {

@@ -339,6 +339,7 @@ impl Shard {
         queues.encode_row_limits(out);
         queues.encode_attempts(out);
         queues.encode_plain_keys(out);
+        queues.encode_tails(out);
         sections::encode(ROLLBACK_SECTION, awaits_old_sessions, out);
     }
 
@@ -370,6 +371,7 @@ impl Shard {
         queues.decode_row_limits(input)?;
         queues.decode_attempts(input)?;
         queues.decode_plain_keys(input)?;
+        queues.decode_tails(input)?;
         let awaits_old_sessions = sections::decode(ROLLBACK_SECTION, input)?;
         Ok(Self {
             kernel,

@@ -5,6 +5,7 @@
 //! `LOCKSTEP_REVERT=<fix>` in the environment, reaching one costs one relaxed load and does nothing.
 
 use std::{
+    num::NonZeroU32,
     sync::{
         OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -207,6 +208,20 @@ pub fn comparison_pause() -> Option<Duration> {
 #[must_use]
 pub fn cut_timeout() -> Option<Duration> {
     millis_in("LOCKSTEP_NOTICE_CUTS_AFTER_MS")
+}
+
+static KEY_WINDOW: OnceLock<Option<NonZeroU32>> = OnceLock::new();
+
+/// The size of each queue's key window, if a test whose backlogs are short has set `LOCKSTEP_KEY_WINDOW`.
+#[must_use]
+pub fn key_window() -> Option<u32> {
+    let asked = || std::env::var("LOCKSTEP_KEY_WINDOW").ok()?.parse().ok();
+    KEY_WINDOW.get_or_init(asked).map(NonZeroU32::get)
+}
+
+/// Sets [`key_window`] for the nodes that this process is about to start.
+pub fn set_key_window(size: u32) {
+    KEY_WINDOW.get_or_init(|| NonZeroU32::new(size));
 }
 
 fn millis_in(variable: &str) -> Option<Duration> {

@@ -66,6 +66,8 @@ pub struct Consumers {
     pub wanted: Notify,
     /// Notified when the leader has something to do by itself: see [`crate::service::queues::chores`].
     pub due: Notify,
+    /// Notified when a partition needs keys of its tail.
+    pub keys_wanted: Notify,
 }
 
 #[derive(Default)]
@@ -307,6 +309,7 @@ impl Consumers {
             QueueEffect::AvailableFor { partition, head } => self.announce(partition, head),
             QueueEffect::Removed { queue } => self.removed(queue),
             QueueEffect::Move(_) => self.due.notify_one(),
+            QueueEffect::KeysWanted => self.keys_wanted.notify_one(),
             // It is looked for often enough.
             QueueEffect::NextDue(_) => {}
         }
@@ -544,6 +547,7 @@ const fn publishes_to(command: &Command) -> Option<PartitionId> {
         | QueueCommand::Redrive { partition, .. }
         | QueueCommand::RedriveEach { partition, .. }
         | QueueCommand::MoveEach { partition, .. }
+        | QueueCommand::IndexKeys { partition, .. }
         | QueueCommand::Settle { partition, .. }
         | QueueCommand::SettleWithErrors { partition, .. }
         | QueueCommand::SettleBySequence { partition, .. }

@@ -4,8 +4,8 @@
 //! `convert` turns wire types into the model's and back. `publish` stores messages,
 //! `consumer` gathers a client's deliveries from all partitions, and `partition` serves them where a partition is led.
 //! `definitions` knows queues by name, `telling` tells shards of them, and `deletion` has them go; `chores` does what is
-//! due, `absent` detaches consumers that have died, and `moves` brings dead letters to their queues. `topics` knows which
-//! queues get a copy of a message.
+//! due, `absent` detaches consumers that have died, `key_reader` reads the keys of long backlogs, and `moves` brings dead
+//! letters to their queues. `topics` knows which queues get a copy of a message.
 //!
 //! Invariant: nothing here decides about messages but the model, and nothing changes them but the log.
 
@@ -26,6 +26,7 @@ mod declare;
 pub mod definitions;
 pub mod deletion;
 pub mod entry;
+mod key_reader;
 pub mod listing;
 mod locate;
 pub mod move_tasks;

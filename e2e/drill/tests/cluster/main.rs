@@ -25,6 +25,7 @@ mod faults;
 mod health;
 mod lanes;
 mod lock_shards;
+mod long_backlogs;
 mod low_disk;
 mod missing_nodes;
 mod namespace_changes;

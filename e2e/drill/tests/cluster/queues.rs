@@ -20,17 +20,17 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 /// For a whole scenario, on a busy machine.
-const LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
 const MESSAGES: &str = "lockstep_queue_messages";
 
-type Client = QueueServiceClient<Channel>;
+pub(crate) type Client = QueueServiceClient<Channel>;
 
-fn raw(cluster: &Cluster, at: usize) -> anyhow::Result<Client> {
+pub(crate) fn raw(cluster: &Cluster, at: usize) -> anyhow::Result<Client> {
     Ok(Client::new(cluster.channel(at, LIMIT)?).max_decoding_message_size(64 << 20))
 }
 
-fn message(data: &str, key: &str) -> pb::Message {
+pub(crate) fn message(data: &str, key: &str) -> pb::Message {
     pb::Message {
         data: Bytes::copy_from_slice(data.as_bytes()),
         key: key.to_owned(),
@@ -38,7 +38,7 @@ fn message(data: &str, key: &str) -> pb::Message {
     }
 }
 
-async fn create(
+pub(crate) async fn create(
     client: &mut Client,
     name: &str,
     settings: pb::QueueSettings,
@@ -52,7 +52,11 @@ async fn create(
     Ok(())
 }
 
-async fn publish(client: &mut Client, queue: &str, all: Vec<pb::Message>) -> anyhow::Result<()> {
+pub(crate) async fn publish(
+    client: &mut Client,
+    queue: &str,
+    all: Vec<pb::Message>,
+) -> anyhow::Result<()> {
     let request = pb::PublishRequest {
         queue: queue.to_owned(),
         messages: all,

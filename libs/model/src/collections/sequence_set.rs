@@ -75,6 +75,13 @@ impl SequenceSet {
         }
     }
 
+    /// About how much memory a set takes at most that has so many runs within a span of numbers.
+    pub(crate) fn most_bytes(span: u64, runs: u64) -> u64 {
+        /// With what the allocator's size class adds.
+        const BITMAP_BYTES: u64 = 10 << 10;
+        (runs * size_of::<Run>() as u64).min(span.div_ceil(CHUNK) * BITMAP_BYTES)
+    }
+
     /// How many numbers are in it.
     pub(crate) const fn len(&self) -> u64 {
         self.len

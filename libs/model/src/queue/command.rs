@@ -8,7 +8,7 @@ mod codec;
 use std::collections::BTreeMap;
 
 use super::{
-    RowLimits,
+    KeyWindow, RowLimits,
     attempt::ReceiveAttempt,
     definition::Definition,
     failure::ErrorText,
@@ -160,7 +160,8 @@ pub enum QueueCommand {
         /// 1..=[`MAX_MESSAGES`]. Those of other messages are ignored.
         sequences: Vec<Sequence>,
     },
-    /// Moves these messages to another queue, where they count their attempts anew.
+    /// Moves these messages to another queue, where they count their attempts anew. Those in the tail stay; the reply says
+    /// that there is more if the partition has a demand for their keys.
     MoveEach {
         /// The partition.
         partition: PartitionId,
@@ -271,6 +272,16 @@ pub enum QueueCommand {
     },
     /// Replaces the shard's limits. The first one also ends the bounds that its queues have shared.
     LimitRows(RowLimits),
+    /// Takes the first messages out of a partition's tail, so that they can be delivered. Each one is ignored unless it is
+    /// the first by then, so the command may be repeated or stale.
+    IndexKeys {
+        /// The partition.
+        partition: PartitionId,
+        /// 1..=[`MAX_MESSAGES`], ascending. A message that has a row keeps the key of that.
+        keys: Vec<(Sequence, OrderingKey)>,
+    },
+    /// Replaces the size of the key windows of the shard's queues. Keys that are indexed stay so.
+    SetKeyWindow(KeyWindow),
 }
 
 /// The weight of a message, an offer or a verdict, without its texts.
@@ -313,6 +324,8 @@ properties!(QueueCommand, {
     ExtendForAttempt { numbers, .. }  => false, true,      None, numbers.len() * EACH;
     ForgetIds { .. }                  => false, true,      None, 0;
     LimitRows(limits)                 => false, true,      None, limits.queues.len() * 8;
+    IndexKeys { keys, .. }            => false, true,      None, keys.len() * EACH;
+    SetKeyWindow(_)                   => false, true,      None, 0;
 });
 
 impl QueueCommand {
@@ -349,6 +362,8 @@ impl QueueCommand {
             | Self::OfferWithSqs { .. }
             | Self::ForgetIds { .. }
             | Self::LimitRows(_)
+            | Self::IndexKeys { .. }
+            | Self::SetKeyWindow(_)
             | Self::MarkOldest { .. }
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }

@@ -62,6 +62,8 @@ pub enum QueueEffect {
         /// What the next message is.
         head: Head,
     },
+    /// A partition has a [`super::KeyDemand`].
+    KeysWanted,
     /// The queue is gone: end its streams.
     Removed {
         /// The queue.

@@ -74,7 +74,7 @@ pub(super) enum Saved {
         since: ShardTime,
         body: BodyRef,
     },
-    /// A plain message with a key.
+    /// A plain message with a key, which is unknown if it was in a tail.
     Keyed {
         sequence: Sequence,
         since: ShardTime,
@@ -322,7 +322,7 @@ impl Queues {
                 },
                 None => {
                     let Plain { body, since } = core.bodies.get(sequence)?;
-                    match self.hashes.get(at) {
+                    match self.plain_key(at) {
                         Some(key) => Saved::Keyed {
                             sequence,
                             since,

@@ -113,6 +113,11 @@ pub enum BadId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct KeyHash(pub(crate) u64);
 
+impl KeyHash {
+    /// See [`OrderingKey::unknown`]. A key that really has this hash only takes the detour through a tail.
+    pub(crate) const UNKNOWN: Self = Self(0);
+}
+
 impl Encode for KeyHash {
     fn encode_into(&self, out: &mut dyn Sink) {
         out.extend_from_slice(&self.0.to_le_bytes());
@@ -157,6 +162,12 @@ impl OrderingKey {
     pub(crate) fn of_hash(hash: KeyHash) -> Self {
         let text = Arc::default();
         Self { hash, text }
+    }
+
+    /// Stands for a key that only its message's body has. It is [hashed](Self::is_hashed).
+    #[must_use]
+    pub fn unknown() -> Self {
+        Self::of_hash(KeyHash::UNKNOWN)
     }
 
     /// The same key without its text, for a message whose body has that.

@@ -74,6 +74,10 @@ pub(crate) struct Index {
     /// Rows without a key that are ready.
     unkeyed: BTreeSet<(PartitionId, Rank, Sequence)>,
     pub(crate) keys: KeyOrder,
+    /// The partitions that have a tail.
+    pub(crate) tails: BTreeSet<PartitionId>,
+    /// Rows in a tail that are ready, and have a priority.
+    pub(crate) urgent_in_tail: MessageSet,
     /// The [`possible_growth`] of all rows.
     possible_growth: u64,
     pub(super) ballast: Ballast,
@@ -106,6 +110,17 @@ fn count<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, key: K, amount: u64, is_in:
     };
     if *sum == 0 {
         sums.remove(&key);
+    }
+}
+
+/// The rank that a row has in its key's order, and whether it keeps the key busy. None if it has no place there.
+fn place_in_key(row: &Row, state: State) -> Option<(Option<Rank>, bool)> {
+    let rank = Some(row.priority.rank());
+    match row.standing {
+        Standing::Ready => Some((rank, state == State::Leased)),
+        Standing::Holding(_) => Some((None, false)),
+        Standing::Retrying(_) => Some((rank, true)),
+        Standing::Delayed(_) | Standing::Dead(_) | Standing::Moving { .. } => None,
     }
 }
 
@@ -152,14 +167,36 @@ impl Index {
 
     /// A row is there, or is not any more. False if that contradicts what is known.
     pub(crate) fn note(&mut self, at: MessageAt, row: &Row, state: State, is_in: bool) -> bool {
+        if let (Some(key), Some((rank, is_busy))) = (&row.key, place_in_key(row, state)) {
+            self.keys.set_row(at, key.hash(), rank, is_busy, is_in);
+        }
+        self.note_without_key(at, row, state, is_in)
+    }
+
+    /// The same for a row in a tail, which has no place in its key's order yet.
+    pub(crate) fn note_in_tail(&mut self, at: MessageAt, row: &Row, is_in: bool) {
+        if row.standing == Standing::Ready && row.priority.rank() != Rank::LAST {
+            self.urgent_in_tail.set(at, is_in);
+        }
+        let state = row.state(false);
+        if place_in_key(row, state).is_some() {
+            self.count_growth(KEY_ENTRY_BYTES, is_in);
+        }
+        self.note_without_key(at, row, state, is_in);
+    }
+
+    const fn count_growth(&mut self, bytes: u64, is_in: bool) {
+        self.possible_growth = match is_in {
+            true => self.possible_growth.saturating_add(bytes),
+            false => self.possible_growth.saturating_sub(bytes),
+        };
+    }
+
+    fn note_without_key(&mut self, at: MessageAt, row: &Row, state: State, is_in: bool) -> bool {
         let (id, sequence) = at;
         let mut is_sound = true;
         count(&mut self.bytes, id.queue, row_bytes(row), is_in);
-        let growth = possible_growth(row, state);
-        self.possible_growth = match is_in {
-            true => self.possible_growth.saturating_add(growth),
-            false => self.possible_growth.saturating_sub(growth),
-        };
+        self.count_growth(possible_growth(row, state), is_in);
         if matches!(state, State::Ready | State::Delayed) {
             is_sound &= self.waiting.set(at, is_in);
             if let Some(origin) = row.origin {
@@ -177,32 +214,17 @@ impl Index {
         {
             is_sound &= self.dead_letters.set(at, is_in);
         }
-        let rank = row.priority.rank();
-        match (&row.standing, &row.key) {
-            (Standing::Ready, None) if state == State::Ready => {
-                is_sound &= change(&mut self.unkeyed, (id, rank, sequence), is_in);
+        match row.standing {
+            Standing::Ready if row.key.is_none() && state == State::Ready => {
+                let place = (id, row.priority.rank(), sequence);
+                is_sound &= change(&mut self.unkeyed, place, is_in);
             }
-            (Standing::Ready, None) | (Standing::Dead(_), _) => {}
-            (Standing::Ready, Some(key)) => {
-                let is_busy = state == State::Leased;
-                self.keys
-                    .set_row(at, key.hash(), Some(rank), is_busy, is_in);
+            Standing::Ready | Standing::Dead(_) => {}
+            Standing::Delayed(due) | Standing::Holding(due) | Standing::Retrying(due) => {
+                self.set_due(due, Due::Delay(at), is_in);
             }
-            (Standing::Delayed(due), _) => self.set_due(*due, Due::Delay(at), is_in),
-            (Standing::Holding(due), key) => {
-                self.set_due(*due, Due::Delay(at), is_in);
-                if let Some(key) = key {
-                    self.keys.set_row(at, key.hash(), None, false, is_in);
-                }
-            }
-            (Standing::Retrying(due), key) => {
-                self.set_due(*due, Due::Delay(at), is_in);
-                if let Some(key) = key {
-                    self.keys.set_row(at, key.hash(), Some(rank), true, is_in);
-                }
-            }
-            (Standing::Moving { number, .. }, _) => {
-                is_sound &= change_map(&mut self.moving, (id, *number), sequence, is_in);
+            Standing::Moving { number, .. } => {
+                is_sound &= change_map(&mut self.moving, (id, number), sequence, is_in);
             }
         }
         is_sound

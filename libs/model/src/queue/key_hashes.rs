@@ -2,6 +2,8 @@
 //!
 //! Invariants: no block is empty, and each has one hash for each of its bits that is set.
 
+use std::ops::Bound;
+
 use super::{
     id::{KeyHash, PartitionId, Sequence},
     row::MessageAt,
@@ -46,6 +48,14 @@ impl KeyHashes {
         let (key, bit) = split(at);
         let block = self.0.get(&key).filter(|block| block.present & bit != 0)?;
         block.hashes.get(block.place(bit)).copied()
+    }
+
+    /// True if this message, or a later one of its partition, has a hash.
+    pub(super) fn has_any_from(&self, at: MessageAt) -> bool {
+        let (key, bit) = split(at);
+        let blocks = self.0.range_from(Bound::Included(&key));
+        let mut own = blocks.take_while(|(other, _)| other.0 == key.0);
+        own.any(|(other, block)| *other != key || block.present >= bit)
     }
 
     /// Adds the hash of a message that has none.

@@ -1,4 +1,5 @@
-//! The order of each key's messages, whether they are plain or have rows.
+//! The order of each key's messages, whether they are plain or have rows. Those of a [tail](super::key_window) have no
+//! place in it yet.
 //!
 //! Invariants: all of it follows from what is encoded. A key is *open* if its first message could be delivered: it is
 //! due, and none of its messages is leased, or waits to be tried again. So a hot key, or one that waits, costs no search
@@ -34,8 +35,12 @@ pub(crate) struct KeyOrder {
 /// The plain messages of a partition.
 #[derive(Clone, Debug, Default)]
 struct Backlog {
-    /// Those with a key, ready or leased.
+    /// Those whose key is indexed, ready or leased.
     keyed: ChunkedSet<(KeyHash, Sequence)>,
+    /// How many these are.
+    indexed: u64,
+    /// How many are in the tail.
+    unindexed: u64,
     /// Those that are the first of an open key.
     open: SequenceSet,
     /// Those without a key that are ready.
@@ -73,7 +78,7 @@ impl KeyOrder {
         });
     }
 
-    /// A plain message has a key. `ready` has all plain messages of its partition that are ready.
+    /// The key of a plain message is indexed. `ready` has all plain messages of its partition that are ready.
     pub(crate) fn add_plain(
         &mut self,
         (id, sequence): MessageAt,
@@ -81,25 +86,51 @@ impl KeyOrder {
         ready: &SequenceSet,
     ) {
         self.change(id, key, |order| {
-            let backlog = order.backlogs.entry(id).or_insert_with(|| Backlog {
-                unkeyed: ready.clone(),
-                ..Backlog::default()
-            });
-            backlog.unkeyed.remove(sequence.0);
+            let backlog = order.note_keyed((id, sequence), ready);
             backlog.keyed.insert((key, sequence));
+            backlog.indexed += 1;
         });
     }
 
-    /// A plain message with a key is gone, or gets a row.
+    /// A plain message joins the tail. `ready` is as in [`Self::add_plain`].
+    pub(crate) fn add_unindexed(&mut self, at: MessageAt, ready: &SequenceSet) {
+        self.note_keyed(at, ready).unindexed += 1;
+    }
+
+    /// A plain message has a key. Returns the backlog of its partition.
+    fn note_keyed(&mut self, (id, sequence): MessageAt, ready: &SequenceSet) -> &mut Backlog {
+        let backlog = self.backlogs.entry(id).or_insert_with(|| Backlog {
+            unkeyed: ready.clone(),
+            ..Backlog::default()
+        });
+        backlog.unkeyed.remove(sequence.0);
+        backlog
+    }
+
+    /// A plain message leaves the tail.
+    pub(crate) fn remove_unindexed(&mut self, id: PartitionId) {
+        self.shrink_backlog(id, |backlog| backlog.unindexed -= 1);
+    }
+
+    /// A backlog goes with its last message that has a key.
+    fn shrink_backlog(&mut self, id: PartitionId, shrink: impl FnOnce(&mut Backlog)) {
+        if let Some(backlog) = self.backlogs.get_mut(&id) {
+            shrink(backlog);
+            debug_assert_eq!(backlog.indexed == 0, backlog.keyed.is_empty());
+            if backlog.keyed.is_empty() && backlog.unindexed == 0 {
+                self.backlogs.remove(&id);
+            }
+        }
+    }
+
+    /// A plain message with an indexed key is gone, or gets a row.
     pub(crate) fn remove_plain(&mut self, (id, sequence): MessageAt, key: KeyHash) {
         self.change(id, key, |order| {
             order.busy.remove(&(id, key, sequence));
-            if let Some(backlog) = order.backlogs.get_mut(&id) {
+            order.shrink_backlog(id, |backlog| {
                 backlog.keyed.remove((key, sequence));
-                if backlog.keyed.is_empty() {
-                    order.backlogs.remove(&id);
-                }
-            }
+                backlog.indexed -= 1;
+            });
         });
     }
 
@@ -216,6 +247,16 @@ impl KeyOrder {
     /// The plain messages that are the first of an open key.
     pub(crate) fn open_plain(&self, id: PartitionId) -> Option<&SequenceSet> {
         Some(&self.backlogs.get(&id)?.open)
+    }
+
+    /// How many plain messages of a partition have their keys indexed.
+    pub(crate) fn indexed_count(&self, id: PartitionId) -> u64 {
+        self.backlogs.get(&id).map_or(0, |backlog| backlog.indexed)
+    }
+
+    /// True if a partition has an open key.
+    pub(crate) fn has_open(&self, id: PartitionId) -> bool {
+        self.open_plain(id).is_some_and(|open| open.len() > 0) || self.first_open_rank(id).is_some()
     }
 
     /// How many open keys begin with a row, in all partitions.

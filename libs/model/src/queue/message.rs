@@ -53,7 +53,11 @@ impl Queues {
         let is_leased = self.end_lease(at);
         let row = if let Some(row) = self.rows.remove(&at) {
             let state = row.state(is_leased);
-            self.index.note(at, &row, state, false);
+            if self.leave_tail(at) {
+                self.index.note_in_tail(at, &row, false);
+            } else {
+                self.index.note(at, &row, state, false);
+            }
             self.partition(id).counts.subtract(state);
             row
         } else {
@@ -67,7 +71,12 @@ impl Queues {
     pub(super) fn place(&mut self, at: MessageAt, row: Row) {
         let is_leased = self.leases.contains_key(&at);
         let state = row.state(is_leased);
-        self.index.note(at, &row, state, true);
+        if row.key.is_some() && self.is_behind_tail(at) {
+            self.join_tail(at);
+            self.index.note_in_tail(at, &row, true);
+        } else {
+            self.index.note(at, &row, state, true);
+        }
         self.partition(at.0).counts.add(state);
         self.touched.insert(at.0);
         if let Some(key) = &row.key {
@@ -102,6 +111,7 @@ impl Queues {
         deadline: ShardTime,
     ) -> Option<Delivery> {
         let (id, sequence) = at;
+        debug_assert!(!self.is_in_tail(at), "its key is not indexed");
         let leaseholder = self.consumers.get_mut(&(id, consumer))?;
         let number = leaseholder.next;
         leaseholder.next = number.next();

@@ -31,6 +31,8 @@ pub(crate) struct Partition {
     pub(crate) rounds: BTreeMap<Rank, Round>,
     /// Whose turn it is among the plain messages with keys. It is in an optional section of a snapshot.
     pub(crate) plain_round: PlainRound,
+    /// Messages, plain or not, whose keys are not indexed yet. It is in an optional section of a snapshot.
+    pub(crate) tail: SequenceSet,
     /// Which consumer got the last message.
     pub(crate) served: ConsumerEpoch,
     pub(crate) totals: Totals,
@@ -168,7 +170,7 @@ impl Counts {
 
 fields!(Partition {
     last_sequence, last_consumer, last_producer, last_move, ready, bodies, rounds, served, totals;
-    plain_round: PlainRound::default(), counts: Counts::default()
+    plain_round: PlainRound::default(), tail: SequenceSet::new(), counts: Counts::default()
 } check check_counters);
 
 fn check_counters(partition: &Partition) -> Result<(), DecodeError> {

@@ -3,7 +3,8 @@
 //! Plain messages with keys are served in *rounds*. A round takes the first message of each key that is open when it
 //! begins, the oldest first. So a hot key holds up no other, and bodies are read and freed in the order of the log.
 //!
-//! Invariants: a message has a hash for exactly as long as it is plain; a round has only first messages of open keys.
+//! Invariants: a message has a hash for exactly as long as it is plain and not in a [tail](super::key_window); a round has
+//! only first messages of open keys.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -26,21 +27,38 @@ impl Queues {
     pub(super) fn row(&self, at: MessageAt) -> Option<Cow<'_, Row>> {
         self.rows.get(&at).or_else(|| {
             let plain = self.partitions.get(&at.0)?.bodies.get(at.1)?;
-            Some(Cow::Owned(Row::of_plain(plain, self.hashes.get(at))))
+            Some(Cow::Owned(Row::of_plain(plain, self.plain_key(at))))
         })
+    }
+
+    /// The key of a plain message, which is [`KeyHash::UNKNOWN`] in a tail.
+    pub(super) fn plain_key(&self, at: MessageAt) -> Option<KeyHash> {
+        let unknown = || self.is_in_tail(at).then_some(KeyHash::UNKNOWN);
+        self.hashes.get(at).or_else(unknown)
     }
 
     /// A plain message is ready. The caller gives its body a place.
     pub(super) fn add_plain(&mut self, at: MessageAt, key: Option<KeyHash>, length: u32) {
         let (id, sequence) = at;
+        let indexed = key.filter(|key| self.fits_window(at, *key));
         let partition = self.partitions.get_or_default(&id);
         partition.ready.insert(sequence.0);
         partition.counts.add(State::Ready);
         partition.counts.bytes += u64::from(length);
-        let Some(key) = key else {
+        if let Some(key) = indexed {
+            self.index_key(at, key);
+        } else if key.is_some() {
+            self.index.keys.add_unindexed(at, &partition.ready);
+            self.join_tail(at);
+        } else {
             self.index.keys.set_unkeyed(at, true);
-            return;
-        };
+        }
+    }
+
+    /// A plain message that is ready gets its place in its key's order.
+    pub(super) fn index_key(&mut self, at: MessageAt, key: KeyHash) {
+        let id = at.0;
+        let partition = self.partitions.get_or_default(&id);
         self.index.keys.add_plain(at, key, &partition.ready);
         let blocks = self.hashes.block_count();
         self.hashes.insert(at, key);
@@ -66,6 +84,9 @@ impl Queues {
             self.index.keys.remove_plain(at, key);
             let bytes = self.hash_bytes(blocks) + u64::from(was_leased) * KEY_ENTRY_BYTES;
             self.index.count_bytes(id.queue, bytes, false);
+        } else if self.leave_tail(at) {
+            self.index.keys.remove_unindexed(id);
+            return Some(Row::of_plain(plain, Some(KeyHash::UNKNOWN)));
         } else {
             self.index.keys.set_unkeyed(at, false);
         }

@@ -99,6 +99,7 @@ impl Queues {
             partitions: self.partitions.freeze(),
             rows: self.rows.freeze(),
             hashes: self.hashes.freeze(),
+            key_window: self.key_window,
             row_limits: self.row_limits.clone(),
             leases: self.leases.freeze(),
             consumers: self.consumers.freeze(),

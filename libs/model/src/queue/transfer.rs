@@ -18,8 +18,12 @@ impl Queues {
         to: QueueId,
     ) -> Result<QueueReply, QueueRefusal> {
         self.definition(id)?;
-        let mut count = 0;
+        let (mut count, mut is_short) = (0, false);
         for at in sequences.iter().map(|sequence| (id, *sequence)) {
+            if self.is_in_tail(at) {
+                is_short = true;
+                continue;
+            }
             let is_next = |row: &Row| {
                 row.standing == Standing::Ready
                     && row
@@ -37,6 +41,7 @@ impl Queues {
                 count += 1;
             }
         }
-        Ok(QueueReply::Handled { count, more: false })
+        let more = is_short && self.key_demand(id).is_some();
+        Ok(QueueReply::Handled { count, more })
     }
 }

@@ -98,7 +98,8 @@ impl Queues {
     pub fn memory_by_queue(&self) -> impl Iterator<Item = (QueueId, u64)> + '_ {
         let places = self.partitions.iter().map(|(id, partition)| {
             let bytes = partition.bodies.size() + partition.counts.leased * LEASE_BYTES;
-            (id.queue, bytes + fixed_bytes(partition))
+            let tail = self.tail_bytes(*id, &partition.tail);
+            (id.queue, bytes + tail + fixed_bytes(partition))
         });
         let rows = self.index.bytes.iter();
         let definitions = self.definitions.iter().map(|(queue, known)| {

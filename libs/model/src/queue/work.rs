@@ -41,6 +41,7 @@ impl Queues {
             QueueCommand::Settle { verdicts, .. }
             | QueueCommand::SettleWithErrors { verdicts, .. } => verdicts.iter().map(span).sum(),
             QueueCommand::SettleBySequence { verdicts, .. } => verdicts.len(),
+            QueueCommand::IndexKeys { keys, .. } => keys.len(),
             QueueCommand::ExtendForAttempt { numbers, .. } => numbers.len(),
             QueueCommand::Attach {
                 partition,
@@ -70,6 +71,7 @@ impl Queues {
             | QueueCommand::OpenProducer { .. }
             | QueueCommand::CloseProducer { .. }
             | QueueCommand::MarkOldest { .. }
+            | QueueCommand::SetKeyWindow(_)
             | QueueCommand::LimitRows(_) => 0,
         }
     }

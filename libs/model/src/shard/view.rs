@@ -7,7 +7,7 @@ use crate::{
     cache::Memory,
     locks::{change::Change, hold_limit::HoldLimits},
     queue::{
-        ErrorText, Head, MoveOrder, Queues,
+        ErrorText, Head, KeyDemand, MoveOrder, Queues,
         id::{ConsumerEpoch, DeliveryNumber, MoveNumber, PartitionId, Sequence},
     },
     session::kernel::{EndingSession, HomeSession},
@@ -264,6 +264,14 @@ impl Shard {
     ) -> impl Iterator<Item = MoveOrder> + '_ {
         let moves = (!self.is_importing()).then(|| self.queues.pending_moves(after));
         moves.into_iter().flatten()
+    }
+
+    /// The partitions that need keys of their tails, and why.
+    #[must_use]
+    pub fn key_demands(&self) -> Vec<(PartitionId, KeyDemand)> {
+        let tails = self.queues.tails().filter(|_| !self.is_importing());
+        let demands = tails.filter_map(|id| Some((id, self.queues.key_demand(id)?)));
+        demands.collect()
     }
 
     /// What the next message of a partition is at a time; plain if there is none, or the clock has never been advanced.

@@ -1,13 +1,13 @@
-//! Queues, their partitions, consumers and producers, and messages without keys.
+//! Queues, their partitions, consumers and producers, and messages.
 
 use lockstep_model::{
     Millis, QueueCommand,
     queue::{
-        Definition,
+        Definition, KeyWindow,
         command::{NewMessage, Numbering, Offer},
         id::{
-            ConsumerEpoch, ConsumerId, MessagePriority, OfferNumber, PartitionId, PartitionNumber,
-            ProducerEpoch, ProducerId, ProducerSequence, QueueId, Sequence,
+            ConsumerEpoch, ConsumerId, MessagePriority, OfferNumber, OrderingKey, PartitionId,
+            PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence, QueueId, Sequence,
         },
     },
 };
@@ -123,6 +123,31 @@ fn fixed_costs() {
             }
         }
     });
+    table.finish();
+}
+
+#[test]
+fn messages_with_keys() {
+    let mut table = Table::new();
+    for (shape, window, every) in [
+        ("indexed", 20_000, 1),
+        ("beyond their window", 100, 1),
+        ("beyond it, among others", 100, 2),
+    ] {
+        table.check(&format!("keys, {shape}"), USUAL, |world| {
+            let partition = define(world, 1, 1)[0];
+            world.apply(QueueCommand::SetKeyWindow(KeyWindow(window)));
+            for nth in 0..20_000_u32 {
+                let key = OrderingKey::new(&nth.to_string()).unwrap().hashed();
+                let key = nth.is_multiple_of(every).then_some(key);
+                world.apply(QueueCommand::Publish {
+                    partition,
+                    producer: None,
+                    messages: vec![NewMessage { key, ..message(0) }],
+                });
+            }
+        });
+    }
     table.finish();
 }
 

@@ -4,7 +4,7 @@ use lockstep_model::{
     Millis,
     body::Body,
     queue::{
-        Definition, Overflow, QueueCommand,
+        Definition, KeyWindow, Overflow, QueueCommand,
         command::{
             DeathReason, MoveCause, MovedMessage, NewMessage, Numbering, Offer, Received,
             Settlement, Verdict,
@@ -171,6 +171,19 @@ fn below() -> impl Strategy<Value = Sequence> {
     prop_oneof![(0..20_u64), Just(u64::MAX)].prop_map(Sequence)
 }
 
+/// Sets a small key window, or indexes keys. These need not be what was published: the model cannot know.
+fn key_window_command() -> impl Strategy<Value = QueueCommand> {
+    let key = select(vec!["a", "b", "c", "d"]).prop_map(|key| OrderingKey::new(key).unwrap());
+    let keys = (prop_oneof![Just(1), 1..20_u64], vec(key, 1..30)).prop_map(|(first, keys)| {
+        let keys = keys.iter().map(OrderingKey::hashed);
+        (first..).map(Sequence).zip(keys).collect()
+    });
+    prop_oneof![
+        1 => (1..12_u32).prop_map(|size| QueueCommand::SetKeyWindow(KeyWindow(size))),
+        3 => (partition(), keys).prop_map(|(partition, keys)| QueueCommand::IndexKeys { partition, keys }),
+    ]
+}
+
 pub(crate) fn command() -> impl Strategy<Value = QueueCommand> {
     let set = (1..=QUEUES, 1..9_u64, definition()).prop_map(|(queue, revision, definition)| {
         QueueCommand::Set {
@@ -237,6 +250,7 @@ pub(crate) fn command() -> impl Strategy<Value = QueueCommand> {
         2 => set,
         1 => (2..=QUEUES).prop_map(|queue| QueueCommand::Remove { queue: QueueId(queue) }),
         12 => publish,
+        6 => key_window_command(),
         2 => producer,
         1 => (partition(), 1..3_u64).prop_map(|(partition, id)| QueueCommand::CloseProducer {
             queue: partition.queue,

@@ -1,9 +1,11 @@
 //! Snapshots whose checksum is right and whose numbers are not.
 
 use lockstep_model::{
-    Batch, LogIndex, Machine, Query, QueueCommand, QueueQuery, ShardId, ShardTime, Timestamp,
+    Batch, LogIndex, Machine, Millis, Query, QueueCommand, QueueQuery, ShardId, ShardTime,
+    Timestamp,
     codec::put_varint,
     queue::{
+        KeyWindow,
         command::{NewMessage, Offer},
         id::{ConsumerEpoch, ConsumerId, OfferNumber, OrderingKey},
     },
@@ -11,7 +13,7 @@ use lockstep_model::{
 
 use crate::rules::{HERE, definition, plain};
 
-/// Publishes messages with and without keys, and leases one of each.
+/// Publishes messages with and without keys, and leases one of each. Two are beyond the key window.
 fn work(machine: &mut Machine, index: u64, at: u64) {
     let partition = HERE;
     let offer = Offer {
@@ -23,16 +25,28 @@ fn work(machine: &mut Machine, index: u64, at: u64) {
         key: Some(OrderingKey::new(key).unwrap().hashed()),
         ..plain()
     };
+    let with_ttl = NewMessage {
+        ttl: Some(Millis(99)),
+        ..keyed("b")
+    };
     let commands = [
         QueueCommand::Set {
             queue: HERE.queue,
             revision: 1,
             definition: definition(),
         },
+        QueueCommand::SetKeyWindow(KeyWindow(2)),
         QueueCommand::Publish {
             partition,
             producer: None,
-            messages: vec![plain(), plain(), keyed("a"), keyed("b")],
+            messages: vec![
+                plain(),
+                plain(),
+                keyed("a"),
+                keyed("b"),
+                keyed("a"),
+                with_ttl,
+            ],
         },
         QueueCommand::Attach {
             partition,

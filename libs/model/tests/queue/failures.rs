@@ -15,6 +15,7 @@ use lockstep_model::{
 use crate::rules::{HERE, definition, plain};
 
 mod for_sqs;
+mod key_window;
 mod plain_keys;
 
 const CONSUMER: ConsumerEpoch = ConsumerEpoch(1);
@@ -61,6 +62,7 @@ impl World {
         self.queues.encode_row_limits(&mut bytes);
         self.queues.encode_attempts(&mut bytes);
         self.queues.encode_plain_keys(&mut bytes);
+        self.queues.encode_tails(&mut bytes);
         let input = &mut Reader::new(&bytes);
         assert_eq!(QueueCommand::decode_from(input).unwrap(), command);
         self.queues = Queues::decode_from(input).unwrap();
@@ -70,6 +72,7 @@ impl World {
         self.queues.decode_row_limits(input).unwrap();
         self.queues.decode_attempts(input).unwrap();
         self.queues.decode_plain_keys(input).unwrap();
+        self.queues.decode_tails(input).unwrap();
         assert_eq!(input.remaining(), 0);
         self.index += 1;
         self.queues.begin(Entry {

@@ -41,6 +41,7 @@ fn encoded(queues: &Queues) -> Vec<u8> {
     let mut bytes = Vec::new();
     queues.encode_into(&mut bytes);
     queues.encode_plain_keys(&mut bytes);
+    queues.encode_tails(&mut bytes);
     bytes
 }
 
@@ -50,6 +51,7 @@ fn restored(bytes: &[u8]) -> Queues {
     queues
         .decode_plain_keys(&mut input)
         .expect("and so are its keys");
+    queues.decode_tails(&mut input).expect("and its tails");
     input.finish().expect("nothing follows");
     queues
 }
@@ -83,6 +85,7 @@ fn event(effect: QueueEffect) -> Option<Event> {
         QueueEffect::Removed { queue } => Some(Event::Removed(queue)),
         QueueEffect::Available { .. }
         | QueueEffect::AvailableFor { .. }
+        | QueueEffect::KeysWanted
         | QueueEffect::NextDue(_) => None,
     }
 }
@@ -211,6 +214,7 @@ impl Run {
             let answer = QueueAnswer::Messages(messages);
             for model in [&self.model, &self.other] {
                 prop_assert_eq!(&model.query(&peek), &answer);
+                prop_assert_eq!(model.key_demand(*id), self.naive.key_demand(*id));
             }
             check_keys(part.messages.iter())?;
         }

@@ -9,8 +9,8 @@ use lockstep_model::{
     LogIndex, Millis, ShardTime,
     body::{Body, BodyRef},
     queue::{
-        CONSUMER_LIFE, Definition, Delivery, MoveOrder, Offered, Origin, Overflow, PRODUCER_LIFE,
-        Published, QueueCommand, QueueRefusal, QueueReply, Totals,
+        CONSUMER_LIFE, Definition, Delivery, KeyDemand, KeyWindow, MoveOrder, Offered, Origin,
+        Overflow, PRODUCER_LIFE, Published, QueueCommand, QueueRefusal, QueueReply, Totals,
         command::{DeathReason, MAX_EXPIRED, MoveCause, NewMessage, Settlement, Verdict},
         id::{
             ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MessagePriority, MoveNumber,
@@ -42,6 +42,8 @@ pub(crate) struct Message {
     pub(crate) stand: Stand,
     /// True if it came with nothing but a hashed key, and has never failed.
     is_plain_keyed: bool,
+    /// True while it waits for its key to be indexed.
+    is_in_tail: bool,
 }
 
 impl Message {
@@ -105,6 +107,7 @@ pub(crate) struct Naive {
     pub(crate) ordinal: u32,
     pub(crate) queues: BTreeMap<QueueId, (u64, Definition)>,
     gone: BTreeSet<QueueId>,
+    key_window: KeyWindow,
     pub(crate) parts: BTreeMap<PartitionId, Part>,
     pub(crate) events: Vec<Event>,
 }
@@ -135,6 +138,40 @@ impl Part {
         self.consumers.iter_mut().find(|c| c.epoch == epoch)
     }
 
+    fn first_in_tail(&self) -> Option<Sequence> {
+        let tail = self.messages.iter().filter(|m| m.is_in_tail);
+        tail.map(|m| m.sequence).min()
+    }
+
+    /// How many plain messages have their keys indexed.
+    fn indexed(&self) -> u32 {
+        let is_indexed = |m: &&Message| m.is_plain_keyed && !m.is_in_tail;
+        self.messages.iter().filter(is_indexed).count() as u32
+    }
+
+    /// A message stands somewhere else. If it is the first of the tail, it has nothing to wait for.
+    fn stand(&mut self, sequence: Sequence, stand: Stand) {
+        let is_first = self.first_in_tail() == Some(sequence);
+        let message = self.get(sequence);
+        message.stand = stand;
+        message.is_in_tail &= !is_first;
+    }
+
+    fn index_keys(&mut self, keys: Vec<(Sequence, OrderingKey)>) -> u32 {
+        let mut count = 0;
+        for (sequence, key) in keys {
+            if self.first_in_tail() == Some(sequence) {
+                let message = self.get(sequence);
+                message.is_in_tail = false;
+                if message.is_plain_keyed {
+                    message.key = Some(key);
+                }
+                count += 1;
+            }
+        }
+        count
+    }
+
     /// The first message of each key, if that could be delivered.
     fn firsts(&self) -> Vec<&Message> {
         let keys: BTreeSet<_> = self
@@ -144,7 +181,8 @@ impl Part {
             .collect();
         let mut firsts = Vec::new();
         for key in keys.into_iter().map(Some) {
-            let of_key = || self.messages.iter().filter(|m| m.hashed_key() == key);
+            let indexed = || self.messages.iter().filter(|m| !m.is_in_tail);
+            let of_key = || indexed().filter(|m| m.hashed_key() == key);
             let blocks = |m: &Message| matches!(m.stand, Stand::Leased(..) | Stand::Again(_));
             if !of_key().any(blocks) {
                 let ready = of_key().filter(|m| m.stand == Stand::Ready);
@@ -221,6 +259,21 @@ impl Part {
 }
 
 impl Naive {
+    pub(crate) fn key_demand(&self, id: PartitionId) -> Option<KeyDemand> {
+        let (part, definition) = (self.parts.get(&id)?, self.open(id).ok()?);
+        part.first_in_tail()?;
+        let leased: usize = part.consumers.iter().map(|c| part.in_flight(c.epoch)).sum();
+        let window = (self.key_window.0 / definition.partitions).max(1);
+        if part.indexed() <= window / 2 + leased as u32 {
+            return Some(KeyDemand::Refill);
+        }
+        let is_urgent =
+            |m: &Message| m.is_in_tail && m.stand == Stand::Ready && m.priority.get() > 0;
+        let is_needed = part.firsts().is_empty() || part.messages.iter().any(is_urgent);
+        let is_served = !part.consumers.is_empty() && !definition.paused;
+        (is_needed && is_served).then_some(KeyDemand::LookAhead)
+    }
+
     pub(crate) fn apply(&mut self, command: &QueueCommand) -> Result_ {
         match command.clone() {
             QueueCommand::Set {
@@ -392,6 +445,15 @@ impl Naive {
             | QueueCommand::LimitRows(_)
             | QueueCommand::SettleBySequence { .. }
             | QueueCommand::DropEach { .. } => panic!("histories lack these commands"),
+            QueueCommand::SetKeyWindow(size) => {
+                self.key_window = size;
+                Ok(QueueReply::Done)
+            }
+            QueueCommand::IndexKeys { partition, keys } => self.open(partition).map(|_| {
+                let part = self.parts.get_mut(&partition);
+                let count = part.map_or(0, |part| part.index_keys(keys));
+                QueueReply::Handled { count, more: false }
+            }),
             QueueCommand::ExpireDue => Ok(self.expire()),
             QueueCommand::ReceiveMoved {
                 partition,
@@ -441,6 +503,7 @@ impl Naive {
                             origin: (message.cause != MoveCause::Redrive).then_some(origin),
                             stand: Stand::Ready,
                             is_plain_keyed: false,
+                            is_in_tail: false,
                         };
                         answers.push(match self.append(partition, &definition, moved) {
                             Ok(sequence) => {
@@ -469,16 +532,20 @@ impl Naive {
             }),
             QueueCommand::AbandonMoves { partition, moves } => self.open(partition).map(|_| {
                 let mut count = 0;
-                let parts = self.parts.get_mut(&partition).into_iter();
-                for message in parts.flat_map(|part| &mut part.messages) {
-                    if let Stand::Moving(number, _, cause) = message.stand
-                        && moves.contains(&number)
+                for number in moves {
+                    let moving = |m: &Message| match m.stand {
+                        Stand::Moving(own, _, cause) if own == number => Some((m.sequence, cause)),
+                        _ => None,
+                    };
+                    if let Some(part) = self.parts.get_mut(&partition)
+                        && let Some((sequence, cause)) = part.messages.iter().find_map(moving)
                     {
                         count += 1;
-                        message.stand = match cause {
+                        let stand = match cause {
                             MoveCause::Dead { reason, .. } => Stand::Dead(reason),
                             MoveCause::Redrive | MoveCause::Task { .. } => Stand::Ready,
                         };
+                        part.stand(sequence, stand);
                     }
                 }
                 QueueReply::Handled { count, more: false }
@@ -599,6 +666,7 @@ impl Naive {
                 Stand::Ready
             },
             is_plain_keyed: false,
+            is_in_tail: false,
         };
         let sequence = self.append(id, definition, new)?;
         let part = self.parts.get_mut(&id).expect("it was just used");
@@ -653,6 +721,12 @@ impl Naive {
             && message.stand == Stand::Ready
             && message.expires.is_none()
             && message.origin.is_none();
+        let window = (self.key_window.0 / definition.partitions).max(1);
+        let is_beyond = message.is_plain_keyed && part.indexed() >= window;
+        message.is_in_tail = is_beyond || (message.key.is_some() && part.first_in_tail().is_some());
+        if message.is_in_tail && message.is_plain_keyed {
+            message.key = Some(OrderingKey::unknown());
+        }
         part.messages.push(message);
         part.totals.published += 1;
         Ok(Sequence(part.last))
@@ -820,9 +894,8 @@ impl Naive {
         let part = self.parts.get_mut(&id).expect("it is there");
         part.last_move += 1;
         let number = MoveNumber(part.last_move);
-        let message = part.get(at);
-        message.stand = Stand::Moving(number, to, cause);
-        let order = order(id, message).expect("it moves");
+        part.stand(at, Stand::Moving(number, to, cause));
+        let order = order(id, part.get(at)).expect("it moves");
         self.events.push(Event::Move(order));
     }
 
@@ -851,6 +924,7 @@ impl Naive {
             message.sequence = Sequence(part.last);
             message.attempts = 0;
             message.expires = None;
+            message.is_in_tail = message.key.is_some() && part.first_in_tail().is_some();
             message.stand = Stand::Ready;
             part.messages.push(message);
         }
@@ -918,7 +992,7 @@ impl Naive {
                 self.events.push(Event::Lapsed(id, consumer, number));
             }
             2 => {
-                part.get(sequence).stand = Stand::Ready;
+                part.stand(sequence, Stand::Ready);
                 part.trim_round();
             }
             3 => {

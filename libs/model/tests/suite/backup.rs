@@ -6,7 +6,7 @@ use lockstep_model::{
     backup::{BackupId, BackupQuery, Begin, Expired, Found, Moment, Phase, Piece, RestoreCommand},
     body::{Body, BodyRef},
     queue::{
-        Definition,
+        Definition, KeyWindow,
         command::NewMessage,
         export::Cursor,
         id::{
@@ -134,6 +134,8 @@ const fn body(length: u32) -> Body {
 /// Sixty messages of all kinds, a day apart, so large that they take several pages.
 fn filled() -> Node {
     let mut node = Node::new(FOUNDED);
+    // The later ones with keys are in the tail.
+    node.apply(0, QueueCommand::SetKeyWindow(KeyWindow(4)));
     for nth in 0..60_u32 {
         let message = NewMessage {
             body: body(100_000 + nth),

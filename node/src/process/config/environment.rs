@@ -29,6 +29,7 @@ const OTHERS: &[&str] = &[
     "DIVERGE",
     "ENDPOINTS",
     "KEY",
+    "KEY_WINDOW",
     "ONLY_ENDPOINTS",
     "REVERT",
     "TOKEN_FILE",

@@ -1,5 +1,5 @@
-//! What the leader of a shard does for its queues without being asked: ends what is due, and brings messages that
-//! were given up to where they belong.
+//! What the leader of a shard does for its queues without being asked: ends what is due, reads the keys of long
+//! backlogs, and brings messages that were given up to where they belong.
 //!
 //! Invariant: a new leader ends no lease before consumers have had time to find it.
 
@@ -12,7 +12,7 @@ use lockstep_model::{Machine, QueueCommand, ShardTime};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{absent::Absent, moves::Moves, partition::head_of};
+use super::{absent::Absent, key_reader, moves::Moves, partition::head_of};
 use crate::{auth::Authorizer, cluster::router::Router, replica::Replica};
 
 /// How often is looked for what is due.
@@ -35,6 +35,7 @@ pub async fn run(
     let chores = async {
         tokio::join!(
             look_after(&replica, &router),
+            read_keys(&replica, &router),
             move_messages(&replica, &router, &authorizer)
         )
     };
@@ -89,6 +90,20 @@ async fn move_messages(replica: &Replica, router: &Router, authorizer: &Authoriz
         }
         if replica.probably_leads() {
             moves.carry_out(replica, router, authorizer).await;
+        }
+    }
+}
+
+async fn read_keys(replica: &Replica, router: &Router) {
+    // No effect tells a new leader what is needed, or anybody that there is memory again.
+    let mut ticks = router.ticks.every(PERIOD);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {}
+            () = replica.consumers.keys_wanted.notified() => {}
+        }
+        if replica.probably_leads() {
+            key_reader::index_keys(replica).await;
         }
     }
 }

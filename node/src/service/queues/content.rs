@@ -75,6 +75,12 @@ pub fn unpack(bytes: Bytes) -> Result<pb::Message, Unreadable> {
     })
 }
 
+/// The hash of the key in a stored body; none if it has no key, or is not what [`pack`] makes.
+#[must_use]
+pub fn key(body: Bytes) -> Option<OrderingKey> {
+    Some(OrderingKey::new(&split(body).ok()?.0.key).ok()?.hashed())
+}
+
 /// Gives an unpacked message the key that its shard knows. Earlier releases kept the text there, and not in the body.
 pub fn restore_key(message: &mut pb::Message, key: Option<&OrderingKey>) {
     if let Some(key) = key.filter(|key| !key.is_hashed()) {

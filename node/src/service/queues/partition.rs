@@ -25,6 +25,7 @@ use lockstep_proto::raft::v2::{
 use tokio::{sync::mpsc, time::sleep};
 use tonic::Status;
 
+use super::key_reader;
 use crate::{
     auth::charged,
     error::{fault::Fault, reason::Reason},
@@ -196,6 +197,10 @@ impl Session<'_> {
     }
 
     fn is_idle(&self) -> bool {
+        // This first: keys that are indexed between the two looks then count in the second.
+        if key_reader::is_reading(self.replica, self.partition) {
+            return false;
+        }
         let now = self.replica.time.now();
         match &*self.replica.machine.read() {
             Machine::Data(shard) => shard.is_partition_idle(self.partition, now),

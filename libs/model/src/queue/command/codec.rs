@@ -62,6 +62,8 @@ tagged!(QueueCommand, "queue command", {
         by: decode_visibility,
         attempt,
     },
+    104 => IndexKeys { partition, keys: count_within("number of keys", 1..=MAX_MESSAGES) },
+    105 => SetKeyWindow(size),
 });
 
 fields!(SqsConsumers {

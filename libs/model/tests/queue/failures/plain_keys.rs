@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lockstep_model::queue::{
-    RowLimits,
+    KeyWindow, RowLimits,
     command::{MAX_MESSAGES, SqsMode},
     id::{MAX_KEY_BYTES, OrderingKey},
 };
@@ -15,26 +15,26 @@ use super::{
 };
 use crate::seed;
 
-fn keyed(key: &str) -> NewMessage {
+pub(super) fn keyed(key: &str) -> NewMessage {
     NewMessage {
         key: Some(OrderingKey::new(key).unwrap().hashed()),
         ..plain()
     }
 }
 
-fn of_keys(keys: &str) -> Vec<NewMessage> {
+pub(super) fn of_keys(keys: &str) -> Vec<NewMessage> {
     keys.chars().map(|key| keyed(&key.to_string())).collect()
 }
 
 /// That of a queue whose messages are all gone.
-fn empty_memory() -> u64 {
+pub(super) fn empty_memory() -> u64 {
     let mut world = World::new(definition(), vec![plain()]);
     world.take_each(1, Settlement::Ack);
     world.memory()
 }
 
 impl World {
-    fn memory(&self) -> u64 {
+    pub(super) fn memory(&self) -> u64 {
         self.queues.memory_by_queue().map(|(_, bytes)| bytes).sum()
     }
 
@@ -44,7 +44,7 @@ impl World {
     }
 
     /// The sequences of so many messages, each of which is settled before the next is taken.
-    fn take_each(&mut self, count: usize, settlement: Settlement) -> Vec<u64> {
+    pub(super) fn take_each(&mut self, count: usize, settlement: Settlement) -> Vec<u64> {
         let mut taken = Vec::new();
         for _ in 0..count {
             for delivery in self.offer(Head::Plain, 1) {
@@ -183,6 +183,8 @@ enum Step {
     Settle(usize, Settlement),
     Wait(u64),
     Limit(bool),
+    Resize(KeyWindow),
+    IndexKeys,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -204,6 +206,8 @@ fn step() -> impl Strategy<Value = Step> {
         5 => (0..9_usize, settlement).prop_map(|(nth, settlement)| Step::Settle(nth, settlement)),
         1 => (1..1_500_u64).prop_map(Step::Wait),
         1 => any::<bool>().prop_map(Step::Limit),
+        1 => (1..6_u32).prop_map(|size| Step::Resize(KeyWindow(size))),
+        1 => Just(Step::IndexKeys),
     ]
 }
 
@@ -253,6 +257,11 @@ impl Clients {
                 self.held.retain(|it| !over.contains(&it.number.0));
             }
             Step::Limit(all) => self.world.limit(all),
+            Step::Resize(size) => drop(self.world.apply(QueueCommand::SetKeyWindow(size))),
+            Step::IndexKeys => {
+                let keys = &self.unacknowledged;
+                self.world.index_keys(|sequence| keys[&sequence].to_owned());
+            }
         }
         Ok(())
     }
@@ -286,6 +295,7 @@ fn random_batches_and_failures_keep_the_order_of_each_key_and_lose_no_message() 
         steps.iter().try_for_each(|step| clients.step(step))?;
         clients.step(&Step::Wait(VISIBILITY.0))?;
         while !clients.unacknowledged.is_empty() {
+            clients.step(&Step::IndexKeys)?;
             clients.receive(SqsMode::Fifo, 1)?;
             prop_assert_eq!(clients.held.len(), 1);
             clients.step(&Step::Settle(0, Settlement::Ack))?;

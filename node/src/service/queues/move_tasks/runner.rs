@@ -135,12 +135,16 @@ impl Run<'_> {
             while after < *last && !self.is_cancelling()? {
                 let began = Instant::now();
                 let mut page = self.page(partition, after).await?;
-                after = page.last().map_or(*last, |view| view.sequence);
+                let end = page.last().map_or(*last, |view| view.sequence);
                 page.retain(|view| view.sequence <= *last && view.state == MessageState::Ready);
-                let mut marked = 0;
+                let (mut marked, mut lacks_keys) = (0, false);
                 for (destination, sequences) in self.by_destination(partition, &page).await? {
                     match destination {
-                        Ok(to) => marked += self.mark(partition, sequences, to).await?,
+                        Ok(to) => {
+                            let (count, more) = self.mark(partition, sequences, to).await?;
+                            marked += count;
+                            lacks_keys |= more;
+                        }
                         Err(failure)
                             if self.task.destination.is_some()
                                 && failure != MoveOutcome::TooLarge =>
@@ -157,6 +161,11 @@ impl Run<'_> {
                     let again = self.by_destination(partition, &page).await?;
                     let failure = again.iter().find_map(|(to, _)| to.err());
                     outcome = failure.unwrap_or(MoveOutcome::TooLarge);
+                }
+                if !lacks_keys {
+                    after = end;
+                } else if marked == 0 {
+                    sleep(PERIOD).await;
                 }
                 if let Some(rate) = self.task.rate {
                     sleep_until(began + Duration::from_secs(marked.into()) / rate.max(1)).await;
@@ -317,23 +326,23 @@ impl Run<'_> {
         Ok(is_allowed.then_some(destination).ok_or(MoveOutcome::Denied))
     }
 
-    /// Returns how many of the messages are moving now.
+    /// Returns how many of the messages are moving now, and whether others can follow once their keys are indexed.
     async fn mark(
         &self,
         partition: PartitionId,
         sequences: Vec<Sequence>,
         to: QueueId,
-    ) -> Result<u32, Fault> {
+    ) -> Result<(u32, bool), Fault> {
         let command = QueueCommand::MoveEach {
             partition,
             sequences,
             to,
         };
         let reply = propagate::command(self.router, self.source, partition.number, command).await?;
-        let QueueReply::Handled { count, .. } = queue_reply(reply)? else {
-            return Ok(0);
+        let QueueReply::Handled { count, more } = queue_reply(reply)? else {
+            return Ok((0, false));
         };
-        Ok(count)
+        Ok((count, more))
     }
 
     /// Waits until no message of a partition is moving. Returns its total of moved messages.
