@@ -42,6 +42,8 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V6, META, 170..=172),
     (ClusterVersion::V6, META, 175..=175),
     (ClusterVersion::V6, 6, 104..=105),
+    (ClusterVersion::V6, 5, 104..=105),
+    (ClusterVersion::V6, 6, 106..=106),
 ];
 
 fn version_of(service: u8, tag: u8) -> Option<ClusterVersion> {
