@@ -38,7 +38,7 @@ pub(super) async fn run(node: Arc<NodeContext>, stop: CancellationToken) {
     let (router, memory) = (Arc::clone(&node.router), Arc::clone(&node.memory));
     let looking = async {
         let (mut monitor, mut looks) = (Monitor::default(), node.router.ticks.every(LOOK));
-        for nth in 0.. {
+        for nth in 0..=u64::MAX {
             looks.tick().await;
             monitor.look(&node, nth);
         }

@@ -106,7 +106,11 @@ async fn execute(
 fn sums(answers: &[Answer]) -> Vec<i64> {
     let sum = |answer: &Answer| match answer {
         Answer::Increment(sum) => sum.value,
-        _ => -1,
+        Answer::Get(_)
+        | Answer::Put(_)
+        | Answer::Delete(_)
+        | Answer::Touch(_)
+        | Answer::Failure(_) => -1,
     };
     answers.iter().map(sum).collect()
 }
