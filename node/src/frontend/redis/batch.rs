@@ -63,6 +63,8 @@ const MAX_UNDER_WAY_BYTES: usize = 32 << 20;
 
 static HEAVY_READS: Semaphore = Semaphore::const_new(MAX_HEAVY_READS);
 static UNDER_WAY: Semaphore = Semaphore::const_new(MAX_UNDER_WAY_BYTES);
+/// Programs that their leader had no room for run again one at a time. Together they would keep taking each other's room.
+static REPEATS: Semaphore = Semaphore::const_new(1);
 
 /// How much of a batch some commands take.
 #[derive(Clone, Copy, Debug, Default)]
@@ -421,8 +423,10 @@ pub(super) async fn run(
         && steps.iter().all(|step| step.watched().is_empty())
         && program.keys().count() <= MAX_KEYS;
     let (mut keys, mut discoveries, mut pause) = (Vec::new(), 0, *PAUSES.start());
+    let mut turn = None;
     while discoveries <= MAX_DISCOVERIES {
         let finished = if let Some(database) = database.filter(|_| !is_read) {
+            let _turn = turn.take();
             send(program, database, &keys).await?
         } else if let Some(finished) =
             Box::pin(run_here(program, database, &keys, &mut payer)).await?
@@ -457,6 +461,8 @@ pub(super) async fn run(
                     waited.map_err(Fault::from)?;
                 } else {
                     Box::pin(back_off(&mut pause)).await;
+                    let waited = Box::pin(timeout(patience, REPEATS.acquire())).await;
+                    turn = waited.map_err(|_| Failure::Other(NO_ROOM))?.ok();
                 }
             }
             Finished::Needs(more) => {
