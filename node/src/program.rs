@@ -1,5 +1,8 @@
 //! The command line of `lockstep-node`: runs a node, or asks one for its health.
 
+mod dev;
+mod scratch;
+
 use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
@@ -20,6 +23,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
+use self::dev::Dev;
 use crate::{
     build_info,
     net::transport::tls::connect_to_self,
@@ -52,6 +56,11 @@ struct Arguments {
 enum Command {
     /// Run a node until SIGTERM or SIGINT.
     Serve(Box<Flags>),
+    /// Run one throwaway node on this machine, for learning and for tests.
+    ///
+    /// It opens all ports on 127.0.0.1, without TLS or users, and deletes its data when it stops.
+    /// It reads no configuration file and no settings from the environment.
+    Dev(Dev),
     /// Ask the node with this configuration whether it is ready; exit code 0 if so.
     Health(Box<Flags>),
     /// Make a new cluster from what is left after a majority was lost.
@@ -77,6 +86,7 @@ pub fn main(commit: &str) -> ExitCode {
     let arguments = Arguments::try_parse().unwrap_or_else(|error| stderr::exit_with_usage(&error));
     let result = match arguments.command {
         Command::Serve(flags) => serve(&flags),
+        Command::Dev(dev) => dev.run(),
         Command::Health(flags) => health(&flags),
         Command::Recover(asked) => recover(&asked),
         Command::Keygen(keygen) => keygen.run(),
@@ -98,7 +108,14 @@ fn create_private_files() {
 
 fn serve(flags: &Flags) -> anyhow::Result<()> {
     create_private_files();
-    let config = config::load(flags)?;
+    run_on_runtime(config::load(flags)?, run_node)
+}
+
+/// Prepares the process for a node, and runs it.
+fn run_on_runtime(
+    config: Config,
+    node: impl AsyncFnOnce(Config) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     start_logging(&config)?;
     memory::warn_if_unknown(config.memory);
     memory::fit_pages_to_limit(config.memory);
@@ -107,7 +124,7 @@ fn serve(flags: &Flags) -> anyhow::Result<()> {
         .thread_keep_alive(IDLE_THREAD_LIFE)
         .thread_stack_size(THREAD_STACK_BYTES)
         .build()?;
-    let ended = runtime.block_on(run_node(config));
+    let ended = runtime.block_on(node(config));
     blocking::shut_down(runtime);
     ended
 }

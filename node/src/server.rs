@@ -261,10 +261,14 @@ async fn open_listeners(
     let tls = &security.tls;
     let front_ends = [config.sqs_listen, config.redis_listen];
     let shares = shares.with_front_ends(front_ends.iter().flatten().count());
-    let (address, most) = (config.client_listen, shares.clients);
-    let clients = transport::listen(address, transport::CLIENTS, most, tls).await?;
-    let peers = transport::listen(config.peer_listen, transport::PEERS, shares.peers, tls).await?;
-    let health = transport::listen(config.http_listen, transport::HTTP, shares.http, tls).await?;
+    let listen =
+        async |address, policy, most| match config.dev.as_ref().and_then(|dev| dev.at(address)) {
+            Some(socket) => anyhow::Ok(transport::adopt(socket, policy, most, tls)?),
+            None => Ok(transport::listen(address, policy, most, tls).await?),
+        };
+    let clients = listen(config.client_listen, transport::CLIENTS, shares.clients).await?;
+    let peers = listen(config.peer_listen, transport::PEERS, shares.peers).await?;
+    let health = listen(config.http_listen, transport::HTTP, shares.http).await?;
     let mut tasks = JoinSet::new();
     let following = security.clone().follow(Arc::clone(storage), stop.clone());
     let following = async {
@@ -284,15 +288,16 @@ async fn open_listeners(
     let serving = grpc::serve(clients, services.clone(), stop.clone());
     tasks.spawn(listener("the listener for clients", serving));
     if let Some(address) = config.sqs_listen {
-        let acceptor = transport::listen(address, transport::SQS, shares.front_end, tls).await?;
+        let acceptor = listen(address, transport::SQS, shares.front_end).await?;
         let serving = sqs::serve(acceptor, services.clone(), stop.clone());
         tasks.spawn(listener("the listener for SQS", serving));
     }
-    let serving = http::serve(health, services.clone(), Arc::clone(storage), stop.clone());
+    let (storage, is_dev) = (Arc::clone(storage), config.dev.is_some());
+    let serving = http::serve(health, services.clone(), storage, is_dev, stop.clone());
     let serving = async { serving.await.map_err(anyhow::Error::new) };
     tasks.spawn(listener("the listener for HTTP", serving));
     if let Some(address) = config.redis_listen {
-        let acceptor = transport::listen(address, transport::REDIS, shares.front_end, tls).await?;
+        let acceptor = listen(address, transport::REDIS, shares.front_end).await?;
         let serving = redis::serve(acceptor, services, stop.clone());
         tasks.spawn(listener("the listener for Redis", serving));
     }

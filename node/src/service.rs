@@ -11,6 +11,7 @@ pub mod context;
 pub mod declared;
 mod deduplication;
 pub mod drain;
+pub mod expiry;
 pub mod locks;
 pub mod operation;
 pub mod propagate;

@@ -4,6 +4,7 @@
 //! measured has names, and is for those who may read the cluster.
 
 pub mod console;
+mod dev;
 pub mod gateway;
 pub mod scrape;
 pub(super) mod unread;
@@ -42,7 +43,7 @@ struct Sources {
     authorizer: Authorizer,
 }
 
-/// Serves until cancelled.
+/// Serves until cancelled. A node that `is_dev` also lets tests expire sessions and leases.
 ///
 /// # Errors
 /// If the listener fails.
@@ -50,6 +51,7 @@ pub async fn serve(
     listener: Acceptor,
     services: Services,
     storage: Arc<Storage>,
+    is_dev: bool,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let (entry, authorizer) = (services.entry.clone(), services.authorizer.clone());
@@ -61,6 +63,7 @@ pub async fn serve(
         stop.clone(),
     );
     let gateway = gateway::routes(entry.clone(), calls, authorizer.clone(), stop.clone());
+    let dev = is_dev.then(|| dev::routes(entry.clone(), authorizer.clone()));
     let routes = Routes::new()
         .route("/healthz", get(alive))
         .route("/readyz", get(ready))
@@ -71,6 +74,7 @@ pub async fn serve(
             authorizer,
         })
         .merge(gateway)
+        .merge(dev.unwrap_or_default())
         .merge(console.routes());
     answer(listener, routes, stop).await
 }

@@ -135,6 +135,22 @@ pub async fn listen(
     Ok(Acceptor::new(listener, policy, most, tls.clone()))
 }
 
+/// As [`listen`], on a socket that is bound already.
+///
+/// # Errors
+/// If the system does not share the socket.
+pub fn adopt(
+    socket: &std::net::TcpListener,
+    policy: ListenerPolicy,
+    most: usize,
+    tls: &Tls,
+) -> io::Result<Acceptor> {
+    let socket = socket.try_clone()?;
+    socket.set_nonblocking(true)?;
+    let listener = TcpListener::from_std(socket)?;
+    Ok(Acceptor::new(listener, policy, most, tls.clone()))
+}
+
 /// A connection with a server of another kind.
 pub type Outside = Either<TcpStream, TlsStream<TcpStream>>;
 

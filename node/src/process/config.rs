@@ -3,7 +3,7 @@
 //! Invariant: a [`Config`] is valid. It is checked once, and all problems are reported together,
 //! each with its key and the remedy.
 
-use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use lockstep_model::{
     Millis,
@@ -15,6 +15,7 @@ use lockstep_model::{
 use lockstep_proto::cache::v1::WritePolicy;
 
 mod allowed_hosts;
+mod dev;
 mod environment;
 mod host;
 mod queue_defaults;
@@ -23,6 +24,7 @@ mod security;
 mod sources;
 
 pub use allowed_hosts::AllowedHosts;
+pub use dev::{DevSockets, for_dev};
 pub use environment::Environment;
 pub use host::HostError;
 pub use queue_defaults::QueueDefaults;
@@ -142,6 +144,8 @@ pub struct Config {
     pub log: String,
     /// How to log.
     pub log_format: LogFormat,
+    /// Set only by `lockstep-node dev`, whose node also lets tests expire sessions and leases.
+    pub dev: Option<Arc<DevSockets>>,
 }
 
 /// Raft timing. One knob each, from which openraft's are derived.
@@ -356,6 +360,7 @@ impl Checker {
             otlp_endpoint: raw.otlp_endpoint,
             log: raw.log,
             log_format,
+            dev: None,
         })
     }
 

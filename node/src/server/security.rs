@@ -62,7 +62,8 @@ impl Security {
                 "every port speaks plain text, and whoever reaches this node may do everything on it: set tls_dir and auth_dir",
             ),
         };
-        if let Some(danger) = danger {
+        // A node for development says so itself.
+        if let Some(danger) = danger.filter(|_| config.dev.is_none()) {
             tracing::warn!("NOT SECURE: {danger} (docs/operate/security.md)");
         }
         let keys = config

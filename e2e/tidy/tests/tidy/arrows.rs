@@ -111,7 +111,7 @@ const NODE: Crate = Crate {
         &["service/deduplication"],
         &["service/operation"],
         &["service/cache", "service/locks", "service/queues"],
-        &["service/accounts"],
+        &["service/accounts", "service/expiry"],
         &["service/admin"],
         &["service"],
         // The protocols.
