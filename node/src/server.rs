@@ -29,7 +29,7 @@ use crate::{
     net::{
         directory::Directory,
         peer::Peers,
-        transport::{self, Dialer, descriptors::Shares},
+        transport::{self, Dialer, collector, descriptors::Shares},
     },
     process::{
         clock,
@@ -92,7 +92,8 @@ async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Resu
     let Some(security) = opened.transpose()? else {
         return Ok(());
     };
-    traces::start(config.otlp_endpoint.as_deref(), &config.name)?;
+    let endpoint = config.otlp_endpoint.as_deref();
+    traces::start(endpoint, &config.name, collector::channel)?;
     let opening = Opening {
         config: &config,
         shares,

@@ -23,6 +23,7 @@ use lockstep_model::{
     ClusterVersion, Command, LockCommand, Millis, NodeId, Query, Refusal, Reply, SessionCommand,
     SessionId, SessionRefusal, SessionReply, ShardId, body::BodyRef, name::Name,
 };
+use opentelemetry::{KeyValue, trace::SpanBuilder};
 use parking_lot::{Mutex, RwLock};
 use rand::{RngExt as _, seq::IndexedRandom as _};
 use tokio::{
@@ -40,6 +41,7 @@ use crate::{
     },
     process::{ticks::Ticks, version},
     replica::{Replica, Replicas, closed::Closed, copy_check::CopyCheck, state_turns::Turns},
+    telemetry::traces::Span,
 };
 pub use request_scope::{for_request, time_left, with_deadline};
 use tries::{Next, Tries};
@@ -255,6 +257,7 @@ impl Router {
         let replaced = replaced(follow, leader);
         let bytes = request.change_bytes();
         let deadline = bytes.and_then(|bytes| self.transit_deadline(leader, bytes, time_left()));
+        let _span = matches!(request, Request::Store { .. }).then(|| commit_at(shard, leader));
         tokio::select! {
             answer = peer.execute.call(shard, request, deadline) => answer,
             // The one that was asked has been deposed; its answer may never come.
@@ -519,6 +522,16 @@ async fn replaced(mut follow: watch::Receiver<Option<NodeId>>, leader: NodeId) {
     }
     // The directory is gone, and so is the node: nothing more will be seen.
     std::future::pending::<()>().await;
+}
+
+/// The leader of another node does not learn of the trace, so this one tells how long the commit took, with the way there.
+fn commit_at(shard: ShardId, leader: NodeId) -> Span {
+    Span::for_all(std::iter::once_with(Span::current), || {
+        SpanBuilder::from_name("raft commit").with_attributes([
+            KeyValue::new("lockstep.shard", i64::from(shard.0)),
+            KeyValue::new("lockstep.leader", leader.to_string()),
+        ])
+    })
 }
 
 fn mismatch(response: &Response) -> RouteError {

@@ -5,6 +5,7 @@
 //! the process's file descriptors (`descriptors.rs`) and uses no more (`acceptor.rs`).
 
 mod acceptor;
+pub mod collector;
 mod connection;
 pub mod descriptors;
 mod dialer;

@@ -10,9 +10,12 @@ use opentelemetry::{
     Context, Key, KeyValue,
     context::FutureExt as _,
     propagation::TextMapPropagator as _,
-    trace::{Link, SpanBuilder, SpanKind, Status, TraceContextExt as _, TracerProvider as _},
+    trace::{
+        Link, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt as _, TraceId,
+        TracerProvider as _,
+    },
 };
-use opentelemetry_otlp::{SpanExporter, WithExportConfig as _};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithTonicConfig as _};
 use opentelemetry_sdk::{
     Resource,
     propagation::TraceContextPropagator,
@@ -20,6 +23,7 @@ use opentelemetry_sdk::{
     trace::{SdkTracer, SdkTracerProvider},
 };
 use tokio_util::either::Either;
+use tonic::transport::Channel;
 
 /// The name of the context in metadata and headers.
 pub const TRACEPARENT: &str = "traceparent";
@@ -28,20 +32,25 @@ const SEND_LIMIT: Duration = Duration::from_secs(2);
 
 static TRACER: OnceLock<(SdkTracer, SdkTracerProvider)> = OnceLock::new();
 
+/// Makes a channel with TLS to an `https` URL, for exports that may take so long.
+pub type SecureChannel = fn(&str, Duration) -> anyhow::Result<Channel>;
+
 /// Sends this process's spans to a collector from now on: the `configured` one, or else the one that OpenTelemetry's
 /// environment variables name. Those can also turn traces off.
 ///
 /// # Errors
-/// If the configured endpoint is no `http` URL.
-pub fn start(configured: Option<&str>, node: &str) -> anyhow::Result<()> {
-    const REMEDY: &str = "otlp_endpoint: must be http://HOST:PORT";
+/// If the configured endpoint is no `http` or `https` URL, or its certificates cannot be read.
+pub fn start(configured: Option<&str>, node: &str, secure: SecureChannel) -> anyhow::Result<()> {
     let is = |name, value: &str| variable(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
     if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
         return Ok(());
     }
     if let Some(endpoint) = configured {
-        anyhow::ensure!(endpoint.starts_with("http://"), REMEDY);
-        return send_to(endpoint, node).context(REMEDY);
+        anyhow::ensure!(
+            endpoint.starts_with("http://") || endpoint.starts_with("https://"),
+            "otlp_endpoint: must be http://HOST:PORT or https://HOST:PORT"
+        );
+        return send_to(endpoint, node, secure).context("otlp_endpoint");
     }
     let Some(endpoint) = exporter_variable("ENDPOINT") else {
         return Ok(());
@@ -50,10 +59,12 @@ pub fn start(configured: Option<&str>, node: &str) -> anyhow::Result<()> {
     let protocol = exporter_variable("PROTOCOL");
     let started = match protocol.filter(|protocol| !protocol.eq_ignore_ascii_case("grpc")) {
         Some(protocol) => Err(anyhow::anyhow!("the protocol is {protocol}")),
-        None => send_to(&endpoint, node),
+        None => send_to(&endpoint, node, secure),
     };
     if let Err(error) = started {
-        tracing::warn!(%error, "no traces are sent: OTEL_EXPORTER_OTLP_* must ask for gRPC at http://HOST:PORT");
+        tracing::warn!(
+            "no traces are sent: {error:#}; OTEL_EXPORTER_OTLP_* must ask for gRPC at http://HOST:PORT or https://HOST:PORT"
+        );
     }
     Ok(())
 }
@@ -64,19 +75,21 @@ fn variable(name: &str) -> Option<String> {
 }
 
 /// A setting of the exporter: that for traces, or else that for all signals.
-fn exporter_variable(setting: &str) -> Option<String> {
+pub(crate) fn exporter_variable(setting: &str) -> Option<String> {
     variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{setting}"))
         .or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{setting}")))
 }
 
-fn send_to(endpoint: &str, node: &str) -> anyhow::Result<()> {
+fn send_to(endpoint: &str, node: &str, secure: SecureChannel) -> anyhow::Result<()> {
     let limit = exporter_variable("TIMEOUT").and_then(|millis| millis.parse().ok());
     let limit = limit.filter(|millis| *millis > 0);
-    let exporter = SpanExporter::builder()
-        .with_tonic()
-        .with_endpoint(endpoint)
-        .with_timeout(limit.map_or(SEND_LIMIT, Duration::from_millis))
-        .build()?;
+    let limit = limit.map_or(SEND_LIMIT, Duration::from_millis);
+    let exporter = SpanExporter::builder().with_tonic().with_timeout(limit);
+    let exporter = if endpoint.starts_with("https://") {
+        exporter.with_channel(secure(endpoint, limit)?).build()?
+    } else {
+        exporter.with_endpoint(endpoint).build()?
+    };
     let given = EnvResourceDetector::new().detect();
     let defaults = [
         ("service.name", "lockstep-node"),
@@ -112,8 +125,13 @@ pub async fn stop() {
 }
 
 /// A span, or nothing. It ends when its last clone is dropped.
+///
+/// Work that serves several traces at once, such as a batch of messages, has a span in each of them.
 #[derive(Clone, Debug, Default)]
 pub struct Span(Option<Context>);
+
+/// As a value of a context: the spans of the same work in other traces.
+struct Siblings(Vec<Context>);
 
 impl Span {
     /// The span of a gRPC call: the root of a trace, unless the caller names a parent.
@@ -135,7 +153,8 @@ impl Span {
         Self::begin(tracer, span, &parent.unwrap_or_default())
     }
 
-    /// The span of work that others have asked for, if any of them is traced: a child of the first, linked to the rest.
+    /// The span of work that others have asked for, in each trace that one of them is in: a child of the first asker
+    /// there, linked to the rest.
     pub fn for_all(
         askers: impl Iterator<Item = Self>,
         describe: impl FnOnce() -> SpanBuilder,
@@ -143,17 +162,38 @@ impl Span {
         let Some((tracer, _)) = TRACER.get() else {
             return Self(None);
         };
-        let mut askers = askers
-            .filter_map(|asker| asker.0)
-            .filter(|asker| asker.span().span_context().is_sampled());
-        let Some(parent) = askers.next() else {
+        let mut traces: HashMap<TraceId, Vec<SpanContext>> = HashMap::new();
+        for asker in askers {
+            for context in asker.contexts() {
+                let parent = context.span().span_context().clone();
+                if parent.is_sampled() {
+                    traces.entry(parent.trace_id()).or_default().push(parent);
+                }
+            }
+        }
+        if traces.is_empty() {
             return Self(None);
-        };
-        let links = askers.map(|asker| Link::with_context(asker.span().span_context().clone()));
-        Self::begin(tracer, describe().with_links(links.collect()), &parent)
+        }
+        let span = describe();
+        let mut spans = traces.into_values().filter_map(|mut askers| {
+            // The messages of one call may all have the same parent.
+            askers.dedup();
+            let mut askers = askers.into_iter();
+            let parent = Context::new().with_remote_span_context(askers.next()?);
+            let links = askers.map(Link::with_context).collect();
+            Self::begin(tracer, span.clone().with_links(links), &parent).0
+        });
+        let first = spans.next();
+        Self(first.map(|first| first.with_value(Siblings(spans.collect()))))
     }
 
-    /// A span of another process.
+    /// This span, or else another.
+    #[must_use]
+    pub fn or_else(self, other: impl FnOnce() -> Self) -> Self {
+        Self(self.0.or_else(|| other().0))
+    }
+
+    /// A span of another process; nothing if the text is malformed.
     #[must_use]
     pub fn remote(traceparent: &str) -> Self {
         Self(TRACER.get().and_then(|_| parse(traceparent)))
@@ -175,9 +215,15 @@ impl Span {
 
     /// Marks it as failed.
     pub fn fail(&self, reason: &'static str) {
-        if let Some(context) = &self.0 {
+        for context in self.contexts() {
             context.span().set_status(Status::error(reason));
         }
+    }
+
+    /// One for each trace.
+    fn contexts(&self) -> impl Iterator<Item = &Context> {
+        let siblings = self.0.iter().filter_map(Context::get::<Siblings>);
+        self.0.iter().chain(siblings.flat_map(|all| &all.0))
     }
 
     fn begin(tracer: &SdkTracer, span: SpanBuilder, parent: &Context) -> Self {
@@ -192,5 +238,6 @@ fn parse(traceparent: &str) -> Option<Context> {
         return None;
     }
     let carrier = HashMap::from([(TRACEPARENT.to_owned(), traceparent.to_owned())]);
-    Some(TraceContextPropagator::new().extract_with_context(&Context::new(), &carrier))
+    let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &carrier);
+    context.has_active_span().then_some(context)
 }

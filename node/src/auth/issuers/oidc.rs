@@ -3,7 +3,7 @@
 //! Invariant: keys come from the configured place alone, never from one that a token names.
 
 use std::{
-    env, io,
+    io,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -24,6 +24,7 @@ use super::{
 use crate::{
     auth::gate::{Identity, Proof},
     error::fault::Fault,
+    net::transport::tls::public_authorities,
     process::{config::OidcConfig, text_file},
 };
 
@@ -31,8 +32,6 @@ use crate::{
 const KEYS_AGE: Duration = Duration::from_secs(300);
 /// The least time between two reads, however many tokens name an unknown key.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Where Debian has the public authorities. `SSL_CERT_FILE` names others.
-const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 #[derive(Deserialize)]
 struct KeySet {
@@ -165,11 +164,10 @@ async fn read_keys(place: &str) -> io::Result<KeySet> {
         let keys = keys.map_err(|error| io::Error::other(format!("{place}: {error}")))?;
         return Ok(serde_json::from_str(&keys)?);
     }
-    let authorities = env::var_os("SSL_CERT_FILE").unwrap_or_else(|| AUTHORITIES.into());
     https::ask(
         http::Request::get(place),
         String::new(),
-        authorities.as_ref(),
+        &public_authorities(),
     )
     .await
 }

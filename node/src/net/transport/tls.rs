@@ -41,7 +41,7 @@ pub(super) use self::{
 };
 pub use self::{
     credentials::{Port, Unusable},
-    outside::{OutsideTls, authorities, client_identity},
+    outside::{OutsideTls, authorities, client_identity, public_authorities},
 };
 use super::gathered::Gathered;
 use crate::{

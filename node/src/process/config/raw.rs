@@ -181,7 +181,7 @@ keys! {
     /// Demand the right `admin` of a caller that creates a queue or a namespace by `declare`, by SQS's CreateQueue, or by
     /// the first write to a Redis database [default: false]
     declare_needs_admin["BOOL"]: bool = false;
-    /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317.
+    /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317, or https:// for TLS.
     otlp_endpoint["URL"]: Option<String> = None;
     /// What to log: a filter such as info,lockstep_node=debug [default: info,openraft=warn]
     log["FILTER"]: String = "info,openraft=warn".to_owned();

@@ -241,7 +241,7 @@ impl Publisher {
                     ..producer
                 });
                 let left = self.store_all(router, &next, producer, turned_away, &mut results);
-                if let Some((left, gone)) = left.await {
+                if let Some((left, gone)) = span.around(left).await {
                     results.refuse(next.record.queue, &left, &gone);
                 }
             }
@@ -550,12 +550,12 @@ pub fn failure(fault: Fault) -> pb::Failure {
     }
 }
 
-/// Belongs to the call, and to the trace of each message.
+/// Belongs to the trace of each message. A message that names none is in that of the call.
 fn span_of<'a>(queue: &QueueName, messages: impl Iterator<Item = &'a pb::Message> + Clone) -> Span {
-    let parents = messages
-        .clone()
-        .filter_map(|message| message.headers.get(TRACEPARENT));
-    let askers = std::iter::once(Span::current()).chain(parents.map(|parent| Span::remote(parent)));
+    let askers = messages.clone().map(|message| {
+        let parent = message.headers.get(TRACEPARENT);
+        Span::remote(parent.map_or("", String::as_str)).or_else(Span::current)
+    });
     Span::for_all(askers, || {
         SpanBuilder::from_name(format!("store {queue}"))
             .with_kind(SpanKind::Server)
