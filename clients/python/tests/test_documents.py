@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from cluster import program
 from deployment import Deployment, User
 
 PACKAGE = Path(__file__).parents[1]
@@ -26,11 +27,16 @@ def reader(deployment: Deployment) -> User:
 
 
 @pytest.mark.parametrize("example", EXAMPLES)
-def test_an_example_runs(deployment: Deployment, reader: User, example: str) -> None:
+def test_an_example_runs(deployment: Deployment, reader: User, example: str, tmp_path: Path) -> None:
     code = example.replace("127.0.0.1:7400", deployment.endpoint)
-    environment = os.environ | reader.environment
+    environment = os.environ | reader.environment | {"LOCKSTEP_NODE_BIN": str(program("lockstep-node"))}
+    arguments = ["-c", code]
+    if "def test_" in code:
+        (tests := tmp_path / "test_example.py").write_text(code)
+        # By its entry point's name, without the other plugins that are installed here.
+        arguments = ["-m", "pytest", "--disable-plugin-autoload", "-p", "lockstep", str(tests)]
     ran = subprocess.run(
-        [sys.executable, "-c", code], env=environment, capture_output=True, text=True, timeout=60, check=False
+        [sys.executable, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False
     )
-    assert (ran.returncode, ran.stderr) == (0, ""), ran.stderr
+    assert (ran.returncode, ran.stderr) == (0, ""), ran.stdout + ran.stderr
     assert ran.stdout
