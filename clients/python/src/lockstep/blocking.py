@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from threading import Event as StopEvent
 from types import TracebackType
-from typing import Any, overload
+from typing import Any, Self, overload
 
 from lockstep import aio, thread_worker
 from lockstep.arguments import as_bytes
@@ -124,6 +124,21 @@ class Delivery(Leased[aio.Delivery]):
     def is_leased(self) -> bool:
         """False if another consumer may have the message by now."""
         return self.inner.is_leased
+
+    def __enter__(self) -> Self:
+        """Handle it in a block. It must still be leased, and guard no block of another thread."""
+        super().__enter__()
+        self.inner._enter_span()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Settle it, unless the block did."""
+        try:
+            super().__exit__(kind, error, trace)
+        finally:
+            self.inner._exit_span(error)
 
 
 class Consumer(Closable[aio.Consumer]):

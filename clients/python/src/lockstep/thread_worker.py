@@ -61,6 +61,7 @@ def work(
 
 def _handle(queue_name: str, handler: Callable[[aio.Delivery], object], delivery: aio.Delivery) -> None:
     failure: Exception | None = None
+    delivery._enter_span()
     try:
         check_finished(handler(delivery))
     except BaseException as error:  # no signal reaches this thread, so whatever it is comes from the handler
@@ -70,3 +71,4 @@ def _handle(queue_name: str, handler: Callable[[aio.Delivery], object], delivery
         wait_for(delivery.leave(failure))
     except Exception:
         log_failure(queue_name, delivery)
+    delivery._exit_span(failure)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
+from lockstep import traces
 from lockstep.connection.wire import lock
 
 __all__ = ["Operation", "Operations"]
@@ -32,6 +33,8 @@ class Operation:
     """The field of `lock.v1.Operation` that has the request."""
     request: Any
     answer: asyncio.Future[Any]
+    traceparent: str
+    """Of its caller; empty unless the application traces."""
     times_sent: int = 0
     """0 as long as no node can know of it."""
     is_abandoned: bool = False
@@ -59,7 +62,7 @@ class Operations:
     def add(self, kind: str, request: Any) -> Operation:
         """Number an operation."""
         answer = asyncio.get_running_loop().create_future()
-        operation = Operation(self._next_serial, kind, request, answer)
+        operation = Operation(self._next_serial, kind, request, answer, traces.traceparent())
         self._next_serial += 1
         self._pending[operation.serial] = operation
         return operation
@@ -82,6 +85,7 @@ class Operations:
             serial=operation.serial,
             acked_below=next(iter(self._pending)),
             acked=self._acknowledged(),
+            traceparent=operation.traceparent,
             **{operation.kind: operation.request},
         )
         return lock.SessionRequest(operation=request)

@@ -254,4 +254,4 @@ class Subscription:
         elif self._credit == 0:
             self._leases.give_back(lease)
         else:
-            self._arrived.put_nowait(Delivery(self._leases, lease, delivery))
+            self._arrived.put_nowait(Delivery(self._leases, lease, delivery, self._queue))

@@ -12,6 +12,7 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
+from lockstep import traces
 from lockstep.arguments import millis
 from lockstep.blocks import Blocks
 from lockstep.connection.wire import queue
@@ -40,13 +41,17 @@ class Delivery:
     the lease is lost, and ends with `LeaseLostError`.
     """
 
-    def __init__(self, leases: Leases, lease: Lease, delivery: Any) -> None:
+    def __init__(self, leases: Leases, lease: Lease, delivery: Any, queue_name: str) -> None:
         """Take over what came."""
+        self._queue_name = queue_name
         self._leases = leases
         self._lease = lease
         self._loop = asyncio.get_running_loop()
         self._blocks: Blocks
         self._allow_block()
+        self._span: traces.Processing | None = None
+        self._span_depth = 0
+        """The open blocks and handlers, which share one span."""
         self.message = Message.from_wire(delivery.message)
         self.partition: int = delivery.partition
         self.sequence: int = delivery.sequence
@@ -102,6 +107,7 @@ class Delivery:
         self._enter_block(may_nest=True)
         self._lease.block = asyncio.timeout(None)
         await self._lease.block.__aenter__()
+        self._enter_span()
         return self
 
     async def __aexit__(
@@ -109,12 +115,16 @@ class Delivery:
     ) -> None:
         """Settle it, unless the block did."""
         block, self._lease.block = self._lease.block, None
-        if block is not None:
-            try:
-                await block.__aexit__(kind, error, trace)
-            except TimeoutError:
-                raise LeaseLostError("the lease of the message was lost while it was handled") from None
-        await self.leave(error)
+        try:
+            if block is not None:
+                try:
+                    await block.__aexit__(kind, error, trace)
+                except TimeoutError:
+                    error = LeaseLostError("the lease of the message was lost while it was handled")
+                    raise error from None
+            await self.leave(error)
+        finally:
+            self._exit_span(error)
 
     async def leave(self, error: BaseException | None) -> None:
         """Settle it at the end of a block."""
@@ -144,6 +154,17 @@ class Delivery:
     async def _exit_block(self, error: BaseException | None) -> None:
         """End a block. A nested one settles the message too, as `ack` in a block does."""
         await self.leave(error)
+
+    def _enter_span(self) -> None:
+        """Make the span of its processing the current one of this thread or task."""
+        self._span_depth += 1
+        if self._span_depth == 1:
+            self._span = traces.process(self._queue_name, self.message.headers)
+
+    def _exit_span(self, error: BaseException | None) -> None:
+        self._span_depth -= 1
+        if self._span_depth == 0 and self._span is not None:
+            self._span.end(error)
 
     def __del__(self) -> None:
         """Give it back: nobody can settle it any more. This may run in any thread."""

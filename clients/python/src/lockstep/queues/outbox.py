@@ -11,6 +11,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from lockstep import traces
 from lockstep.connection import clock
 from lockstep.connection.wire import QUEUES, TOPICS
 from lockstep.errors import (
@@ -56,6 +57,8 @@ class _Pending:
     answer: asyncio.Future[Published]
     is_awaited: bool
     """True if its caller is sure to hear of a failure."""
+    span: Any
+    """None unless the application traces."""
     producer: int = 0
     """The id under which it has its number; 0 before it is sent."""
     in_doubt: bool = False
@@ -73,6 +76,7 @@ class Outbox:
         """Choose a random id for the producer of a queue or topic."""
         self.service = TOPICS if is_topic else QUEUES
         """Where its requests go."""
+        self._name = name
         self._destination = {"topic" if is_topic else "queue": name}
         self.log = SendLog(f"{'topic' if is_topic else 'queue'} {name!r}")
         self._loop = asyncio.get_running_loop()
@@ -97,7 +101,8 @@ class Outbox:
     def put(self, message: Any, *, is_awaited: bool = False) -> asyncio.Future[Published]:
         """Take a message, and return what will say that it is stored."""
         answer: asyncio.Future[Published] = self._loop.create_future()
-        pending = _Pending(message, message.ByteSize() + _FRAMING, clock.now(), answer, is_awaited)
+        span = traces.send(self._name, message)
+        pending = _Pending(message, message.ByteSize() + _FRAMING, clock.now(), answer, is_awaited, span)
         self._pending.append(pending)
         self.size += pending.size + _OVERHEAD
         return answer
@@ -224,6 +229,8 @@ class Outbox:
     def _conclude(self, pending: _Pending, result: Published | LockstepError) -> None:
         self._pending.remove(pending)
         self.size -= pending.size + _OVERHEAD
+        if pending.span is not None:
+            traces.end(pending.span, None if isinstance(result, Published) else result)
         if isinstance(result, Published):
             if not pending.answer.done():
                 pending.answer.set_result(result)
