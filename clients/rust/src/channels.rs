@@ -101,12 +101,12 @@ pub(crate) struct Channels {
 impl Channels {
     /// # Errors
     /// If the files that prove who is who are not what they should be.
-    pub(crate) fn new(config: &ClientConfig) -> Result<Self, SecurityError> {
+    pub(crate) fn new(config: &ClientConfig, token: Option<&str>) -> Result<Self, SecurityError> {
         Ok(Self {
             clock: ClusterClock::default(),
             connect_timeout: config.connect_timeout,
             security: Security::of(config)?,
-            bearer: Bearer::of(config)?,
+            bearer: token.map_or_else(|| Bearer::of(config), Bearer::fixed)?,
             failing_tasks: Arc::default(),
             open: Mutex::default(),
         })

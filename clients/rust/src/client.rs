@@ -73,8 +73,23 @@ impl Client {
     /// If an endpoint is not an address, if a file for TLS or a token is missing or is refused, if all endpoints refuse
     /// the connection, or if none became ready within the request timeout.
     pub async fn connect(config: ClientConfig) -> Result<Self, ConnectError> {
+        Self::open(config, None).await
+    }
+
+    /// As [`Self::connect`], with this token instead of the one in [`ClientConfig::token_file`]. It cannot be renewed.
+    ///
+    /// # Errors
+    /// As [`Self::connect`].
+    pub async fn connect_with_token(
+        config: ClientConfig,
+        token: &str,
+    ) -> Result<Self, ConnectError> {
+        Self::open(config, Some(token)).await
+    }
+
+    async fn open(config: ClientConfig, token: Option<&str>) -> Result<Self, ConnectError> {
         let endpoints = addresses(&config.endpoints)?;
-        let channels = Arc::new(Channels::new(&config)?);
+        let channels = Arc::new(Channels::new(&config, token)?);
         let follower = Follower::start(endpoints, Arc::clone(&channels), &config);
         follower.first_contact(config.request_timeout).await?;
         Ok(Self {

@@ -73,6 +73,7 @@ mod queues;
 mod security;
 mod session;
 mod status;
+mod task_context;
 mod trace;
 mod trunk;
 
@@ -144,6 +145,10 @@ pub use self::{
 /// Part of the types that [`Client::unary`] infers.
 #[doc(hidden)]
 pub use self::channels::CallMetadata;
+
+/// For the bindings of other languages.
+#[doc(hidden)]
+pub use self::{locks::active_hold::HoldMonitor, task_context::TaskContext};
 
 #[cfg(unix)]
 pub use self::queues::shutdown::shutdown_signal;

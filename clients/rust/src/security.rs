@@ -222,7 +222,8 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityErr
 pub(crate) struct Bearer(Option<Arc<Token>>);
 
 struct Token {
-    file: PathBuf,
+    /// None if the token was given as text.
+    file: Option<PathBuf>,
     read: Mutex<MetadataValue<Ascii>>,
     /// When it was first and last refused.
     refused: Mutex<Option<(Instant, Instant)>>,
@@ -244,17 +245,30 @@ impl Bearer {
         let Some(file) = config.token_file.clone() else {
             return Ok(Self(None));
         };
-        let read = Mutex::new(token(&file)?);
-        Ok(Self(Some(Arc::new(Token {
+        Ok(Self::new(token(&file)?, Some(file)))
+    }
+
+    /// Of a token that never changes.
+    ///
+    /// # Errors
+    /// If the text is no token.
+    pub(crate) fn fixed(text: &str) -> Result<Self, SecurityError> {
+        Ok(Self::new(header(text, Path::new("the given text"))?, None))
+    }
+
+    fn new(header: MetadataValue<Ascii>, file: Option<PathBuf>) -> Self {
+        Self(Some(Arc::new(Token {
             file,
-            read,
+            read: Mutex::new(header),
             refused: Mutex::default(),
-        }))))
+        })))
     }
 
     /// Notes that a node has refused the token. True while a new one is worth waiting for.
     pub(crate) fn awaits_renewal(&self, now: Instant) -> bool {
-        let Some(token) = &self.0 else { return false };
+        let Some(token) = self.0.as_ref().filter(|token| token.file.is_some()) else {
+            return false;
+        };
         let mut refused = token.refused.lock();
         let ongoing = refused.filter(|(_, last)| now - *last < RENEWAL_GRACE);
         let first = ongoing.map_or(now, |(first, _)| first);
@@ -275,7 +289,7 @@ impl Interceptor for Bearer {
         };
         let mut read = token.read.lock();
         // While the file is being replaced, the old one may still be good.
-        if let Ok(value) = self::token(&token.file)
+        if let Some(Ok(value)) = token.file.as_deref().map(self::token)
             && value != *read
         {
             *token.refused.lock() = None;
@@ -291,7 +305,11 @@ impl Interceptor for Bearer {
 const MAX_TOKEN_BYTES: usize = 16_000;
 
 fn token(file: &Path) -> Result<MetadataValue<Ascii>, SecurityError> {
-    let text = read(file, text_file::read)?;
+    header(&read(file, text_file::read)?, file)
+}
+
+/// The value of the header `authorization`. Errors name `file` as the token's source.
+fn header(text: &str, file: &Path) -> Result<MetadataValue<Ascii>, SecurityError> {
     if text.trim().len() > MAX_TOKEN_BYTES {
         return Err(SecurityError::Lacks {
             path: file.to_owned(),
@@ -321,7 +339,7 @@ mod tests {
     #[test]
     fn a_token_that_is_never_renewed_is_given_up() {
         let bearer = Bearer(Some(Arc::new(Token {
-            file: PathBuf::new(),
+            file: Some(PathBuf::new()),
             read: Mutex::new(MetadataValue::from_static("Bearer old")),
             refused: Mutex::default(),
         })));

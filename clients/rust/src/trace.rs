@@ -1,7 +1,7 @@
 //! Trace context on its way between programs, as W3C `traceparent`.
 //!
 //! Invariant: the SDK makes `tracing` spans and exports nothing. Context travels only if the program has a
-//! `tracing-opentelemetry` layer.
+//! `tracing-opentelemetry` layer, or a binding names it.
 
 use opentelemetry::{
     Context,
@@ -10,13 +10,15 @@ use opentelemetry::{
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
+use crate::task_context::TaskContext;
+
 /// The name of the context in metadata and message headers.
 pub(crate) const TRACEPARENT: &str = "traceparent";
 
 /// The context of a span; none if it belongs to no trace.
 pub(crate) fn traceparent(span: &Span) -> Option<String> {
     if span.is_disabled() {
-        return None;
+        return TaskContext::traceparent();
     }
     let context = span.context().span().span_context().clone();
     context.is_valid().then(|| {

@@ -35,14 +35,54 @@ fn overdue() -> Loss {
     }
 }
 
+/// Tells whether a hold's session or time is over, without borrowing its guard.
+#[derive(Clone)]
+pub struct HoldMonitor {
+    handle: Arc<Handle>,
+    /// When it counts as lost because of its time limit.
+    deadline: Option<LeaseTime>,
+}
+
+impl HoldMonitor {
+    /// Why the hold is lost, if it is. Checks the clock.
+    #[must_use]
+    pub fn loss(&self) -> Option<Loss> {
+        match self.handle.state() {
+            SessionState::Lost(loss) => Some(loss),
+            SessionState::Alive { .. } => self.is_overdue().then(overdue),
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.deadline.map(LeaseTime::left) == Some(Duration::ZERO)
+    }
+
+    /// Resolves when the hold is lost.
+    pub fn lost(&self) -> impl Future<Output = Loss> + Send + 'static + use<> {
+        let (session_lost, deadline) = (self.handle.lost(), self.deadline);
+        async move {
+            let Some(deadline) = deadline else {
+                return session_lost.await;
+            };
+            let time_over = async {
+                while !deadline.left().is_zero() {
+                    sleep(deadline.left().min(MAX_SLEEP)).await;
+                }
+            };
+            tokio::select! {
+                loss = session_lost => loss,
+                () = time_over => overdue(),
+            }
+        }
+    }
+}
+
 /// A hold, and the session that has it.
 pub(crate) struct ActiveHold {
-    handle: Arc<Handle>,
+    pub(crate) monitor: HoldMonitor,
     hold: Hold,
     /// Whether there is something to release.
     held: bool,
-    /// When it counts as lost because of its time limit.
-    deadline: Option<LeaseTime>,
     claim: Option<Claim>,
 }
 
@@ -82,7 +122,13 @@ macro_rules! hold_facts {
 
         /// Resolves when it is lost because its session or its time is over. Does not borrow the guard.
         pub fn lost(&self) -> impl Future<Output = $crate::Loss> + Send + 'static + use<> {
-            self.hold.lost()
+            self.hold.monitor.lost()
+        }
+
+        #[doc(hidden)]
+        #[must_use]
+        pub fn monitor(&self) -> $crate::locks::active_hold::HoldMonitor {
+            self.hold.monitor.clone()
         }
 
         /// Runs a future that needs it, such as the work that a lock protects. If it is lost because its
@@ -102,10 +148,12 @@ impl ActiveHold {
     /// `holds` is what the server says: 0 where nothing is held.
     pub(crate) const fn new(handle: Arc<Handle>, hold: Hold, holds: u32) -> Self {
         Self {
-            handle,
+            monitor: HoldMonitor {
+                handle,
+                deadline: None,
+            },
             hold,
             held: holds > 0,
-            deadline: None,
             claim: None,
         }
     }
@@ -119,7 +167,7 @@ impl ActiveHold {
     }
 
     pub(crate) fn session_id(&self) -> SessionId {
-        self.handle.id()
+        self.monitor.handle.id()
     }
 
     pub(crate) fn is_held(&self) -> bool {
@@ -127,22 +175,16 @@ impl ActiveHold {
     }
 
     fn loss(&self) -> Option<Loss> {
-        match self.handle.state() {
-            SessionState::Lost(loss) => Some(loss),
-            SessionState::Alive { .. } if self.is_overdue() => Some(overdue()),
-            SessionState::Alive { .. } => (!self.held).then(|| Loss::Ended {
+        self.monitor.loss().or_else(|| {
+            (!self.held).then(|| Loss::Ended {
                 reason: Reason::StaleToken,
                 message: format!("{:?} is no longer held under its token", self.name()),
-            }),
-        }
+            })
+        })
     }
 
     pub(crate) fn time_left(&self) -> Option<Duration> {
-        self.deadline.map(LeaseTime::left)
-    }
-
-    fn is_overdue(&self) -> bool {
-        self.time_left() == Some(Duration::ZERO)
+        self.monitor.deadline.map(LeaseTime::left)
     }
 
     /// Counts it as its task's until it is dropped.
@@ -151,7 +193,7 @@ impl ActiveHold {
     }
 
     pub(crate) fn session_secret(&self) -> Vec<u8> {
-        self.handle.secret()
+        self.monitor.handle.secret()
     }
 
     /// Makes a unary call about the hold that is safe to repeat.
@@ -160,7 +202,10 @@ impl ActiveHold {
         method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
         request: R,
     ) -> Result<T, Failure> {
-        let (client, key) = (self.handle.client(), Key::Lock(self.hold.name.clone()));
+        let (client, key) = (
+            self.monitor.handle.client(),
+            Key::Lock(self.hold.name.clone()),
+        );
         Ok(client
             .unary_for(
                 self.request_timeout(),
@@ -174,7 +219,7 @@ impl ActiveHold {
 
     /// Has the cluster end the hold after some time. The cluster starts counting after this process has.
     pub(crate) async fn limit(&mut self, max_hold: Duration) -> Result<(), Failure> {
-        self.deadline = Some(LeaseTime::now() + (max_hold - max_hold / RATE_MARGIN));
+        self.monitor.deadline = Some(LeaseTime::now() + (max_hold - max_hold / RATE_MARGIN));
         let request = LimitHoldRequest {
             session_id: self.session_id().0,
             session_secret: self.session_secret(),
@@ -186,26 +231,8 @@ impl ActiveHold {
         Ok(())
     }
 
-    pub(crate) fn lost(&self) -> impl Future<Output = Loss> + Send + 'static + use<> {
-        let (session_lost, deadline) = (self.handle.lost(), self.deadline);
-        async move {
-            let Some(deadline) = deadline else {
-                return session_lost.await;
-            };
-            let time_over = async {
-                while !deadline.left().is_zero() {
-                    sleep(deadline.left().min(MAX_SLEEP)).await;
-                }
-            };
-            tokio::select! {
-                loss = session_lost => loss,
-                () = time_over => overdue(),
-            }
-        }
-    }
-
     pub(crate) async fn run<F: Future>(&self, work: F) -> Result<F::Output, Loss> {
-        let (mut work, mut lost) = (pin!(work), pin!(self.lost()));
+        let (mut work, mut lost) = (pin!(work), pin!(self.monitor.lost()));
         poll_fn(|context| {
             // By the clock: after a pause the session's own task may be late to notice.
             if let Some(loss) = self.loss() {
@@ -220,7 +247,7 @@ impl ActiveHold {
     }
 
     pub(crate) fn request_timeout(&self) -> Duration {
-        self.handle.client().request_timeout()
+        self.monitor.handle.client().request_timeout()
     }
 
     /// Starts an operation on the hold.
@@ -230,7 +257,7 @@ impl ActiveHold {
         patience: Option<Duration>,
     ) -> Result<Reply, Failure> {
         let key = Key::Lock(self.hold.name.clone());
-        self.handle.submit(work, key, patience).await
+        self.monitor.handle.submit(work, key, patience).await
     }
 
     /// Records that it is now held under another token.
@@ -256,7 +283,7 @@ impl ActiveHold {
                 message: format!("{:?} was lost before it was released", self.name()),
             });
         }
-        let was_overdue = self.is_overdue();
+        let was_overdue = self.monitor.is_overdue();
         let work = Work::Release(ReleaseOperation {
             name: self.name().to_owned(),
             token: self.hold.token.0,
@@ -288,7 +315,7 @@ impl ActiveHold {
         });
         let reply = self.submit(work, Some(self.request_timeout())).await?;
         match reply.await {
-            _ if self.is_overdue() => Err(RenewError::StaleToken {
+            _ if self.monitor.is_overdue() => Err(RenewError::StaleToken {
                 message: OVERDUE.to_owned(),
             }),
             Ok(Answer::Renewed(_)) => Ok(()),
@@ -310,7 +337,7 @@ impl ActiveHold {
 impl Drop for ActiveHold {
     fn drop(&mut self) {
         if let Some(hold) = self.let_go() {
-            self.handle.release_in_background(hold);
+            self.monitor.handle.release_in_background(hold);
         }
     }
 }

@@ -17,17 +17,26 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::session::Handle;
+use crate::{session::Handle, task_context::TaskContext};
 
 /// How long a request waits for its task's dropped guards to be released, before it goes on without an owner.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often it looks meanwhile: about the time of a commit.
 const RELEASE_POLL: Duration = Duration::from_millis(2);
 
-/// The tasks that hold or wait for locks, by the address of their waker.
+/// How a task is recognized.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum TaskKey {
+    /// By the address of its waker.
+    Waker(usize),
+    /// By its [`TaskContext`].
+    Foreign(u64),
+}
+
+/// The tasks that hold or wait for locks.
 #[derive(Default)]
 pub(crate) struct TaskOwners {
-    tasks: HashMap<usize, Task>,
+    tasks: HashMap<TaskKey, Task>,
     last_id: u64,
 }
 
@@ -49,7 +58,7 @@ pub(crate) struct Claim {
     /// Kept so that no other task gets its address.
     _waker: Waker,
     id: u64,
-    key: usize,
+    key: TaskKey,
     name: String,
     is_granted: bool,
 }
@@ -98,7 +107,8 @@ impl TaskOwners {
         session: Arc<Handle>,
         names: &[&str],
     ) -> (TaskRequest, Vec<String>) {
-        let (mut all, key) = (owners.lock(), waker.data().addr());
+        let key = TaskContext::task().map_or(TaskKey::Waker(waker.data().addr()), TaskKey::Foreign);
+        let mut all = owners.lock();
         if all
             .tasks
             .get(&key)

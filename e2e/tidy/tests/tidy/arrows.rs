@@ -134,6 +134,7 @@ const NODE: Crate = Crate {
 const CLIENT: Crate = Crate {
     src: "clients/rust/src/",
     layers: &[
+        &["task_context"],
         &[
             "address",
             "config",
