@@ -40,14 +40,16 @@ export PATH := $(shell .ci/setup.sh --tools):$(PATH):$(HOME)/.cargo/bin
 
 # The simulation replaces functions of glibc.
 UNSUPPORTED := $(if $(shell getconf GNU_LIBC_VERSION 2>/dev/null),,--exclude lockstep-sim)
+# Only the targets of Java and TypeScript compile their native libraries.
+BINDINGS := $(foreach name,bridge bridge-jni bridge-napi,--exclude lockstep-$(name))
 ifeq ($(ASSERTIONS),1)
 PROFILE := checked
-PACKAGES := --workspace --exclude lockstep-bench $(UNSUPPORTED)
+PACKAGES := --workspace --exclude lockstep-bench $(BINDINGS) $(UNSUPPORTED)
 export CARGO_BUILD_RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc-for-tests
 else
 PROFILE := release
 # The simulation would change rustix's features for all programs.
-PACKAGES := --workspace --exclude lockstep-sim
+PACKAGES := --workspace --exclude lockstep-sim $(BINDINGS)
 endif
 BIN := $(CARGO_TARGET_DIR)/$(PROFILE)
 # `make test` does not compile the programs that it does not run. It names the features that only they turn on, or it
