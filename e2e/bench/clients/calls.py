@@ -1,6 +1,7 @@
 """Makes the same calls with Lockstep's Python client and with redis-py, for the row `python` of bench-table.
 
-Usage: calls.py WARMUP_SECONDS SECONDS KEYS ENDPOINTS REDIS_ADDRESSES LIBRARY[,LIBRARY] CALL_THREADS...
+Usage: calls.py lockstep|redis_py ADDRESS[,ADDRESS] KEYS
+Then it takes the orders that ../README.md describes.
 
 Both libraries have their defaults, and all threads share one client.
 """
@@ -115,9 +116,7 @@ def names(call: str, thread: int, keys: int, seed: str) -> Iterator[str]:
         yield f"lock/{thread}/{draw(OWN_LOCKS)}" if call == "lock" else f"key/{draw(keys)}"
 
 
-def measure(
-    figure: str, call: Callable[[str], None], threads: list[Iterator[str]], weight: int, span: list[float]
-) -> None:
+def measure(call: Callable[[str], None], threads: list[Iterator[str]], weight: int, span: list[float]) -> None:
     """Repeat a call in each thread, and report the operations that complete within the window."""
     done, stop = [0] * len(threads), threading.Event()
 
@@ -135,7 +134,7 @@ def measure(
             before, began = sum(done), time.monotonic()
             print("begin", flush=True)
             time.sleep(span[1])
-            print(f"end {figure} {sum(done) - before} {time.monotonic() - began}", flush=True)
+            print(f"end {sum(done) - before} {time.monotonic() - began}", flush=True)
         finally:
             stop.set()
     for thread in working:
@@ -143,20 +142,18 @@ def measure(
 
 
 def main() -> None:
-    """Run each load with each library."""
-    warmup, seconds, count, endpoints, addresses, libraries, *loads = sys.argv[1:]
-    span, keys = [float(warmup), float(seconds)], int(count)
-    connect = {"lockstep": lambda: Lockstep(endpoints.split(",")), "redis_py": lambda: RedisPy(addresses.split(","))}
-    for library in libraries.split(","):
-        with closing(connect[library]()) as client:
-            for first in range(0, keys, BATCH):
-                client.fill([f"key/{number}" for number in range(first, first + BATCH)])
-    for load in loads:
-        call, threads = load.split("_")
-        for library in libraries.split(","):
-            with closing(connect[library]()) as client:
-                work = [names(call, thread, keys, load) for thread in range(int(threads))]
-                measure(f"python_{load}_{library}", getattr(client, call), work, BATCH if call == "send" else 1, span)
+    """Carry out each order with one library."""
+    library, addresses, count = sys.argv[1:]
+    keys = int(count)
+    with closing({"lockstep": Lockstep, "redis_py": RedisPy}[library](addresses.split(","))) as client:
+        for first in range(0, keys, BATCH):
+            client.fill([f"key/{number}" for number in range(first, first + BATCH)])
+        print("ready", flush=True)
+        for order in sys.stdin:
+            call, threads, *span = order.split()
+            work = [names(call, thread, keys, f"{call}_{threads}") for thread in range(int(threads))]
+            measure(getattr(client, call), work, BATCH if call == "send" else 1, list(map(float, span)))
+            print("ready", flush=True)
 
 
 if __name__ == "__main__":

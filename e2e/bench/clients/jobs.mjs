@@ -1,11 +1,11 @@
 // Adds jobs with Bull or BullMQ, and then finishes them, for the row `jobs` of bench-table.
 //
-// Usage: jobs.mjs WARMUP_SECONDS SECONDS bull|bullmq SYSTEM HOST:PORT[,HOST:PORT...]
+// Usage: jobs.mjs WARMUP_SECONDS SECONDS bull|bullmq HOST:PORT[,HOST:PORT...]
 
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-const [warmup, seconds, library, system, addresses] = process.argv.slice(2);
+const [warmup, seconds, library, addresses] = process.argv.slice(2);
 // Three instances of an application, each with its own connections, and 32 jobs at a time in all.
 const CONCURRENCY = [11, 11, 10];
 const DATA = { value: 'v'.repeat(100) };
@@ -55,12 +55,12 @@ const libraries = {
 };
 
 // Reports how far `count` grows within the window, which `early` may close.
-async function measure(step, count, early) {
+async function measure(count, early) {
   await sleep(1000 * warmup);
   const [before, began] = [count(), performance.now()];
   console.log('begin');
   await Promise.race([sleep(1000 * seconds), early]);
-  console.log(`end ${library}_${step}_${system} ${count() - before} ${(performance.now() - began) / 1000}`);
+  console.log(`end ${count() - before} ${(performance.now() - began) / 1000}`);
 }
 
 const { producer, worker } = await libraries[library]();
@@ -74,7 +74,7 @@ const adding = Promise.all(
     for (; isAdding; added++) await add();
   }),
 ).catch(fail);
-await measure('add', () => added, adding);
+await measure(() => added, adding);
 isAdding = false;
 await adding;
 
@@ -85,6 +85,6 @@ const drained = new Promise((resolve) => {
       .on('completed', () => added - ++finished < LEAST_BACKLOG && resolve()),
   );
 });
-await measure('finish', () => finished, drained);
+await measure(() => finished, drained);
 assert.ok(finished <= added, 'a job was finished twice');
 process.exit(0);

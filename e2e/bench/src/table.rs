@@ -20,7 +20,13 @@ mod waiting;
 
 use lockstep_harness::figure::Figures;
 
-use self::samples::Samples;
+use self::{
+    libraries::{
+        calls, jobs,
+        languages::{GO, JAVA, NODE, PYTHON},
+    },
+    samples::Samples,
+};
 pub use self::{options::Options, scale::Setup};
 
 /// What can be measured by itself.
@@ -42,6 +48,12 @@ pub enum Row {
     Large,
     /// The Python client, against redis-py on the same cluster.
     Python,
+    /// The Java client, against Curator on ZooKeeper, RabbitMQ's client, and Lettuce on the same cluster.
+    Java,
+    /// The Node.js client, against BullMQ on Redis, and ioredis on the same cluster.
+    Node,
+    /// The Go client, against etcd's, and go-redis on the same cluster.
+    Go,
     /// Writes beside 1,000 watches of other keys, against writes without them.
     Watches,
     /// The CPU time of an SQS message with 300 long polls, against that with 6.
@@ -85,10 +97,17 @@ impl Row {
     pub fn loads(self) -> Vec<&'static str> {
         let mut loads: Vec<_> = commands::of(self).map(|load| load.name).collect();
         if self == Self::Jobs {
-            loads.extend(libraries::JOB_LIBRARIES);
+            loads.extend(jobs::LIBRARIES);
         }
-        if self == Self::Python {
-            loads.extend(libraries::PYTHON_LOADS.map(|(name, _)| name));
+        let languages = [
+            (Self::Python, &PYTHON),
+            (Self::Java, &JAVA),
+            (Self::Node, &NODE),
+            (Self::Go, &GO),
+        ];
+        for (_, language) in languages.into_iter().filter(|(row, _)| *row == self) {
+            let own = language.comparisons.iter().flat_map(|it| it.loads);
+            loads.extend(own.map(|(name, _)| *name));
         }
         loads
     }
@@ -108,8 +127,11 @@ impl Row {
             Self::Reads | Self::Mixed | Self::Writes | Self::Scripts | Self::Large => {
                 Box::pin(commands::measure(self, options, samples)).await
             }
-            Self::Jobs => Box::pin(libraries::jobs(options, samples)).await,
-            Self::Python => Box::pin(libraries::python(options, samples)).await,
+            Self::Jobs => Box::pin(jobs::measure(options, samples)).await,
+            Self::Python => Box::pin(calls::measure(&PYTHON, options, samples)).await,
+            Self::Java => Box::pin(calls::measure(&JAVA, options, samples)).await,
+            Self::Node => Box::pin(calls::measure(&NODE, options, samples)).await,
+            Self::Go => Box::pin(calls::measure(&GO, options, samples)).await,
             Self::Watches => Box::pin(waiting::watches(options, samples)).await,
             Self::Polls => Box::pin(waiting::polls(options, samples)).await,
             Self::Idle => Box::pin(waiting::idle(options, samples)).await,

@@ -9,7 +9,7 @@
 mod members;
 mod rpc;
 
-use std::{path::Path, time::Duration};
+use std::{net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::{Context, ensure};
 use tokio::{sync::mpsc, time::sleep};
@@ -57,6 +57,10 @@ impl Etcd {
             members,
             connections,
         })
+    }
+
+    pub(crate) fn leader(&self) -> anyhow::Result<SocketAddr> {
+        Ok(self.members.leader()?.0)
     }
 }
 

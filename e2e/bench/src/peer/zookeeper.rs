@@ -53,7 +53,7 @@ pub fn program() -> Option<PathBuf> {
 pub struct ZooKeeper {
     /// Such as `3.8.0`.
     pub version: String,
-    leader: SocketAddr,
+    pub(crate) leader: SocketAddr,
     processes: Vec<ProcessId>,
     servers: Servers,
     _ports: PortBlock,

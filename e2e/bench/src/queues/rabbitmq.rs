@@ -45,10 +45,15 @@ impl RabbitMq {
         })
     }
 
-    async fn connect(&self, number: usize) -> anyhow::Result<Channel> {
+    /// Where the client of this number connects.
+    pub(crate) fn address(&self, number: usize) -> anyhow::Result<SocketAddr> {
         let clients = self.cluster.clients();
         let address = clients.get(number % clients.len().max(1));
-        open(*address.context("no node")?).await
+        address.copied().context("no node")
+    }
+
+    async fn connect(&self, number: usize) -> anyhow::Result<Channel> {
+        open(self.address(number)?).await
     }
 }
 

@@ -6,7 +6,10 @@ use lockstep_harness::figure::{Figures, Goal};
 
 use super::{
     Options, Row, Setup, commands,
-    libraries::{JOB_LIBRARIES, PYTHON_LOADS},
+    libraries::{
+        jobs,
+        languages::{GO, JAVA, Language, NODE, PYTHON},
+    },
     options::RELEASE,
     samples::Samples,
 };
@@ -32,19 +35,17 @@ pub(super) fn add_figures(row: Row, samples: &Samples, options: &Options, figure
             }
         }
         Row::Jobs => {
-            for library in JOB_LIBRARIES.into_iter().filter(|it| options.wants(it)) {
+            for library in jobs::LIBRARIES.into_iter().filter(|it| options.wants(it)) {
                 for step in ["add", "finish"] {
                     let load = format!("{library}_{step}");
                     ratios.rate(&load, "lockstep", REPLICATED, Some(0.8));
                 }
             }
         }
-        Row::Python => {
-            for (load, least) in PYTHON_LOADS.into_iter().filter(|it| options.wants(it.0)) {
-                let load = format!("python_{load}");
-                ratios.rate(&load, "lockstep", "redis_py", Some(least));
-            }
-        }
+        Row::Python => ratios.language(&PYTHON, options),
+        Row::Java => ratios.language(&JAVA, options),
+        Row::Node => ratios.language(&NODE, options),
+        Row::Go => ratios.language(&GO, options),
         Row::Watches => {
             let goal = Goal::at_least(0.9);
             ratios.judge("watches_1000_rate", "none", "watches_0_rate", goal);
@@ -71,6 +72,15 @@ struct Ratios<'a> {
 }
 
 impl Ratios<'_> {
+    fn language(&mut self, language: &Language, options: &Options) {
+        for comparison in language.comparisons {
+            for (load, least) in comparison.wanted(options) {
+                let load = format!("{}_{load}", language.name);
+                self.rate(&load, "lockstep", comparison.library, least);
+            }
+        }
+    }
+
     fn locks(&mut self) {
         self.rate("locks_256", "lockstep", "etcd", Some(5.5));
         self.rate("locks_256", "lockstep", "zookeeper", None);

@@ -39,7 +39,7 @@ pub(super) async fn measure(options: &Options, samples: &mut Samples) -> anyhow:
                 }
             }
             Some(Other::ZooKeeper) => {
-                let started = Box::pin(start_zookeeper(options, samples)).await;
+                let started = Box::pin(warm_zookeeper(options, samples)).await;
                 if let Some(peer) = tolerate("ZooKeeper", started) {
                     Box::pin(run(peer, options, samples)).await?;
                 }
@@ -49,17 +49,22 @@ pub(super) async fn measure(options: &Options, samples: &mut Samples) -> anyhow:
     Ok(())
 }
 
-async fn start_etcd(samples: &mut Samples) -> anyhow::Result<Etcd> {
+pub(super) async fn start_etcd(samples: &mut Samples) -> anyhow::Result<Etcd> {
     let program = etcd::program().context("name its program in LOCKSTEP_ETCD")?;
     let version = etcd::version(&program).await?;
     samples.versions.insert("etcd", version);
     Etcd::start(&program, MOST_CLIENTS).await
 }
 
-async fn start_zookeeper(options: &Options, samples: &mut Samples) -> anyhow::Result<ZooKeeper> {
+pub(super) async fn start_zookeeper(samples: &mut Samples) -> anyhow::Result<ZooKeeper> {
     let program = zookeeper::program().context("name its program in LOCKSTEP_ZOOKEEPER")?;
-    let mut peer = ZooKeeper::start(&program).await?;
+    let peer = ZooKeeper::start(&program).await?;
     samples.versions.insert("zookeeper", peer.version.clone());
+    Ok(peer)
+}
+
+async fn warm_zookeeper(options: &Options, samples: &mut Samples) -> anyhow::Result<ZooKeeper> {
+    let mut peer = start_zookeeper(samples).await?;
     let span = Span {
         measured: options.span().measured * JIT_SPANS,
         ..options.span()

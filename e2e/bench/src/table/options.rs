@@ -26,7 +26,7 @@ pub struct Options {
     #[arg(long, default_value = "5", default_value_if("quick", "true", "1"))]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub rounds: u32,
-    /// How long each is measured, in milliseconds. The rows `large` and `idle` take a multiple of it.
+    /// How long each is measured, in milliseconds. The rows `large` and `idle` take a multiple of it, and `java`, `node` and `go` a quarter.
     #[arg(
         long,
         default_value = "5000",

@@ -115,15 +115,7 @@ impl Port {
         if let Some(redis) = &self.redis {
             redis.settle().await?;
         }
-        for _ in 0..QUIET_ATTEMPTS {
-            let before = Usage::now(&self.processes)?;
-            sleep(QUIET_SPAN).await;
-            let used = Usage::now(&self.processes)?.since(before).servers;
-            if used < QUIET_CORES * QUIET_SPAN.as_secs_f64() {
-                break;
-            }
-        }
-        Ok(())
+        until_quiet(&self.processes).await
     }
 
     /// Adds to an error where the servers' logs are, and keeps them.
@@ -133,4 +125,17 @@ impl Port {
             None => self.cluster.explain(error),
         }
     }
+}
+
+/// Waits until servers have finished their background work.
+pub(super) async fn until_quiet(servers: &[ProcessId]) -> anyhow::Result<()> {
+    for _ in 0..QUIET_ATTEMPTS {
+        let before = Usage::now(servers)?;
+        sleep(QUIET_SPAN).await;
+        let used = Usage::now(servers)?.since(before).servers;
+        if used < QUIET_CORES * QUIET_SPAN.as_secs_f64() {
+            break;
+        }
+    }
+    Ok(())
 }

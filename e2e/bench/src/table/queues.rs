@@ -63,7 +63,7 @@ async fn run_once(
     run(&mut peer, &name, SCENARIO, 0, options, samples).await
 }
 
-async fn start_rabbitmq(samples: &mut Samples) -> anyhow::Result<RabbitMq> {
+pub(super) async fn start_rabbitmq(samples: &mut Samples) -> anyhow::Result<RabbitMq> {
     let program = rabbitmq::program().context("name its server in LOCKSTEP_RABBITMQ")?;
     samples
         .versions

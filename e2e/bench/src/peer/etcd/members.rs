@@ -49,7 +49,7 @@ pub async fn version(program: &Path) -> anyhow::Result<String> {
 }
 
 /// Where a member takes calls.
-pub(super) struct Entrance(SocketAddr);
+pub(super) struct Entrance(pub(super) SocketAddr);
 
 impl Entrance {
     pub(super) async fn connect(&self) -> anyhow::Result<Channel> {
