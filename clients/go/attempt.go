@@ -1,19 +1,16 @@
 package lockstep
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptrace"
-	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
-// attempt is one HTTP request.
+// attempt is one request to one node.
 type attempt struct {
 	// from is the client's node when it began, and index the endpoint that it went to.
 	from   *node
@@ -31,54 +28,59 @@ type attempt struct {
 
 // send asks one node once, and keeps the body of an answer that is no refusal.
 func (g *gateway) send(ctx context.Context, a *attempt, c call, message any) error {
-	token, err := g.config.token()
+	request, err := g.newRequest(ctx, c, message, &a.isSent)
 	if err != nil {
 		return err
 	}
-	body, err := encode(message)
-	if err != nil {
-		return err
+	if g.links == nil {
+		a.body, err = g.post(ctx, g.urls[a.index], c, request)
+	} else {
+		a.body, err = g.callLink(ctx, g.links[a.index], c, request)
 	}
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { a.isSent.Store(true) }})
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, g.urls[a.index]+c.method, bytes.NewReader(body))
-	if err != nil {
-		return err
+	if refusal, ok := errors.AsType[*Error](err); ok {
+		g.clock.hear(refusal.Metadata["clock"])
 	}
-	request.Header.Set("Content-Type", "application/json")
-	if c.isRepeat == nil && !c.isUnrepeatable {
-		// With this key, net/http itself repeats a request whose idle connection the node has just closed. It is not sent.
-		request.Header["Idempotency-Key"] = nil
-	}
-	if c.waits {
-		request.Header.Set("Connect-Timeout-Ms", strconv.FormatInt(g.longPoll.Milliseconds(), 10))
-	}
-	if c.requestID != "" {
-		request.Header.Set("Lockstep-Request-Id", c.requestID)
+	return err
+}
+
+func (g *gateway) newRequest(ctx context.Context, c call, message any, isSent *atomic.Bool) (_ *transport.Request, err error) {
+	request := &transport.Request{Method: c.method, ID: c.requestID, Traceparent: g.config.Tracer.Traceparent(ctx), IsSent: isSent}
+	if request.Token, err = g.config.token(); err != nil {
+		return nil, err
 	}
 	if c.requestID != "" || c.expires {
 		end, _ := ctx.Deadline()
-		request.Header.Set("Lockstep-Deadline", g.clock.deadline(time.Until(end)))
+		request.Deadline = g.clock.deadline(time.Until(end))
 	}
-	if token != "" {
-		request.Header.Set("Authorization", "Bearer "+token)
+	request.Body, err = encode(message)
+	return request, err
+}
+
+// errStillWaiting is what the gateway answers at the end of a long poll.
+var errStillWaiting = &Error{Code: "deadline_exceeded", Reason: "NO_ANSWER", Message: "the wait goes on"}
+
+// callLink makes a request over Config.Transport.
+func (g *gateway) callLink(ctx context.Context, link transport.Link, c call, request *transport.Request) ([]byte, error) {
+	if c.waits {
+		// Not a deadline, which the node would hear of and answer as a failure.
+		poll, end := context.WithCancelCause(ctx)
+		defer end(nil)
+		defer time.AfterFunc(g.longPoll, func() { end(errStillWaiting) }).Stop()
+		ctx = poll
 	}
-	response, err := g.lanes.of(c.method).http.Do(request)
-	if err != nil && !g.wasAccepted.Load() {
-		// A gRPC port just closes the connection.
-		return fmt.Errorf("%w: is that a node's HTTP port (%s), not its gRPC port, and is TLS set as there?", err, defaultPort)
-	} else if err != nil {
-		return err
+	body, err := link.Call(ctx, request)
+	if err != nil && context.Cause(ctx) == errStillWaiting {
+		return nil, errStillWaiting
 	}
-	defer response.Body.Close()
-	if a.body, err = io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes)); err != nil {
-		return err
+	return body, linkError(err)
+}
+
+// linkError makes an *Error of a transport's refusal.
+func linkError(err error) error {
+	if refusal, ok := errors.AsType[*transport.Refusal](err); ok {
+		return (*itemFailure)(refusal).err()
 	}
-	if response.StatusCode == http.StatusOK {
-		return nil
-	}
-	refusal := refusalOf(response, a.body)
-	g.clock.hear(refusal.Metadata["clock"])
-	return refusal
+	return err
 }
 
 func (a *attempt) decode(url string, answer any) error {
@@ -89,16 +91,4 @@ func (a *attempt) decode(url string, answer any) error {
 		return fmt.Errorf("%s does not answer as a node's HTTP port does: %w", url, err)
 	}
 	return nil
-}
-
-func refusalOf(response *http.Response, body []byte) *Error {
-	refusal := &Error{}
-	if json.Unmarshal(body, refusal) != nil || refusal.Message == "" {
-		refusal = &Error{Message: fmt.Sprintf("%s answered %.200q", response.Request.URL.Host, body)}
-	}
-	refusal.status = response.StatusCode
-	if seconds, err := strconv.ParseUint(response.Header.Get("Retry-After"), 10, 8); err == nil {
-		refusal.retryAfter = time.Duration(seconds) * time.Second
-	}
-	return refusal
 }

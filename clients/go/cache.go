@@ -78,7 +78,7 @@ func (c *Cache) Delete(ctx context.Context, key string, condition ...Condition) 
 
 // Increment adds to a value in decimal digits, and returns the sum. A key without a value counts as 0.
 func (c *Cache) Increment(ctx context.Context, key string, by int64, lifetime ...Lifetime) (int64, error) {
-	increment := &mutation{By: by}
+	increment := &mutation{By: signed(by)}
 	if err := applyAll(increment, lifetime); err != nil {
 		return 0, err
 	}

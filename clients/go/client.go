@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// How often an Observer asks. The gateway has no streams.
+// How often an Observer asks, so that it works without streams too.
 const observeInterval = 250 * time.Millisecond
 
 // Client is a client of one cluster.
@@ -41,7 +41,7 @@ func NewClient(config Config) (*Client, error) {
 func (c *Client) Close() {
 	c.background.close(c.gateway.config.RequestTimeout)
 	c.closeDefaultSession()
-	c.gateway.lanes.closeIdleConnections()
+	c.gateway.closeIdleConnections()
 }
 
 // Validate reports whether a current holder of the lock has this fencing token. It is for resources that cannot

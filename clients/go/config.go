@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 const (
@@ -38,6 +40,11 @@ type Config struct {
 	RequestTimeout time.Duration
 	// Logf gets the failures that no call returns, such as an outage that Lead waits out; nil means log.Printf.
 	Logf func(format string, args ...any)
+	// Transport is nil for the HTTP gateway. With lockstepgrpc.Transport the client speaks gRPC, and Endpoints are the
+	// nodes' client addresses, whose default port is 7400.
+	Transport transport.Transport
+	// Tracer, if set, continues your program's traces in the nodes, and from producers to handlers.
+	Tracer Tracer
 }
 
 // ConfigFromEnv reads LOCKSTEP_HTTP_ENDPOINTS (separated by commas), and lockstepctl's LOCKSTEP_CA, LOCKSTEP_CERT,
@@ -168,16 +175,20 @@ func (c *Config) baseURL(endpoint string) (string, error) {
 	} else if !hasScheme {
 		text = "http://" + text
 	}
+	port := defaultPort
+	if c.Transport != nil {
+		port = c.Transport.DefaultPort()
+	}
 	parsed, err := url.Parse(text)
 	if err != nil || parsed.Hostname() == "" || parsed.Scheme+"://"+parsed.Host != text ||
 		strings.ContainsAny(parsed.Host, ",;") || parsed.Scheme != "http" && parsed.Scheme != "https" || !isPortOrEmpty(parsed.Port()) {
-		return "", fmt.Errorf("lockstep: endpoint %q is not an address: write host:port, such as 10.0.0.7:7402", endpoint)
+		return "", fmt.Errorf("lockstep: endpoint %q is not an address: write host:port, such as 10.0.0.7:%s", endpoint, port)
 	}
 	if parsed.Scheme == "http" && c.TLS != nil {
 		return "", fmt.Errorf("lockstep: endpoint %q is plain text although TLS is configured: use https", endpoint)
 	}
 	if !hasScheme && parsed.Port() == "" {
-		parsed.Host = net.JoinHostPort(parsed.Hostname(), defaultPort)
+		parsed.Host = net.JoinHostPort(parsed.Hostname(), port)
 	}
 	return parsed.String(), nil
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/testcluster"
 )
 
 func write(path, text string) string {
@@ -76,7 +78,7 @@ func TestHTTPEndpointsFollowFromThoseOfGRPC(t *testing.T) {
 func TestTLSTokensAndCertificates(t *testing.T) {
 	ctx, pki, otherPKI := testContext(t), t.TempDir(), t.TempDir()
 	ctl := func(args ...string) string {
-		return string(must(exec.Command(program("lockstepctl"), args...).Output()))
+		return string(must(exec.Command(testcluster.Program("lockstepctl"), args...).Output()))
 	}
 	ctl("certs", "init", pki)
 	ctl("certs", "init", otherPKI)
@@ -119,7 +121,7 @@ func TestTLSTokensAndCertificates(t *testing.T) {
 func TestTheProgramsOfTheManualRun(t *testing.T) {
 	rights := "shop=lock use orders/*,lock use controller,lock use cron/report," +
 		"queue use orders,cache use profiles,lock use cache-load/profiles/*"
-	nodes, dir := launch(t, "../python/tests/deployment.py", t.TempDir(), rights), t.TempDir()
+	nodes, dir := testcluster.Deploy(t, rights), t.TempDir()
 	for name, value := range nodes.Users["shop"] {
 		t.Setenv(name, value)
 	}
@@ -129,6 +131,10 @@ func TestTheProgramsOfTheManualRun(t *testing.T) {
 		t.Fatal("no examples were found")
 	}
 	for _, example := range examples {
+		if strings.Contains(example[1], "lockstepgrpc") {
+			// That module's tests run it.
+			continue
+		}
 		command := exec.CommandContext(testContext(t), "go", "run", write(dir+"/main.go", example[1]))
 		command.Env = append(os.Environ(), "LOCKSTEP_HTTP_ENDPOINTS="+nodes.Balancer)
 		if output, err := command.CombinedOutput(); err != nil || !regexp.MustCompile("token|shipping order|ADA, visit 1").Match(output) {

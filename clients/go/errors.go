@@ -91,7 +91,9 @@ type Error struct {
 
 func (e *Error) Error() string {
 	reason, note := e.Reason, ""
-	if reason == "" {
+	if reason == "" && e.status == 0 {
+		reason = e.Code
+	} else if reason == "" {
 		reason = fmt.Sprintf("HTTP %d", e.status)
 	}
 	if e.isInDoubt {

@@ -96,6 +96,9 @@ func (x *exchange) run(ctx context.Context) (isWaiting bool, err error) {
 
 // await returns an attempt that has ended; nil when the next one is to begin, or ctx has ended.
 func (x *exchange) await(ctx context.Context, due time.Time) *attempt {
+	if x.latest == nil {
+		return nil
+	}
 	timer := time.NewTimer(time.Until(due))
 	defer timer.Stop()
 	var left <-chan struct{}
@@ -112,6 +115,7 @@ func (x *exchange) await(ctx context.Context, due time.Time) *attempt {
 				left = x.latest.from.left
 			} else if x.call.isUnrepeatable && len(x.open) > 0 {
 				// No other node may be asked, but the next call need not wait for this one too.
+				x.gateway.suspect(x.latest.index, x.patience)
 				x.gateway.leave(x.latest.from)
 			} else if len(x.open) < maxOpenAttempts {
 				return nil
@@ -148,6 +152,7 @@ func (x *exchange) begin(ctx context.Context) {
 		index = (x.latest.index + 1) % len(x.gateway.urls)
 	}
 	if len(x.open) > 0 && x.open[len(x.open)-1] == x.latest {
+		x.gateway.suspect(x.latest.index, x.patience)
 		if x.overdue++; x.overdue%attemptsPerTimeout == 0 {
 			x.lengthen()
 		}

@@ -27,7 +27,7 @@ type operation struct {
 // mutation has the fields of all operations that write.
 type mutation struct {
 	Value       []byte         `json:"value,omitempty"`
-	By          int64          `json:"by,string,omitzero"`
+	By          signed         `json:"by,string,omitzero"`
 	Lifetime    map[string]any `json:"lifetime,omitzero"`
 	Condition   map[string]any `json:"condition,omitzero"`
 	MarkLoading bool           `json:"markLoading,omitzero"`

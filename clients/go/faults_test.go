@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"path"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -342,6 +343,15 @@ func badArguments(t *testing.T, node *cluster) {
 	_, short := client.NewSession(ctx, SessionOptions{TTL: time.Nanosecond})
 	for _, err := range []error{empty, none, short} {
 		if reasonOf(err) != "INVALID_ARGUMENT" {
+			t.Errorf("got %v", err)
+		}
+	}
+	_, parties := session.Barrier(ctx, "bad", -1)
+	for _, err := range []error{
+		parties, client.ResizeSemaphore(ctx, "bad", -1),
+		client.Queue("bad").Create(ctx, QueueSettings{Partitions: -1}), client.Cache("bad").Create(ctx, NamespaceSettings{MaxBytes: -1}),
+	} {
+		if reasonOf(err) != "INVALID_ARGUMENT" || !strings.Contains(err.Error(), " must not be negative, and is -1") {
 			t.Errorf("got %v", err)
 		}
 	}

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 const (
@@ -26,8 +29,10 @@ const (
 
 // gateway sends all requests to one node for as long as that answers, and then to the next.
 type gateway struct {
-	config   Config
-	urls     []string
+	config Config
+	urls   []string
+	// links has one for each URL if there is a Transport.
+	links    []transport.Link
 	lanes    *lanes
 	longPoll time.Duration
 	outage   outageLog
@@ -105,13 +110,21 @@ func newGateway(config Config) (*gateway, error) {
 	if config.Logf == nil {
 		config.Logf = log.Printf
 	}
+	if config.Tracer == nil {
+		config.Tracer = noTracer{}
+	}
 	g := &gateway{config: config, longPoll: defaultLongPoll, outage: outageLog{logf: config.Logf}, ids: newRequestIDs()}
 	for _, endpoint := range config.Endpoints {
-		url, err := config.baseURL(endpoint)
+		base, err := config.baseURL(endpoint)
 		if err != nil {
 			return nil, err
 		}
-		g.urls = append(g.urls, url)
+		g.urls = append(g.urls, base)
+		if config.Transport != nil {
+			// baseURL has parsed it before.
+			parsed, _ := url.Parse(base)
+			g.links = append(g.links, config.Transport.Link(parsed, config.TLS))
+		}
 	}
 	g.current = &node{index: rand.N(len(g.urls)), left: make(chan struct{})}
 	g.lanes = newLanes(config)
@@ -141,6 +154,22 @@ func (g *gateway) move(from *node, index int) {
 // leave goes from a node to the next, unless another request has left it.
 func (g *gateway) leave(from *node) {
 	g.move(from, (from.index+1)%len(g.urls))
+}
+
+// suspect keeps later requests off a connection on which one has gone unanswered for this long. Behind a load balancer, only
+// a new connection leads to another node. In HTTP/1.1, the open request occupies it anyway.
+func (g *gateway) suspect(index int, silence time.Duration) {
+	if g.links != nil {
+		// Not a connection that was made meanwhile, for another request that was overdue.
+		g.links[index].Retire(silence / 2)
+	}
+}
+
+func (g *gateway) closeIdleConnections() {
+	g.lanes.closeIdleConnections()
+	for _, link := range g.links {
+		link.Retire(0)
+	}
 }
 
 // request makes a call within the request timeout.

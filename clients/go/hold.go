@@ -121,7 +121,7 @@ func (h *Hold) Release(ctx context.Context) error {
 	go func() {
 		h.turn <- struct{}{}
 		defer func() { <-h.turn }()
-		err := h.send("Release", h.ref(), nil)
+		err := h.send(ctx, "Release", h.ref(), nil)
 		// A deferred call drops its error.
 		if err != nil && !errors.Is(err, ErrSessionLost) && !errors.Is(err, ErrNotHeld) {
 			h.session.gateway.config.Logf("lockstep: %q stays held until its session ends: %v", h.name, err)
@@ -150,13 +150,14 @@ func (h *Hold) ref() holdRef {
 	return holdRef{Name: h.name, Token: h.Token()}
 }
 
-// send carries out an operation once, for as long as the session lives.
-func (h *Hold) send(method string, operation holdRef, answer any) error {
+// send carries out an operation once, for as long as the session lives. ctx only says which trace it belongs to.
+func (h *Hold) send(ctx context.Context, method string, operation holdRef, answer any) error {
 	s := h.session
 	serial := s.serials.begin()
 	defer s.serials.finish(serial)
 	request := s.numbered(serial, operation)
-	return s.repeat(s.ctx, call{method: lockService + method, request: request, answer: answer, persists: true, isNumbered: true})
+	c := call{method: lockService + method, request: request, answer: answer, persists: true, isNumbered: true}
+	return s.repeat(context.WithoutCancel(ctx), c)
 }
 
 // use runs work when no other operation uses the token. Once begun it runs to its end, even if the caller goes; its
@@ -211,6 +212,6 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	return l.use(ctx, noWait(), func(context.Context) error {
 		operation := l.ref()
 		operation.Value = value
-		return l.send("Proclaim", operation, nil)
+		return l.send(ctx, "Proclaim", operation, nil)
 	})
 }

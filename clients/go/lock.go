@@ -32,7 +32,8 @@ func (l *Lock) Upgrade(ctx context.Context, options ...Option) error {
 		defer l.isUpgrading.Store(false)
 		serial := s.serials.begin()
 		defer s.serials.finish(serial)
-		pending, answered := context.WithCancel(s.ctx)
+		// s.repeat ends with the session.
+		pending, answered := context.WithCancel(context.WithoutCancel(ctx))
 		defer answered()
 		go l.cancelUpgrade(pending, wanted.Done(), serial)
 		operation := l.ref()
@@ -65,7 +66,7 @@ func (l *Lock) Downgrade(ctx context.Context) error {
 		wasShared := l.Shared()
 		l.convert(l.Token(), true)
 		var answer grant
-		err := l.send("Downgrade", l.ref(), &answer)
+		err := l.send(ctx, "Downgrade", l.ref(), &answer)
 		if err == nil {
 			l.convert(answer.Token, true)
 		} else if reasonOf(err) != "" && !errors.Is(err, ErrUnknownOutcome) {

@@ -39,6 +39,7 @@ type outgoing struct {
 	size         int
 	began        time.Time
 	confirmation *Confirmation
+	endSpan      func(error)
 	// isAwaited says that its caller waits for it, so that Flush need not report it.
 	isAwaited bool
 	// producer is the id under which it has its number; 0 while it has none.
@@ -198,6 +199,7 @@ func (o *outbox) conclude(m *outgoing, published Published, err error) {
 		o.failure = cmp.Or(o.failure, err)
 	}
 	m.confirmation.published, m.confirmation.err = published, err
+	m.endSpan(err)
 	close(m.confirmation.done)
 }
 

@@ -86,12 +86,21 @@ func (p *Producer) Send(ctx context.Context, message Message) (*Confirmation, er
 	return p.put(ctx, message, false)
 }
 
-func (p *Producer) put(ctx context.Context, message Message, isAwaited bool) (*Confirmation, error) {
-	sealed, size, err := message.seal()
+func (p *Producer) put(ctx context.Context, message Message, isAwaited bool) (_ *Confirmation, err error) {
+	tracer := p.client.gateway.config.Tracer
+	traced, endSpan := tracer.StartSend(ctx, p.to.Queue+p.to.Topic)
+	defer func() {
+		// Otherwise the outbox ends it.
+		if err != nil {
+			endSpan(err)
+		}
+	}()
+	sealed, size, err := message.withTraceparent(tracer.Traceparent(traced)).seal()
 	if err != nil {
 		return nil, err
 	}
-	m := &outgoing{message: sealed, size: size, isAwaited: isAwaited, confirmation: &Confirmation{done: make(chan struct{})}}
+	m := &outgoing{message: sealed, size: size, isAwaited: isAwaited, endSpan: endSpan}
+	m.confirmation = &Confirmation{done: make(chan struct{})}
 	for ctx.Err() == nil {
 		roomMade, err := p.offer(m)
 		if err != nil {

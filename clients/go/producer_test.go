@@ -178,3 +178,19 @@ func TestAMessageThatIsGivenUpTakesTheLaterOnesOfItsKeyAlong(t *testing.T) {
 	equal(t, "failures", reasons, []string{"QUEUE_FULL", "QUEUE_FULL", "QUEUE_FULL", "", ""})
 	equal(t, "the lowest number that is left", o.request(destination{}).AnsweredBelow, 4)
 }
+
+// drain takes so many messages, one at a time.
+func drain(ctx context.Context, queue *Queue, count int) (values []string, err error) {
+	consumer := must(queue.Consumer(1))
+	defer consumer.Close(ctx)
+	for range count {
+		delivery, err := consumer.Receive(ctx)
+		if err == nil {
+			values, err = append(values, string(delivery.Data)), delivery.Ack(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}

@@ -9,7 +9,7 @@ import (
 // The most that the cluster puts into a page. It ends at 1 MiB too.
 const scanPageKeys = 1000
 
-// Item is a key that a scan has found.
+// Item is a key that a scan or a watch has found.
 type Item struct {
 	Key string
 	Entry
@@ -17,6 +17,17 @@ type Item struct {
 	TTL time.Duration
 	// IsCollection says that a Redis client has stored a hash, a list or the like. Value is then empty.
 	IsCollection bool
+}
+
+type wireItem struct {
+	Key []byte
+	Entry
+	TTL    time.Duration `json:"ttlMs"`
+	IsHash bool
+}
+
+func (w wireItem) item() Item {
+	return Item{Key: string(w.Key), Entry: w.Entry, TTL: w.TTL, IsCollection: w.IsHash}
 }
 
 // Scan reads the keys that begin with prefix, in the order of their bytes, each key by itself. An error ends it.
@@ -33,12 +44,7 @@ func (c *Cache) scan(ctx context.Context, prefix string, keysOnly bool) iter.Seq
 	return func(yield func(Item, error) bool) {
 		for token := ""; ; {
 			var page struct {
-				Entries []struct {
-					Key []byte
-					Entry
-					TTL    time.Duration `json:"ttlMs"`
-					IsHash bool
-				}
+				Entries       []wireItem
 				NextPageToken string
 			}
 			request := map[string]any{
@@ -49,7 +55,7 @@ func (c *Cache) scan(ctx context.Context, prefix string, keysOnly bool) iter.Seq
 				return
 			}
 			for _, found := range page.Entries {
-				if !yield(Item{Key: string(found.Key), Entry: found.Entry, TTL: found.TTL, IsCollection: found.IsHash}, nil) {
+				if !yield(found.item(), nil) {
 					return
 				}
 			}

@@ -63,7 +63,7 @@ func (t *Transaction) Delete(key string) *Transaction {
 
 // Increment adds to a value in decimal digits.
 func (t *Transaction) Increment(key string, by int64, lifetime ...Lifetime) *Transaction {
-	increment := &mutation{By: by}
+	increment := &mutation{By: signed(by)}
 	return t.add(operation{Key: []byte(key), Increment: increment}, applyAll(increment, lifetime))
 }
 

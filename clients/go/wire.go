@@ -21,12 +21,13 @@ const (
 // wireFormat is protobuf's JSON, in which the API counts every span in milliseconds.
 var wireFormat = json.JoinOptions(
 	jsonv1.DefaultOptionsV1(),
-	json.WithMarshalers(json.MarshalToFunc(func(out *jsontext.Encoder, span time.Duration) error {
-		if span < 0 {
-			return invalid("%s must not be negative, and is %v", out.StackPointer().LastToken(), span)
-		}
-		return out.WriteToken(jsontext.Int(millis(span)))
-	})),
+	json.WithMarshalers(json.JoinMarshalers(
+		json.MarshalToFunc(func(out *jsontext.Encoder, span time.Duration) error {
+			return writeUnsigned(out, span, millis(span))
+		}),
+		json.MarshalToFunc(func(out *jsontext.Encoder, count int) error { return writeUnsigned(out, count, int64(count)) }),
+		json.MarshalToFunc(func(out *jsontext.Encoder, count int64) error { return writeUnsigned(out, count, count) }),
+	)),
 	json.WithUnmarshalers(json.UnmarshalFromFunc(func(in *jsontext.Decoder, span *time.Duration) error {
 		token, err := in.ReadToken()
 		if err != nil {
@@ -37,6 +38,16 @@ var wireFormat = json.JoinOptions(
 		return err
 	})),
 )
+
+// signed is a number that may be negative, unlike the API's spans and counts.
+type signed int64
+
+func writeUnsigned[T ~int | ~int64](out *jsontext.Encoder, given T, wire int64) error {
+	if given < 0 {
+		return invalid("%s must not be negative, and is %v", out.StackPointer().LastToken(), given)
+	}
+	return out.WriteToken(jsontext.Int(wire))
+}
 
 // encode refuses a request that is too large. A node would close the connection, which looks like an outage.
 func encode(request any) ([]byte, error) {

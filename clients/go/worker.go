@@ -86,7 +86,10 @@ func (w *worker) handle(handling context.Context, delivery *Delivery) {
 		w.queue.client.gateway.config.Logf("lockstep: message %d/%d of %q %s in attempt %d: %v",
 			delivery.Partition, delivery.Sequence, w.queue.name, what, delivery.Attempts+1, err)
 	}
-	switch failure := w.call(ctx, delivery); {
+	ctx, endSpan := w.queue.client.gateway.config.Tracer.StartProcess(ctx, w.queue.name, delivery.Headers[traceparentHeader])
+	failure := w.call(ctx, delivery)
+	endSpan(failure)
+	switch {
 	case failure == nil:
 		if err := delivery.Ack(context.Background()); err != nil && !errors.Is(err, errSettled) {
 			logf("was handled, but may come again,", err)

@@ -21,10 +21,12 @@ func filledQueue(t *testing.T, client *Client, name string, settings QueueSettin
 	t.Helper()
 	ctx, queue := testContext(t), client.Queue(name)
 	settings.Partitions = 1
+	fails(t, "Create", queue.Create(ctx, settings), nil)
 	producer := queue.Producer()
-	if err := errors.Join(queue.Create(ctx, settings), step{Values: values}.sendAll(ctx, producer), producer.Close(ctx)); err != nil {
-		t.Fatal(err)
+	for _, value := range values {
+		must(producer.Send(ctx, Message{Data: []byte(value)}))
 	}
+	fails(t, "Close", producer.Close(ctx), nil)
 	return queue
 }
 
@@ -91,11 +93,11 @@ func TestAWorkerLosesNothingAndKeepsKeysInOrderWhileItsNodeDiesOrFreezes(t *test
 				until(t, "the worker is busy", func() bool { return count.Load() > before })
 			}
 		}
-		nodes.do(t, f.fault, victim)
+		nodes.Do(t, f.fault, victim)
 		fails(t, "flush", producer.Flush(ctx), nil)
 		awaitDepth(t, queue, Depth{})
-		nodes.do(t, f.repair, victim)
-		nodes.do(t, "wait_ready")
+		nodes.Do(t, f.repair, victim)
+		nodes.Do(t, "wait_ready")
 	}
 	stop()
 	fails(t, "Work", receive(t, "Work returns", worker), context.Canceled)

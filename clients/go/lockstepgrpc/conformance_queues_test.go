@@ -1,22 +1,24 @@
-package lockstep
+package lockstepgrpc
 
 import (
 	"context"
 	"errors"
 	"strings"
 	"sync"
+
+	lockstep "github.com/lockstep-dev/lockstep/clients/go"
 )
 
-func (s step) message(value string) Message {
-	return Message{Data: []byte(value), Key: s.Key, ID: s.ID, Priority: int(s.Priority), Delay: inMillis(s.Delay), Headers: s.Headers}
+func (s step) message(value string) lockstep.Message {
+	return lockstep.Message{Data: []byte(value), Key: s.Key, ID: s.ID, Priority: int(s.Priority), Delay: inMillis(s.Delay), Headers: s.Headers}
 }
 
-func (s step) queueSettings() QueueSettings {
-	return QueueSettings{Partitions: 1, MaxBytes: s.MaxBytes, MaxDeliveries: s.MaxDeliveries, SingleActiveConsumer: s.SingleActive}
+func (s step) queueSettings() lockstep.QueueSettings {
+	return lockstep.QueueSettings{Partitions: 1, MaxBytes: s.MaxBytes, MaxDeliveries: s.MaxDeliveries, SingleActiveConsumer: s.SingleActive}
 }
 
 // sendAll sends the step's values without waiting in between.
-func (s step) sendAll(ctx context.Context, producer *Producer) error {
+func (s step) sendAll(ctx context.Context, producer *lockstep.Producer) error {
 	for _, value := range s.Values {
 		if _, err := producer.Send(ctx, s.message(value)); err != nil {
 			return err
@@ -54,20 +56,20 @@ func (r *run) performOnQueue(ctx context.Context, s step, on any) (any, error) {
 	case "consumer":
 		return queue.Consumer(s.Size)
 	case "drop":
-		on.(*Consumer).Stop()
+		on.(*lockstep.Consumer).Stop()
 		return nil, nil
 	case "receive":
-		delivery, err := on.(*Consumer).Receive(ctx)
+		delivery, err := on.(*lockstep.Consumer).Receive(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return described{delivery, map[string]any{"value": string(delivery.Data), "attempts": delivery.Attempts}}, nil
 	case "ack":
-		return nil, on.(*Delivery).Ack(ctx)
+		return nil, on.(*lockstep.Delivery).Ack(ctx)
 	case "nack":
-		return nil, on.(*Delivery).NackAfter(ctx, 0, nil)
+		return nil, on.(*lockstep.Delivery).NackAfter(ctx, 0, nil)
 	case "reject":
-		return nil, on.(*Delivery).Reject(ctx, nil)
+		return nil, on.(*lockstep.Delivery).Reject(ctx, nil)
 	}
 	return nil, errNoSuchOperation
 }
@@ -84,9 +86,9 @@ func (r *run) performOnTopic(ctx context.Context, s step, _ any) (any, error) {
 	case "delete_subscriber":
 		return nil, subscriber.Delete(ctx)
 	case "subscribe":
-		return nil, topic.Subscribe(ctx, subscriber.name, s.Headers)
+		return nil, topic.Subscribe(ctx, r.scope+s.Name, s.Headers)
 	case "unsubscribe":
-		return nil, topic.Unsubscribe(ctx, subscriber.name)
+		return nil, topic.Unsubscribe(ctx, r.scope+s.Name)
 	case "subscriptions":
 		info, err := topic.Describe(ctx)
 		filters := map[string]map[string]string{}
@@ -107,7 +109,7 @@ func (r *run) performOnTopic(ctx context.Context, s step, _ any) (any, error) {
 }
 
 // drain takes so many messages, one at a time.
-func drain(ctx context.Context, queue *Queue, count int) (values []string, err error) {
+func drain(ctx context.Context, queue *lockstep.Queue, count int) (values []string, err error) {
 	consumer := must(queue.Consumer(1))
 	defer consumer.Close(ctx)
 	for range count {

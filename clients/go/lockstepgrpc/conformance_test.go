@@ -1,4 +1,4 @@
-package lockstep
+package lockstepgrpc
 
 import (
 	"bytes"
@@ -13,6 +13,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	lockstep "github.com/lockstep-dev/lockstep/clients/go"
+	"github.com/lockstep-dev/lockstep/clients/go/internal/testcluster"
 )
 
 // step is one step of a case; clients/conformance/README.md explains them.
@@ -56,30 +59,41 @@ type task struct {
 }
 
 type run struct {
-	t       *testing.T
-	cluster *cluster
-	client  *Client
+	t          *testing.T
+	cluster    *testcluster.Cluster
+	hasWatches bool
+	client     *lockstep.Client
 	// scope is the name of the queue, topic and namespace, and the prefix of other names.
 	scope    string
-	producer *Producer
+	producer *lockstep.Producer
 	made     sync.Map
 	tasks    map[string]task
 	// broken has the step that repairs each node.
 	broken map[int]string
 }
 
-// The gateway has no streams, and so this client has no watches. Other cases run without the steps that watch.
+// The gateway has no streams, and so no watches. On it, other cases run without the steps that watch.
 const watchCase = "a watch reports holders, then changes"
 
 func TestConformance(t *testing.T) {
-	cluster := startCluster(t, 3)
+	for protocol, configure := range protocols {
+		t.Run(protocol, func(t *testing.T) {
+			t.Parallel()
+			cluster := testcluster.Start(t, 3)
+			runCases(t, cluster, configure(cluster))
+		})
+	}
+}
+
+func runCases(t *testing.T, cluster *testcluster.Cluster, config lockstep.Config) {
+	hasWatches := config.Transport != nil
 	for _, file := range []string{"locks", "client_locks", "queues", "topics", "cache", "faults"} {
 		var cases map[string]json.RawMessage
-		if err := json.Unmarshal(must(os.ReadFile("../conformance/"+file+".json")), &cases); err != nil {
+		if err := json.Unmarshal(must(os.ReadFile(testcluster.InCheckout("clients/conformance/"+file+".json"))), &cases); err != nil {
 			t.Fatal(err)
 		}
 		for at, name := range slices.Sorted(maps.Keys(cases)) {
-			if name == watchCase {
+			if name == watchCase && !hasWatches {
 				continue
 			}
 			t.Run(name, func(t *testing.T) {
@@ -89,7 +103,7 @@ func TestConformance(t *testing.T) {
 				if err := decoder.Decode(&steps); err != nil {
 					t.Fatal(err)
 				}
-				r := &run{t: t, cluster: cluster, client: cluster.client(), scope: fmt.Sprint(file, at, "/")}
+				r := &run{t: t, cluster: cluster, hasWatches: hasWatches, client: must(lockstep.NewClient(config)), scope: fmt.Sprint(file, at, "/")}
 				r.tasks, r.broken = map[string]task{}, map[int]string{}
 				r.producer = r.client.Queue(r.scope).Producer()
 				defer r.cleanUp()
@@ -107,7 +121,7 @@ func (r *run) cleanUp() {
 		r.fault(repair, node)
 	}
 	r.made.Range(func(_, made any) bool {
-		if session, ok := made.(*Session); ok {
+		if session, ok := made.(*lockstep.Session); ok {
 			_ = session.Close(context.Background())
 		}
 		return true
@@ -119,6 +133,9 @@ func (r *run) steps(ctx context.Context, steps []step, node int) {
 	for _, s := range steps {
 		switch s.Do {
 		case "watch", "next_change":
+			if r.hasWatches {
+				r.step(ctx, s)
+			}
 		case "each_node":
 			for at := range r.cluster.HTTP {
 				r.steps(ctx, s.Steps, at)
@@ -136,7 +153,7 @@ func (r *run) steps(ctx context.Context, steps []step, node int) {
 
 func (r *run) fault(what string, node int) {
 	delete(r.broken, node)
-	r.cluster.do(r.t, what, node)
+	r.cluster.Do(r.t, what, node)
 	switch what {
 	case "kill":
 		r.broken[node] = "start"
@@ -144,7 +161,7 @@ func (r *run) fault(what string, node int) {
 		r.broken[node] = "resume"
 	}
 	if len(r.broken) == 0 {
-		r.cluster.do(r.t, "wait_ready")
+		r.cluster.Do(r.t, "wait_ready")
 	}
 }
 
@@ -157,7 +174,7 @@ func (r *run) step(ctx context.Context, s step) {
 		return
 	}
 	if s.Until != nil {
-		until(r.t, fmt.Sprintf("%s gives %s", s.Do, s.Until), func() bool { return same(r.outcome(ctx, s), s.Until) })
+		testcluster.Until(r.t, fmt.Sprintf("%s gives %s", s.Do, s.Until), func() bool { return same(r.outcome(ctx, s), s.Until) })
 		return
 	}
 	expected := s.Expect
@@ -194,7 +211,7 @@ func (r *run) outcome(ctx context.Context, s step) any {
 		result, err = r.perform(ctx, s)
 	}
 	switch {
-	case errors.Is(err, ErrSessionLost):
+	case errors.Is(err, lockstep.ErrSessionLost):
 		return map[string]string{"error": "SESSION_LOST"}
 	case reasonOf(err) != "":
 		return map[string]string{"error": reasonOf(err)}

@@ -1,11 +1,12 @@
-package lockstep
+package lockstepgrpc
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
+
+	lockstep "github.com/lockstep-dev/lockstep/clients/go"
 )
 
 // held is what locks, permits and leads have in common.
@@ -18,39 +19,39 @@ type held interface {
 }
 
 func (r *run) performOnLocks(ctx context.Context, s step, on any) (any, error) {
-	name, options := r.scope+s.Name, []Option{Owner(s.Owner)}
+	name, options := r.scope+s.Name, []lockstep.Option{lockstep.Owner(s.Owner)}
 	if s.Wait != nil {
-		options = append(options, Timeout(time.Duration(*s.Wait)*time.Millisecond))
+		options = append(options, lockstep.Timeout(time.Duration(*s.Wait)*time.Millisecond))
 	}
 	if s.MaxHold != 0 {
-		options = append(options, MaxHold(time.Duration(s.MaxHold)*time.Millisecond))
+		options = append(options, lockstep.MaxHold(time.Duration(s.MaxHold)*time.Millisecond))
 	}
 	if s.CatchUp != nil {
-		options = append(options, CatchUp(*s.CatchUp))
+		options = append(options, lockstep.CatchUp(*s.CatchUp))
 	}
 	switch s.Do {
 	case "session":
-		return r.client.NewSession(ctx, SessionOptions{TTL: time.Duration(s.TTL) * time.Millisecond, Priority: s.Priority})
+		return r.client.NewSession(ctx, lockstep.SessionOptions{TTL: time.Duration(s.TTL) * time.Millisecond, Priority: s.Priority})
 	case "lock":
 		if s.Shared {
-			return on.(*Session).RLock(ctx, name, options...)
+			return on.(*lockstep.Session).RLock(ctx, name, options...)
 		}
-		return on.(*Session).Lock(ctx, name, options...)
+		return on.(*lockstep.Session).Lock(ctx, name, options...)
 	case "lock_many":
-		return nil, r.lockMany(ctx, on.(*Session), s.Names, options)
+		return nil, r.lockMany(ctx, on.(*lockstep.Session), s.Names, options)
 	case "semaphore":
-		return on.(*Session).Semaphore(ctx, name, s.Size, s.Permits, options...)
+		return on.(*lockstep.Session).Semaphore(ctx, name, s.Size, s.Permits, options...)
 	case "barrier":
-		_, err := on.(*Session).Barrier(ctx, name, s.Size)
+		_, err := on.(*lockstep.Session).Barrier(ctx, name, s.Size)
 		return nil, err
 	case "lead":
-		return on.(*Session).Campaign(ctx, name, []byte(s.Value))
+		return on.(*lockstep.Session).Campaign(ctx, name, []byte(s.Value))
 	case "proclaim":
-		return nil, on.(*Leadership).Proclaim(ctx, []byte(s.Value))
+		return nil, on.(*lockstep.Leadership).Proclaim(ctx, []byte(s.Value))
 	case "upgrade":
-		return nil, on.(*Lock).Upgrade(ctx, options...)
+		return nil, on.(*lockstep.Lock).Upgrade(ctx, options...)
 	case "downgrade":
-		return nil, on.(*Lock).Downgrade(ctx)
+		return nil, on.(*lockstep.Lock).Downgrade(ctx)
 	case "renew":
 		return nil, on.(held).Renew(ctx)
 	case "release":
@@ -64,10 +65,15 @@ func (r *run) performOnLocks(ctx context.Context, s step, on any) (any, error) {
 	case "get_lock":
 		info, err := r.client.GetLock(ctx, name)
 		return map[string]int{"holders": len(info.Holders), "waiters": len(info.Waiters)}, err
+	case "watch":
+		return pull(r.t, r.client.Watch(ctx, name)), nil
+	case "next_change":
+		change, err := on.(func() (lockstep.LockChange, error))()
+		return change.Kind, err
 	case "observe":
 		return r.client.Observe(name), nil
 	case "next_leader":
-		leader, err := on.(*Observer).Next(ctx)
+		leader, err := on.(*lockstep.Observer).Next(ctx)
 		if leader == nil {
 			return nil, err
 		}
@@ -76,15 +82,15 @@ func (r *run) performOnLocks(ctx context.Context, s step, on any) (any, error) {
 	return r.performWithoutSession(ctx, s, on, options)
 }
 
-func (r *run) performWithoutSession(ctx context.Context, s step, on any, options []Option) (any, error) {
+func (r *run) performWithoutSession(ctx context.Context, s step, on any, options []lockstep.Option) (any, error) {
 	name, every := r.scope+s.Name, time.Duration(s.Every)*time.Millisecond
 	switch s.Do {
 	case "client_lock":
 		return r.client.Lock(ctx, name, options...)
 	case "end_session_of":
 		// Behind the session's back, as an administrator would.
-		request := fixed(map[string]any{"sessionId": fmt.Sprint(uint64(on.(*Lock).session.ID())), "atOnce": true})
-		return nil, r.client.gateway.request(ctx, call{method: sessionService + "CloseSession", request: request})
+		info := must(r.client.GetLock(ctx, on.(held).Name()))
+		return nil, endSession(r.cluster, info.Holders[0].Session)
 	case "opposite_order":
 		return r.oppositeOrder(ctx, r.scope+s.Names[0], r.scope+s.Names[1], every)
 	case "resize":
@@ -95,11 +101,11 @@ func (r *run) performWithoutSession(ctx context.Context, s step, on any, options
 	case "next_run":
 		return r.client.Job(name, every, options...).Next(ctx)
 	case "complete":
-		return nil, on.(*Run).Complete(ctx)
+		return nil, on.(*lockstep.Run).Complete(ctx)
 	case "periods_apart":
 		early, _ := r.made.Load(s.Names[0])
 		late, _ := r.made.Load(s.Names[1])
-		return float64(late.(*Run).Start.Sub(early.(*Run).Start)) / float64(every), nil
+		return float64(late.(*lockstep.Run).Start.Sub(early.(*lockstep.Run).Start)) / float64(every), nil
 	}
 	return nil, errNoSuchOperation
 }
@@ -124,7 +130,7 @@ func (r *run) oppositeOrder(ctx context.Context, a, b string, every time.Duratio
 		})
 	}
 	for _, ended := range []<-chan error{nest(a, b), nest(b, a)} {
-		if failure := <-ended; errors.Is(failure, ErrDeadlock) {
+		if failure := <-ended; errors.Is(failure, lockstep.ErrDeadlock) {
 			victims++
 		} else if failure != nil {
 			err = failure
@@ -133,10 +139,10 @@ func (r *run) oppositeOrder(ctx context.Context, a, b string, every time.Duratio
 	return victims, err
 }
 
-func (r *run) lockMany(ctx context.Context, session *Session, names []string, options []Option) error {
-	var specs []LockSpec
+func (r *run) lockMany(ctx context.Context, session *lockstep.Session, names []string, options []lockstep.Option) error {
+	var specs []lockstep.LockSpec
 	for _, name := range names {
-		specs = append(specs, LockSpec{Name: r.scope + name})
+		specs = append(specs, lockstep.LockSpec{Name: r.scope + name})
 	}
 	locks, err := session.LockAll(ctx, specs, options...)
 	for at, lock := range locks {

@@ -1,40 +1,42 @@
-package lockstep
+package lockstepgrpc
 
 import (
 	"context"
 	"errors"
+
+	lockstep "github.com/lockstep-dev/lockstep/clients/go"
 )
 
-func (s step) lifetime() Lifetime {
+func (s step) lifetime() lockstep.Lifetime {
 	switch {
 	case s.TTL != 0:
-		return TTL(inMillis(s.TTL))
+		return lockstep.TTL(inMillis(s.TTL))
 	case s.TTLIfNew != 0:
-		return TTLIfNew(inMillis(s.TTLIfNew))
+		return lockstep.TTLIfNew(inMillis(s.TTLIfNew))
 	case s.ClearTTL:
-		return ClearTTL()
+		return lockstep.ClearTTL()
 	}
-	return Lifetime{}
+	return lockstep.Lifetime{}
 }
 
-func (r *run) condition(s step) Condition {
+func (r *run) condition(s step) lockstep.Condition {
 	switch {
 	case s.IfAbsent:
-		return IfAbsent()
+		return lockstep.IfAbsent()
 	case s.IfPresent:
-		return IfPresent()
+		return lockstep.IfPresent()
 	case s.IfVersion != "":
 		seen, _ := r.made.Load(s.IfVersion)
-		return IfVersion(seen.(*Entry).Version)
+		return lockstep.IfVersion(seen.(*lockstep.Entry).Version)
 	}
-	return Condition{}
+	return lockstep.Condition{}
 }
 
 func (r *run) performOnCache(ctx context.Context, s step, _ any) (any, error) {
 	cache := r.client.Cache(r.scope)
 	switch s.Do {
 	case "create_namespace":
-		return nil, cache.Create(ctx, NamespaceSettings{})
+		return nil, cache.Create(ctx, lockstep.NamespaceSettings{})
 	case "get":
 		entry, err := cache.Get(ctx, s.Key)
 		if entry == nil {
@@ -43,7 +45,7 @@ func (r *run) performOnCache(ctx context.Context, s step, _ any) (any, error) {
 		return described{entry, string(entry.Value)}, err
 	case "put":
 		_, err := cache.Put(ctx, s.Key, []byte(s.Value), s.lifetime(), r.condition(s))
-		if errors.Is(err, ErrConditionFailed) {
+		if errors.Is(err, lockstep.ErrConditionFailed) {
 			return false, nil
 		}
 		return true, err

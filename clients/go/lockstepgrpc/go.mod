@@ -1,0 +1,18 @@
+module github.com/lockstep-dev/lockstep/clients/go/lockstepgrpc
+
+go 1.27
+
+require (
+	github.com/lockstep-dev/lockstep/clients/go v0.0.0
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5
+	google.golang.org/grpc v1.86.0
+	google.golang.org/protobuf v1.36.12
+)
+
+require (
+	golang.org/x/net v0.60.0 // indirect
+	golang.org/x/sys v0.48.0 // indirect
+	golang.org/x/text v0.42.0 // indirect
+)
+
+replace github.com/lockstep-dev/lockstep/clients/go => ../

@@ -1,0 +1,221 @@
+package lockstepgrpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	lockstep "github.com/lockstep-dev/lockstep/clients/go"
+	"github.com/lockstep-dev/lockstep/clients/go/internal/testcluster"
+)
+
+// scene is a client that reaches a node through a proxy, and another that reaches it directly.
+type scene struct {
+	node           *testcluster.Cluster
+	proxy          *proxy
+	client, direct *lockstep.Client
+	// name is that of a namespace that exists, and free for anything else.
+	name string
+}
+
+func TestOneNode(t *testing.T) {
+	node, count := testcluster.Start(t, 1), 0
+	for name, test := range map[string]func(*testing.T, context.Context, scene){
+		"concurrent calls keep their own results and errors":          ownResults,
+		"writes whose answers are lost take effect once":              lostAnswers,
+		"a write that arrives after its caller has gone is dropped":   lateWrite,
+		"a session outlasts a silent connection to its only endpoint": silentConnection,
+		"sessions beyond those with a pipe work too":                  manySessions,
+		"a watch of a prefix misses nothing when it reconnects":       lockWatch,
+		"a watch of the cache misses nothing when it reconnects":      cacheWatch,
+		"the other port is named as the mistake":                      wrongPort,
+	} {
+		t.Run(name, func(t *testing.T) {
+			count++
+			s := scene{node: node, proxy: startProxy(t, node.Endpoints[0]), name: fmt.Sprint("case-", count)}
+			s.client, s.direct = newClient(t, configOf(s.proxy.address)), newClient(t, configOf(node.Endpoints...))
+			ctx := testContext(t)
+			check(s.direct.Cache(s.name).Create(ctx, lockstep.NamespaceSettings{}))
+			test(t, ctx, s)
+		})
+	}
+}
+
+func ownResults(t *testing.T, ctx context.Context, s scene) {
+	const callers, rounds = 64, 20
+	cache, large := s.client.Cache(s.name), strings.Repeat("x", maxPipedBytes)
+	var all sync.WaitGroup
+	for caller := range int64(callers) {
+		all.Go(func() {
+			key := fmt.Sprint(caller)
+			for round := range int64(rounds) {
+				equal(t, "the sum", must(cache.Increment(ctx, key, -caller)), -caller*(round+1))
+				_, err := cache.Get(ctx, "")
+				equal(t, "an empty key", reasonOf(err), "INVALID_ARGUMENT")
+				_, err = s.client.Cache("absent").Get(ctx, key)
+				equal(t, "another namespace", reasonOf(err), "NAMESPACE_NOT_FOUND")
+				hasty, cancel := context.WithTimeout(ctx, time.Duration(round)*50*time.Microsecond)
+				if _, err := cache.Get(hasty, key); err != nil {
+					equal(t, "a caller that gives up", err, context.DeadlineExceeded)
+				}
+				cancel()
+			}
+			must(cache.Put(ctx, key, []byte(large+key)))
+			equal(t, "a large value", string(must(cache.Get(ctx, key)).Value) == large+key, true)
+		})
+	}
+	all.Wait()
+	must(cache.Put(ctx, "empty", nil))
+	equal(t, "an empty value exists", must(cache.Get(ctx, "empty")) != nil, true)
+}
+
+func lostAnswers(t *testing.T, ctx context.Context, s scene) {
+	const callers = 16
+	cache := s.client.Cache(s.name)
+	must(cache.Get(ctx, "0"))
+	release := s.proxy.hold(answers)
+	var all sync.WaitGroup
+	for caller := range callers {
+		all.Go(func() { equal(t, "the sum", must(cache.Increment(ctx, fmt.Sprint(caller), 1)), 1) })
+	}
+	for caller := range callers {
+		testcluster.Until(t, "it is written", func() bool { return must(s.direct.Cache(s.name).Get(ctx, fmt.Sprint(caller))) != nil })
+	}
+	s.proxy.cut()
+	release()
+	all.Wait()
+}
+
+func lateWrite(t *testing.T, ctx context.Context, s scene) {
+	cache := s.client.Cache(s.name)
+	must(cache.Get(ctx, "key"))
+	release := s.proxy.hold(requests)
+	hasty, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	_, err := cache.Put(hasty, "key", []byte("late"))
+	equal(t, "the caller gives up", err, context.DeadlineExceeded)
+	must(s.direct.Cache(s.name).Put(ctx, "key", []byte("next")))
+	release()
+	// It follows the late one through the pipe.
+	_, err = cache.Put(ctx, "key", nil, lockstep.IfValue([]byte("next")))
+	equal(t, "the next write has stayed", err, nil)
+}
+
+func silentConnection(t *testing.T, ctx context.Context, s scene) {
+	// Far less than pings need to notice the silence.
+	session := must(s.client.NewSession(ctx, lockstep.SessionOptions{TTL: 4 * time.Second}))
+	defer session.Close(ctx)
+	holder := must(s.direct.Lock(ctx, s.name))
+	granted := inBackground(func() error { _, err := session.Lock(ctx, s.name); return err })
+	testcluster.Until(t, "it waits", func() bool { return must(s.direct.GetLock(ctx, s.name)).WaiterCount == 1 })
+	defer s.proxy.hold(answers)()
+	check(holder.Release(ctx))
+	equal(t, "the wait", <-granted, nil)
+}
+
+func manySessions(t *testing.T, ctx context.Context, s scene) {
+	var all, holding sync.WaitGroup
+	holding.Add(maxSessionPipes + 1)
+	for range maxSessionPipes + 1 {
+		all.Go(func() {
+			session := must(s.client.NewSession(ctx, lockstep.SessionOptions{TTL: time.Minute}))
+			defer session.Close(ctx)
+			lock := must(session.RLock(ctx, s.name))
+			holding.Done()
+			holding.Wait()
+			check(lock.Release(ctx))
+		})
+	}
+	holding.Wait()
+	all.Wait()
+	equal(t, "holders", must(s.direct.GetLock(ctx, s.name)).HolderCount, 0)
+}
+
+func lockWatch(t *testing.T, ctx context.Context, s scene) {
+	reader := must(s.direct.RLock(ctx, s.name+"/a"))
+	next := pull(t, s.client.WatchPrefix(ctx, s.name+"/"))
+	change := must(next())
+	equal(t, "the first", fmt.Sprint(change.Kind, change.Name, change.Shared, change.Token), fmt.Sprint(lockstep.LockPresent, reader.Name(), true, reader.Token()))
+	s.proxy.cut()
+	must(s.direct.Lock(ctx, "elsewhere"))
+	check(reader.Release(ctx))
+	check(must(s.direct.Lock(ctx, s.name+"/a")).Release(ctx))
+	for _, kind := range []lockstep.LockChangeKind{lockstep.LockReleased, lockstep.LockAcquired, lockstep.LockReleased} {
+		equal(t, "the next", must(next()).Kind, kind)
+	}
+	s.client.Close()
+	_, err := next()
+	equal(t, "a closed client ends it", errors.Is(err, lockstep.ErrClosed), true)
+}
+
+func cacheWatch(t *testing.T, ctx context.Context, s scene) {
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	cache, next := s.direct.Cache(s.name), pull(t, s.client.Cache(s.name).Watch(watching, "in/"))
+	equal(t, "the first", must(next()).Kind, lockstep.CacheReset)
+	s.proxy.cut()
+	must(cache.Put(ctx, "out/a", []byte("other")))
+	version := must(cache.Put(ctx, "in/a", []byte("new")))
+	change := must(next())
+	equal(t, "the write", fmt.Sprint(change.Kind, change.Key, change.Value, change.Version), fmt.Sprint(lockstep.CacheWritten, "in/a", []byte("new"), version))
+	must(cache.Delete(ctx, "in/a"))
+	for change.Kind == lockstep.CacheWritten {
+		change = must(next())
+	}
+	equal(t, "the deletion", fmt.Sprint(change.Kind, change.Key), fmt.Sprint(lockstep.CacheDeleted, "in/a"))
+	stop()
+	_, err := next()
+	equal(t, "its context ends it", err, context.Canceled)
+	_, err = pull(t, s.client.Cache("absent").Watch(ctx, ""))()
+	equal(t, "a refusal ends it", reasonOf(err), "NAMESPACE_NOT_FOUND")
+}
+
+func wrongPort(t *testing.T, ctx context.Context, s scene) {
+	config := configOf(s.node.HTTP...)
+	config.RequestTimeout = 2 * time.Second
+	_, err := newClient(t, config).GetLock(ctx, s.name)
+	if !errors.Is(err, lockstep.ErrUnreachable) || !strings.Contains(err.Error(), "client port (7400)") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestTLSAndTokens(t *testing.T) {
+	ctx, nodes := testContext(t), testcluster.Deploy(t, "shop=lock use orders/*,cache use profiles", "guest=lock use guests/*")
+	for name, value := range nodes.Users["shop"] {
+		t.Setenv(name, value)
+	}
+	manual := must(os.ReadFile(testcluster.InCheckout("docs/use/go.md")))
+	example := filepath.Join(t.TempDir(), "main.go")
+	check(os.WriteFile(example, regexp.MustCompile("(?s)## gRPC.*?```go run\n(.*?)```").FindSubmatch(manual)[1], 0o600))
+	if output, err := exec.CommandContext(ctx, "go", "run", example).CombinedOutput(); err != nil || !strings.Contains(string(output), "present") {
+		t.Errorf("the manual's program: %v: %s", err, output)
+	}
+
+	config := must(ConfigFromEnv())
+	config.TokenFile = filepath.Join(t.TempDir(), "token")
+	use := func(token []byte) { check(os.WriteFile(config.TokenFile, token, 0o600)) }
+	use([]byte("shop.0000"))
+	client := newClient(t, config)
+	profiles := client.Cache("profiles")
+	_, err := profiles.Get(ctx, "ada")
+	equal(t, "a wrong token", reasonOf(err), "UNAUTHENTICATED")
+	use(must(os.ReadFile(nodes.Users["shop"]["LOCKSTEP_TOKEN_FILE"])))
+	check(profiles.Declare(ctx, lockstep.NamespaceSettings{}))
+	must(profiles.Put(ctx, "ada", nil))
+	check(must(client.Lock(ctx, "orders/42")).Release(ctx))
+	_, err = client.Lock(ctx, "guests/42")
+	equal(t, "a lock without the right", reasonOf(err), "PERMISSION_DENIED")
+	use(must(os.ReadFile(nodes.Users["guest"]["LOCKSTEP_TOKEN_FILE"])))
+	_, err = profiles.Get(ctx, "ada")
+	equal(t, "an open pipe does not keep the old token", reasonOf(err), "PERMISSION_DENIED")
+	// To close its session.
+	use(must(os.ReadFile(nodes.Users["shop"]["LOCKSTEP_TOKEN_FILE"])))
+}

@@ -1,0 +1,92 @@
+package lockstepgrpc
+
+import (
+	"context"
+	"maps"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
+	"github.com/lockstep-dev/lockstep/clients/go/lockstepgrpc/internal/gen/lockpb"
+)
+
+// Sessions with a pipe on one connection. Each takes memory at the node, so the operations of further ones are calls.
+const maxSessionPipes = 256
+
+// sessionPipe is the stream Session. The node ends it with the session.
+type sessionPipe struct {
+	pipe[*lockpb.OperationResult]
+}
+
+// numbered is a request that a session has given a serial.
+type numbered interface {
+	GetSessionId() uint64
+	GetSessionSecret() []byte
+	GetSerial() uint64
+	GetAckedBelow() uint64
+	GetAcked() []*lockpb.SerialRange
+}
+
+// sessionPipe returns nil if there are too many.
+func (c *connection) sessionPipe(request numbered) *sessionPipe {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p := c.sessions[request.GetSessionId()]; p != nil && !p.isOver() {
+		return p
+	}
+	maps.DeleteFunc(c.sessions, func(_ uint64, p *sessionPipe) bool { return p.isOver() })
+	if len(c.sessions) >= maxSessionPipes {
+		return nil
+	}
+	p := &sessionPipe{}
+	attach := &lockpb.AttachStream{SessionId: request.GetSessionId(), SessionSecret: request.GetSessionSecret()}
+	p.start(func(ctx context.Context) (grpc.ClientStream, error) {
+		stream, err := c.openPipe(ctx, "/lockstep.lock.v1.LockService/Session")
+		if err != nil {
+			return nil, err
+		}
+		// If the node has ended the stream, receiving says why.
+		_ = stream.SendMsg(&lockpb.SessionRequest{Request: &lockpb.SessionRequest_Attach{Attach: attach}})
+		return stream, p.receive(stream)
+	}, p.receive)
+	c.sessions[attach.SessionId] = p
+	return p
+}
+
+func (p *sessionPipe) receive(stream grpc.ClientStream) error {
+	answer := &lockpb.SessionResponse{}
+	if err := stream.RecvMsg(answer); err != nil {
+		return err
+	} else if result := answer.GetResult(); result != nil {
+		p.deliver(result.Serial, result)
+	} else if ended := answer.GetEnded(); ended != nil {
+		// This holds for all its operations.
+		refusal := &transport.Refusal{Code: uint(codes.FailedPrecondition), Reason: ended.Reason, Message: ended.Message}
+		p.end(refusal)
+		return refusal
+	}
+	return nil
+}
+
+func (p *sessionPipe) acquire(ctx context.Context, acquire *lockpb.AcquireRequest, request *transport.Request) (proto.Message, error) {
+	result, err := p.operate(ctx, &lockpb.Operation{Operation: &lockpb.Operation_Acquire{Acquire: acquire.Operation}}, acquire, request)
+	return &lockpb.AcquireResponse{Grants: result.GetGranted().GetGrants()}, err
+}
+
+func (p *sessionPipe) release(ctx context.Context, release *lockpb.ReleaseRequest, request *transport.Request) (proto.Message, error) {
+	result, err := p.operate(ctx, &lockpb.Operation{Operation: &lockpb.Operation_Release{Release: release.Operation}}, release, request)
+	return &lockpb.ReleaseResponse{Holds: result.GetReleased().GetHolds()}, err
+}
+
+func (p *sessionPipe) operate(ctx context.Context, operation *lockpb.Operation, numbers numbered, request *transport.Request) (*lockpb.OperationResult, error) {
+	operation.Serial, operation.AckedBelow, operation.Acked = numbers.GetSerial(), numbers.GetAckedBelow(), numbers.GetAcked()
+	operation.Traceparent = request.Traceparent
+	message := &lockpb.SessionRequest{Request: &lockpb.SessionRequest_Operation{Operation: operation}}
+	result, err := p.ask(ctx, operation.Serial, message, request.IsSent)
+	if failure := result.GetError(); failure != nil {
+		return nil, refusalFrom(failure)
+	}
+	return result, err
+}
