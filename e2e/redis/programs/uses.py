@@ -1,6 +1,6 @@
 """Runs a scenario for each well-known program, on three nodes behind one address, with TLS and only `cache use`.
 
-Exits with 1 if any fails.
+Some then go on through kills of the leader: see failover.py. Exits with 1 if any fails.
 """
 
 import argparse
@@ -17,8 +17,12 @@ from cluster import Cluster
 from deployment import Deployment
 
 import database
+import failover
 from processes import HERE, RUBY_WITH_SIDEKIQ_7, access, background, connect, start_redis
 
+INSTALLED = Path(os.environ["REDIS_PROGRAMS"])
+# The optimizing compiler would take more CPU than these short programs do.
+JAVA = ("java", "-XX:TieredStopAtLevel=1", "--class-path", f"{INSTALLED}/classes:{INSTALLED}/jars/*")
 NAMES = {
     (sys.executable, HERE / "scenarios.py"): """
         django-redis django-cacheops django-channels flask-caching flask-session flask-limiter
@@ -31,25 +35,33 @@ NAMES = {
     ("php", HERE / "scenarios.php"): """
         phpredis-sessions symfony-cache symfony-cache-tags symfony-lock
         laravel-cache-and-locks laravel-cache-tags laravel-queue""",
+    (*JAVA, "programs.Main"): """
+        jedis-cache lettuce redisson spring-data-redis spring-session""",
 }
 COMMANDS = {name: [*command, name] for command, names in NAMES.items() for name in names.split()}
 COMMANDS["sidekiq-7"] = [*RUBY_WITH_SIDEKIQ_7, HERE / "scenarios.rb", "sidekiq"]
-COMMANDS["jedis-cache"] = ["java", "--class-path", f"{os.environ['REDIS_PROGRAMS']}/jars/*", HERE / "JedisCache.java"]
+COMMANDS["go-redis"] = [INSTALLED / "go-redis"]
+WITH_FAILOVER = {"lettuce", "redisson", "spring-data-redis", "spring-session", "go-redis"}
 # Version 2.8 cannot use TLS for Redis.
 WITHOUT_TLS = "docker-registry"
 # Seconds for a scenario, on a loaded machine.
 LIMIT = 180
 
 
-def start_lockstep(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
-    """Start a deployment, and return the variables for its clients."""
+def start_lockstep(stack: contextlib.ExitStack, directory: Path) -> tuple[Deployment, dict[str, str]]:
+    """Start a deployment, and return it with the variables for its clients."""
     cluster = Deployment(directory, {"SHARDS": "1"})
     stack.callback(cluster.stop)
-    return access(cluster, database.create(cluster, 0), cluster.redis_address)
+    # Java reads no variable for the CA.
+    store, password = directory / "truststore", "changeit"
+    trust = ["keytool", "-importcert", "-noprompt", "-file", cluster.ca, "-keystore", store, "-storepass", password]
+    subprocess.run(trust, check=True, capture_output=True)
+    java = {"JDK_JAVA_OPTIONS": f"-Djavax.net.ssl.trustStore={store} -Djavax.net.ssl.trustStorePassword={password}"}
+    return cluster, access(cluster, database.create(cluster, 0), cluster.redis_address) | java
 
 
 def start_without_tls(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
-    """The same without TLS and users."""
+    """Start a cluster without TLS and users, and return the variables for its clients."""
     cluster = Cluster(directory, 3, {"SHARDS": "1"}, front_ends=True)
     stack.callback(cluster.stop)
     balancer = stack.enter_context(contextlib.closing(Balancer(cluster.redis_addresses, lambda _: True)))
@@ -64,19 +76,21 @@ def start_monitored(stack: contextlib.ExitStack, directory: Path) -> dict[str, s
     return variables
 
 
-def works(name: str, variables: dict[str, str], directory: Path) -> bool:
+def works(name: str, variables: dict[str, str], directory: Path, cluster: Deployment | None) -> bool:
     """Run a scenario on an empty database."""
     with connect(variables) as client:
         client.flushdb()
     log = directory / "output.log"
-    with background(COMMANDS[name], variables, log) as process, contextlib.suppress(subprocess.TimeoutExpired):
-        process.wait(LIMIT)
-    if process.returncode == 0:
-        print(f"works: {name}", flush=True)
-    else:
-        why = log.read_text(errors="replace")[-1500:]
-        print(f"FAILS: {name}, with {process.returncode}: {why}", flush=True)
-    return process.returncode == 0
+    try:
+        with background(COMMANDS[name], variables, log) as process:
+            if name in WITH_FAILOVER:
+                failover.check(process, log, cluster)
+            assert process.wait(LIMIT) == 0, f"it has exited with {process.returncode}"
+    except (AssertionError, subprocess.TimeoutExpired) as error:
+        print(f"FAILS: {name}: {error}: {log.read_text(errors='replace')[-1500:]}", flush=True)
+        return False
+    print(f"works: {name}", flush=True)
+    return True
 
 
 def main() -> int:
@@ -93,12 +107,12 @@ def main() -> int:
     root, failed = Path(tempfile.mkdtemp(prefix="lockstep-programs-")), set()
     print(f"logs are in {root}", flush=True)
     with contextlib.ExitStack() as stack:
-        shared = (start_monitored if asked.redis else start_lockstep)(stack, root)
+        cluster, shared = (None, start_monitored(stack, root)) if asked.redis else start_lockstep(stack, root)
         for name in dict.fromkeys(asked.names):
             (root / name).mkdir()
             with contextlib.ExitStack() as own:
                 variables = start_without_tls(own, root / name) if name == WITHOUT_TLS and not asked.redis else shared
-                if not works(name, variables, root / name):
+                if not works(name, variables, root / name, cluster):
                     failed.add(name)
     count, goal = len(set(asked.names) - failed), len(set(asked.names))
     print(f"figure programs_working {count} count goal >= {goal} {'met' if count >= goal else 'short'}")
