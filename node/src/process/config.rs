@@ -17,6 +17,7 @@ use lockstep_proto::cache::v1::WritePolicy;
 mod allowed_hosts;
 mod dev;
 mod environment;
+mod health_target;
 mod host;
 mod queue_defaults;
 mod raw;
@@ -26,6 +27,7 @@ mod sources;
 pub use allowed_hosts::AllowedHosts;
 pub use dev::{DevSockets, for_dev};
 pub use environment::Environment;
+pub use health_target::{HealthTarget, health_target};
 pub use host::HostError;
 pub use queue_defaults::QueueDefaults;
 pub(crate) use raw::maybe_empty_path;
@@ -233,43 +235,6 @@ pub fn load(flags: &Flags) -> Result<Config, ConfigError> {
         mistakes.extend(problems.iter().map(Problem::to_string));
     }
     Err(ConfigError::Unreadable(mistakes))
-}
-
-/// Where a node's health is asked for.
-#[derive(Clone, Debug)]
-pub struct HealthTarget {
-    /// The address that it listens at.
-    pub listen: SocketAddr,
-    /// The node's name, but for placeholders.
-    pub name: String,
-    /// Its certificates; none: plain text.
-    pub tls_dir: Option<PathBuf>,
-    /// Its keys, if they are elsewhere.
-    pub tls_key_file: Option<PathBuf>,
-}
-
-/// Where the node with this configuration listens for health checks, and its certificates. Nothing else of it is
-/// looked at, so that this works without DNS.
-///
-/// # Errors
-/// If a source cannot be read, or the address is none.
-pub fn health_target(flags: &Flags) -> Result<HealthTarget, ConfigError> {
-    let mut checker = Checker::default();
-    let (raw, mistakes) = sources::read(flags).map_err(ConfigError::Unreadable)?;
-    if !mistakes.is_empty() {
-        return Err(ConfigError::Unreadable(mistakes));
-    }
-    let listen = checker.listen("http_listen", &raw.http_listen);
-    if checker.problems.is_empty() {
-        Ok(HealthTarget {
-            listen,
-            name: raw.name,
-            tls_dir: raw.tls_dir,
-            tls_key_file: raw.tls_key_file,
-        })
-    } else {
-        Err(ConfigError::Invalid(checker.problems))
-    }
 }
 
 /// Collects problems while it converts.
