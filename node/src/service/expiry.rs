@@ -2,7 +2,7 @@
 //!
 //! Invariant: they end by the same commands as those whose time is over, so no client can tell the difference.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
 use lockstep_model::{
@@ -10,9 +10,11 @@ use lockstep_model::{
     QueueRefusal, QueueReply, Refusal, Reply, SessionCommand, SessionId, ShardId,
     page::MAX_PAGE,
     queue::{
+        Oldest,
         command::{Settlement, Verdict},
         definition::MIN_VISIBILITY,
-        id::{ConsumerEpoch, DeliveryNumber, PartitionId},
+        id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionId, Sequence},
+        query::MessageState,
     },
     session::EndReason,
 };
@@ -72,8 +74,10 @@ pub async fn holders(router: &Router, name: &str) -> Result<u64, Fault> {
 struct Held {
     shard: ShardId,
     partition: PartitionId,
+    id: ConsumerId,
     consumer: ConsumerEpoch,
     last: DeliveryNumber,
+    count: u32,
 }
 
 /// Ends the leases of a queue's deliveries, and counts them.
@@ -94,6 +98,12 @@ pub async fn leases(router: &Router, name: &str) -> Result<u64, Fault> {
         };
         left.extend(held_in(router, queue.shard_of(number), partition).await?);
     }
+    let mut in_hand: BTreeMap<ConsumerId, u32> = BTreeMap::new();
+    for held in &left {
+        *in_hand.entry(held.id).or_default() += held.count;
+    }
+    let alone = left.iter().filter(|held| in_hand.get(&held.id) == Some(&1));
+    try_join_all(alone.map(|held| mark_alone(router, *held))).await?;
     let mut expired = None;
     for _ in 0..MAX_TRIES {
         let counts = try_join_all(left.iter().map(|held| shorten(router, *held))).await?;
@@ -135,9 +145,48 @@ async fn held_in(
         all.extend(busy.map(|view| Held {
             shard,
             partition,
+            id: view.id,
             consumer: view.consumer,
             last: DeliveryNumber(view.next.0.saturating_sub(1)),
+            count: view.in_flight,
         }));
+    }
+}
+
+/// Tells the partition that a consumer has only this delivery, whose timeout therefore counts as a try. Its stream would
+/// have said so in the course of the lease.
+async fn mark_alone(router: &Router, held: Held) -> Result<(), Fault> {
+    let (partition, mut after) = (held.partition, Sequence(0));
+    loop {
+        let query = Query::Queue(QueueQuery::Peek {
+            partition,
+            after,
+            limit: MAX_PAGE,
+        });
+        let answer = router.query(held.shard, query).await?;
+        let Answer::Queue(QueueAnswer::Messages(page)) = answer else {
+            return Ok(());
+        };
+        for message in &page {
+            if let MessageState::Leased {
+                consumer, number, ..
+            } = message.state
+                && consumer == held.consumer
+            {
+                let command = QueueCommand::MarkOldest {
+                    partition,
+                    consumer,
+                    number,
+                    oldest: Oldest::Alone,
+                };
+                return propagate::answered(router.command(held.shard, command.into()).await?)
+                    .map(drop);
+            }
+        }
+        let Some(last) = page.last() else {
+            return Ok(());
+        };
+        after = last.sequence;
     }
 }
 
