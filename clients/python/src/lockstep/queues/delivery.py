@@ -120,7 +120,9 @@ class Delivery:
                 try:
                     await block.__aexit__(kind, error, trace)
                 except TimeoutError:
-                    error = LeaseLostError("the lease of the message was lost while it was handled")
+                    error = LeaseLostError(
+                        "the lease of the message was lost while it was handled", reason="LEASE_LOST"
+                    )
                     raise error from None
             await self.leave(error)
         finally:
