@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// Above the largest answer, 17 MiB.
+	// Above the largest value, 16 MiB.
 	maxAnswerBytes = 32 << 20
 	// As the node's own. Fixed windows spare the ping with which gRPC would follow each answer to measure the link.
 	streamWindow, connectionWindow = 4 << 20, 16 << 20

@@ -4,17 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	lockstep "github.com/lockstep-dev/lockstep/clients/go"
 	"github.com/lockstep-dev/lockstep/clients/go/internal/testcluster"
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 // scene is a client that reaches a node through a proxy, and another that reaches it directly.
@@ -36,6 +39,8 @@ func TestOneNode(t *testing.T) {
 		"sessions beyond those with a pipe work too":                  manySessions,
 		"a watch of a prefix misses nothing when it reconnects":       lockWatch,
 		"a watch of the cache misses nothing when it reconnects":      cacheWatch,
+		"a wait that is repeated in a pipe gets its grant":            repeatedWait,
+		"calls that the conformance suite lacks work":                 otherCalls,
 		"the other port is named as the mistake":                      wrongPort,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -176,6 +181,47 @@ func cacheWatch(t *testing.T, ctx context.Context, s scene) {
 	equal(t, "its context ends it", err, context.Canceled)
 	_, err = pull(t, s.client.Cache("absent").Watch(ctx, ""))()
 	equal(t, "a refusal ends it", reasonOf(err), "NAMESPACE_NOT_FOUND")
+}
+
+func repeatedWait(t *testing.T, ctx context.Context, s scene) {
+	holder, session := must(s.direct.Lock(ctx, s.name)), must(s.direct.NewSession(ctx, lockstep.SessionOptions{}))
+	defer session.Close(ctx)
+	link := Transport.Link(&url.URL{Host: s.node.Endpoints[0]}, nil)
+	defer link.Retire(0)
+	body := fmt.Appendf(nil, `{"sessionId":"%d","serial":1,"operation":{"locks":[{"name":%q,"mode":2}]}}`, uint64(session.ID()), s.name)
+	attempt := func(ctx context.Context) <-chan error {
+		request := &transport.Request{Method: "/lockstep.lock.v1.LockService/Acquire", Body: body, IsSent: new(atomic.Bool)}
+		defer testcluster.Until(t, "it is sent", request.IsSent.Load)
+		return inBackground(func() error { _, err := link.Call(ctx, request); return err })
+	}
+	poll, endPoll := context.WithCancel(ctx)
+	first := attempt(poll)
+	endPoll()
+	equal(t, "the first attempt ends", errors.Is(<-first, context.Canceled), true)
+	second := attempt(ctx)
+	check(holder.Release(ctx))
+	equal(t, "the second attempt", <-second, nil)
+	equal(t, "the holder", must(s.direct.Leader(ctx, s.name)).Session, session.ID())
+}
+
+func otherCalls(t *testing.T, ctx context.Context, s scene) {
+	cache := s.client.Cache(s.name)
+	check(cache.PutMany(ctx, map[string][]byte{"a": []byte("1"), "b": []byte("2")}, lockstep.TTL(time.Hour)))
+	equal(t, "the transaction", must(cache.Transaction().If("a", lockstep.IfPresent()).Delete("a").Commit(ctx)) != nil, true)
+	loaded := must(cache.GetOrLoad(ctx, "c", func(context.Context) ([]byte, error) { return []byte("3"), nil }))
+	var found []string
+	for item, err := range cache.Scan(ctx, "") {
+		found = append(found, fmt.Sprint(item.Key, "=", string(item.Value), " ", item.TTL > 0, err))
+	}
+	equal(t, "the keys", fmt.Sprint(found, string(loaded)), "[b=2 true <nil> c=3 false <nil>]3")
+	equal(t, "the description", must(cache.Describe(ctx)), must(newClient(t, protocols["gateway"](s.node)).Cache(s.name).Describe(ctx)))
+
+	var keys []string
+	for key := range maxAnswerBytes>>20 + 1 {
+		keys = append(keys, fmt.Sprint(key))
+		must(cache.Put(ctx, keys[key], make([]byte, 1<<20)))
+	}
+	equal(t, "more than one answer holds", len(must(cache.GetMany(ctx, keys...))), len(keys))
 }
 
 func wrongPort(t *testing.T, ctx context.Context, s scene) {

@@ -2,6 +2,7 @@ package lockstepgrpc
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -25,6 +26,11 @@ func refusalOf(err error) *transport.Refusal {
 		case *errdetails.RetryInfo:
 			refusal.RetryAfter = detail.GetRetryDelay().AsDuration()
 		}
+	}
+	// The client asks for less when it hears what the gateway says of such an answer. gRPC has no error value for it.
+	if answer.Code() == codes.ResourceExhausted && strings.Contains(answer.Message(), "message larger than max") {
+		refusal.Code = uint(codes.OutOfRange)
+		return refusal
 	}
 	switch answer.Code() {
 	// gRPC itself gives these for a broken connection or stream, and for the end of a context.
