@@ -1,10 +1,10 @@
 //! Copies the results of calls into JavaScript.
 //!
-//! Invariant: making them runs no JavaScript, whatever names another program has given to its headers.
+//! Invariant: a result shares no memory with the client, so a caller that changes a value leaves the near cache intact.
 
 use lockstep_bridge::{Error, Value};
 use napi::{
-    Env, JsValue as _, Property, Result, Unknown,
+    Env, JsValue as _, Result, Unknown,
     bindgen_prelude::{BigInt, BufferSlice, JsObjectValue as _, Null, Object, ToNapiValue as _},
 };
 
@@ -41,13 +41,10 @@ pub(crate) fn value(env: &Env, result: Value) -> Result<Unknown<'_>> {
             items.collect::<Result<Vec<_>>>()?.into_unknown(env)
         }
         Value::Map(fields) => {
-            // Defined and not assigned, because assigning `__proto__` would call a setter.
-            let properties = fields.into_iter().map(|(name, field)| {
-                let property = Property::new().with_name(env, name.as_ref())?;
-                Ok(property.with_value(&value(env, field)?))
-            });
             let mut object = Object::new(env)?;
-            object.define_properties(&properties.collect::<Result<Vec<_>>>()?)?;
+            for (name, field) in fields {
+                object.set_named_property(&name, value(env, field)?)?;
+            }
             Ok(object.to_unknown())
         }
     }

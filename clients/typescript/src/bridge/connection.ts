@@ -1,0 +1,160 @@
+// One client's calls as promises.
+//
+// Invariant: a pending call keeps the process alive, and nothing else does. No call's promise is handled here, so a
+// failure that nobody awaits is an unhandled rejection.
+
+import { addAbortListener } from 'node:events';
+import { writeSync } from 'node:fs';
+import { MessageChannel } from 'node:worker_threads';
+import { warn } from '../log.ts';
+import { type Failure, raise, toError } from './failure.ts';
+import { newBridge } from './library.ts';
+
+/** How long an exit waits for releases and confirmations: enough for an election, and short enough for a person. */
+const EXIT_TIMEOUT_MS = 3_000;
+/** How often it looks meanwhile: about the time of a commit. */
+const EXIT_POLL_MS = 2;
+
+export interface Request {
+  id: number;
+  /** Reachable while the call is pending, so that the garbage collector does not free it. */
+  target: { readonly id: number };
+  operation: string;
+  args: object;
+  signal?: AbortSignal | undefined;
+}
+
+interface Pending {
+  target: object;
+  operation: string;
+  resolve(value: unknown): void;
+  listener: Disposable | undefined;
+}
+
+export class Connection {
+  static readonly #open = new Map<symbol, Connection>();
+
+  /** Each is called after the client or a session was closed, which ends the leases in it. */
+  readonly leaseChecks = new Set<() => void>();
+  readonly #key = Symbol();
+  readonly #bridge = newBridge(Connection.#notifier(this.#key));
+  readonly #pending = new Map<number, Pending>();
+  /** Keeps the event loop alive while it is referenced. Unlike a timer, no test framework fakes it. */
+  readonly #keepAlive = new MessageChannel().port1;
+  #lastId = 0;
+  #closed: Promise<void> | undefined;
+
+  constructor() {
+    if (Connection.#open.size === 0) process.on('exit', Connection.#atExit);
+    Connection.#open.set(this.#key, this);
+  }
+
+  /** The bridge keeps this function alive. If that referred to its connection, neither could ever be collected. */
+  static #notifier(key: symbol): () => void {
+    return () => {
+      const connection = Connection.#open.get(key);
+      if (connection) connection.#dispatch();
+    };
+  }
+
+  nextId(): number {
+    return ++this.#lastId;
+  }
+
+  call(request: Request): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const { id, target, operation, args, signal } = request;
+      signal?.throwIfAborted();
+      const reply = this.#bridge.call(id, target.id, operation, args);
+      if (reply) return resolve(reply[0] ? raise(reply[0]) : reply[1]);
+      const listener =
+        signal &&
+        addAbortListener(signal, () => {
+          this.#take(id);
+          this.#bridge.free(id);
+          reject(signal.reason as Error);
+        });
+      this.#expect(id, { target, operation, resolve, listener });
+    });
+  }
+
+  /** For the operations that do not wait. One that would wait is cancelled, and gives undefined. */
+  callNow({ id, target, operation, args }: Request): unknown {
+    const reply = this.#bridge.call(id, target.id, operation, args);
+    if (!reply) return this.#bridge.free(id);
+    if (reply[0]) throw toError(reply[0]);
+    return reply[1];
+  }
+
+  free(id: number): void {
+    this.#bridge.free(id);
+  }
+
+  checkLeases(): void {
+    for (const check of this.leaseChecks) check();
+  }
+
+  close(): Promise<void> {
+    if (this.#closed) return this.#closed;
+    const { promise, resolve } = Promise.withResolvers<unknown>();
+    this.#closed = promise.then(() => {
+      this.#keepAlive.close();
+      Connection.#open.delete(this.#key);
+      if (Connection.#open.size === 0) process.off('exit', Connection.#atExit);
+    });
+    const id = this.nextId();
+    this.#expect(id, { target: this, operation: 'close', resolve, listener: undefined });
+    this.#bridge.close(id);
+    this.checkLeases();
+    return this.#closed;
+  }
+
+  #expect(id: number, pending: Pending): void {
+    if (this.#pending.set(id, pending).size === 1) this.#keepAlive.ref();
+  }
+
+  #take(id: number): Pending | undefined {
+    const pending = this.#pending.get(id);
+    if (this.#pending.delete(id) && this.#pending.size === 0) this.#keepAlive.unref();
+    pending?.listener?.[Symbol.dispose]();
+    return pending;
+  }
+
+  /** Settles the calls that were answered, and returns how many messages have failed. */
+  #dispatch(): number {
+    const events = this.#bridge.events();
+    let failedMessages = 0;
+    for (let at = 0; at < events.length; at += 3) {
+      const id = events[at] as number;
+      const failure = events[at + 1] as Failure | null;
+      if (id === 0) warn(events[at + 2] as string);
+      const pending = this.#take(id);
+      pending?.resolve(failure ? raise(failure) : events[at + 2]);
+      if (failure && pending && isMessage(pending)) failedMessages++;
+    }
+    return failedMessages;
+  }
+
+  /** Closes the clients that are still open. The event loop has ended, so this blocks, and no promise settles any more. */
+  static readonly #atExit = (): void => {
+    const connections = [...Connection.#open.values()];
+    const giveUp = performance.now() + EXIT_TIMEOUT_MS;
+    const sleeper = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+    let unconfirmed = 0;
+    for (const connection of connections) void connection.close();
+    for (const connection of connections) {
+      while (connection.#pending.size > 0 && performance.now() < giveUp) {
+        Atomics.wait(sleeper, 0, 0, EXIT_POLL_MS);
+        unconfirmed += connection.#dispatch();
+      }
+      unconfirmed += [...connection.#pending.values()].filter(isMessage).length;
+    }
+    if (unconfirmed > 0) {
+      writeSync(2, `LockstepWarning: ${unconfirmed} messages were not confirmed at exit, and may be lost\n`);
+    }
+  };
+}
+
+function isMessage({ operation }: Pending): boolean {
+  return operation === 'producer.publish';
+}
