@@ -1,6 +1,6 @@
-"""Tests with several releases of Celery, two of the AWS CLI, and OpenTofu. `make e2e-sqs-tools` runs them.
+"""Tests with several releases of Celery, two of the AWS CLI, the AWS SDKs for Java and Go, and OpenTofu.
 
-SQS_TOOLS names the directory that prepare-tools has filled.
+`make e2e-sqs-tools` runs them. SQS_TOOLS names the directory that prepare-tools has filled.
 """
 
 import json
@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from cluster import until
 from deployment import Deployment
 
+import failover
 import sdk
 from programs import EXAMPLES, LIMIT, check_celery
 
@@ -69,6 +70,21 @@ def test_aws_cli(cluster: Deployment, sqs: Any, release: str, name: str) -> None
         assert [message["Body"] for message in aws("receive-message", **poll)["Messages"]] == ["second"]
     aws("delete-queue", queue_url=url)
     assert aws("list-queues")["QueueUrls"] == [dead]
+
+
+def test_sdk_for_java(cluster: Deployment, name: str, tmp_path: Path) -> None:
+    # This SDK ignores AWS_CA_BUNDLE.
+    store, password = tmp_path / "truststore", "changeit"
+    trust = ["keytool", "-importcert", "-noprompt", "-file", cluster.ca, "-keystore", store, "-storepass", password]
+    subprocess.run(trust, check=True)
+    java = ["java", f"-Djavax.net.ssl.trustStore={store}", f"-Djavax.net.ssl.trustStorePassword={password}"]
+    failover.check(
+        cluster, [*java, "--class-path", f"{TOOLS}/classes:{TOOLS}/jars/*", "JavaSdk"], name, tmp_path / "log"
+    )
+
+
+def test_sdk_for_go(cluster: Deployment, name: str, tmp_path: Path) -> None:
+    failover.check(cluster, [TOOLS / "go-sdk"], name, tmp_path / "log")
 
 
 def test_opentofu(cluster: Deployment, sqs: Any, name: str, tmp_path: Path) -> None:

@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -55,10 +56,10 @@ def sender(kind: str, cluster: Deployment, user: User) -> Callable[[int], bool]:
     return send
 
 
-def leader(cluster: Cluster, turn: int) -> int | None:
+def leader(cluster: Cluster, queue: str, turn: int) -> int | None:
     """Return the number, from 1, of the node that leads one of the queue's partitions."""
     with contextlib.suppress(subprocess.CalledProcessError):
-        partitions = json.loads(cluster.ctl("queue", "describe", "tasks", "--output", "json"))["partitions"]
+        partitions = json.loads(cluster.ctl("queue", "describe", queue, "--output", "json"))["partitions"]
         shard = partitions[turn % len(partitions)]["shard"]
         status = json.loads(cluster.ctl("status", "--output", "json"))
         node = next(one["leader"] for one in status["shards"] if one["shard"] == shard)
@@ -81,7 +82,7 @@ def drive(cluster: Cluster, send: Callable[[int], bool], done: Path, tasks: int,
             cluster.restart(down)
             down = None
         elif number % step == 0 and number // step < 2 * kills:
-            down = until("a partition is led", lambda number=number: leader(cluster, number // step // 2)) - 1
+            down = until("a partition is led", partial(leader, cluster, "tasks", number // step // 2)) - 1
             cluster.kill(down)
             print(f"killed node-{down + 1} after {number} tasks, of which {len(set(finished()))} are done", flush=True)
     count, since = 0, time.monotonic()
