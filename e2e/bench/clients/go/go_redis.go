@@ -8,12 +8,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// goRedis has a client for each node, which pipelines concurrent calls.
-// Calls take them in turn, as behind a Service.
+// goRedis has a client for each node. Calls take them in turn, as behind a Service.
 type goRedis struct {
-	clients   []*redis.Client
-	pipelines []redis.StringCmdable
-	calls     atomic.Uint64
+	clients      []*redis.Client
+	pipelines    []*redis.AutoPipeliner
+	begun, ended atomic.Int64
 }
 
 func connectGoRedis(_ context.Context, addresses []string) (library, error) {
@@ -30,15 +29,23 @@ func connectGoRedis(_ context.Context, addresses []string) (library, error) {
 	return g, nil
 }
 
+// next pipelines only concurrent calls: that doubles their rate, but halves that of a lone caller.
 func (g *goRedis) next() redis.StringCmdable {
-	return g.pipelines[g.calls.Add(1)%uint64(len(g.pipelines))]
+	earlier := g.begun.Add(1) - 1
+	node := earlier % int64(len(g.clients))
+	if earlier == g.ended.Load() {
+		return g.clients[node]
+	}
+	return g.pipelines[node]
 }
 
 func (g *goRedis) Get(ctx context.Context, key string) ([]byte, error) {
+	defer g.ended.Add(1)
 	return g.next().Get(ctx, key).Bytes()
 }
 
 func (g *goRedis) Put(ctx context.Context, key string, value []byte) error {
+	defer g.ended.Add(1)
 	return g.next().Set(ctx, key, value, 0).Err()
 }
 
