@@ -6,8 +6,8 @@ use std::fmt::Display;
 
 use lockstep_client::{
     AcquireError, CacheError, CloseError, ConnectError, DowngradeError, Loss, ProclaimError,
-    PublishError, Reason, ReleaseError, RenewError, RequestError, ServerError, SettleError,
-    UpgradeError,
+    PublishError, Reason, ReleaseError, RenewError, RequestError, SecurityError, ServerError,
+    SettleError, UpgradeError,
 };
 
 /// Why a call has no result.
@@ -155,10 +155,15 @@ macro_rules! conversions {
 
 conversions! {
     ConnectError {
-        wraps: ;
+        wraps: Security;
         refused: ;
-        invalid: NoEndpoints, Endpoint, Security;
+        invalid: NoEndpoints, Endpoint;
         unreachable: Unreachable;
+    }
+    SecurityError {
+        wraps: ;
+        refused: Handshake => Unauthenticated;
+        invalid: Unreadable, Lacks, Incomplete, Misfit;
     }
     CloseError {
         wraps: SessionLost, Request;
