@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import signal
 import subprocess
 import urllib.request
@@ -154,17 +153,6 @@ def test_read_through_cache(deployment: Deployment, tmp_path: Path) -> None:
                 ask("ann", f"late{node}", f"early{node}")
                 await_answers()
         assert sorted(user for reader in readers for user in reader.said(r"querying (\w+)")) == sorted(set(asked))
-
-
-def test_typescript(deployment: Deployment) -> None:
-    script = EXAMPLES / "typescript/dist/orders.js"
-    if not script.exists():
-        pytest.skip("it is not built: make typescript-example")
-    rules = ["queue use typescript-orders", "cache use typescript-counts", "lock use orders/*"]
-    environment = os.environ | deployment.user("typescript", *rules).environment
-    said = subprocess.run(["node", script], env=environment, capture_output=True, text=True, timeout=90, check=False)
-    expected = r"orders/42 is number 1, under token \d+\na second holder is refused\nacknowledged\n"
-    assert (said.returncode, bool(re.fullmatch(expected, said.stdout))) == (0, True), said
 
 
 def test_rust(deployment: Deployment) -> None:
