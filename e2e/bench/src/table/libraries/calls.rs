@@ -8,6 +8,7 @@
 use std::{net::SocketAddr, ops::Range, time::Duration};
 
 use anyhow::Context as _;
+use lockstep_harness::cluster::ClusterOptions;
 
 use super::{
     languages::{Comparison, Language, MANY},
@@ -30,7 +31,11 @@ pub(in crate::table) async fn measure(
         if comparison.wanted(options).next().is_none() {
             continue;
         }
-        for first in (0..options.rounds).step_by(rounds_per_start as usize) {
+        // The harness runs one cluster at a time, so a baseline gets runs of its own.
+        let turns = options.own_turns().into_iter();
+        for turn in turns.filter(|turn| turn.round % rounds_per_start == 0) {
+            samples.prefix = turn.prefix;
+            let rounds = turn.round..turn.round + rounds_per_start;
             let mut run = Run {
                 language,
                 comparison,
@@ -38,7 +43,7 @@ pub(in crate::table) async fn measure(
                 sides: Vec::new(),
                 systems: Vec::new(),
             };
-            let ran = Box::pin(run.measure(first..first + rounds_per_start, samples)).await;
+            let ran = Box::pin(run.measure(turn.cluster, rounds, samples)).await;
             ran.map_err(|error| run.explain(error))?;
         }
     }
@@ -56,15 +61,18 @@ struct Run<'a> {
 
 /// One library on one system.
 struct Side {
-    /// Tells the node programs apart.
-    prefix: &'static str,
     library: &'static str,
     program: Program,
 }
 
 impl Run<'_> {
-    async fn measure(&mut self, rounds: Range<u32>, samples: &mut Samples) -> anyhow::Result<()> {
-        Box::pin(self.start(samples)).await?;
+    async fn measure(
+        &mut self,
+        nodes: ClusterOptions,
+        rounds: Range<u32>,
+        samples: &mut Samples,
+    ) -> anyhow::Result<()> {
+        Box::pin(self.start(nodes, samples)).await?;
         let mut loads = Vec::new();
         for (name, _) in self.comparison.wanted(self.options) {
             let (call, callers) = name.split_once('_').context("a load has no callers")?;
@@ -83,7 +91,6 @@ impl Run<'_> {
                     let span = Span { warmup, measured };
                     let window = side.order(call, *callers, span).await?;
                     let name = format!("{}_{call}_{callers}_{}", self.language.name, side.library);
-                    samples.prefix = side.prefix;
                     window.record(&name, samples)?;
                 }
             }
@@ -94,25 +101,22 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn start(&mut self, samples: &mut Samples) -> anyhow::Result<()> {
+    async fn start(&mut self, nodes: ClusterOptions, samples: &mut Samples) -> anyhow::Result<()> {
         let Comparison { library, peer, .. } = *self.comparison;
         let has_peers = !self.options.no_peers;
-        let turns = self.options.own_turns().into_iter();
-        for turn in turns.filter(|turn| turn.round == 0) {
-            let (system, nodes) = System::lockstep(turn.cluster).await?;
-            self.systems.push(system);
-            let own: Vec<_> = nodes.iter().map(|node| node.client).collect();
-            self.add_side(turn.prefix, "lockstep", &own).await?;
-            if has_peers && peer.is_none() {
-                let port: Vec<_> = nodes.iter().map(|node| node.redis).collect();
-                self.add_side(turn.prefix, library, &port).await?;
-            }
+        let (system, nodes) = System::lockstep(nodes).await?;
+        self.systems.push(system);
+        let own: Vec<_> = nodes.iter().map(|node| node.client).collect();
+        self.add_side("lockstep", &own).await?;
+        if has_peers && peer.is_none() {
+            let port: Vec<_> = nodes.iter().map(|node| node.redis).collect();
+            self.add_side(library, &port).await?;
         }
         if let Some(peer) = peer.filter(|_| has_peers) {
             let started = Box::pin(System::peer(peer, samples)).await;
             if let Some((system, leader)) = tolerate(&format!("{peer:?}"), started) {
                 self.systems.push(system);
-                self.add_side("", library, &[leader]).await?;
+                self.add_side(library, &[leader]).await?;
             }
         }
         Ok(())
@@ -121,7 +125,6 @@ impl Run<'_> {
     /// Starts a library's program on the system that was started last.
     async fn add_side(
         &mut self,
-        prefix: &'static str,
         library: &'static str,
         addresses: &[SocketAddr],
     ) -> anyhow::Result<()> {
@@ -132,11 +135,7 @@ impl Run<'_> {
         command.args([library, &addresses.join(","), &keys]);
         let mut program = Program::start(command, &system.processes)?;
         program.ready().await.context(library)?;
-        self.sides.push(Side {
-            prefix,
-            library,
-            program,
-        });
+        self.sides.push(Side { library, program });
         Ok(())
     }
 
