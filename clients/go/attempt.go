@@ -78,7 +78,7 @@ func (g *gateway) callLink(ctx context.Context, link transport.Link, c call, req
 // linkError makes an *Error of a transport's refusal.
 func linkError(err error) error {
 	if refusal, ok := errors.AsType[*transport.Refusal](err); ok {
-		return (*itemFailure)(refusal).err()
+		return errorOf(refusal)
 	}
 	return err
 }

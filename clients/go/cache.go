@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 const (
@@ -38,18 +40,18 @@ func (c *Client) Cache(namespace string) *Cache {
 	return &Cache{client: c, namespace: namespace}
 }
 
-// entry returns nil if the key has no value. An empty value is decoded as a slice that is not nil.
-func (r operationResult) entry() *Entry {
+// entryOf returns nil if the key has no value. An empty value is decoded as a slice that is not nil.
+func entryOf(r operationResult) *Entry {
 	if r.Get.Value == nil {
 		return nil
 	}
-	return &Entry{Value: r.Get.Value, Version: r.Get.Version}
+	return &Entry{Value: r.Get.Value, Version: Version(r.Get.Version)}
 }
 
 // Get reads a key. It returns nil if the key has no value.
 func (c *Cache) Get(ctx context.Context, key string) (*Entry, error) {
 	result, err := c.executeOne(ctx, getOperation(key))
-	return result.entry(), err
+	return entryOf(result), err
 }
 
 // Put writes a key, and returns its new version. Without a Lifetime, an existing value keeps its TTL. If a Condition does
@@ -63,7 +65,7 @@ func (c *Cache) Put(ctx context.Context, key string, value []byte, options ...Pu
 	if err == nil && !result.Put.Written {
 		return Version{}, ErrConditionFailed
 	}
-	return result.Put.Version, err
+	return Version(result.Put.Version), err
 }
 
 // Delete deletes a key. It reports false if there was no value, or if the condition did not hold.
@@ -78,7 +80,7 @@ func (c *Cache) Delete(ctx context.Context, key string, condition ...Condition) 
 
 // Increment adds to a value in decimal digits, and returns the sum. A key without a value counts as 0.
 func (c *Cache) Increment(ctx context.Context, key string, by int64, lifetime ...Lifetime) (int64, error) {
-	increment := &mutation{By: signed(by)}
+	increment := &mutation{By: transport.Signed(by)}
 	if err := applyAll(increment, lifetime); err != nil {
 		return 0, err
 	}
@@ -110,7 +112,7 @@ func (c *Cache) GetMany(ctx context.Context, keys ...string) (map[string]Entry, 
 			return nil, err
 		}
 		for at, result := range results {
-			if entry := result.entry(); entry != nil {
+			if entry := entryOf(result); entry != nil {
 				entries[string(operations[at].Key)] = *entry
 			}
 		}

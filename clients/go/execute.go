@@ -2,8 +2,11 @@ package lockstep
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 const (
@@ -13,53 +16,12 @@ const (
 	shortestWritePatience = 500 * time.Millisecond
 )
 
-// operation is one of the cache's, in one of the fields after Identity.
-type operation struct {
-	Key       []byte    `json:"key"`
-	Identity  identity  `json:"identity,omitzero"`
-	Get       *struct{} `json:"get,omitzero"`
-	Put       *mutation `json:"put,omitzero"`
-	Delete    *mutation `json:"delete,omitzero"`
-	Increment *mutation `json:"increment,omitzero"`
-	Touch     *mutation `json:"touch,omitzero"`
-}
-
-// mutation has the fields of all operations that write.
-type mutation struct {
-	Value       []byte         `json:"value,omitempty"`
-	By          signed         `json:"by,string,omitzero"`
-	Lifetime    map[string]any `json:"lifetime,omitzero"`
-	Condition   map[string]any `json:"condition,omitzero"`
-	MarkLoading bool           `json:"markLoading,omitzero"`
-}
-
-// identity has a write take effect once, however often it is sent.
-type identity struct {
-	Client uint64 `json:"clientId,string"`
-	Serial uint64 `json:"serial,string"`
-	// IsRepeat says that an earlier attempt may have been carried out.
-	IsRepeat bool          `json:"isRepeat,omitzero"`
-	Patience time.Duration `json:"patienceMs"`
-}
-
-// operationResult has the field of its operation, or Failure.
-type operationResult struct {
-	Get struct {
-		Value   []byte
-		Version Version
-	}
-	Put, Delete, Touch writeResult
-	Increment          struct {
-		Value   int64 `json:"value,string"`
-		Version Version
-	}
-	Failure *itemFailure
-}
-
-type writeResult struct {
-	Written, Deleted, Touched bool
-	Version                   Version
-}
+// A transport knows these too.
+type (
+	operation       = transport.Operation
+	mutation        = transport.Mutation
+	operationResult = transport.Result
+)
 
 type executeRequest struct {
 	Namespace  string      `json:"namespace"`
@@ -98,10 +60,18 @@ func (c *Cache) execute(ctx context.Context, operations []operation) ([]operatio
 	for at := range x.pending {
 		x.places = append(x.places, at)
 		if !x.onlyReads {
-			x.pending[at].Identity = identity{Client: c.client.id, Serial: c.client.writes.Add(1)}
+			x.pending[at].Identity = transport.Identity{Client: c.client.id, Serial: c.client.writes.Add(1)}
 		}
 	}
-	limited, cancel := context.WithTimeout(ctx, min(g.config.RequestTimeout, longestWrite))
+	end := time.Now().Add(min(g.config.RequestTimeout, longestWrite))
+	if len(operations) == 1 && g.links != nil {
+		if isDone, err := x.tryMerged(ctx, end); err != nil {
+			return nil, x.explain(ctx, err)
+		} else if isDone {
+			return x.results, nil
+		}
+	}
+	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	for failures := 1; ; failures++ {
 		again, err := x.round(limited)
@@ -112,11 +82,53 @@ func (c *Cache) execute(ctx context.Context, operations []operation) ([]operatio
 		} else if err == nil {
 			err = givenUp(again)
 		}
-		if x.hasEffect {
-			err = inDoubt(err)
-		}
-		return nil, orCancelled(ctx, err)
+		return nil, x.explain(ctx, err)
 	}
+}
+
+// explain returns what the caller hears of a final error.
+func (x *execution) explain(ctx context.Context, err error) error {
+	if x.hasEffect {
+		err = inDoubt(err)
+	}
+	return orCancelled(ctx, err)
+}
+
+func (x *execution) patience() time.Duration {
+	if x.onlyReads {
+		return x.cache.client.gateway.patience()
+	}
+	return max(x.cache.client.gateway.patience(), shortestWritePatience)
+}
+
+// tryMerged makes the first attempt at a single operation, in one message with those of other callers. Unless the operation
+// gets a result of its own, it goes on in requests of its own: so no caller hears of another's mistake.
+func (x *execution) tryMerged(ctx context.Context, end time.Time) (isDone bool, err error) {
+	g := x.cache.client.gateway
+	token, err := g.config.token()
+	if err != nil || ctx.Err() != nil {
+		return false, nil
+	}
+	overdue := time.NewTimer(min(x.patience(), time.Until(end)))
+	defer overdue.Stop()
+	call := &transport.CacheCall{Namespace: x.cache.namespace, Token: token, Operation: x.pending[0], Deadline: end, Overdue: overdue.C}
+	if deadline, ok := ctx.Deadline(); ok && deadline.Before(end) {
+		call.Deadline = deadline
+	}
+	from := g.node()
+	result, err := g.links[from.index].Execute(ctx, call)
+	if err == nil {
+		g.succeeded()
+		again, err := x.take(from, []operationResult{result}, false)
+		return again == nil, err
+	}
+	x.hasEffect = !x.onlyReads && call.IsSent && mayHaveActed(linkError(err))
+	x.pending[0].Identity.IsRepeat = x.hasEffect
+	if errors.Is(err, transport.ErrOverdue) {
+		g.suspect(from.index, x.patience())
+		g.leave(from)
+	}
+	return false, nil
 }
 
 // round sends the pending operations. again says why some of them have to be sent again; err is final.
@@ -124,10 +136,10 @@ func (x *execution) round(ctx context.Context) (again, err error) {
 	g := x.cache.client.gateway
 	var answer struct{ Results []operationResult }
 	var isRepeat bool
-	c := call{method: cacheService + "Execute", answer: &answer, onlyReads: x.onlyReads}
+	c := call{method: cacheService + "Execute", answer: &answer, onlyReads: x.onlyReads, patience: x.patience()}
 	c.request = func() any { return x.request(ctx, isRepeat) }
 	if !x.onlyReads {
-		c.isRepeat, c.expires, c.patience = &isRepeat, true, max(g.patience(), shortestWritePatience)
+		c.isRepeat, c.expires = &isRepeat, true
 	}
 	from := g.node()
 	if err = g.repeat(ctx, c); err == nil {
@@ -136,10 +148,15 @@ func (x *execution) round(ctx context.Context) (again, err error) {
 	if err != nil {
 		return nil, err
 	}
+	return x.take(from, answer.Results, isRepeat)
+}
+
+// take sorts out the results of the pending operations, and returns as round does.
+func (x *execution) take(from *node, results []operationResult, isRepeat bool) (again, err error) {
 	sent, places := x.pending, x.places
 	x.pending, x.places = nil, nil
-	for at, result := range answer.Results {
-		failure := result.Failure.err()
+	for at, result := range results {
+		failure := errorOf(result.Failure)
 		mayBeDone := !x.onlyReads && (failure == nil || isRepeat || mayHaveActed(failure) || reasonOf(failure) == "OUTCOME_FORGOTTEN")
 		x.hasEffect = x.hasEffect || mayBeDone
 		switch {
@@ -152,7 +169,7 @@ func (x *execution) round(ctx context.Context) (again, err error) {
 			err = failure
 		}
 	}
-	g.avoid(from, again)
+	x.cache.client.gateway.avoid(from, again)
 	return again, err
 }
 

@@ -35,7 +35,7 @@ func follow[T any](ctx context.Context, c *Client, method string, request func()
 				break
 			}
 			failures = 1
-			g.outage.succeeded()
+			g.succeeded()
 			if err := hear(&answer); err != nil {
 				end()
 				return err
@@ -75,8 +75,6 @@ func (g *gateway) openStream(ctx context.Context, from *node, method string, mes
 		return nil, end, err
 	}
 	defer time.AfterFunc(g.patience(), func() { g.suspect(from.index, g.patience()); end() }).Stop()
-	if next, err = g.links[from.index].Stream(ctx, request); err == nil {
-		g.wasAccepted.Store(true)
-	}
+	next, err = g.links[from.index].Stream(ctx, request)
 	return next, end, err
 }

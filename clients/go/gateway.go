@@ -193,8 +193,7 @@ func (g *gateway) repeat(ctx context.Context, c call) error {
 		isWaiting, err := exchange.run(ctx)
 		isInDoubt = isInDoubt || exchange.isInDoubt
 		if isWaiting || err == nil {
-			g.wasAccepted.Store(true)
-			g.outage.succeeded()
+			g.succeeded()
 		}
 		if !isWaiting && isInDoubt && c.leavesDoubt(err) {
 			return inDoubt(err)
@@ -202,6 +201,11 @@ func (g *gateway) repeat(ctx context.Context, c call) error {
 			return err
 		}
 	}
+}
+
+func (g *gateway) succeeded() {
+	g.wasAccepted.Store(true)
+	g.outage.succeeded()
 }
 
 // isRetried reports whether a refusal may pass. A token file that has worked may be about to be renewed; one that never

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 // The names of gRPC's status codes, by number.
@@ -14,16 +16,10 @@ var codeNames = [...]string{
 }
 
 // itemFailure says why one item of a batch was not done, in an answer that is no refusal as a whole.
-type itemFailure struct {
-	Code       uint
-	Reason     string
-	Message    string
-	Metadata   map[string]string
-	RetryAfter time.Duration `json:"retryAfterMs"`
-}
+type itemFailure = transport.Refusal
 
-// err returns nil for an item that has no failure.
-func (f *itemFailure) err() error {
+// errorOf returns nil for an item that has no failure.
+func errorOf(f *itemFailure) error {
 	if f == nil {
 		return nil
 	}

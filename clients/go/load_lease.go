@@ -37,7 +37,7 @@ func (l *loadLease) mark(ctx context.Context) error {
 	} else if !result.Delete.Deleted {
 		return ErrConditionFailed
 	}
-	l.unchanged, l.marked = IfVersion(result.Delete.Version), asked
+	l.unchanged, l.marked = IfVersion(Version(result.Delete.Version)), asked
 	return nil
 }
 

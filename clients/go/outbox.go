@@ -123,7 +123,7 @@ func (o *outbox) answered(count int, results []publishResult, err error, isInDou
 			results[at].Duplicate.Duplicate = true
 			o.conclude(m, *results[at].Duplicate, nil)
 		default:
-			o.refused(m, cmp.Or(results[at].Failure.err(), errUnknownResult))
+			o.refused(m, cmp.Or(errorOf(results[at].Failure), errUnknownResult))
 		}
 		if !m.isConcluded {
 			again = cmp.Or(again, m.last)

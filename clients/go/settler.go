@@ -126,7 +126,7 @@ func (s *settler) send(batch []*settling) {
 	for at, one := range batch {
 		one.sent, one.err, one.isInDoubt = sent, err, isRepeat || errors.Is(err, ErrUnknownOutcome) || s.ctx.Err() != nil
 		if err == nil && answer.Results[at].Failure != nil {
-			one.err = answer.Results[at].Failure.err()
+			one.err = errorOf(answer.Results[at].Failure)
 			one.isInDoubt = one.isInDoubt || mayHaveActed(one.err)
 			s.gateway.avoid(from, one.err)
 		}

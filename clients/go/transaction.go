@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 // Transaction checks conditions, and then carries out its operations in order, all at one moment or none. Its keys must be
@@ -63,7 +65,7 @@ func (t *Transaction) Delete(key string) *Transaction {
 
 // Increment adds to a value in decimal digits.
 func (t *Transaction) Increment(key string, by int64, lifetime ...Lifetime) *Transaction {
-	increment := &mutation{By: signed(by)}
+	increment := &mutation{By: transport.Signed(by)}
 	return t.add(operation{Key: []byte(key), Increment: increment}, applyAll(increment, lifetime))
 }
 
@@ -107,7 +109,7 @@ func (t *Transaction) Commit(ctx context.Context) ([]Result, error) {
 	results := make([]Result, len(answer.Results))
 	for at, r := range answer.Results {
 		changed := r.Put.Written || r.Delete.Deleted || r.Touch.Touched || t.operations[at].Increment != nil
-		results[at] = Result{Entry: r.entry(), Sum: r.Increment.Value, Changed: changed}
+		results[at] = Result{Entry: entryOf(r), Sum: r.Increment.Value, Changed: changed}
 	}
 	return results, nil
 }

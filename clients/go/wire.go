@@ -39,9 +39,6 @@ var wireFormat = json.JoinOptions(
 	})),
 )
 
-// signed is a number that may be negative, unlike the API's spans and counts.
-type signed int64
-
 func writeUnsigned[T ~int | ~int64](out *jsontext.Encoder, given T, wire int64) error {
 	if given < 0 {
 		return invalid("%s must not be negative, and is %v", out.StackPointer().LastToken(), given)

@@ -1,6 +1,10 @@
 package lockstep
 
-import "time"
+import (
+	"time"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
+)
 
 // PutOption is a Lifetime or a Condition. A write takes at most one of each.
 type PutOption interface {
@@ -46,7 +50,7 @@ func IfPresent() Condition {
 
 // IfVersion holds if the key was not written since it had this version.
 func IfVersion(version Version) Condition {
-	return Condition{map[string]any{"version": version}}
+	return Condition{map[string]any{"version": transport.Version(version)}}
 }
 
 // IfValue holds if the key has this value.

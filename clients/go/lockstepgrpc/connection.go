@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
-	"github.com/lockstep-dev/lockstep/clients/go/lockstepgrpc/internal/gen/cachepb"
 	"github.com/lockstep-dev/lockstep/clients/go/lockstepgrpc/internal/gen/lockpb"
 )
 
@@ -61,7 +60,7 @@ func (c *connection) closeWhenUnused() {
 	_ = c.grpc.Close()
 }
 
-// call sends the most frequent requests through pipes, where they cost half as much as calls of their own.
+// call sends the most frequent operations on locks through pipes, where they cost half as much as calls of their own.
 func (c *connection) call(ctx context.Context, request *transport.Request) ([]byte, error) {
 	method, message, err := parse(request)
 	if err != nil {
@@ -69,11 +68,6 @@ func (c *connection) call(ctx context.Context, request *transport.Request) ([]by
 	}
 	if len(request.Body) <= maxPipedBytes {
 		switch message := message.(type) {
-		case *cachepb.ExecuteRequest:
-			// The answer to several could be too large for a pipe.
-			if len(message.Operations) == 1 {
-				return format(c.cachePipe().execute(ctx, message, request))
-			}
 		case *lockpb.AcquireRequest:
 			if pipe := c.sessionPipe(message); pipe != nil {
 				return format(pipe.acquire(ctx, message, request))
@@ -119,9 +113,9 @@ func (c *connection) begin(ctx context.Context, kind *grpc.StreamDesc, request *
 }
 
 // openPipe opens a stream that outlasts the request for which it is opened.
-func (c *connection) openPipe(ctx context.Context, method string) (grpc.ClientStream, error) {
+func (c *connection) openPipe(ctx context.Context, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	ctx = withHeaders(ctx, &transport.Request{Token: c.token})
-	return c.grpc.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
+	return c.grpc.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method, options...)
 }
 
 // withHeaders replaces the metadata of ctx, which the caller may have meant for another server.

@@ -34,6 +34,16 @@ func (l *link) Call(ctx context.Context, request *transport.Request) ([]byte, er
 	return body, l.explain(c, err)
 }
 
+func (l *link) Execute(ctx context.Context, call *transport.CacheCall) (transport.Result, error) {
+	c, err := l.use(call.Token)
+	if err != nil {
+		return transport.Result{}, err
+	}
+	defer c.users.Done()
+	result, err := c.cachePipe().execute(ctx, call)
+	return resultOf(result), l.explain(c, err)
+}
+
 func (l *link) Stream(ctx context.Context, request *transport.Request) (func() ([]byte, error), error) {
 	c, err := l.use(request.Token)
 	if err != nil {

@@ -3,46 +3,31 @@ package lockstepgrpc
 import (
 	"context"
 	"fmt"
-	"sync"
-	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
-// pipe is a stream that carries the requests of many callers. Requests that are there at once share a packet, but each has a
-// message and an answer of its own. A caller that gives up disturbs no other.
-type pipe[Answer any] struct {
+// pipe is a stream that carries the requests of many callers. Sending can block, so a goroutine does it for them: a caller
+// can give up at any time, and disturbs no other.
+type pipe struct {
 	// ended has the reason as its cause.
 	ended context.Context
 	end   context.CancelCauseFunc
-	// outbox is read once the stream is open. Sending can block, so callers do not send themselves.
-	outbox chan *exchange[Answer]
-
-	mu sync.Mutex
-	// pending has the requests that were sent and not answered, by their ids. The node bounds them.
-	pending map[uint64]*exchange[Answer]
 }
 
-// exchange is a request, and the place for its answer.
-type exchange[Answer any] struct {
-	id      uint64
-	request proto.Message
-	// answered gets one value.
-	answered chan Answer
-}
-
-// start opens the stream, and then calls receive for one answer after another, until that fails.
-func (p *pipe[Answer]) start(open func(context.Context) (grpc.ClientStream, error), receive func(grpc.ClientStream) error) {
+// start opens the stream. Then it runs sendAll, and calls receive for one answer after another until that fails.
+func (p *pipe) start(open func(context.Context) (grpc.ClientStream, error), sendAll func(grpc.ClientStream), receive func(grpc.ClientStream) error) {
 	p.ended, p.end = context.WithCancelCause(context.Background())
-	p.outbox, p.pending = make(chan *exchange[Answer]), map[uint64]*exchange[Answer]{}
 	go func() {
 		stream, err := open(p.ended)
 		if err != nil {
 			p.end(err)
 			return
 		}
-		go p.sendAll(stream)
+		go sendAll(stream)
 		for err == nil {
 			err = receive(stream)
 		}
@@ -51,56 +36,44 @@ func (p *pipe[Answer]) start(open func(context.Context) (grpc.ClientStream, erro
 	}()
 }
 
-func (p *pipe[Answer]) isOver() bool {
+func (p *pipe) isOver() bool {
 	return p.ended.Err() != nil
 }
 
-func (p *pipe[Answer]) sendAll(stream grpc.ClientStream) {
-	for {
-		select {
-		case x := <-p.outbox:
-			p.mu.Lock()
-			_, isRepeat := p.pending[x.id]
-			p.pending[x.id] = x
-			p.mu.Unlock()
-			// A repeat takes over the answer that is still due: the node would keep both copies for as long as a wait lasts.
-			if !isRepeat {
-				// If the stream has ended, receiving says why.
-				_ = stream.SendMsg(x.request)
-			}
-		case <-p.ended.Done():
-			return
-		}
+// submit puts a call into the pipe's outbox. overdue may be nil.
+func submit[Call any](ctx context.Context, p *pipe, overdue <-chan time.Time, outbox chan<- Call, call Call) error {
+	// The usual case costs far less than a choice among four.
+	select {
+	case outbox <- call:
+		return nil
+	default:
+	}
+	select {
+	case outbox <- call:
+		return nil
+	case <-overdue:
+		return transport.ErrOverdue
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-p.ended.Done():
+		return context.Cause(p.ended)
 	}
 }
 
-// ask sends a request, and waits for the answer with its id.
-func (p *pipe[Answer]) ask(ctx context.Context, id uint64, request proto.Message, isSent *atomic.Bool) (answer Answer, err error) {
-	x := &exchange[Answer]{id: id, request: request, answered: make(chan Answer, 1)}
-	for outbox := p.outbox; ; outbox = nil {
-		select {
-		case outbox <- x:
-			isSent.Store(true)
-		case answer = <-x.answered:
-			return answer, nil
-		case <-ctx.Done():
-			return answer, ctx.Err()
-		case <-p.ended.Done():
-			// A stopping node answers what it has begun.
-			if len(x.answered) > 0 {
-				return <-x.answered, nil
-			}
-			return answer, context.Cause(p.ended)
+// await waits for the answer to a call that was submitted.
+func await[Answer any](ctx context.Context, p *pipe, overdue <-chan time.Time, answered <-chan Answer) (answer Answer, err error) {
+	select {
+	case answer = <-answered:
+		return answer, nil
+	case <-overdue:
+		return answer, transport.ErrOverdue
+	case <-ctx.Done():
+		return answer, ctx.Err()
+	case <-p.ended.Done():
+		// A stopping node answers what it has begun.
+		if len(answered) > 0 {
+			return <-answered, nil
 		}
-	}
-}
-
-// deliver passes an answer to whoever has asked for it last.
-func (p *pipe[Answer]) deliver(id uint64, answer Answer) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if x := p.pending[id]; x != nil {
-		delete(p.pending, id)
-		x.answered <- answer
+		return answer, context.Cause(p.ended)
 	}
 }

@@ -3,6 +3,7 @@ package lockstepgrpc
 import (
 	"context"
 	"maps"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -17,7 +18,20 @@ const maxSessionPipes = 256
 
 // sessionPipe is the stream Session. The node ends it with the session.
 type sessionPipe struct {
-	pipe[*lockpb.OperationResult]
+	pipe
+	// outbox is read once the stream is open.
+	outbox chan *sessionCall
+
+	mu sync.Mutex
+	// pending has the operations that were sent and not answered, by their serials. The node bounds them.
+	pending map[uint64]*sessionCall
+}
+
+// sessionCall is an operation, and the place for its result.
+type sessionCall struct {
+	operation *lockpb.Operation
+	// answered gets one value.
+	answered chan *lockpb.OperationResult
 }
 
 // numbered is a request that a session has given a serial.
@@ -40,7 +54,7 @@ func (c *connection) sessionPipe(request numbered) *sessionPipe {
 	if len(c.sessions) >= maxSessionPipes {
 		return nil
 	}
-	p := &sessionPipe{}
+	p := &sessionPipe{outbox: make(chan *sessionCall), pending: map[uint64]*sessionCall{}}
 	attach := &lockpb.AttachStream{SessionId: request.GetSessionId(), SessionSecret: request.GetSessionSecret()}
 	p.start(func(ctx context.Context) (grpc.ClientStream, error) {
 		stream, err := c.openPipe(ctx, "/lockstep.lock.v1.LockService/Session")
@@ -50,9 +64,28 @@ func (c *connection) sessionPipe(request numbered) *sessionPipe {
 		// If the node has ended the stream, receiving says why.
 		_ = stream.SendMsg(&lockpb.SessionRequest{Request: &lockpb.SessionRequest_Attach{Attach: attach}})
 		return stream, p.receive(stream)
-	}, p.receive)
+	}, p.sendAll, p.receive)
 	c.sessions[attach.SessionId] = p
 	return p
+}
+
+func (p *sessionPipe) sendAll(stream grpc.ClientStream) {
+	for {
+		select {
+		case call := <-p.outbox:
+			p.mu.Lock()
+			_, isRepeat := p.pending[call.operation.Serial]
+			p.pending[call.operation.Serial] = call
+			p.mu.Unlock()
+			// A repeat takes over the answer that is still due: the node would keep both copies for as long as a wait lasts.
+			if !isRepeat {
+				// If the stream has ended, receiving says why.
+				_ = stream.SendMsg(&lockpb.SessionRequest{Request: &lockpb.SessionRequest_Operation{Operation: call.operation}})
+			}
+		case <-p.ended.Done():
+			return
+		}
+	}
 }
 
 func (p *sessionPipe) receive(stream grpc.ClientStream) error {
@@ -60,7 +93,12 @@ func (p *sessionPipe) receive(stream grpc.ClientStream) error {
 	if err := stream.RecvMsg(answer); err != nil {
 		return err
 	} else if result := answer.GetResult(); result != nil {
-		p.deliver(result.Serial, result)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if call := p.pending[result.Serial]; call != nil {
+			delete(p.pending, result.Serial)
+			call.answered <- result
+		}
 	} else if ended := answer.GetEnded(); ended != nil {
 		// This holds for all its operations.
 		refusal := &transport.Refusal{Code: uint(codes.FailedPrecondition), Reason: ended.Reason, Message: ended.Message}
@@ -83,8 +121,12 @@ func (p *sessionPipe) release(ctx context.Context, release *lockpb.ReleaseReques
 func (p *sessionPipe) operate(ctx context.Context, operation *lockpb.Operation, numbers numbered, request *transport.Request) (*lockpb.OperationResult, error) {
 	operation.Serial, operation.AckedBelow, operation.Acked = numbers.GetSerial(), numbers.GetAckedBelow(), numbers.GetAcked()
 	operation.Traceparent = request.Traceparent
-	message := &lockpb.SessionRequest{Request: &lockpb.SessionRequest_Operation{Operation: operation}}
-	result, err := p.ask(ctx, operation.Serial, message, request.IsSent)
+	call := &sessionCall{operation, make(chan *lockpb.OperationResult, 1)}
+	if err := submit(ctx, &p.pipe, nil, p.outbox, call); err != nil {
+		return nil, err
+	}
+	request.IsSent.Store(true)
+	result, err := await(ctx, &p.pipe, nil, call.answered)
 	if failure := result.GetError(); failure != nil {
 		return nil, refusalFrom(failure)
 	}

@@ -7,10 +7,14 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net/url"
 	"sync/atomic"
 	"time"
 )
+
+// ErrOverdue says that the node has not answered in time.
+var ErrOverdue = errors.New("no answer")
 
 // Transport is a protocol.
 type Transport interface {
@@ -24,6 +28,9 @@ type Transport interface {
 type Link interface {
 	// Call returns the body of the answer.
 	Call(ctx context.Context, request *Request) ([]byte, error)
+	// Execute saves the cache's most frequent calls the cost of JSON and of a request of their own. An error, even a
+	// refusal, may be due to another caller's operation.
+	Execute(ctx context.Context, call *CacheCall) (Result, error)
 	// Stream returns when the node has accepted a request that has many answers. next waits for one of them.
 	Stream(ctx context.Context, request *Request) (next func() ([]byte, error), err error)
 	// Retire has later requests use a new connection, unless the present one is younger than age. The old one is closed
@@ -57,14 +64,14 @@ func (r *Request) Headers() map[string]string {
 	return headers
 }
 
-// Refusal is a node's answer that it has not done something.
+// Refusal is a node's answer that it has not carried out a request, or one of its items.
 type Refusal struct {
 	// Code is a gRPC status code.
 	Code       uint
 	Reason     string
 	Message    string
 	Metadata   map[string]string
-	RetryAfter time.Duration
+	RetryAfter time.Duration `json:"retryAfterMs"`
 }
 
 func (r *Refusal) Error() string {
