@@ -5,6 +5,7 @@ import static dev.lockstep.testing.Waiting.until;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import dev.lockstep.testing.Cluster;
 import dev.lockstep.testing.SharedCluster;
 import io.opentelemetry.api.OpenTelemetry;
 import io.opentelemetry.api.trace.Span;
@@ -88,7 +89,13 @@ class WorkerTest {
     }
 
     @Test
-    void oneTraceLeadsFromTheCallerToTheHandler(LockstepClient client) throws Exception {
+    void oneTraceLeadsFromTheCallerToTheHandler(Cluster cluster) throws Exception {
+        try (LockstepClient client = LockstepClient.connect(cluster.endpoints())) {
+            followATrace(client);
+        }
+    }
+
+    private static void followATrace(LockstepClient client) throws Exception {
         InMemorySpanExporter spans = InMemorySpanExporter.create();
         // After connecting, which must have left the global instance unset.
         OpenTelemetry telemetry = OpenTelemetrySdk.builder().setTracerProvider(

@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.lockstep.ClientOptions;
 import dev.lockstep.LockstepClient;
+import dev.lockstep.Tracing;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -57,8 +58,9 @@ public final class Cluster implements AutoCloseable {
 
     /** A client that waits through several elections on a busy machine. */
     public LockstepClient connect() {
-        return LockstepClient.connect(
-                new ClientOptions().endpoints(endpoints()).requestTimeout(Duration.ofSeconds(20)));
+        // Another test sets up tracing for the whole JVM, and its header would change the sizes of messages.
+        return LockstepClient.connect(new ClientOptions().endpoints(endpoints()).tracing(Tracing.NONE)
+                .requestTimeout(Duration.ofSeconds(20)));
     }
 
     /** One of the launcher's commands, such as {@code kill 0}. */
