@@ -18,6 +18,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod value;
+pub mod wire;
 
 pub use self::{
     bridge::Bridge,
