@@ -29,7 +29,7 @@ test('a wrong argument is refused by name, and nothing is done', async () => {
     [() => cache.put('k', wrong({ a: 1 })), /^value must be text or bytes/],
     [() => cache.put('k', 'v', { ttl: wrong(new Date()) }), /^ttl must be/],
     [() => cache.putMany(wrong({ k: 'v' })), /^give pairs/],
-    [() => producer.publish(wrong(Symbol())), /^data cannot be a Symbol/],
+    [() => producer.publish(wrong(Symbol())), /^data cannot be a symbol/],
     [() => producer.publish('a', { headers: wrong(new Map([['a', 'b']])) }), /^headers must be/],
     [() => producer.publish('a', { headers: wrong(cycle) }), /contains itself/],
     [() => queue.work(() => undefined, { concurrency: 0 }), /^concurrency must be/],
@@ -37,7 +37,11 @@ test('a wrong argument is refused by name, and nothing is done', async () => {
     [() => connect({ endpoints: [] }), /endpoint/],
   ];
   for (const [call, message] of cases) await assert.rejects(call(), { name: 'InvalidArgumentError', message });
-  const headers = { get a(): string { throw new RangeError(); } };
+  const headers = {
+    get a(): string {
+      throw new RangeError();
+    },
+  };
   await assert.rejects(producer.publish('a', { headers }), RangeError);
   const done = [(await client.getLock('a')).holderCount, await cache.get('k'), (await queue.depth()).ready];
   assert.deepEqual(done, [0, null, 0]);

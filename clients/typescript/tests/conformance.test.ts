@@ -29,7 +29,10 @@ function onOneCluster(name: string, concurrency: number, chosen: typeof cases): 
     after(() => cluster[Symbol.asyncDispose]());
     for (const [number, { title, steps }] of chosen.entries()) {
       test(title, async () => {
-        await using client = await connect({ endpoints: cluster.description.endpoints, requestTimeout: REQUEST_TIMEOUT_MS });
+        await using client = await connect({
+          endpoints: cluster.description.endpoints,
+          requestTimeout: REQUEST_TIMEOUT_MS,
+        });
         await using run = new Run(cluster, new Scope(client, `case-${number}`));
         await run.steps(steps);
         assert.deepEqual([...run.tasks.keys()], []);

@@ -39,7 +39,11 @@ test('the signal has aborted when a release or a close returns its promise', asy
     states.push(signals.map(({ aborted }) => aborted));
     await ended;
   }
-  assert.deepEqual(states, [[true, false, false], [true, true, false], [true, true, true]]);
+  assert.deepEqual(states, [
+    [true, false, false],
+    [true, true, false],
+    [true, true, true],
+  ]);
   assert.deepEqual([unwatched.isHeld, unwatched.signal.aborted], [false, true]);
   await locks[0].release();
   await assert.rejects(unwatched.release(), ClosedError);
@@ -65,7 +69,10 @@ test('an error is typed, and its stack leads to the caller', async () => {
     await client.lock('taken', { timeout: 0 });
   }
   await using all = await client.lockAll(['taken', 'also']);
-  assert.deepEqual(all.map(({ name }) => name), ['taken', 'also']);
+  assert.deepEqual(
+    all.map(({ name }) => name),
+    ['taken', 'also'],
+  );
   await assert.rejects(impatientCaller, (error: LockTimeoutError) => {
     assert.deepEqual([error.constructor, error.reason], [LockTimeoutError, 'LOCK_UNAVAILABLE']);
     return error.stack?.includes('impatientCaller');
@@ -74,7 +81,10 @@ test('an error is typed, and its stack leads to the caller', async () => {
 
 test('withLock gives the result or the error of its callback, and releases', async () => {
   assert.equal(await client.withLock('result', ({ name }) => name), 'result');
-  await assert.rejects(client.withLock('result', () => Promise.reject(new RangeError())), RangeError);
+  await assert.rejects(
+    client.withLock('result', () => Promise.reject(new RangeError())),
+    RangeError,
+  );
   assert.deepEqual(await holdersAndWaiters(client, 'result'), [0, 0]);
 });
 
@@ -89,7 +99,9 @@ test('a deadlock is found through any depth, and after earlier nested locks', as
       });
     });
   const results = await Promise.allSettled([nest('deep/a', 'deep/b'), nest('deep/b', 'deep/a')]);
-  const errors = results.flatMap((result) => (result.status === 'rejected' ? [(result.reason as Error).constructor] : []));
+  const errors = results.flatMap((result) =>
+    result.status === 'rejected' ? [(result.reason as Error).constructor] : [],
+  );
   assert.deepEqual(errors, [DeadlockError]);
 });
 
@@ -140,5 +152,8 @@ test('a job tries a failed period again, and completes it before it stops', asyn
   await job.run(handler, { signal: stop.signal });
   assert.deepEqual(starts, [starts[0], starts[0]]);
   assert.equal(await job.due(), null);
-  assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0]), ['a run of the job "job" failed']);
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments[0]),
+    ['a run of the job "job" failed'],
+  );
 });

@@ -44,7 +44,7 @@ async function writeExamples(): Promise<string[]> {
 
 test('the installed package', async (context) => {
   const [library] = await Array.fromAsync(glob(`${process.env.LOCKSTEP_NATIVE}/liblockstep_bridge_napi.{so,dylib}`));
-  await succeed(join(CLIENT, 'package'), directory.path, library ?? assert.fail("LOCKSTEP_NATIVE has no library"));
+  await succeed(join(CLIENT, 'package'), directory.path, library ?? assert.fail('LOCKSTEP_NATIVE has no library'));
   await writeFile(join(directory.path, 'package.json'), '{"type": "module"}');
   await succeed('npm', 'install', '--silent', '--offline', '--no-audit', './lockstep-client-0.5.0.tgz');
   const examples = await writeExamples();
@@ -57,15 +57,20 @@ test('the installed package', async (context) => {
   });
 
   await context.test('has the types that the examples need', async () => {
-    await cp(join(CLIENT, 'node_modules/undici-types'), join(directory.path, 'node_modules/undici-types'), { recursive: true });
-    await cp(join(CLIENT, 'node_modules/@types/node'), join(directory.path, 'node_modules/@types/node'), { recursive: true });
+    await cp(join(CLIENT, 'node_modules/undici-types'), join(directory.path, 'node_modules/undici-types'), {
+      recursive: true,
+    });
+    await cp(join(CLIENT, 'node_modules/@types/node'), join(directory.path, 'node_modules/@types/node'), {
+      recursive: true,
+    });
     const compilerOptions = { strict: true, noEmit: true, module: 'nodenext', target: 'esnext', types: ['node'] };
     await writeFile(join(directory.path, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
     await succeed(join(CLIENT, 'node_modules/.bin/tsc'));
   });
 
   await context.test('loads with require, and says if it has no native library', async () => {
-    const script = "require('lockstep-client').connect().then((client) => client.ping()).catch((e) => console.log(e.message))";
+    const script =
+      "require('lockstep-client').connect().then((client) => client.ping()).catch((e) => console.log(e.message))";
     assert.deepEqual(await succeed(process.execPath, '--input-type=commonjs', '--eval', script), []);
     await rm(join(directory.path, 'node_modules/lockstep-client/prebuilds'), { recursive: true });
     const [message = ''] = await succeed(process.execPath, '--input-type=commonjs', '--eval', script);

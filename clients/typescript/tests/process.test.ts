@@ -54,7 +54,9 @@ suite('a process', { concurrency: 3 }, () => {
 
   test('outlives its terminated worker threads, whose locks are released', async () => {
     for (let round = 0; round < 3; round++) {
-      const thread = new Worker(new URL('programs/thread.ts', import.meta.url), { workerData: [clientAddress, 'thread'] });
+      const thread = new Worker(new URL('programs/thread.ts', import.meta.url), {
+        workerData: [clientAddress, 'thread'],
+      });
       const [token] = (await once(thread, 'message')) as [bigint];
       assert.ok(await client.validate('thread', token));
       await thread.terminate();

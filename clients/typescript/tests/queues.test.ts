@@ -25,7 +25,7 @@ async function counts(queue: Queue): Promise<Record<string, number>> {
 test('a message arrives as it was when it was published', async () => {
   const queue = await filled('whole', []);
   const bytes = Uint8Array.of(9, 0, 255, 9);
-  const options = { id: 'first', priority: 3, headers: { region: 'süd', 7: '' }, contentType: 'image/png' };
+  const options = { id: 'first', priority: 3, headers: { région: 'süd', 7: '' }, contentType: 'image/png' };
   const published = queue.producer().publish(bytes.subarray(1, 3), { ...options, key: 'k' });
   bytes.fill(1);
   await using consumer = queue.consumer();
@@ -52,7 +52,10 @@ test('a worker bounds its handlers, and finishes them when it stops', async () =
 test("a worker retries after an error, respects a handler's verdict, and ends with its client", async (context) => {
   const warn = context.mock.method(process, 'emitWarning', () => undefined);
   const letters = await filled('letters', []);
-  const queue = await filled('failing', ['throws', 'rejects', 'works'], { maxDeliveries: 2, deadLetterQueue: 'letters' });
+  const queue = await filled('failing', ['throws', 'rejects', 'works'], {
+    maxDeliveries: 2,
+    deadLetterQueue: 'letters',
+  });
   const own = await connect(node.clientAddress);
   const working = own.queue(queue.name).work(async (delivery) => {
     if (delivery.data.toString() === 'throws') throw new RangeError(`try ${delivery.attempts}`);
@@ -68,7 +71,10 @@ test("a worker retries after an error, respects a handler's verdict, and ends wi
   assert.deepEqual(errors, ['hopeless', 'RangeError: try 1']);
   assert.match(warn.mock.calls.map((call) => call.arguments[0]).join('\n'), /^.* failed in try 1\n.* failed in try 2$/);
   await until(() => counts(queue), {});
-  await assert.rejects(client.queue('missing').work(() => undefined), { name: 'RefusedError', reason: 'QUEUE_NOT_FOUND' });
+  await assert.rejects(
+    client.queue('missing').work(() => undefined),
+    { name: 'RefusedError', reason: 'QUEUE_NOT_FOUND' },
+  );
 });
 
 test('a delivery that leaves its block unsettled is tried again', async () => {

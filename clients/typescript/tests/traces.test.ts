@@ -22,12 +22,19 @@ test("a handler's spans belong to the producer's trace", async () => {
     span.end();
   });
   const stop = new AbortController();
-  await queue.work(({ headers }) => stop.abort(tracer.startSpan(`ship to ${headers.region}`).end()), { signal: stop.signal });
+  await queue.work(({ headers }) => stop.abort(tracer.startSpan(`ship to ${headers.region}`).end()), {
+    signal: stop.signal,
+  });
 
   const spans = exporter.getFinishedSpans();
   const names = new Map(spans.map((span) => [span.spanContext().spanId, span.name]));
   assert.deepEqual(
-    spans.map(({ name, kind, status, parentSpanContext }) => [name, kind, status.code, names.get(parentSpanContext?.spanId ?? '')]),
+    spans.map(({ name, kind, status, parentSpanContext }) => [
+      name,
+      kind,
+      status.code,
+      names.get(parentSpanContext?.spanId ?? ''),
+    ]),
     [
       ['send traced', SpanKind.PRODUCER, SpanStatusCode.UNSET, 'request'],
       ['send missing', SpanKind.PRODUCER, SpanStatusCode.ERROR, 'request'],

@@ -1,19 +1,22 @@
-//! [`lockstep_bridge::Bridge`] as a class for Node.js. `src/bridge/library.ts` declares it.
+//! [`lockstep_bridge::Bridge`] as a class for Node.js, which `src/bridge/library.ts` declares. Requests and results are
+//! buffers in the format of [`wire`].
 //!
 //! Invariant: the client's thread only queues a wake-up for the event loop, and a panic becomes an exception.
 
-mod arguments;
-mod results;
-
 use std::time::Duration;
 
-use lockstep_bridge::{Error, ErrorKind, Event, Value};
+use lockstep_bridge::wire;
+use mimalloc::MiMalloc;
 use napi::{
-    Env, Result, Status, Unknown,
-    bindgen_prelude::{Function, Object},
+    Env, Error, Result,
+    bindgen_prelude::{BufferSlice, Function},
     threadsafe_function::ThreadsafeFunctionCallMode,
 };
 use napi_derive::napi;
+
+/// Each call makes small allocations that another thread frees, which is the worst case for the system's allocator.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// One client. When its worker thread is terminated, it is dropped, and so closes in the background.
 #[napi]
@@ -31,30 +34,28 @@ impl Bridge {
         });
         bridge
             .map(Self)
-            .map_err(|error| napi::Error::from_reason(error.message))
+            .map_err(|error| Error::from_reason(error.message))
     }
 
-    /// Gives `[failure, value]`, or null if the reply will be an event.
+    /// The request is the first `length` bytes of `buffer`. Gives the result, or null if that will be an event.
     #[napi(catch_unwind)]
     pub fn call<'env>(
         &self,
         env: &'env Env,
         id: i64,
         target: i64,
-        operation: String,
-        arguments: Object<'_>,
-    ) -> Result<Option<[Unknown<'env>; 2]>> {
+        buffer: BufferSlice<'_>,
+        length: u32,
+    ) -> Result<Option<BufferSlice<'env>>> {
+        let request = buffer.get(..length as usize).map(<[u8]>::to_vec);
+        let (operation, arguments) = request
+            .and_then(wire::decode_request)
+            .ok_or_else(|| Error::from_reason("the request is malformed"))?;
         let (id, target) = (id.cast_unsigned(), target.cast_unsigned());
-        let reply = match arguments::read(&arguments) {
-            Ok(fields) => self.0.call(id, target, &operation, fields, Duration::ZERO),
-            Err(error) if error.status == Status::InvalidArg => Some(Err(Error {
-                kind: ErrorKind::InvalidArgument,
-                reason: "INVALID_ARGUMENT".to_owned(),
-                message: error.reason.clone(),
-            })),
-            Err(error) => return Err(error),
-        };
-        reply.map(|reply| results::reply(env, reply)).transpose()
+        self.0
+            .call(id, target, &operation, arguments, Duration::ZERO)
+            .map(|result| BufferSlice::copy_from(env, wire::encode_result(&result)))
+            .transpose()
     }
 
     /// Cancels a call, or drops the object that it has made.
@@ -63,19 +64,10 @@ impl Bridge {
         self.0.free(id.cast_unsigned());
     }
 
-    /// Gives three items for each event: a call's number, its failure and its value. A warning has the number 0.
+    /// Takes the events that have come since the last time.
     #[napi(catch_unwind)]
-    pub fn events<'env>(&self, env: &'env Env) -> Result<Vec<Unknown<'env>>> {
-        let mut items = Vec::new();
-        for event in self.0.events() {
-            let (id, reply) = match event {
-                Event::Reply(id, reply) => (id, reply),
-                Event::Warning(text) => (0, Ok(Value::Text(text))),
-            };
-            items.push(results::value(env, id.into())?);
-            items.extend(results::reply(env, reply)?);
-        }
-        Ok(items)
+    pub fn events<'env>(&self, env: &'env Env) -> Result<BufferSlice<'env>> {
+        BufferSlice::copy_from(env, wire::encode_events(&self.0.events()))
     }
 
     /// Begins to close the client. The reply to `id` is the last event.

@@ -7,7 +7,9 @@ import { addAbortListener } from 'node:events';
 import { writeSync } from 'node:fs';
 import { MessageChannel } from 'node:worker_threads';
 import { warn } from '../log.ts';
-import { type Failure, raise, toError } from './failure.ts';
+import { Decoder } from './decoder.ts';
+import { Encoder } from './encoder.ts';
+import { Failure, raise, toError } from './failure.ts';
 import { newBridge } from './library.ts';
 
 /** How long an exit waits for releases and confirmations: enough for an election, and short enough for a person. */
@@ -63,10 +65,10 @@ export class Connection {
 
   call(request: Request): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const { id, target, operation, args, signal } = request;
+      const { id, target, operation, signal } = request;
       signal?.throwIfAborted();
-      const reply = this.#bridge.call(id, target.id, operation, args);
-      if (reply) return resolve(reply[0] ? raise(reply[0]) : reply[1]);
+      const result = this.#start(request);
+      if (result !== undefined) return resolve(result instanceof Failure ? raise(result) : result);
       const listener =
         signal &&
         addAbortListener(signal, () => {
@@ -79,11 +81,11 @@ export class Connection {
   }
 
   /** For the operations that do not wait. One that would wait is cancelled, and gives undefined. */
-  callNow({ id, target, operation, args }: Request): unknown {
-    const reply = this.#bridge.call(id, target.id, operation, args);
-    if (!reply) return this.#bridge.free(id);
-    if (reply[0]) throw toError(reply[0]);
-    return reply[1];
+  callNow(request: Request): unknown {
+    const result = this.#start(request);
+    if (result === undefined) this.#bridge.free(request.id);
+    if (result instanceof Failure) throw toError(result);
+    return result;
   }
 
   free(id: number): void {
@@ -109,6 +111,13 @@ export class Connection {
     return this.#closed;
   }
 
+  /** Gives the result, or undefined if that will be an event. */
+  #start({ id, target, operation, args }: Request): unknown {
+    const { buffer, length } = Encoder.encode(operation, args);
+    const reply = this.#bridge.call(id, target.id, buffer, length);
+    return reply ? new Decoder(reply).value() : undefined;
+  }
+
   #expect(id: number, pending: Pending): void {
     if (this.#pending.set(id, pending).size === 1) this.#keepAlive.ref();
   }
@@ -122,15 +131,15 @@ export class Connection {
 
   /** Settles the calls that were answered, and returns how many messages have failed. */
   #dispatch(): number {
-    const events = this.#bridge.events();
+    const events = new Decoder(this.#bridge.events());
     let failedMessages = 0;
-    for (let at = 0; at < events.length; at += 3) {
-      const id = events[at] as number;
-      const failure = events[at + 1] as Failure | null;
-      if (id === 0) warn(events[at + 2] as string);
+    while (events.hasMore) {
+      const id = events.int();
+      const result = events.value();
+      if (id === 0) warn(result as string);
       const pending = this.#take(id);
-      pending?.resolve(failure ? raise(failure) : events[at + 2]);
-      if (failure && pending && isMessage(pending)) failedMessages++;
+      pending?.resolve(result instanceof Failure ? raise(result) : result);
+      if (result instanceof Failure && pending && isMessage(pending)) failedMessages++;
     }
     return failedMessages;
   }

@@ -2,10 +2,16 @@
 
 import * as errors from '../errors.ts';
 
-export interface Failure {
-  kind: string;
-  reason: string;
-  message: string;
+export class Failure {
+  readonly kind: string;
+  readonly reason: string;
+  readonly message: string;
+
+  constructor(kind: string, reason: string, message: string) {
+    this.kind = kind;
+    this.reason = reason;
+    this.message = message;
+  }
 }
 
 type ErrorClass = new (message: string, reason: string) => errors.LockstepError;

@@ -3,14 +3,13 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { LockstepError } from '../errors.ts';
-import type { Failure } from './failure.ts';
 
 export interface Bridge {
   /** Null if the reply will be an event. */
-  call(id: number, target: number, operation: string, args: object): [Failure | null, unknown] | null;
+  call(id: number, target: number, request: Buffer, length: number): Buffer | null;
   free(id: number): void;
-  /** Three items for each event: a call's number, its failure and its value. A warning has the number 0. */
-  events(): unknown[];
+  /** For each event a call's number and its result, or 0 and the text of a warning. */
+  events(): Buffer;
   close(id: number): void;
 }
 

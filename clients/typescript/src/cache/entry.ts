@@ -11,7 +11,8 @@ export interface Entry {
 export interface Written {
   /** False if a condition did not hold, or there was nothing to delete or touch. */
   written: boolean;
-  version: string | null;
+  /** The version that the key has now. */
+  version: string;
 }
 
 /** Give at most one. */
@@ -40,4 +41,5 @@ export interface Row<Value = Buffer> {
 }
 
 /** After `missed`, read the keys again. */
-export type KeyEvent = ({ kind: 'written'; key: Buffer } & Entry) | { kind: 'deleted'; key: Buffer } | { kind: 'missed' };
+export type KeyEvent =
+  ({ kind: 'written'; key: Buffer } & Entry) | { kind: 'deleted'; key: Buffer } | { kind: 'missed' };

@@ -79,7 +79,9 @@ export abstract class Hold implements AsyncDisposable {
 function warnIfHeld(name: string): (handle: Handle) => void {
   return (handle) => {
     if (!handle.callNow<boolean>('hold.isHeld')) return handle.free();
-    warn(`the lock "${name}" was dropped without a release, and stays held until its session ends: use \`await using\``);
+    warn(
+      `the lock "${name}" was dropped without a release, and stays held until its session ends: use \`await using\``,
+    );
   };
 }
 

@@ -55,7 +55,7 @@ export class Session extends LockSource implements AsyncDisposable {
   /** Releases all that it holds. Rejects if the session was lost before. A second call does nothing. */
   async close(): Promise<void> {
     if (!this.#lease.end()) return;
-    const closed = this.handle.call('session.close');
+    const closed = this.handle.close('session.close');
     this.handle.connection.checkLeases();
     await closed;
   }
@@ -68,6 +68,8 @@ export class Session extends LockSource implements AsyncDisposable {
 function warnIfAlive(id: string): (handle: Handle) => void {
   return (handle) => {
     if (!handle.callNow<boolean>('session.isAlive')) return handle.free();
-    warn(`the session ${id} was dropped without being closed, and stays open as long as its client: use \`await using\``);
+    warn(
+      `the session ${id} was dropped without being closed, and stays open as long as its client: use \`await using\``,
+    );
   };
 }

@@ -48,7 +48,7 @@ export class Consumer implements AsyncIterable<Delivery>, AsyncDisposable {
     this.#handle.free();
   }
 
-  /** Stops, and gives back the messages that you have not settled. With `drain`, it waits until you have. */
+  /** As `stop`, but gives back your unsettled messages too, or with `drain` waits for them. Not after `stop`. */
   close(options?: { drain?: boolean }): Promise<void> {
     return this.#handle.close('consumer.close', options);
   }

@@ -2,6 +2,7 @@
 //
 // Invariant: messages are sent in the order of their calls, whether or not the program awaits each.
 
+import { isPlain } from '../bridge/encoder.ts';
 import { checked, type Handle } from '../bridge/handle.ts';
 import type { Abortable, Data } from '../options.ts';
 import { traceSend } from '../trace.ts';
@@ -68,7 +69,6 @@ export class Producer implements AsyncDisposable {
 
 function withTraceparent(traceparent: string, options: PublishOptions = {}): PublishOptions {
   const { headers = {} } = checked(options);
-  // Anything but a plain object goes on as it is, for the bridge to refuse.
-  const isPlain = Object.prototype.toString.call(headers) === '[object Object]';
-  return isPlain ? { ...options, headers: { traceparent, ...headers } } : options;
+  // Anything but a plain object goes on as it is, to be refused.
+  return isPlain(headers) ? { ...options, headers: { traceparent, ...headers } } : options;
 }

@@ -30,8 +30,10 @@ export class Worker {
     stop.addEventListener('abort', drain);
     try {
       while (!stop.aborted) {
-        void this.#process(await consumer.receive());
+        // Also while all handlers are busy: a pending receive keeps the process alive.
+        const delivery = await consumer.receive();
         while (this.#running >= concurrency) await this.#oneHasFinished();
+        void this.#process(delivery);
       }
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;

@@ -63,7 +63,8 @@ export class Run implements AsyncDisposable {
     const signal = AbortSignal.timeout(LIMIT_MS);
     const expected = step.error ? { error: step.error } : (step.expect ?? null);
     if ('until' in step) return until(() => this.#outcome(step, signal), step.until);
-    if (step.do !== 'join' && step.do !== 'cancel') return assert.deepEqual(await this.#outcome(step, signal), expected);
+    if (step.do !== 'join' && step.do !== 'cancel')
+      return assert.deepEqual(await this.#outcome(step, signal), expected);
     const { controller, outcome } = this.tasks.get(step.on) ?? assert.fail('there is no such task');
     this.tasks.delete(step.on);
     if (step.do === 'join') return assert.deepEqual(await outcome, expected);

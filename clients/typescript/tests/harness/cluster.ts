@@ -49,7 +49,11 @@ export class Cluster implements AsyncDisposable {
 
   static async #run(script: string, args: string[]): Promise<Cluster> {
     const directory = mkdtempSync(join(tmpdir(), 'lockstep-typescript-'));
-    const program = new Program('python3', [join(import.meta.dirname, '../../../python/tests', script), directory, ...args]);
+    const program = new Program('python3', [
+      join(import.meta.dirname, '../../../python/tests', script),
+      directory,
+      ...args,
+    ]);
     return new Cluster(program, directory, JSON.parse(await program.line()) as Description);
   }
 
