@@ -9,6 +9,7 @@ interface Library extends Closeable {
         return switch (name) {
             case "curator" -> new CuratorAdapter(addresses);
             case "lettuce" -> new LettuceAdapter(addresses);
+            case "lockstep" -> new LockstepAdapter(addresses);
             case "rabbitmq" -> new RabbitMqAdapter(addresses);
             default -> throw new IllegalArgumentException("no adapter is called " + name + ": see Library.java");
         };
