@@ -45,11 +45,11 @@ suite('a process', { concurrency: 3 }, () => {
 
   test('does not hide the failure of a message that nobody awaits', async () => {
     using idle = Program.of('ending', clientAddress, 'missing-1', 'nothing');
-    using exiting = Program.of('ending', clientAddress, 'missing-2', 'exit');
+    using exiting = Program.of('ending', clientAddress, 'missing-2', 'exit after a mistake');
     const { status, stderr } = await idle.ending();
     assert.equal(status, 1);
     assert.match(stderr, /RefusedError.*QUEUE_NOT_FOUND/s);
-    assert.match((await exiting.ending()).stderr, /100 messages were not confirmed at exit/);
+    assert.match((await exiting.ending()).stderr, /101 messages were not confirmed at exit/);
   });
 
   test('outlives its terminated worker threads, whose locks are released', async () => {

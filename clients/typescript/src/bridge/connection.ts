@@ -16,6 +16,7 @@ import { newBridge } from './library.ts';
 const EXIT_TIMEOUT_MS = 3_000;
 /** How often it looks meanwhile: about the time of a commit. */
 const EXIT_POLL_MS = 2;
+const PUBLISH = 'producer.publish';
 
 export interface Request {
   id: number;
@@ -43,6 +44,8 @@ export class Connection {
   readonly #pending = new Map<number, Pending>();
   /** Keeps the event loop alive while it is referenced. Unlike a timer, no test framework fakes it. */
   readonly #keepAlive = new MessageChannel().port1;
+  /** Those whose promises have not rejected yet, and never will if the process exits now. */
+  #failedMessages = 0;
   #lastId = 0;
   #closed: Promise<void> | undefined;
 
@@ -68,7 +71,7 @@ export class Connection {
       const { id, target, operation, signal } = request;
       signal?.throwIfAborted();
       const result = this.#start(request);
-      if (result !== undefined) return resolve(result instanceof Failure ? raise(result) : result);
+      if (result !== undefined) return resolve(this.#outcome(operation, result));
       const listener =
         signal &&
         addAbortListener(signal, () => {
@@ -129,19 +132,26 @@ export class Connection {
     return pending;
   }
 
-  /** Settles the calls that were answered, and returns how many messages have failed. */
-  #dispatch(): number {
+  /** Settles the calls that were answered. */
+  #dispatch(): void {
     const events = new Decoder(this.#bridge.events());
-    let failedMessages = 0;
     while (events.hasMore) {
       const id = events.int();
       const result = events.value();
       if (id === 0) warn(result as string);
       const pending = this.#take(id);
-      pending?.resolve(result instanceof Failure ? raise(result) : result);
-      if (result instanceof Failure && pending && isMessage(pending)) failedMessages++;
+      pending?.resolve(this.#outcome(pending.operation, result));
     }
-    return failedMessages;
+  }
+
+  /** What a call's promise resolves to. */
+  #outcome(operation: string, result: unknown): unknown {
+    if (!(result instanceof Failure)) return result;
+    if (operation === PUBLISH) {
+      this.#failedMessages++;
+      queueMicrotask(() => this.#failedMessages--);
+    }
+    return raise(result);
   }
 
   /** Closes the clients that are still open. The event loop has ended, so this blocks, and no promise settles any more. */
@@ -154,16 +164,13 @@ export class Connection {
     for (const connection of connections) {
       while (connection.#pending.size > 0 && performance.now() < giveUp) {
         Atomics.wait(sleeper, 0, 0, EXIT_POLL_MS);
-        unconfirmed += connection.#dispatch();
+        connection.#dispatch();
       }
-      unconfirmed += [...connection.#pending.values()].filter(isMessage).length;
+      const unanswered = [...connection.#pending.values()].filter(({ operation }) => operation === PUBLISH);
+      unconfirmed += unanswered.length + connection.#failedMessages;
     }
     if (unconfirmed > 0) {
       writeSync(2, `LockstepWarning: ${unconfirmed} messages were not confirmed at exit, and may be lost\n`);
     }
   };
-}
-
-function isMessage({ operation }: Pending): boolean {
-  return operation === 'producer.publish';
 }

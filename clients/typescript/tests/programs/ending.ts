@@ -9,7 +9,9 @@ const lock = await session.lock(name);
 const producer = client.queue(name).producer();
 for (let number = 0; number < 100; number++) void producer.publish(`message ${number}`);
 
-if (ending === 'exit') process.exit();
+// This one fails before its call returns.
+if (ending === 'exit after a mistake') void producer.publish('', { priority: -1 });
+if (ending?.startsWith('exit')) process.exit();
 if (ending === 'close') {
   const { signal } = lock;
   const waits = Promise.allSettled([client.lock(name), client.observe(name)[Symbol.asyncIterator]().next()]);
