@@ -3,8 +3,6 @@
 //! Invariants: Java knows a bridge by a number, never by an address, so a call that races with closing is refused and
 //! touches no freed memory. Only Java's own threads enter the JVM. A panic becomes a Java exception.
 
-mod wire;
-
 use std::{
     collections::BTreeMap,
     sync::{
@@ -21,8 +19,13 @@ use jni::{
     jni_mangle,
     objects::{JByteArray, JClass},
 };
-use lockstep_bridge::{Bridge, Error, ErrorKind, Value};
+use lockstep_bridge::{Bridge, Error, ErrorKind, Value, wire};
+use mimalloc::MiMalloc;
 use parking_lot::{Mutex, RwLock};
+
+/// Most of a call's allocations are freed by another thread, which the system's allocator does slowly.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 struct Client {
     bridge: Bridge,

@@ -17,11 +17,12 @@ record ConsumerLoop(String queue, MessageConsumer consumer, Handler<Delivery> ha
         try {
             while (true) {
                 // The last verdict travels while this thread waits for a message, which saves a thread switch.
-                Delivery delivery = consumer.take();
-                Call verdict = handle(delivery);
-                settled.join();
-                settled = delivery.settleInBackground(verdict, error -> bridge.warn(
-                        describe(delivery) + " may be delivered again: " + error.getMessage()));
+                try (Delivery delivery = consumer.take()) {
+                    Call verdict = handle(delivery);
+                    settled.join();
+                    settled = delivery.settleInBackground(verdict, error -> bridge.warn(
+                            describe(delivery) + " may be delivered again: " + error.getMessage()));
+                }
             }
         } finally {
             settled.join();

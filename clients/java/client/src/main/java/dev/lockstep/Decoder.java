@@ -6,7 +6,7 @@ import java.nio.ByteBuffer;
 import java.util.Arrays;
 import java.util.List;
 
-/** Reads results and events in the format of {@code native/src/wire.rs}. */
+/** Reads results and events in the format of {@code clients/bridge/src/wire.rs}. */
 final class Decoder {
     private final ByteBuffer input;
 
@@ -29,7 +29,7 @@ final class Decoder {
             case Encoder.NULL -> null;
             case Encoder.FALSE -> false;
             case Encoder.TRUE -> true;
-            case Encoder.LONG -> input.getLong();
+            case Encoder.INT, Encoder.LONG -> input.getLong();
             case Encoder.FLOAT -> input.getDouble();
             case Encoder.TEXT -> text();
             case Encoder.BYTES -> bytes();

@@ -9,7 +9,7 @@ import java.util.Arrays;
 import java.util.Collection;
 import java.util.Map;
 
-/** Writes a request in the format of {@code native/src/wire.rs}. */
+/** Writes a request in the format of {@code clients/bridge/src/wire.rs}. */
 final class Encoder {
     static final byte NULL = 0;
     static final byte FALSE = 1;
@@ -21,6 +21,7 @@ final class Encoder {
     static final byte LIST = 7;
     static final byte MAP = 8;
     static final byte ERROR = 9;
+    static final byte INT = 10;
 
     /** What {@code Long.MAX_VALUE} nanoseconds are, Java's usual way to say that there is no limit. */
     private static final long UNLIMITED_SECONDS = Long.MAX_VALUE / 1_000_000_000;

@@ -1,6 +1,7 @@
 package dev.lockstep;
 
 import java.lang.ref.Cleaner;
+import java.lang.ref.Reference;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.concurrent.ExecutionException;
@@ -65,6 +66,7 @@ public final class Watch<T> implements AutoCloseable {
             throw new IllegalStateException(e);
         } finally {
             reading.unlock();
+            Reference.reachabilityFence(this);
         }
     }
 

@@ -15,6 +15,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeoutException;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
@@ -63,8 +64,11 @@ final class Run {
             } else if (step.has("task")) {
                 tasks.put(step.get("task").asString(), background(() -> outcome(step)));
             } else {
+                // Platform threads wait in another way than the virtual ones of the tasks.
+                FutureTask<Void> check = new FutureTask<>(() -> check(step));
+                Thread.ofPlatform().daemon().start(check);
                 try {
-                    result(background(() -> check(step)));
+                    result(check);
                 } catch (ExecutionException | TimeoutException e) {
                     throw new AssertionError(step + " at node " + node, e);
                 }
