@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"sync"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 const (
@@ -23,17 +25,11 @@ type LockSpec struct {
 	Shared bool
 }
 
-type spec struct {
-	Name    string `json:"name"`
-	Mode    string `json:"mode"`
-	Permits int    `json:"permits,omitempty"`
-	Size    int    `json:"size,omitempty"`
-}
-
-type grant struct {
-	Name  string
-	Token uint64 `json:"token,string"`
-}
+// A transport knows these too.
+type (
+	spec  = transport.Spec
+	grant = transport.Grant
+)
 
 // Lock takes a lock exclusively. ctx limits only the wait. After an error nothing is held: a wait that was given up is
 // withdrawn in the background.
@@ -153,12 +149,22 @@ func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o opt
 	}
 	serial := s.serials.begin()
 	finish := func() { s.serials.finish(serial); <-room }
-	numbered := s.numbered(serial, map[string]any{"locks": specs, "owner": o.owner, "wait": o.wait(), "value": value})
 	attempts := 0
 	var answer struct{ Grants []grant }
 	err := s.repeat(limited, call{
-		method:     lockService + "Acquire",
-		request:    func() any { attempts++; return numbered() },
+		method: lockService + "Acquire",
+		piped: func(ctx context.Context, link transport.Link, attempt *transport.Piped) (err error) {
+			acquire := &transport.Acquire{Locks: specs, Owner: o.owner, Timeout: o.timeout, Value: value}
+			answer.Grants, err = s.operate(ctx, link, attempt, &transport.LockCall{Serial: serial, Acquire: acquire})
+			if attempt.IsSent {
+				attempts++
+			}
+			return err
+		},
+		request: func() any {
+			attempts++
+			return s.numbered(serial, map[string]any{"locks": specs, "owner": o.owner, "wait": o.wait(), "value": value})()
+		},
 		answer:     &answer,
 		waits:      o.mayWait(),
 		isNumbered: true,

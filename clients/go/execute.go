@@ -2,7 +2,6 @@ package lockstep
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -105,30 +104,22 @@ func (x *execution) patience() time.Duration {
 // gets a result of its own, it goes on in requests of its own: so no caller hears of another's mistake.
 func (x *execution) tryMerged(ctx context.Context, end time.Time) (isDone bool, err error) {
 	g := x.cache.client.gateway
-	token, err := g.config.token()
-	if err != nil || ctx.Err() != nil {
-		return false, nil
-	}
-	overdue := time.NewTimer(min(x.patience(), time.Until(end)))
-	defer overdue.Stop()
-	call := &transport.CacheCall{Namespace: x.cache.namespace, Token: token, Operation: x.pending[0], Deadline: end, Overdue: overdue.C}
+	call := &transport.CacheCall{Namespace: x.cache.namespace, Operation: x.pending[0], Deadline: end}
 	if deadline, ok := ctx.Deadline(); ok && deadline.Before(end) {
 		call.Deadline = deadline
 	}
 	from := g.node()
-	result, err := g.links[from.index].Execute(ctx, call)
-	if err == nil {
-		g.succeeded()
-		again, err := x.take(from, []operationResult{result}, false)
-		return again == nil, err
+	isInDoubt, err := g.pipe(ctx, from, min(x.patience(), time.Until(end)), false, func(ctx context.Context, link transport.Link, attempt *transport.Piped) (err error) {
+		x.results[0], err = link.Execute(ctx, attempt, call)
+		return err
+	})
+	if err != nil {
+		x.hasEffect = isInDoubt && !x.onlyReads
+		x.pending[0].Identity.IsRepeat = x.hasEffect
+		return false, nil
 	}
-	x.hasEffect = !x.onlyReads && call.IsSent && mayHaveActed(linkError(err))
-	x.pending[0].Identity.IsRepeat = x.hasEffect
-	if errors.Is(err, transport.ErrOverdue) {
-		g.suspect(from.index, x.patience())
-		g.leave(from)
-	}
-	return false, nil
+	again, err := x.take(from, x.results, false)
+	return again == nil, err
 }
 
 // round sends the pending operations. again says why some of them have to be sent again; err is final.

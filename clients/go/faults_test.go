@@ -382,7 +382,7 @@ func TestNoPendingSerialIsAcknowledged(t *testing.T) {
 		}
 	}
 	below, ranges := s.acknowledged()
-	if below != 2 || !reflect.DeepEqual(ranges, []serialRange{{4, 49}, {51, 600}}) {
+	if below != 2 || !reflect.DeepEqual(ranges, []serialRange{{First: 4, Last: 49}, {First: 51, Last: 600}}) {
 		t.Fatal(below, ranges)
 	}
 }

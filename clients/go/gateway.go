@@ -78,6 +78,8 @@ type call struct {
 	isRepeat *bool
 	// isUnrepeatable says that it is sent again only when no earlier attempt can take effect.
 	isUnrepeatable bool
+	// piped, if set, makes the first attempt where there is a Transport.
+	piped pipedCall
 	// onFailure, if set, hears of each attempt that failed.
 	onFailure func(error)
 }
@@ -182,12 +184,23 @@ func (g *gateway) request(ctx context.Context, c call) error {
 // repeat asks one node after another until one gives a final answer. When ctx ends it returns ErrUnreachable, or the
 // refusal of a node that is well and has asked to slow down or refuses the token.
 func (g *gateway) repeat(ctx context.Context, c call) error {
+	var isInDoubt bool
+	if c.piped != nil && g.links != nil {
+		var err error
+		isInDoubt, err = g.pipe(ctx, g.node(), g.patience(), c.waits, c.piped)
+		if refusal, ok := errors.AsType[*Error](err); err == nil || ok && !g.isRetried(refusal, c) {
+			return err
+		}
+	}
 	lane := g.lanes.of(c.method)
 	if !lane.enter(ctx) {
-		return fmt.Errorf("%w: the client has %d such requests under way", ErrUnreachable, maxCallsPerLane)
+		err := fmt.Errorf("%w: the client has %d such requests under way", ErrUnreachable, maxCallsPerLane)
+		if isInDoubt {
+			return inDoubt(err)
+		}
+		return err
 	}
 	defer lane.leave()
-	var isInDoubt bool
 	for {
 		exchange := g.newExchange(c)
 		isWaiting, err := exchange.run(ctx)

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 // Hold is something that a session holds: a lock, permits of a semaphore, or the lead of an election.
@@ -157,6 +159,12 @@ func (h *Hold) send(ctx context.Context, method string, operation holdRef, answe
 	defer s.serials.finish(serial)
 	request := s.numbered(serial, operation)
 	c := call{method: lockService + method, request: request, answer: answer, persists: true, isNumbered: true}
+	if method == "Release" {
+		c.piped = func(ctx context.Context, link transport.Link, attempt *transport.Piped) error {
+			_, err := s.operate(ctx, link, attempt, &transport.LockCall{Serial: serial, Release: grant{Name: h.name, Token: operation.Token}})
+			return err
+		}
+	}
 	return s.repeat(context.WithoutCancel(ctx), c)
 }
 

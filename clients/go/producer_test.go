@@ -163,7 +163,7 @@ func TestAMessageThatIsGivenUpTakesTheLaterOnesOfItsKeyAlong(t *testing.T) {
 	began := time.Now()
 	var confirmations []*Confirmation
 	for at, key := range []string{"a", "", "a", "b", ""} {
-		m := &outgoing{message: wireMessage{Message: Message{Key: key}}, began: began.Add(time.Duration(at/2) * time.Second)}
+		m := &outgoing{endSpan: func(error) {}, message: wireMessage{Message: Message{Key: key}}, began: began.Add(time.Duration(at/2) * time.Second)}
 		m.confirmation = &Confirmation{done: make(chan struct{})}
 		o.put(m)
 		confirmations = append(confirmations, m.confirmation)

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"sort"
 	"sync"
+
+	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 const (
@@ -23,10 +25,7 @@ type serials struct {
 	pending []uint64
 }
 
-type serialRange struct {
-	First uint64 `json:"first,string"`
-	Last  uint64 `json:"last,string"`
-}
+type serialRange = transport.SerialRange
 
 // numbered is a request that takes effect once.
 type numbered struct {
@@ -68,7 +67,7 @@ func (s *serials) acknowledged() (below uint64, ranges []serialRange) {
 			next = s.pending[at+1]
 		}
 		if next > serial+1 {
-			ranges = append(ranges, serialRange{serial + 1, next - 1})
+			ranges = append(ranges, serialRange{First: serial + 1, Last: next - 1})
 		}
 	}
 	for len(ranges) > maxRanges {

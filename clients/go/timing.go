@@ -32,17 +32,13 @@ func sleep(ctx context.Context, pause time.Duration) bool {
 func withGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	wasLive := ctx.Err() == nil
 	longer, cancel := context.WithCancel(context.Background())
-	go func() {
-		select {
-		case <-ctx.Done():
-			if !wasLive || ctx.Err() != context.DeadlineExceeded {
-				sleep(longer, grace)
-			}
-			cancel()
-		case <-longer.Done():
+	stop := context.AfterFunc(ctx, func() {
+		if !wasLive || ctx.Err() != context.DeadlineExceeded {
+			sleep(longer, grace)
 		}
-	}()
-	return longer, cancel
+		cancel()
+	})
+	return longer, func() { stop(); cancel() }
 }
 
 // cleanupContext returns the context for giving something back within a limit. That is usually deferred, and runs when

@@ -30,7 +30,6 @@ const (
 
 var (
 	errSilent    = errors.New("the stream was silent for too long")
-	errTooLarge  = errors.New("the operation is too large for a pipe")
 	errMiscounts = errors.New("the node's results do not match the operations")
 )
 
@@ -99,19 +98,19 @@ func (c *connection) cachePipe() *cachePipe {
 	return p
 }
 
-func (p *cachePipe) execute(ctx context.Context, asked *transport.CacheCall) (*cachepb.OperationResult, error) {
+func (p *cachePipe) execute(ctx context.Context, attempt *transport.Piped, asked *transport.CacheCall) (*cachepb.OperationResult, error) {
 	call := &cacheCall{namespace: asked.Namespace, operation: operationOf(&asked.Operation), deadline: asked.Deadline}
 	if proto.Size(call.operation) > maxPipedBytes {
-		return nil, errTooLarge
+		return nil, errNotPiped
 	}
 	call.answered = make(chan cacheAnswer, 1)
 	p.callers.Add(1)
 	defer p.callers.Add(-1)
-	if err := submit(ctx, &p.pipe, asked.Overdue, p.outbox, call); err != nil {
+	if err := submit(ctx, &p.pipe, attempt.Overdue, p.outbox, call); err != nil {
 		return nil, err
 	}
-	answer, err := await(ctx, &p.pipe, asked.Overdue, call.answered)
-	asked.IsSent = call.isClaimed.Swap(true)
+	answer, err := await(ctx, &p.pipe, attempt.Overdue, call.answered)
+	attempt.IsSent = call.isClaimed.Swap(true)
 	if answer.refusal != nil {
 		return nil, refusalFrom(answer.refusal)
 	}

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
-	"github.com/lockstep-dev/lockstep/clients/go/lockstepgrpc/internal/gen/lockpb"
 )
 
 const (
@@ -22,8 +21,6 @@ const (
 	streamWindow, connectionWindow = 4 << 20, 16 << 20
 	// A wait or a watch has no answer to miss, so pings tell whether its node lives. gRPC allows no shorter interval.
 	pingInterval, pingLimit = 10 * time.Second, 5 * time.Second
-	// A larger request is a call of its own: in a pipe it would hold up the others, or end them if the node refused its size.
-	maxPipedBytes = 64 << 10
 )
 
 // connection is one HTTP/2 connection, with its pipes.
@@ -60,23 +57,11 @@ func (c *connection) closeWhenUnused() {
 	_ = c.grpc.Close()
 }
 
-// call sends the most frequent operations on locks through pipes, where they cost half as much as calls of their own.
+// call makes a call that has one answer.
 func (c *connection) call(ctx context.Context, request *transport.Request) ([]byte, error) {
 	method, message, err := parse(request)
 	if err != nil {
 		return nil, err
-	}
-	if len(request.Body) <= maxPipedBytes {
-		switch message := message.(type) {
-		case *lockpb.AcquireRequest:
-			if pipe := c.sessionPipe(message); pipe != nil {
-				return format(pipe.acquire(ctx, message, request))
-			}
-		case *lockpb.ReleaseRequest:
-			if pipe := c.sessionPipe(message); pipe != nil {
-				return format(pipe.release(ctx, message, request))
-			}
-		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

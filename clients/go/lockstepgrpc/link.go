@@ -34,14 +34,28 @@ func (l *link) Call(ctx context.Context, request *transport.Request) ([]byte, er
 	return body, l.explain(c, err)
 }
 
-func (l *link) Execute(ctx context.Context, call *transport.CacheCall) (transport.Result, error) {
-	c, err := l.use(call.Token)
+func (l *link) Execute(ctx context.Context, attempt *transport.Piped, call *transport.CacheCall) (transport.Result, error) {
+	c, err := l.use(attempt.Token)
 	if err != nil {
 		return transport.Result{}, err
 	}
 	defer c.users.Done()
-	result, err := c.cachePipe().execute(ctx, call)
+	result, err := c.cachePipe().execute(ctx, attempt, call)
 	return resultOf(result), l.explain(c, err)
+}
+
+func (l *link) Operate(ctx context.Context, attempt *transport.Piped, call *transport.LockCall) ([]transport.Grant, error) {
+	c, err := l.use(attempt.Token)
+	if err != nil {
+		return nil, err
+	}
+	defer c.users.Done()
+	pipe := c.sessionPipe(call)
+	if pipe == nil {
+		return nil, errNotPiped
+	}
+	result, err := pipe.operate(ctx, attempt, call)
+	return grantsOf(result), l.explain(c, err)
 }
 
 func (l *link) Stream(ctx context.Context, request *transport.Request) (func() ([]byte, error), error) {

@@ -4,20 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	lockstep "github.com/lockstep-dev/lockstep/clients/go"
 	"github.com/lockstep-dev/lockstep/clients/go/internal/testcluster"
-	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
 
 // scene is a client that reaches a node through a proxy, and another that reaches it directly.
@@ -39,7 +36,8 @@ func TestOneNode(t *testing.T) {
 		"sessions beyond those with a pipe work too":                  manySessions,
 		"a watch of a prefix misses nothing when it reconnects":       lockWatch,
 		"a watch of the cache misses nothing when it reconnects":      cacheWatch,
-		"a wait that is repeated in a pipe gets its grant":            repeatedWait,
+		"a wait that outlasts its pipe keeps its one place":           longWait,
+		"a grant whose answer is lost is found again":                 lostGrant,
 		"calls that the conformance suite lacks work":                 otherCalls,
 		"the other port is named as the mistake":                      wrongPort,
 	} {
@@ -183,25 +181,33 @@ func cacheWatch(t *testing.T, ctx context.Context, s scene) {
 	equal(t, "a refusal ends it", reasonOf(err), "NAMESPACE_NOT_FOUND")
 }
 
-func repeatedWait(t *testing.T, ctx context.Context, s scene) {
-	holder, session := must(s.direct.Lock(ctx, s.name)), must(s.direct.NewSession(ctx, lockstep.SessionOptions{}))
-	defer session.Close(ctx)
-	link := Transport.Link(&url.URL{Host: s.node.Endpoints[0]}, nil)
-	defer link.Retire(0)
-	body := fmt.Appendf(nil, `{"sessionId":"%d","serial":1,"operation":{"locks":[{"name":%q,"mode":2}]}}`, uint64(session.ID()), s.name)
-	attempt := func(ctx context.Context) <-chan error {
-		request := &transport.Request{Method: "/lockstep.lock.v1.LockService/Acquire", Body: body, IsSent: new(atomic.Bool)}
-		defer testcluster.Until(t, "it is sent", request.IsSent.Load)
-		return inBackground(func() error { _, err := link.Call(ctx, request); return err })
-	}
-	poll, endPoll := context.WithCancel(ctx)
-	first := attempt(poll)
-	endPoll()
-	equal(t, "the first attempt ends", errors.Is(<-first, context.Canceled), true)
-	second := attempt(ctx)
+func longWait(t *testing.T, ctx context.Context, s scene) {
+	holder := must(s.direct.Lock(ctx, s.name))
+	granted := inBackground(func() error { _, err := s.client.Lock(ctx, s.name); return err })
+	testcluster.Until(t, "it waits", func() bool { return must(s.direct.GetLock(ctx, s.name)).WaiterCount == 1 })
+	// By the end of this one, both have left their pipes.
+	_, err := s.client.Lock(ctx, s.name, lockstep.Timeout(time.Second))
+	equal(t, "a wait with a limit", errors.Is(err, lockstep.ErrLocked) && !errors.Is(err, lockstep.ErrUnknownOutcome), true)
+	equal(t, "the waiters", must(s.direct.GetLock(ctx, s.name)).WaiterCount, 1)
 	check(holder.Release(ctx))
-	equal(t, "the second attempt", <-second, nil)
-	equal(t, "the holder", must(s.direct.Leader(ctx, s.name)).Session, session.ID())
+	equal(t, "the wait without one", <-granted, nil)
+}
+
+func lostGrant(t *testing.T, ctx context.Context, s scene) {
+	check(must(s.client.Lock(ctx, s.name)).Release(ctx))
+	release := s.proxy.hold(answers)
+	ended := inBackground(func() error {
+		lock, err := s.client.Lock(ctx, s.name, lockstep.NoWait())
+		if err != nil {
+			return err
+		}
+		return lock.Release(ctx)
+	})
+	testcluster.Until(t, "it is granted", func() bool { return must(s.direct.GetLock(ctx, s.name)).HolderCount == 1 })
+	s.proxy.cut()
+	release()
+	equal(t, "the lock", <-ended, nil)
+	equal(t, "the holders", must(s.direct.GetLock(ctx, s.name)).HolderCount, 0)
 }
 
 func otherCalls(t *testing.T, ctx context.Context, s scene) {
@@ -215,6 +221,16 @@ func otherCalls(t *testing.T, ctx context.Context, s scene) {
 	}
 	equal(t, "the keys", fmt.Sprint(found, string(loaded)), "[b=2 true <nil> c=3 false <nil>]3")
 	equal(t, "the description", must(cache.Describe(ctx)), must(newClient(t, protocols["gateway"](s.node)).Cache(s.name).Describe(ctx)))
+
+	session := must(s.client.NewSession(ctx, lockstep.SessionOptions{}))
+	defer session.Close(ctx)
+	_, err := session.Barrier(ctx, s.name, 1<<32+1)
+	equal(t, "a size that 32 bits would make 1", reasonOf(err), "INVALID_ARGUMENT")
+	_, err = cache.Touch(ctx, "b", lockstep.TTL(-1))
+	equal(t, "a negative TTL", reasonOf(err), "INVALID_ARGUMENT")
+	must(cache.Touch(ctx, "b", lockstep.Forever()))
+	_, err = cache.Put(ctx, "b", nil, lockstep.IfValue(nil))
+	equal(t, "an empty value as the condition", err, lockstep.ErrConditionFailed)
 
 	var keys []string
 	for key := range maxAnswerBytes>>20 + 1 {

@@ -65,10 +65,3 @@ func (m method) receive(stream grpc.ClientStream) ([]byte, error) {
 	}
 	return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(answer)
 }
-
-func format(answer proto.Message, err error) ([]byte, error) {
-	if err != nil {
-		return nil, err
-	}
-	return protojson.Marshal(answer)
-}

@@ -2,6 +2,7 @@ package lockstepgrpc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,6 +10,11 @@ import (
 
 	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
+
+// A larger request is a call of its own: in a pipe it would hold up the others, or end them if the node refused its size.
+const maxPipedBytes = 64 << 10
+
+var errNotPiped = errors.New("no pipe can carry this request")
 
 // pipe is a stream that carries the requests of many callers. Sending can block, so a goroutine does it for them: a caller
 // can give up at any time, and disturbs no other.
@@ -40,7 +46,7 @@ func (p *pipe) isOver() bool {
 	return p.ended.Err() != nil
 }
 
-// submit puts a call into the pipe's outbox. overdue may be nil.
+// submit puts a call into the pipe's outbox.
 func submit[Call any](ctx context.Context, p *pipe, overdue <-chan time.Time, outbox chan<- Call, call Call) error {
 	// The usual case costs far less than a choice among four.
 	select {

@@ -34,20 +34,11 @@ type sessionCall struct {
 	answered chan *lockpb.OperationResult
 }
 
-// numbered is a request that a session has given a serial.
-type numbered interface {
-	GetSessionId() uint64
-	GetSessionSecret() []byte
-	GetSerial() uint64
-	GetAckedBelow() uint64
-	GetAcked() []*lockpb.SerialRange
-}
-
 // sessionPipe returns nil if there are too many.
-func (c *connection) sessionPipe(request numbered) *sessionPipe {
+func (c *connection) sessionPipe(call *transport.LockCall) *sessionPipe {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p := c.sessions[request.GetSessionId()]; p != nil && !p.isOver() {
+	if p := c.sessions[call.Session]; p != nil && !p.isOver() {
 		return p
 	}
 	maps.DeleteFunc(c.sessions, func(_ uint64, p *sessionPipe) bool { return p.isOver() })
@@ -55,7 +46,7 @@ func (c *connection) sessionPipe(request numbered) *sessionPipe {
 		return nil
 	}
 	p := &sessionPipe{outbox: make(chan *sessionCall), pending: map[uint64]*sessionCall{}}
-	attach := &lockpb.AttachStream{SessionId: request.GetSessionId(), SessionSecret: request.GetSessionSecret()}
+	attach := &lockpb.AttachStream{SessionId: call.Session, SessionSecret: call.Secret}
 	p.start(func(ctx context.Context) (grpc.ClientStream, error) {
 		stream, err := c.openPipe(ctx, "/lockstep.lock.v1.LockService/Session")
 		if err != nil {
@@ -74,14 +65,10 @@ func (p *sessionPipe) sendAll(stream grpc.ClientStream) {
 		select {
 		case call := <-p.outbox:
 			p.mu.Lock()
-			_, isRepeat := p.pending[call.operation.Serial]
 			p.pending[call.operation.Serial] = call
 			p.mu.Unlock()
-			// A repeat takes over the answer that is still due: the node would keep both copies for as long as a wait lasts.
-			if !isRepeat {
-				// If the stream has ended, receiving says why.
-				_ = stream.SendMsg(&lockpb.SessionRequest{Request: &lockpb.SessionRequest_Operation{Operation: call.operation}})
-			}
+			// If the stream has ended, receiving says why.
+			_ = stream.SendMsg(&lockpb.SessionRequest{Request: &lockpb.SessionRequest_Operation{Operation: call.operation}})
 		case <-p.ended.Done():
 			return
 		}
@@ -108,25 +95,17 @@ func (p *sessionPipe) receive(stream grpc.ClientStream) error {
 	return nil
 }
 
-func (p *sessionPipe) acquire(ctx context.Context, acquire *lockpb.AcquireRequest, request *transport.Request) (proto.Message, error) {
-	result, err := p.operate(ctx, &lockpb.Operation{Operation: &lockpb.Operation_Acquire{Acquire: acquire.Operation}}, acquire, request)
-	return &lockpb.AcquireResponse{Grants: result.GetGranted().GetGrants()}, err
-}
-
-func (p *sessionPipe) release(ctx context.Context, release *lockpb.ReleaseRequest, request *transport.Request) (proto.Message, error) {
-	result, err := p.operate(ctx, &lockpb.Operation{Operation: &lockpb.Operation_Release{Release: release.Operation}}, release, request)
-	return &lockpb.ReleaseResponse{Holds: result.GetReleased().GetHolds()}, err
-}
-
-func (p *sessionPipe) operate(ctx context.Context, operation *lockpb.Operation, numbers numbered, request *transport.Request) (*lockpb.OperationResult, error) {
-	operation.Serial, operation.AckedBelow, operation.Acked = numbers.GetSerial(), numbers.GetAckedBelow(), numbers.GetAcked()
-	operation.Traceparent = request.Traceparent
+func (p *sessionPipe) operate(ctx context.Context, attempt *transport.Piped, asked *transport.LockCall) (*lockpb.OperationResult, error) {
+	operation, isExact := lockOperationOf(asked)
+	if !isExact || proto.Size(operation) > maxPipedBytes {
+		return nil, errNotPiped
+	}
 	call := &sessionCall{operation, make(chan *lockpb.OperationResult, 1)}
-	if err := submit(ctx, &p.pipe, nil, p.outbox, call); err != nil {
+	if err := submit(ctx, &p.pipe, attempt.Overdue, p.outbox, call); err != nil {
 		return nil, err
 	}
-	request.IsSent.Store(true)
-	result, err := await(ctx, &p.pipe, nil, call.answered)
+	attempt.IsSent = true
+	result, err := await(ctx, &p.pipe, attempt.Overdue, call.answered)
 	if failure := result.GetError(); failure != nil {
 		return nil, refusalFrom(failure)
 	}

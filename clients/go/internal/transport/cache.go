@@ -4,16 +4,12 @@ import (
 	"time"
 )
 
-// CacheCall is one attempt at an operation that may travel with those of other callers.
+// CacheCall is an operation that may share a message with those of other callers.
 type CacheCall struct {
-	Namespace, Token string
-	Operation        Operation
+	Namespace string
+	Operation Operation
 	// A write must not take effect after Deadline. That replaces the Patience of its identity.
 	Deadline time.Time
-	// Overdue ends the attempt with ErrOverdue.
-	Overdue <-chan time.Time
-	// IsSent says afterwards whether the node may know of it.
-	IsSent bool
 }
 
 // Operation is one of the cache's, in one of the fields after Identity.

@@ -1,7 +1,7 @@
 // Package transport is what the client needs of a protocol other than the gateway's.
 //
 // A transport carries one attempt to one node. Retries, failover, leases and identities stay in the client, so they are
-// the same on every protocol. Bodies are protobuf's JSON, as the gateway has them.
+// the same on every protocol. Bodies of requests are protobuf's JSON, as the gateway has them.
 package transport
 
 import (
@@ -28,9 +28,10 @@ type Transport interface {
 type Link interface {
 	// Call returns the body of the answer.
 	Call(ctx context.Context, request *Request) ([]byte, error)
-	// Execute saves the cache's most frequent calls the cost of JSON and of a request of their own. An error, even a
-	// refusal, may be due to another caller's operation.
-	Execute(ctx context.Context, call *CacheCall) (Result, error)
+	// Execute sends an operation of the cache through a pipe. An error, even a refusal, may be due to another caller's.
+	Execute(ctx context.Context, attempt *Piped, call *CacheCall) (Result, error)
+	// Operate sends an operation of a session through a pipe.
+	Operate(ctx context.Context, attempt *Piped, call *LockCall) ([]Grant, error)
 	// Stream returns when the node has accepted a request that has many answers. next waits for one of them.
 	Stream(ctx context.Context, request *Request) (next func() ([]byte, error), err error)
 	// Retire has later requests use a new connection, unless the present one is younger than age. The old one is closed
@@ -62,6 +63,16 @@ func (r *Request) Headers() map[string]string {
 	add("lockstep-deadline", "", r.Deadline)
 	add("traceparent", "", r.Traceparent)
 	return headers
+}
+
+// Piped is an attempt that goes through a pipe: a stream that many callers share. That saves the most frequent calls the cost
+// of JSON and of a request of their own. What a pipe cannot carry fails as if its connection had.
+type Piped struct {
+	Token string
+	// Overdue ends the attempt with ErrOverdue.
+	Overdue <-chan time.Time
+	// IsSent says afterwards whether the node may know of it.
+	IsSent bool
 }
 
 // Refusal is a node's answer that it has not carried out a request, or one of its items.
