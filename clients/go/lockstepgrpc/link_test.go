@@ -31,6 +31,7 @@ func TestOneNode(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, context.Context, scene){
 		"concurrent calls keep their own results and errors":          ownResults,
 		"writes whose answers are lost take effect once":              lostAnswers,
+		"a write leaves a silent pipe, and takes effect once":         silentPipe,
 		"a write that arrives after its caller has gone is dropped":   lateWrite,
 		"a session outlasts a silent connection to its only endpoint": silentConnection,
 		"sessions beyond those with a pipe work too":                  manySessions,
@@ -95,6 +96,15 @@ func lostAnswers(t *testing.T, ctx context.Context, s scene) {
 	s.proxy.cut()
 	release()
 	all.Wait()
+}
+
+func silentPipe(t *testing.T, ctx context.Context, s scene) {
+	config := configOf(s.proxy.address)
+	config.RequestTimeout = 6 * time.Second
+	cache := newClient(t, config).Cache(s.name)
+	must(cache.Get(ctx, "key"))
+	defer s.proxy.hold(answers)()
+	equal(t, "the sum", must(cache.Increment(ctx, "key", 1)), 1)
 }
 
 func lateWrite(t *testing.T, ctx context.Context, s scene) {
