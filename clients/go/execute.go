@@ -109,10 +109,11 @@ func (x *execution) tryMerged(ctx context.Context, end time.Time) (isDone bool, 
 		call.Deadline = deadline
 	}
 	from := g.node()
-	isInDoubt, err := g.pipe(ctx, from, min(x.patience(), time.Until(end)), false, func(ctx context.Context, link transport.Link, attempt *transport.Piped) (err error) {
+	send := func(ctx context.Context, link transport.Link, attempt *transport.Piped) (err error) {
 		x.results[0], err = link.Execute(ctx, attempt, call)
 		return err
-	})
+	}
+	isInDoubt, err := g.pipe(ctx, from, min(x.patience(), time.Until(end)), false, send)
 	if err != nil {
 		x.hasEffect = isInDoubt && !x.onlyReads
 		x.pending[0].Identity.IsRepeat = x.hasEffect

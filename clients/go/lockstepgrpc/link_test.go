@@ -156,7 +156,8 @@ func lockWatch(t *testing.T, ctx context.Context, s scene) {
 	reader := must(s.direct.RLock(ctx, s.name+"/a"))
 	next := pull(t, s.client.WatchPrefix(ctx, s.name+"/"))
 	change := must(next())
-	equal(t, "the first", fmt.Sprint(change.Kind, change.Name, change.Shared, change.Token), fmt.Sprint(lockstep.LockPresent, reader.Name(), true, reader.Token()))
+	equal(t, "the first", fmt.Sprint(change.Kind, change.Name, change.Shared, change.Token),
+		fmt.Sprint(lockstep.LockPresent, reader.Name(), true, reader.Token()))
 	s.proxy.cut()
 	must(s.direct.Lock(ctx, "elsewhere"))
 	check(reader.Release(ctx))
@@ -178,7 +179,8 @@ func cacheWatch(t *testing.T, ctx context.Context, s scene) {
 	must(cache.Put(ctx, "out/a", []byte("other")))
 	version := must(cache.Put(ctx, "in/a", []byte("new")))
 	change := must(next())
-	equal(t, "the write", fmt.Sprint(change.Kind, change.Key, change.Value, change.Version), fmt.Sprint(lockstep.CacheWritten, "in/a", []byte("new"), version))
+	equal(t, "the write", fmt.Sprint(change.Kind, change.Key, change.Value, change.Version),
+		fmt.Sprint(lockstep.CacheWritten, "in/a", []byte("new"), version))
 	must(cache.Delete(ctx, "in/a"))
 	for change.Kind == lockstep.CacheWritten {
 		change = must(next())

@@ -84,7 +84,8 @@ func TestOneTraceLeadsFromTheProducerToTheHandlerAndItsLock(t *testing.T) {
 			t.Errorf("%s has the traceparent %q", method, sent)
 		}
 	}
-	if untraced, _ := Tracer(provider).StartProcess(workerCtx, "orders", ""); trace.SpanContextFromContext(untraced).TraceID() == trace.SpanContextFromContext(workerCtx).TraceID() {
+	untraced, _ := Tracer(provider).StartProcess(workerCtx, "orders", "")
+	if trace.SpanContextFromContext(untraced).TraceID() == trace.SpanContextFromContext(workerCtx).TraceID() {
 		t.Error("a message without a trace joins the worker's")
 	}
 }
