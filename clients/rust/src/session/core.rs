@@ -352,6 +352,8 @@ impl Core {
         self.room.close();
         self.links.close_all();
         self.timers.clear();
+        // The keeper ends now, not at its next keep-alive: whoever closes a client may be waiting for its tasks.
+        self.early = true;
         self.releases.clear();
         for pending in std::mem::take(&mut self.pending).into_values() {
             if let Sink::Caller(caller) = pending.sink {
