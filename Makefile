@@ -41,7 +41,8 @@ export PATH := $(shell .ci/setup.sh --tools):$(PATH):$(HOME)/.cargo/bin
 # The simulation replaces functions of glibc.
 UNSUPPORTED := $(if $(shell getconf GNU_LIBC_VERSION 2>/dev/null),,--exclude lockstep-sim)
 # Only the targets of Java and TypeScript compile their native libraries.
-BINDINGS := $(foreach name,bridge bridge-jni bridge-napi,--exclude lockstep-$(name))
+BINDING_PACKAGES := lockstep-bridge lockstep-bridge-jni lockstep-bridge-napi
+BINDINGS := $(BINDING_PACKAGES:%=--exclude %)
 ifeq ($(ASSERTIONS),1)
 PROFILE := checked
 PACKAGES := --workspace --exclude lockstep-bench $(BINDINGS) $(UNSUPPORTED)
@@ -129,7 +130,7 @@ run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: th
 # One call, so that everything is announced before anything is installed.
 .PHONY: test-tools test-programs test-all test-rest test-model
 test-tools:
-	@.ci/setup.sh build nextest python node go chromium faults micromamba test-packages
+	@.ci/setup.sh build nextest python node go java chromium faults micromamba test-packages
 
 # Everything is compiled before the first test starts, so that no compiler competes with a cluster.
 test-programs: rocksdb
@@ -145,17 +146,18 @@ test: rocksdb nextest python-environment
 	@$(WITH_REDIS) $(SUITES) $(if $(filter --doc,$(ARGS)),doctests $(filter-out --doc,$(ARGS)),workspace $(ARGS))
 endif
 
+GO_CLIENT := clients/go clients/go/lockstepgrpc clients/go/lockstepotel
 # Go compiles its standard library at first use, which takes minutes beside the other suites.
 .PHONY: go-programs
 go-programs: go-tools
-	cd clients/go && go build ./... && go build -race ./...
+	for module in $(GO_CLIENT); do go -C $$module build ./... && go -C $$module build -race ./... || exit; done
 
-test-all test-rest: test-tools python-client node-modules typescript-example port-clients azurite go-programs test-programs
+test-all test-rest: test-tools python-client node-modules port-clients azurite go-programs test-programs
 
-test-all: ## Run all test suites; installs Chromium and more, and some tests need root
+test-all: native-libraries java-tools typescript-modules ## Run all test suites; installs Chromium and more, and some tests need root
 	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES)
 
-test-rest: ## Run the suites and tests of `test-all` that `test` leaves out
+test-rest: ## Run the suites and tests of `test-all` that `test` and `test-bindings` leave out
 	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES) --rest
 
 test-model: setup ## Test the model with all of its random cases
@@ -190,15 +192,15 @@ python-client: python-environment
 	'$(PYTHON)/bin/pip' install --quiet --disable-pip-version-check './clients/python[test]' \
 		--requirement .ci/requirements.txt --requirement e2e/loadtest/requirements.txt
 
-test-python: build python-client typescript-example ## Test the Python client (ARGS="-k queues")
+test-python: build python-client ## Test the Python client (ARGS="-k queues")
 	@$(SUITES) python $(ARGS)
 
-.PHONY: go-tools test-go e2e-jobs typescript-example
+.PHONY: go-tools test-go e2e-jobs
 go-tools:
 	@.ci/setup.sh go
 
 test-go: build go-tools python-environment ## Test the Go client (ARGS="-run Conformance")
-	@$(SUITES) go $(ARGS)
+	@for suite in go go-grpc go-otel; do $(SUITES) $$suite $(ARGS) || exit; done
 
 e2e-jobs: build go-tools python-client ## Run 200 periods of a job while nodes and replicas are killed, about 4 minutes (ARGS="--periods 50")
 	@LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(PYTHON)/bin/python' e2e/jobs/drill.py $(ARGS)
@@ -207,11 +209,27 @@ e2e-jobs: build go-tools python-client ## Run 200 periods of a job while nodes a
 e2e-full: build python-client ## Fill nodes to their memory limit beside another user (ARGS="--mib 256 --kinds jobs", ARGS=churn, ARGS=sizes)
 	@$(if $(filter sizes,$(ARGS)),$(WITH_REDIS_8)) $(if $(filter upgrade,$(ARGS)),$(WITH_LAST_RELEASE)) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(PYTHON)/bin/python' e2e/full/drill.py $(ARGS)
 
-# The Python client's tests run it.
-typescript-example:
+# The native libraries of Java and TypeScript. One selection of packages, so that nothing is compiled twice.
+NATIVE := --profile $(PROFILE) --locked $(BINDING_PACKAGES:%=--package %)
+.PHONY: native-libraries java-tools typescript-modules test-java test-typescript test-bindings
+native-libraries: setup
+	cargo build $(NATIVE)
+
+java-tools:
+	@.ci/setup.sh java
+
+typescript-modules:
 	@.ci/setup.sh node
-	npm --prefix examples/typescript ci --ignore-scripts --no-audit --no-fund
-	npm --prefix examples/typescript run --silent build
+	[ clients/typescript/node_modules/.package-lock.json -nt clients/typescript/package-lock.json ] || npm --prefix clients/typescript ci --ignore-scripts --no-audit --no-fund
+
+test-java: build native-libraries java-tools python-environment ## Test the Java client and the Spring Boot starter (ARGS="--projects client -Dtest=CacheTest")
+	@$(SUITES) java $(ARGS)
+
+test-typescript: build native-libraries typescript-modules python-environment ## Test the TypeScript client (ARGS=--test-name-pattern=cache)
+	@$(SUITES) typescript $(ARGS)
+
+test-bindings: build native-libraries java-tools typescript-modules python-environment ## Test both, their packages, and the bridge below them
+	@$(SUITES) --bindings
 
 # Python that can start nodes of `build`, as the client's tests do.
 WITH_NODES := LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(PYTHON)/bin/python'
@@ -249,10 +267,10 @@ WITH_REDIS_PROGRAMS := $(WITH_REFERENCE) LOCKSTEP_BIN='$(BIN)' REDIS_PROGRAMS='$
 	PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(REDIS_PROGRAMS)/venv/bin/python'
 .PHONY: redis-programs e2e-redis-programs e2e-redis-jobs e2e-redis-reconnects
 redis-programs: build
-	@.ci/setup.sh python node redis-programs micromamba
+	@.ci/setup.sh python node go java redis-programs micromamba
 	e2e/redis/programs/prepare '$(REDIS_PROGRAMS)'
 
-e2e-redis-programs: redis-programs ## Run well-known Python, Node.js, Ruby, PHP and Java programs on the Redis port (ARGS="sidekiq bull")
+e2e-redis-programs: redis-programs ## Run well-known Python, Node.js, Ruby, PHP, Java and Go programs on the Redis port (ARGS="sidekiq bull")
 	@$(WITH_REDIS_PROGRAMS) e2e/redis/programs/uses.py $(ARGS)
 
 e2e-redis-jobs: redis-programs ## Have Sidekiq, Celery, BullMQ and a consumer group finish 10,000 jobs each while nodes are killed and restarted (ARGS="--jobs 900 celery")
@@ -279,8 +297,8 @@ e2e-sqs: sqs-clients ## Have Celery and sqs-consumer finish 10,000 tasks each wh
 	npm --prefix e2e/sqs install --no-package-lock --ignore-scripts --no-audit --no-fund
 	@$(WITH_SQS) e2e/sqs/workers.py $(ARGS)
 
-e2e-sqs-tools: sqs-clients ## Run Celery from 5.3 on, Debian's and the current AWS CLI, and OpenTofu (ARGS="-k celery")
-	@.ci/setup.sh awscli micromamba
+e2e-sqs-tools: sqs-clients ## Run Celery from 5.3 on, Debian's and the current AWS CLI, the SDKs for Java and Go, and OpenTofu (ARGS="-k celery")
+	@.ci/setup.sh awscli micromamba go java
 	e2e/sqs/prepare-tools '$(CARGO_TARGET_DIR)/sqs-tools'
 	@SQS_TOOLS='$(CARGO_TARGET_DIR)/sqs-tools' $(WITH_SQS) -m pytest --verbose e2e/sqs/tools.py $(ARGS)
 
@@ -406,14 +424,17 @@ ifeq ($(LOCKSTEP_NODE_BIN),)
 	@ln -sf ../release/lockstepctl '$(SHIPPED)/lockstepctl'
 endif
 
-# The libraries of the rows `python` and `jobs`.
-bench-clients: python-environment
-	@.ci/setup.sh node
+# The programs and libraries of the rows `python`, `java`, `node`, `go` and `jobs`.
+bench-clients: python-environment native-libraries java-tools typescript-modules go-tools
+	mvn --batch-mode --quiet --file clients/java --projects client --also-make -Dmaven.test.skip install
+	mvn --batch-mode --quiet --file e2e/bench/clients/java compile
+	go -C e2e/bench/clients/go build -o target/calls .
+	npm --prefix clients/typescript run --silent build
 	'$(PYTHON)/bin/pip' install --quiet --disable-pip-version-check ./clients/python redis --constraint e2e/redis/requirements.txt
 	npm --prefix e2e/bench/clients install --silent --no-package-lock --ignore-scripts --no-audit --no-fund --legacy-peer-deps
 
 bench-table: benchmarks bench-clients ## Measure the headline figures against their goals, over an hour (ZONES=1; BASELINE=main; ARGS="--rows locks --quick")
-	@$(WITH_ETCD) $(WITH_ZOOKEEPER) $(WITH_REDIS_8) $(WITH_BROKERS) BENCH_PYTHON="$${BENCH_PYTHON:-$(PYTHON)/bin/python}" $(BENCH) $(OTHER_NODES)
+	@$(WITH_ETCD) $(WITH_ZOOKEEPER) $(WITH_REDIS_8) $(WITH_BROKERS) LOCKSTEP_NATIVE='$(BIN)' BENCH_PYTHON="$${BENCH_PYTHON:-$(PYTHON)/bin/python}" $(BENCH) $(OTHER_NODES)
 
 test-bench: setup ## Test the benchmarks' own code
 	cargo test --locked --package lockstep-bench --lib $(ARGS)
@@ -463,8 +484,8 @@ fmt: ## Format the Rust code
 fmt-check: ## Fail if the Rust code is not formatted
 	cargo fmt --all --check
 
-.PHONY: lint-rust lint-python lint-go lint-js lint-shell
-lint: lint-rust lint-python lint-go lint-js lint-shell ## Run the lints of all languages
+.PHONY: lint-rust lint-python lint-go lint-java lint-js lint-typescript lint-shell
+lint: lint-rust lint-python lint-go lint-java lint-js lint-typescript lint-shell ## Run the lints of all languages
 
 # In a directory of its own, so that it holds up no build.
 lint-rust: rocksdb fmt-check ## Run rustfmt and clippy
@@ -476,13 +497,22 @@ lint-python: python-client ## Run ruff on all Python, and mypy on the client's s
 	'$(PYTHON)/bin/ruff' check .
 	cd clients/python && '$(PYTHON)/bin/mypy'
 
+GO_PROGRAMS := e2e/bench/clients/go e2e/redis/programs/go-redis e2e/sqs/go-sdk
 lint-go: go-tools ## Run gofmt and go vet
-	unformatted=$$(gofmt -l clients/go e2e/interfaces e2e/jobs e2e/kube) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
-	cd clients/go && go vet ./... && GOOS=windows go vet ./... && go vet ../../e2e/jobs/replica.go && go vet ../../e2e/kube/lock_probe.go
+	unformatted=$$(gofmt -l clients/go e2e/interfaces e2e/jobs e2e/kube $(GO_PROGRAMS)) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
+	for module in $(GO_CLIENT) $(GO_PROGRAMS); do go -C $$module vet ./... || exit; done
+	cd clients/go && GOOS=windows go vet ./... && go vet ../../e2e/jobs/replica.go && go vet ../../e2e/kube/lock_probe.go
 	go vet e2e/interfaces/describe/go/main.go
 
 lint-js: node-modules ## Run eslint on new JavaScript files
 	.ci/new-files js | xargs node/console/node_modules/.bin/eslint --config node/console/eslint.config.js --max-warnings 0
+
+lint-java: java-tools ## Run Checkstyle on all Java; the compiler's lints run with the tests
+	mvn --batch-mode --quiet --file clients/java checkstyle:check
+
+lint-typescript: typescript-modules ## Run eslint on the TypeScript client, and tsc on its source
+	npm --prefix clients/typescript run --silent lint
+	npm --prefix clients/typescript run --silent check
 
 lint-shell: ## Run shellcheck on new shell scripts
 	@.ci/setup.sh shellcheck
@@ -492,8 +522,8 @@ lint-shell: ## Run shellcheck on new shell scripts
 test-install: rocksdb ## Check `cargo install --git` of the CLI and the node, and `cargo package` of the SDK
 	@.ci/try-install
 
-# Only the programs need Rust.
-dist: $(if $(filter programs,$(or $(ARGS),programs)),setup) $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel go charts": these)
+# Only the programs and the native libraries need Rust.
+dist: $(if $(filter programs native,$(or $(ARGS),programs)),setup) $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel native npm jar go charts": these)
 	@.ci/dist '$(BIN)' $(ARGS)
 
 deny: ## Check dependencies' licences, duplicates and sources (ARGS=advisories: known vulnerabilities, from RustSec)

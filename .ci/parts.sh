@@ -4,7 +4,7 @@
 # Invariant: no test is in two parts of `make ci`.
 
 # For every change.
-readonly CI_PARTS=(tests simulation lints ports drills containers)
+readonly CI_PARTS=(tests bindings simulation lints ports drills containers)
 # Every night. Together they may take five hours on two cores, without their builds.
 readonly FULL_PARTS=(model-check new-seeds more-drills long-drills gray-nodes full-nodes redis-programs sqs-programs
     kubernetes-shared {kubernetes,compose}-from-46cadaa1)
@@ -18,9 +18,14 @@ need() { .ci/setup.sh build "$@"; }
 # --- make ci ---
 
 part_tests() {
-    need python node chromium faults go micromamba
+    need python node java chromium faults go micromamba
     step test make test
     step test-rest make test-rest
+}
+
+part_bindings() {
+    need python node java
+    step bindings make test-bindings
 }
 
 # Fixed seeds, so that a failure repeats. They take about two minutes on a slow machine, and fewer of them are a failure.
@@ -31,9 +36,9 @@ part_simulation() {
 }
 
 part_lints() {
-    need python node go shellcheck
+    need python node go java shellcheck
     local language
-    for language in python go js shell; do
+    for language in python go java js typescript shell; do
         step "lint-$language" make "lint-$language"
     done
     # These only compile, so they get the processor time that the next parts leave while they wait for clusters.
@@ -53,7 +58,6 @@ part_drills() {
     need faults python
     step drills make e2e ARGS=core
     step full make e2e-full ARGS='--mib 256 --kinds lists --skip replacement'
-    step upgrade make drill NAME=upgrade
 }
 
 part_containers() {
@@ -75,6 +79,7 @@ part_new_seeds() { step new-seeds make simulate ARGS='--count 100 --seconds 1800
 part_more_drills() {
     need faults python
     step more-drills make e2e ARGS=more
+    step upgrade make drill NAME=upgrade
 }
 
 part_long_drills() {
@@ -104,14 +109,14 @@ part_full_nodes() {
 }
 
 part_redis_programs() {
-    need python node tcl redis-programs micromamba
+    need python node go java tcl redis-programs micromamba
     step redis-listeners make test-redis ARGS='tcl-tracking redis-py-pubsub'
     step redis-programs make e2e-redis-programs
     step redis-jobs make e2e-redis-jobs
 }
 
 part_sqs_programs() {
-    need python node awscli micromamba
+    need python node go java awscli micromamba
     local target
     for target in sqs sqs-tools sqs-restarts; do
         step "$target" make "e2e-$target"
@@ -145,7 +150,7 @@ part_churn() {
 }
 
 part_redis_reconnects() {
-    need python node redis-programs micromamba
+    need python node go java redis-programs micromamba
     step redis-reconnects make e2e-redis-reconnects
 }
 

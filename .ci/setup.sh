@@ -72,7 +72,7 @@ missing() {
                 [[ $(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null) == installed ]] || echo "$package"
             done
             ;;
-        python | go | node | nextest | deny | micromamba | test-packages) ;;
+        python | go | node | java | nextest | deny | micromamba | test-packages) ;;
         *)
             echo "setup: unknown need: $1" >&2
             return 1
@@ -107,8 +107,8 @@ require build Rust "$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)" htt
 require python Python 3.15 https://www.python.org/downloads/ python3 --version
 require go Go 1.27 https://go.dev/dl/ go version
 require node Node.js 26 https://nodejs.org/ node --version
-require redis-programs Java 25 https://adoptium.net/ javac --version
-require redis-programs Maven 3.10 https://maven.apache.org/ mvn --version
+require java Java 25 https://adoptium.net/ javac --version
+require java Maven 3.10 https://maven.apache.org/ mvn --version
 
 packages=()
 required=
@@ -137,7 +137,7 @@ lacks_micromamba() { is_needed micromamba && ! has micromamba && [[ $(uname -sm)
 ! lacks_micromamba || echo "setup: will download into $tools: $MICROMAMBA"
 if is_needed test-packages && [[ ! -d ${CARGO_TARGET_DIR:?run it through make}/python || ! -d node/console/node_modules ]]; then
     echo "setup: will download into $CARGO_TARGET_DIR: Python and npm packages, Debian's Redis and Prometheus, and conda-forge's Redis"
-    echo 'setup: will download npm packages into node/console, e2e/redis, e2e/stores and examples/typescript'
+    echo 'setup: will download npm packages into node/console, e2e/redis, e2e/stores and clients/typescript, and Maven and Go packages into their caches'
 fi
 
 if ((${#packages[@]} > 0)); then

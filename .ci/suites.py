@@ -1,7 +1,9 @@
 """Runs test suites side by side, and ends with one line that counts all their tests.
 
-Usage: suites.py [--rest | SUITE [ARGUMENT...]]. Without a suite it runs all, and with --rest those tests that
-.ci/quick-tests leaves out. Arguments go to the suite's test runner. The Makefile calls it, after building the programs
+Usage: suites.py [--bindings | --rest | SUITE [ARGUMENT...]]. Without a suite it runs all, with --bindings those of Java
+and TypeScript, and with --rest those that neither this option nor .ci/quick-tests runs.
+
+Arguments go to the suite's test runner. The Makefile calls it, after building the programs
 and installing the tools.
 
 Invariant: a test that did not run is never counted as passed, and a suite that fails counts at least one failure.
@@ -38,9 +40,11 @@ LANES = (
     # Some tests of the Redis port need a whole core for a second, so they come when the other lanes are done.
     ("workspace", "redis"),
     ("console", "python"),
-    ("go", "loadtest", "monitoring", "interfaces", "ci", "sqs", "stores"),
+    ("go", "go-grpc", "go-otel", "loadtest", "monitoring", "interfaces", "ci", "sqs", "stores"),
     ("check", "operator", "doctests"),
 )
+# They start many clusters at once, so they come after the others.
+BINDING_LANES = (("java", "java-package"), ("typescript", "bridge"))
 REST_LANES = (("rest", "redis"), *LANES[1:-1], ("check",))
 # With the profile `quick`, this selects the Rust tests that neither `make test` nor the suite `check` runs.
 REST = ("--ignore-default-filter", "--filterset", "not (default() | package(lockstep-check))")
@@ -53,7 +57,7 @@ class Suite:
     command: Sequence[str]
     directory: Path = ROOT
     environment: Mapping[str, str] = field(default_factory=dict)
-    # JUnit XML. Without it, the counts are read from the output of `cargo test` or `go test`.
+    # JUnit XML, or a directory of such files. Without it, the counts are read from the output of `cargo test` or `go test`.
     report: Path | None = None
     # The tool that it needs and this machine lacks.
     missing: str | None = None
@@ -103,21 +107,58 @@ def pytest(folder: str, report: Path, arguments: Sequence[str], missing: str | N
     return Suite([*command, *arguments], ROOT / folder, environment, report, missing)
 
 
+def node_test(report: Path, concurrency: int) -> list[str]:
+    """Return the command of Node's test runner."""
+    command = ["node", "--test", f"--test-concurrency={concurrency}", f"--test-timeout={2 * TEST_LIMIT * 1000}"]
+    command += ["--test-reporter=spec", "--test-reporter-destination=stdout"]
+    return [*command, "--test-reporter=junit", f"--test-reporter-destination={report}"]
+
+
 def console(report: Path, arguments: Sequence[str]) -> Suite:
     """Describe the tests of the web console."""
-    command = ["node", "--test", "--test-concurrency=1", "--test-reporter=spec", "--test-reporter-destination=stdout"]
-    command += ["--test-reporter=junit", f"--test-reporter-destination={report}"]
-    command.append(f"--test-timeout={2 * TEST_LIMIT * 1000}")
+    command = node_test(report, concurrency=1)
     files = sorted(map(str, (ROOT / "node/console/tests").glob("*.test.js")))
     browsers = map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))
     missing = None if os.environ.get("LOCKSTEP_CHROMIUM") or any(browsers) else "Chromium"
     return Suite([*command, *arguments, *files], ROOT / "node/console", report=report, missing=missing)
 
 
-def go(arguments: Sequence[str]) -> Suite:
-    """Describe the tests of the Go client. `-count` turns off the cache, which knows nothing of the nodes."""
-    command = ["go", "test", "-v", "-race", "-count=1", f"-timeout={3 * TEST_LIMIT}s", *arguments, "."]
-    return Suite(command, ROOT / "clients/go", missing=None if shutil.which("go") else "Go")
+def go(module: str, arguments: Sequence[str]) -> Suite:
+    """Describe the tests of a Go module. `-count` turns off the cache, which knows nothing of the nodes."""
+    command = ["go", "test", "-v", "-race", "-count=1", f"-timeout={3 * TEST_LIMIT}s", *arguments, "./..."]
+    return Suite(command, ROOT / "clients/go" / module, missing=None if shutil.which("go") else "Go")
+
+
+def with_native_libraries() -> dict[str, str]:
+    """Name the builds that the tests of Java and TypeScript use."""
+    programs = os.environ["LOCKSTEP_BIN"]
+    return {"LOCKSTEP_NATIVE": programs, "LOCKSTEP_NODE_BIN": f"{programs}/lockstep-node"}
+
+
+def java(report: Path, arguments: Sequence[str]) -> Suite:
+    """Describe the tests of the Java client's modules, which write a report for each class."""
+    command = ["mvn", "--batch-mode", "--no-transfer-progress", "--fail-at-end", f"-Dreports={report.parent}"]
+    return Suite([*command, *arguments, "test"], ROOT / "clients/java", with_native_libraries(), report.parent)
+
+
+def java_package(report: Path) -> Suite:
+    """Describe the test that packs the jars, and uses them outside the checkout."""
+    script = """./package "$0" "$LOCKSTEP_NATIVE"/liblockstep_bridge_jni.[sd][oy]* &&
+        package-test/run "$0"/lockstep-maven-*.tar.gz && echo 'test the installed package ... ok'"""
+    return Suite(["bash", "-c", script, str(report.parent)], ROOT / "clients/java", with_native_libraries())
+
+
+def typescript(report: Path, arguments: Sequence[str]) -> Suite:
+    """Describe the tests of the TypeScript client."""
+    files = sorted(map(str, (ROOT / "clients/typescript/tests").glob("*.test.ts")))
+    command = [*node_test(report, concurrency=2), *arguments, *files]
+    return Suite(command, ROOT / "clients/typescript", with_native_libraries(), report)
+
+
+def bridge(arguments: Sequence[str]) -> Suite:
+    """Describe the bridge's own tests. Beside both native libraries, it has the features that it was compiled with."""
+    packages = [f"--package=lockstep-bridge{suffix}" for suffix in ("", "-jni", "-napi")]
+    return Suite(["cargo", "test", "--profile", Path(os.environ["LOCKSTEP_BIN"]).name, "--locked", *packages, *arguments])
 
 
 def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
@@ -131,7 +172,9 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
         "check": lambda: nextest("check", arguments),
         "doctests": lambda: Suite([*doctests, *arguments]),
         "python": lambda: pytest("clients/python", report, arguments),
-        "go": lambda: go(arguments),
+        "go": lambda: go(".", arguments),
+        "go-grpc": lambda: go("lockstepgrpc", arguments),
+        "go-otel": lambda: go("lockstepotel", arguments),
         "loadtest": lambda: pytest("e2e/loadtest", report, arguments),
         "monitoring": lambda: pytest("e2e/monitoring", report, arguments, prometheus),
         # On a new machine one of its tests compiles the SDK's dependencies.
@@ -141,6 +184,10 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
         "stores": lambda: pytest("e2e/stores", report, arguments),
         "ci": lambda: pytest(".ci/tests", report, arguments),
         "console": lambda: console(report, arguments),
+        "java": lambda: java(report, arguments),
+        "java-package": lambda: java_package(report),
+        "typescript": lambda: typescript(report, arguments),
+        "bridge": lambda: bridge(arguments),
     }[name]()
 
 
@@ -155,7 +202,8 @@ def read_junit(report: Path) -> Results:
     """Count a report's tests. Rust's cannot skip themselves: they print `skipped: REASON` and return."""
     results = Results()
     try:
-        cases = list(ElementTree.parse(report).iter("testcase"))
+        files = report.glob("*.xml") if report.is_dir() else [report]
+        cases = [case for file in files for case in ElementTree.parse(file).iter("testcase")]
     except OSError, ElementTree.ParseError:
         return results
     for case in cases:
@@ -218,7 +266,7 @@ def execute(name: str, suite: Suite, stop: threading.Event, *, is_background: bo
     def relay() -> None:
         for line in process.stdout or ():
             lines.append(line)
-            say(f"{name:10} | {line.rstrip()}")
+            say(f"{name:12} | {line.rstrip()}")
 
     reader = threading.Thread(target=relay, daemon=True)
     reader.start()
@@ -226,7 +274,7 @@ def execute(name: str, suite: Suite, stop: threading.Event, *, is_background: bo
     while process.poll() is None and time.monotonic() < deadline and not stop.wait(0.1):
         pass
     if process.poll() is None:
-        say(f"{name:10} | " + ("interrupted" if stop.is_set() else f"not finished within {SUITE_LIMIT} s"))
+        say(f"{name:12} | " + ("interrupted" if stop.is_set() else f"not finished within {SUITE_LIMIT} s"))
         signal_group(process, signal.SIGTERM)
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(GRACE)
@@ -241,17 +289,17 @@ def run(name: str, arguments: Sequence[str], stop: threading.Event, *, is_backgr
         suite = describe(name, Path(scratch) / "junit.xml", arguments)
         if suite.missing:
             return Results(skipped=[f"all tests (there is no {suite.missing})"])
-        if suite.report:
-            suite.report.unlink(missing_ok=True)
+        if suite.report and suite.report.is_file():
+            suite.report.unlink()
         began = time.monotonic()
         code, lines = execute(name, suite, stop, is_background=is_background)
-        read_output = read_go if name == "go" else read_libtest
+        read_output = read_go if suite.command[0] == "go" else read_libtest
         results = read_junit(suite.report) if suite.report else read_output(lines)
     if not results.failed and code != 0:
         results.failed.append(f"the suite exited with {code}")
     elif not arguments and results == Results():
         results.failed.append("the suite ran no test")
-    say(f"{name:10} | finished after {time.monotonic() - began:.0f} s")
+    say(f"{name:12} | finished after {time.monotonic() - began:.0f} s")
     return results
 
 
@@ -268,18 +316,20 @@ def main(arguments: Sequence[str]) -> int:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, lambda *_: stop.set())
 
-    plan = {(): LANES, ("--rest",): REST_LANES}.get(tuple(arguments), (arguments[:1],))
+    plans = {(): (LANES, BINDING_LANES), ("--rest",): (REST_LANES,), ("--bindings",): (BINDING_LANES,)}
 
     def run_lane(lane: Sequence[str]) -> dict[str, Results]:
-        is_background = len(plan) > 1 and lane is plan[-1]
+        is_background = lane is LANES[-1] or lane is REST_LANES[-1]
         return {name: run(name, arguments[1:], stop, is_background=is_background) for name in lane if not stop.is_set()}
 
-    with ThreadPoolExecutor(len(plan)) as pool:
-        lanes = list(pool.map(run_lane, plan))
+    lanes: list[dict[str, Results]] = []
+    for plan in plans.get(tuple(arguments), ((arguments[:1],),)):
+        with ThreadPoolExecutor(len(plan)) as pool:
+            lanes += pool.map(run_lane, plan)
     total = Results(failed=["interrupted"] if stop.is_set() else [])
     say("")
     for name, results in (suite for lane in lanes for suite in lane.items()):
-        say(f"{name:10} | {results}")
+        say(f"{name:12} | {results}")
         total.passed += results.passed
         total.failed += [f"{name}: {test}" for test in results.failed]
         total.skipped += [f"{name}: {test}" for test in results.skipped]

@@ -27,6 +27,47 @@ jobs:
     with:
       list: --list-release
 
+  # The libraries inside the npm package and the jar.
+  native:
+    if: github.ref_type == 'tag'
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      # On Debian 12, as the programs.
+      - if: runner.os == 'Linux'
+        run: docker run --rm --volume "$PWD:/src" --workdir /src rust:1.100.1-bookworm .ci/native-libraries
+      - if: runner.os == 'macOS'
+        run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN" && .ci/native-libraries
+        env:
+          RUSTUP_TOOLCHAIN: 1.100.1
+      - uses: actions/upload-artifact@v4
+        with:
+          name: native-${{ matrix.runner }}
+          path: dist/native
+
+  packages:
+    needs: native
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: native-*
+          merge-multiple: true
+          path: dist/native
+      - run: .ci/in-debian make dist ARGS='npm jar'
+        env:
+          RUSTUP_TOOLCHAIN: 1.100.1
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-packages
+          path: dist/lockstep*
+
   dist:
     if: github.ref_type == 'tag'
     strategy:
@@ -61,7 +102,7 @@ jobs:
             !dist/SHA256SUMS
 
   publish:
-    needs: [ci, ci-full, ci-release, dist]
+    needs: [ci, ci-full, ci-release, dist, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

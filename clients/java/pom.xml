@@ -24,6 +24,7 @@
     <maven.compiler.testRelease>25</maven.compiler.testRelease>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2027-01-01T00:00:00Z</project.build.outputTimestamp>
+    <reports>${project.build.directory}/surefire-reports</reports>
     <junit.version>6.1.3</junit.version>
     <opentelemetry.version>1.69.1</opentelemetry.version>
     <spring-boot.version>4.2.1</spring-boot.version>
@@ -71,6 +72,7 @@
           <systemPropertyVariables>
             <junit.jupiter.execution.timeout.default>120s</junit.jupiter.execution.timeout.default>
           </systemPropertyVariables>
+          <reportsDirectory>${reports}</reportsDirectory>
           <forkedProcessTimeoutInSeconds>900</forkedProcessTimeoutInSeconds>
           <!-- So that the reports name the conformance cases, instead of numbering them. -->
           <statelessTestsetReporter

@@ -40,7 +40,8 @@ const EMPTY_NAMES: [&str; 8] = [
     "common", "helper", "helpers", "manager", "managers", "misc", "util", "utils",
 ];
 /// Members whose manifests need not take over the workspace's lints.
-const WITHOUT_LINTS: [(&str, &str); 4] = [
+const WITHOUT_LINTS: [(&str, &str); 5] = [
+    ("clients/typescript/native", "napi generates unsafe code"),
     ("e2e/sim", "it replaces libc's functions, which is unsafe"),
     ("libs/allocator", "an allocator is unsafe"),
     ("libs/proto", "it holds generated code only"),

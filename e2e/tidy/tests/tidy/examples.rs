@@ -2,7 +2,8 @@
 //!
 //! Others are checked where their language is read: `run` by `e2e/drill/tests/cluster/documents.rs`, TOML by the node's
 //! configuration, YAML by the operator's types, Rust by the client's doc tests. Python is run by
-//! `clients/python/tests/test_documents.py`, and Go by `clients/go/config_test.go`.
+//! `clients/python/tests/test_documents.py`, Go by `clients/go/config_test.go`, Java by `clients/java/package-test/run`, and
+//! TypeScript by `clients/typescript/tests/package.test.ts`.
 
 use std::{
     io::Write as _,
@@ -14,9 +15,9 @@ use lockstep_tidy::{Example, Tag, examples};
 use super::{conclude, root};
 
 /// Languages that some test checks.
-const CHECKED: [&str; 4] = ["sh", "toml", "yaml", "rust"];
+const CHECKED: [&str; 6] = ["sh", "toml", "yaml", "rust", "java", "xml"];
 /// Languages that some test runs.
-const RUN: [&str; 4] = ["sh", "python", "rust", "go"];
+const RUN: [&str; 6] = ["sh", "python", "rust", "go", "java", "ts"];
 
 #[test]
 fn every_example_is_kept_right() {
