@@ -122,9 +122,12 @@ impl Known {
             verb,
             names,
         } = right();
-        let names = names.as_deref().unwrap_or("<names>");
+        let rule = match names {
+            Some(names) => format!("the rule `{service} {verb} {names}`"),
+            None => format!("a rule that begins with `{service} {verb}`"),
+        };
         Err(Fault::permission_denied(format!(
-            "{name:?} may not {verb} this: it lacks the rule `{service} {verb} {names}`"
+            "{name:?} may not {verb} this: it lacks {rule}"
         )))
     }
 }

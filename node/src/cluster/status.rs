@@ -187,6 +187,22 @@ fn name_memory_users(
     health
 }
 
+/// The planner knows only numbers. People know shards and nodes by what the rest of the status calls them.
+fn with_names(obstacle: String, nodes: &[pb::NodeStatus]) -> String {
+    let obstacle = match obstacle.strip_prefix("shard 0") {
+        Some(rest) => format!("shard meta{rest}"),
+        None => obstacle,
+    };
+    let named = nodes.iter().filter(|node| !node.name.is_empty());
+    let mut mentions = named.flat_map(|node| ["voter", "node"].map(|word| (node, word)));
+    let renamed = mentions.find_map(|(node, word)| {
+        let (before, after) = obstacle.split_once(&format!(" {word} {}", node.node_id))?;
+        let is_whole = after.starts_with([' ', ':']);
+        is_whole.then(|| format!("{before} {}{after}", node.name))
+    });
+    renamed.unwrap_or(obstacle)
+}
+
 fn lifecycle(lifecycle: Lifecycle) -> pb::NodeLifecycle {
     match lifecycle {
         Lifecycle::Active => pb::NodeLifecycle::Active,
@@ -270,7 +286,7 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let progress = nodes.iter().find_map(|node| node.placement.clone());
     let available = available_version(&view, &nodes);
-    let nodes = nodes
+    let nodes: Vec<_> = nodes
         .into_iter()
         .map(|node| pb::NodeStatus {
             node_id: node.record.node.0,
@@ -297,14 +313,17 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
             shards_placed: count(view.placement.replicas_on(node.record.node)),
         })
         .collect();
+    let settled = progress.as_ref().is_some_and(|progress| progress.settled);
+    let obstacles = progress.unwrap_or_default().obstacles.into_iter();
+    let obstacles = obstacles.map(|words| with_names(words, &nodes)).collect();
     pb::GetStatusResponse {
         cluster_id: directory.cluster.to_string(),
         nodes,
         shards,
         answered_by: directory.me.0,
         revision: view.revision,
-        settled: progress.as_ref().is_some_and(|progress| progress.settled),
-        obstacles: progress.unwrap_or_default().obstacles,
+        settled,
+        obstacles,
         replication_factor: directory.settings.replication_factor,
         lock_shards: directory.settings.lock_shards,
         cluster_version: view.version.0,
@@ -422,5 +441,26 @@ fn shard_status(shard: u32, nodes: &[NodeAnswer]) -> pb::ShardStatus {
         replicas: voters.chain(learners).collect(),
         last_index: newest.last_index,
         committed_index: newest.committed_index,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_obstacle_has_the_names_of_the_status() {
+        let nodes = [(1, "a"), (12, "b")].map(|(node_id, name)| pb::NodeStatus {
+            node_id,
+            name: name.to_owned(),
+            ..Default::default()
+        });
+        for (planned, shown) in [
+            ("shard 0: voter 12 lags", "shard meta: b lags"),
+            ("shard 10: of node 1: add", "shard 10: of a: add"),
+            ("shard 1: voter 3 lags", "shard 1: voter 3 lags"),
+        ] {
+            assert_eq!(with_names(planned.to_owned(), &nodes), shown);
+        }
     }
 }
