@@ -9,12 +9,13 @@ mod lock;
 mod queue;
 mod quota;
 mod run;
+mod size;
 mod topic;
 mod upgrade;
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Command, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use lockstep_client::SessionId;
 
@@ -45,10 +46,16 @@ const DEFAULT_ROWS: u32 = 1_000;
 /// Where the help lists the options of all commands, apart from a command's own.
 const GLOBAL: &str = "Global options";
 
+/// Words that other tools use for the same command.
+const SYNONYMS: [&[&str]; 3] = [
+    &["rm", "del", "delete", "remove"],
+    &["ls", "list"],
+    &["show", "describe"],
+];
+
 /// Locks, queues and a cache on a Lockstep cluster.
 #[derive(Debug, Parser)]
 #[command(name = "lockstepctl", version = VERSION, after_long_help = exit::HELP)]
-#[command(disable_help_subcommand = true)]
 pub(crate) struct Args {
     /// Addresses of nodes, host:port, separated by commas; one that answers is enough
     #[arg(
@@ -437,6 +444,15 @@ pub(crate) enum BackupAction {
     },
 }
 
+/// Lets a command, and all below it, also answer to its synonyms.
+pub(crate) fn with_synonyms(command: Command) -> Command {
+    let name = command.get_name().to_owned();
+    let groups = SYNONYMS.into_iter();
+    let words = groups.filter(|words| words.contains(&name.as_str()));
+    let others = words.flatten().filter(|word| **word != name);
+    command.aliases(others).mut_subcommands(with_synonyms)
+}
+
 /// A file's name, which may be empty.
 #[expect(clippy::unnecessary_wraps, reason = "parsers can fail")]
 /// A path is taken as it is.
@@ -462,7 +478,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Args::command().debug_assert();
+        with_synonyms(Args::command()).debug_assert();
     }
 
     #[test]

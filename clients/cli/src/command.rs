@@ -8,6 +8,7 @@ pub(crate) mod certs;
 pub(crate) mod compare;
 pub(crate) mod completions;
 pub(crate) mod compose;
+mod confirm;
 pub(crate) mod deadlocks;
 pub(crate) mod elect;
 pub(crate) mod encryption;

@@ -4,7 +4,7 @@
 //! Invariant: a code means one thing, and `--help` lists it.
 
 use lockstep_client::{
-    AcquireError, CacheError, ConnectError, Reason, RequestError, SecurityError,
+    AcquireError, AddressError, CacheError, ConnectError, Reason, RequestError, SecurityError,
 };
 
 use crate::backup_file::replay::ReplayError;
@@ -141,6 +141,9 @@ impl Failure {
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
         match error {
+            ConnectError::Endpoint(AddressError::Scheme { text, .. }) => Self::Usage(format!(
+                "endpoint {text:?}: write host:port, and for TLS name the cluster's CA with --ca or LOCKSTEP_CA"
+            )),
             ConnectError::NoEndpoints | ConnectError::Endpoint(_) => Self::Usage(format!(
                 "{error} (--endpoints, or LOCKSTEP_ENDPOINTS in the environment)"
             )),

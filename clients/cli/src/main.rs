@@ -25,6 +25,7 @@ use std::{ffi::OsStr, path::PathBuf, process::ExitCode};
 
 use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind, parser::ValueSource};
 use lockstep_client::{Client, ClientConfig, Release};
+use serde_json::json;
 
 use self::{
     args::{
@@ -78,7 +79,7 @@ fn parse() -> Result<Args, clap::Error> {
     let name = std::env::args_os().next().unwrap_or_default();
     let file = std::path::Path::new(&name).file_name();
     let is_plugin = file.is_some_and(|file| file.to_string_lossy().starts_with("kubectl-"));
-    let mut command = Args::command();
+    let mut command = args::with_synonyms(Args::command());
     if is_plugin {
         command = command.bin_name("kubectl lockstep");
     }
@@ -187,11 +188,18 @@ fn ask_in_runtime(args: Args, output: &Output) -> Result<u8, Failure> {
 fn config(args: &Args) -> ClientConfig {
     // An empty name stands for none: that is how deployments leave a variable out.
     let given = |file: &Option<PathBuf>| file.clone().filter(|file| !file.as_os_str().is_empty());
+    let authority = given(&args.ca);
     // A comma at the end is no endpoint without a name.
     let endpoints = args.endpoints.iter().map(|endpoint| endpoint.trim());
+    // Without a CA the connection would be plain text, so there `https` stays an error.
+    let has_tls = authority.is_some();
+    let endpoints = endpoints.map(|endpoint| {
+        let bare = endpoint.strip_prefix("https://");
+        bare.filter(|_| has_tls).unwrap_or(endpoint)
+    });
     ClientConfig {
         only_endpoints: args.only_endpoints,
-        authority: given(&args.ca),
+        authority,
         certificate: given(&args.cert),
         key: given(&args.cert_key),
         token_file: given(&args.token_file),
@@ -211,7 +219,10 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::Job { action } => return command::job::act(&client, action, output).await,
         Action::Semaphore {
             action: SemaphoreAction::Resize { name, size },
-        } => client.resize_semaphore(&name, size).await?,
+        } => {
+            client.resize_semaphore(&name, size).await?;
+            output.changed(&json!({"name": name, "size": size}))?;
+        }
         Action::Semaphore {
             action: SemaphoreAction::Run(options),
         } => return command::run::run(&client, options, output).await,
@@ -274,7 +285,10 @@ async fn lock(client: &Client, action: LockAction, output: &Output) -> Result<u8
         LockAction::Records { prefix, limit } => {
             command::lock::records(client, &prefix, limit, output).await?;
         }
-        LockAction::Forget { name } => client.delete_lock_record(&name).await?,
+        LockAction::Forget { name } => {
+            client.delete_lock_record(&name).await?;
+            output.changed(&json!({"name": name, "removed": true}))?;
+        }
     }
     Ok(exit::OK)
 }

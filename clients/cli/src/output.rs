@@ -105,6 +105,19 @@ impl Output {
         self.write(&json_text(&text))
     }
 
+    /// Reports a change that people need no words for. A program that asks for JSON always gets a document.
+    pub(crate) fn changed(&self, document: &impl Serialize) -> Result<(), Failure> {
+        match self.format {
+            Format::Json => self.json(document),
+            Format::Table => Ok(()),
+        }
+    }
+
+    /// Writes a question for somebody at a terminal, who answers on the same line.
+    pub(crate) fn prompt(&self, words: &str) {
+        let _unwritten = write!(io::stderr().lock(), "lockstepctl: {} ", excerpt(words));
+    }
+
     /// Tells something by the way.
     pub(crate) fn hint(&self, words: impl Display) {
         let words = words.to_string();

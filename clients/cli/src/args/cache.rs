@@ -7,7 +7,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Subcommand, ValueEnum};
 use lockstep_client::CacheVersion;
 
-use super::{DEFAULT_ROWS, file};
+use super::{DEFAULT_ROWS, file, size};
 use crate::{exit, span};
 
 /// What to do with the cache.
@@ -301,6 +301,9 @@ pub(crate) enum NamespaceAction {
         /// Even if something else manages it, such as a Kubernetes object that is gone
         #[arg(long)]
         force: bool,
+        /// Do not ask on a terminal, even if it holds keys
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -317,11 +320,11 @@ pub(crate) struct NamespaceOptions {
     /// TTL of values that are written without one (500ms, 10s, 2m, 1h), or `forever` [default: forever]
     #[arg(long, value_name = "SPAN", value_parser = lifetime)]
     pub(crate) default_ttl: Option<Lifetime>,
-    /// Largest value, up to 16777216, which redis-N gets by default [default: 1048576]
-    #[arg(long, value_name = "BYTES")]
+    /// Largest value (4096, 64Ki), up to 16Mi, which redis-N gets by default [default: 1Mi]
+    #[arg(long, value_name = "SIZE", value_parser = size::parse::<u32>)]
     pub(crate) max_value_bytes: Option<u32>,
-    /// Maximum bytes of keys and values per shard; 0 for no limit [default: 0]
-    #[arg(long, value_name = "BYTES")]
+    /// Maximum size of keys and values per shard (4096, 64Mi, 2Gi); 0 for no limit [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = size::parse::<u64>)]
     pub(crate) max_bytes: Option<u64>,
     /// What happens to a write at --max-bytes [default: none]
     #[arg(long, value_name = "POLICY")]

@@ -90,6 +90,15 @@ pub(crate) enum JobAction {
     /// `lock run`, and finds the period's start in LOCKSTEP_PERIOD_MS, as Unix time.
     #[command(after_long_help = exit::HELP)]
     Run(JobOptions),
+    /// List the jobs, and how far each has come
+    Ls {
+        /// Only names with this prefix
+        #[arg(default_value = "")]
+        prefix: String,
+        /// Maximum number of rows
+        #[arg(long, default_value_t = DEFAULT_ROWS, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+    },
     /// Complete the oldest due period without running it, so that later periods can run
     ///
     /// Give the same schedule as the job's runners do. Another `--every` or `--offset` is refused.

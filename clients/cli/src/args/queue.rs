@@ -6,7 +6,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Subcommand, ValueEnum};
 
-use super::DEFAULT_ROWS;
+use super::{DEFAULT_ROWS, size};
 use crate::{exit, span};
 
 /// What to do with queues.
@@ -137,6 +137,9 @@ pub(crate) enum QueueAction {
         /// Even if something else manages it, such as a Kubernetes object that is gone
         #[arg(long, conflicts_with = "if_empty")]
         force: bool,
+        /// Do not ask on a terminal, even if it holds messages
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -180,14 +183,14 @@ pub(crate) struct SettingOptions {
     /// Maximum messages per partition, including dead letters; 0 for no limit [default: 0]
     #[arg(long, value_name = "N")]
     pub(crate) max_length: Option<u64>,
-    /// Maximum bytes of messages per partition; 0 for no limit [default: 0]
-    #[arg(long, value_name = "BYTES")]
+    /// Maximum size of the messages of a partition (4096, 64Mi, 2Gi); 0 for no limit [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = size::parse::<u64>)]
     pub(crate) max_bytes: Option<u64>,
     /// What happens to a message for which there is no room [default: reject]
     #[arg(long, value_name = "WHAT")]
     pub(crate) overflow: Option<OverflowOption>,
-    /// Largest message; headers count beyond their first KiB [default: the cluster's, usually 1048576]
-    #[arg(long, value_name = "BYTES")]
+    /// Largest message (4096, 64Ki); headers count beyond their first KiB [default: the cluster's, usually 1Mi]
+    #[arg(long, value_name = "SIZE", value_parser = size::parse::<u32>)]
     pub(crate) max_message_bytes: Option<u32>,
     /// How long the ids of messages are remembered, at most 24h [default: 5m]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]

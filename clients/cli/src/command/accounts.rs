@@ -34,14 +34,16 @@ pub(crate) async fn user(
                 gone.extend(lost("rule", &before.rules, &rules));
                 tell_lost("user", &name, &gone, output);
             }
-            Ok(())
+            output.changed(&json!({"name": name, "roles": roles, "rules": texts(&rules)}))
         }
         UserAction::Rm { name, force } => {
             find_user(client, &name).await?;
             if force {
-                return Ok(accounts.force_delete_user(&name).await?);
+                accounts.force_delete_user(&name).await?;
+            } else {
+                accounts.delete_user(&name).await?;
             }
-            Ok(accounts.delete_user(&name).await?)
+            output.changed(&json!({"name": name, "removed": true}))
         }
         UserAction::Ls => {
             let users = accounts.users().await?;
@@ -79,7 +81,7 @@ pub(crate) async fn role(
             if let Some((_, before)) = roles.iter().find(|(role, _)| *role == name) {
                 tell_lost("role", &name, &lost("rule", before, &rules), output);
             }
-            Ok(())
+            output.changed(&json!({"name": name, "rules": texts(&rules)}))
         }
         RoleAction::Rm { name } => {
             // A mistyped name must not look like a deletion.
@@ -93,7 +95,8 @@ pub(crate) async fn role(
                     "there is no role {name}: see `role ls`"
                 )));
             }
-            Ok(accounts.delete_role(&name).await?)
+            accounts.delete_role(&name).await?;
+            output.changed(&json!({"name": name, "removed": true}))
         }
         RoleAction::Ls => {
             let (mut rows, mut table) = (Vec::new(), Table::new(["ROLE", "RULES"]));

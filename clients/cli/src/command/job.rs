@@ -2,11 +2,14 @@
 //!
 //! Invariant: a period is completed only if its command exited with 0 under the job's lock, or if it is skipped.
 
+mod list;
+
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use lockstep_client::{
     AcquireError, Client, Job, JobRun, LockRecord, Session, SessionOptions, SessionState,
 };
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::{
@@ -29,6 +32,10 @@ pub(crate) async fn act(
 ) -> Result<u8, Failure> {
     match action {
         JobAction::Run(options) => Box::pin(run(client, &options, output)).await,
+        JobAction::Ls { prefix, limit } => {
+            list::list(client, &prefix, limit, output).await?;
+            Ok(exit::OK)
+        }
         JobAction::Skip(schedule) => {
             let session = client.open_session(SessionOptions::default()).await?;
             let skipped = Box::pin(skip(client, &session, &schedule, output)).await;
@@ -54,12 +61,19 @@ async fn skip(
         let words = "the job has just completed a period, so none was skipped";
         return Err(Failure::Other(words.to_owned()));
     }
-    let age = show_age(run.period().start);
+    let start = run.period().start;
+    let age = show_age(start);
     run.complete()
         .await
         .map_err(|error| Failure::Other(format!("the skip was not confirmed: {error}")))?;
     output.hint(format_args!("skipped the period that began {age} ago"));
-    Ok(())
+    output.changed(&json!({"name": schedule.name, "skipped_ms": unix_ms(start)}))
+}
+
+fn unix_ms(at: SystemTime) -> u128 {
+    at.duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis()
 }
 
 /// Completing a period of another schedule would stop the job until that period ends.
@@ -99,7 +113,7 @@ async fn job_record(client: &Client, name: &str) -> Result<LockRecord, Failure> 
     match page.items.into_iter().next() {
         Some(record) if record.name == name && record.size.is_none() => Ok(record),
         Some(_) | None => Err(Failure::Other(format!(
-            "there is no job {name:?}: `lockstepctl lock records` lists them"
+            "there is no job {name:?}: `lockstepctl job ls` lists them"
         ))),
     }
 }

@@ -4,7 +4,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use lockstep_client::{Client, FencingToken, Holder, LockInfo, Mode};
+use lockstep_client::{Client, FencingToken, Holder, LockInfo, LockRecord, Mode};
 use serde_json::json;
 
 use crate::{
@@ -87,20 +87,11 @@ pub(crate) async fn records(
             "completed_ms": completed.map(|since| since.as_millis()),
         }));
         let size = record.size.map_or("-".to_owned(), |size| size.to_string());
-        let age = record
-            .completed
-            .map_or("-".to_owned(), |start| match start.elapsed() {
-                Ok(age) => format!("began {} ago", span::show(age)),
-                Err(early) => format!(
-                    "begins in {}: a clock is or was wrong",
-                    span::show(early.duration())
-                ),
-            });
         table.row([
             record.name.as_str().into(),
             kind.into(),
             size.into(),
-            age.into(),
+            last_period(record).into(),
         ]);
     }
     match output.format() {
@@ -113,6 +104,18 @@ pub(crate) async fn records(
         ));
     }
     Ok(())
+}
+
+/// When the last period began that a job has completed.
+pub(super) fn last_period(record: &LockRecord) -> String {
+    match record.completed.map(|start| start.elapsed()) {
+        None => "-".to_owned(),
+        Some(Ok(age)) => format!("began {} ago", span::show(age)),
+        Some(Err(early)) => format!(
+            "begins in {}: a clock is or was wrong",
+            span::show(early.duration())
+        ),
+    }
 }
 
 /// Shows one lock.

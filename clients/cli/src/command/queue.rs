@@ -13,6 +13,7 @@ use lockstep_client::{Client, Overflow, Queue, QueueOptions, Queues, Reason, Req
 
 use crate::{
     args::{Format, OverflowOption, QueueAction, SettingOptions},
+    command::confirm,
     exit::{self, Failure},
     output::Output,
     row::{self, QueueRemoved},
@@ -44,9 +45,7 @@ pub(crate) async fn act(
             let all = settings.with_extra(basic);
             changed(&queues.declare_with(&name, &all).await?, "exists", output)?;
         }
-        QueueAction::Update { name, settings } => {
-            update(client, &name, &settings, output).await?;
-        }
+        QueueAction::Update { name, settings } => update(client, &name, &settings, output).await?,
         QueueAction::Pause { name } => {
             changed(&queues.pause(&name).await?, "is paused", output)?;
         }
@@ -82,7 +81,8 @@ pub(crate) async fn act(
             name,
             if_empty,
             force,
-        } => remove(client, name, if_empty, force, output).await?,
+            yes,
+        } => remove(client, name, (if_empty, force, yes), output).await?,
         QueueAction::Publish(options) => publish::publish(client, options, output).await?,
         QueueAction::Consume(options) => {
             return consume::consume(client, options, output).await;
@@ -94,11 +94,17 @@ pub(crate) async fn act(
 async fn remove(
     client: &Client,
     name: String,
-    if_empty: bool,
-    force: bool,
+    (if_empty, force, yes): (bool, bool, bool),
     output: &Output,
 ) -> Result<(), Failure> {
     let queues = client.queues();
+    if !yes && !if_empty {
+        let count = async {
+            let depth = queues.get(&name).await?.depth();
+            Ok(depth.ready + depth.delayed + depth.in_flight + depth.dead + depth.moving)
+        };
+        confirm::deletion(&format!("queue {name}"), "message", count, output).await?;
+    }
     if force {
         queues.force_delete(&name).await?;
     } else if if_empty {

@@ -20,7 +20,10 @@ pub(crate) async fn act(
 ) -> Result<(), Failure> {
     let accounts = client.accounts();
     match action {
-        QuotaAction::Set { tenant, memory } => Ok(accounts.put_quota(&tenant, memory).await?),
+        QuotaAction::Set { tenant, memory } => {
+            accounts.put_quota(&tenant, memory).await?;
+            output.changed(&json!({"tenant": tenant, "memory_bytes": memory}))
+        }
         QuotaAction::Ls => list(&accounts.quotas().await?, output),
         QuotaAction::Rm { tenant } => {
             // A mistyped name must not look like a deletion.
@@ -29,7 +32,8 @@ pub(crate) async fn act(
                 let words = format!("tenant {tenant} has no quota: see `quota ls`");
                 return Err(Failure::Other(words));
             }
-            Ok(accounts.delete_quota(&tenant).await?)
+            accounts.delete_quota(&tenant).await?;
+            output.changed(&json!({"tenant": tenant, "removed": true}))
         }
     }
 }

@@ -58,7 +58,8 @@ pub(crate) async fn act(
                     "{user} has no token with this id: see `user show {user}`"
                 )));
             }
-            Ok(client.accounts().revoke_token(&user, &id).await?)
+            client.accounts().revoke_token(&user, &id).await?;
+            output.changed(&serde_json::json!({"user": user, "id": id, "revoked": true}))
         }
     }
 }

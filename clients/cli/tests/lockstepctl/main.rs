@@ -4,7 +4,9 @@
 
 mod cache;
 mod certs;
+mod command_line;
 mod coordination;
+mod deletion;
 mod queues;
 mod supervision;
 mod text;

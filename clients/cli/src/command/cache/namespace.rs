@@ -14,7 +14,7 @@ use lockstep_client::{
 use self::redis::RedisOptions;
 use crate::{
     args::{EvictionOption, Format, NamespaceAction, NamespaceOptions, PolicyOption},
-    command::collect,
+    command::{collect, confirm},
     exit::Failure,
     output::Output,
     row::{self, NamespaceList, NamespaceRemoved},
@@ -85,20 +85,33 @@ pub(super) async fn act(
                 Format::Table => output.write(&in_words(&found, output.has_colour())),
             }
         }
-        NamespaceAction::Rm { name, force } => {
-            if force {
-                namespaces.force_delete(&name).await?;
-            } else {
-                namespaces.delete(&name).await?;
-            }
-            match output.format() {
-                Format::Json => output.json(&NamespaceRemoved {
-                    namespace: name,
-                    removed: true,
-                }),
-                Format::Table => output.write(&format!("{} is removed\n", printable(&name))),
-            }
-        }
+        NamespaceAction::Rm { name, force, yes } => remove(client, name, force, yes, output).await,
+    }
+}
+
+async fn remove(
+    client: &Client,
+    name: String,
+    force: bool,
+    yes: bool,
+    output: &Output,
+) -> Result<(), Failure> {
+    let namespaces = client.namespaces();
+    if !yes {
+        let count = async { Ok(namespaces.describe(&name).await?.info.keys) };
+        confirm::deletion(&format!("namespace {name}"), "key", count, output).await?;
+    }
+    if force {
+        namespaces.force_delete(&name).await?;
+    } else {
+        namespaces.delete(&name).await?;
+    }
+    match output.format() {
+        Format::Json => output.json(&NamespaceRemoved {
+            namespace: name,
+            removed: true,
+        }),
+        Format::Table => output.write(&format!("{} is removed\n", printable(&name))),
     }
 }
 

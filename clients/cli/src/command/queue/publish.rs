@@ -5,7 +5,7 @@
 mod input;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     io::{self, IsTerminal as _},
     time::{Duration, Instant},
 };
@@ -77,6 +77,11 @@ pub(in crate::command) async fn send_input<R: Serialize>(
     row: impl FnOnce(String, u64, u64) -> R,
     output: &Output,
 ) -> Result<(), Failure> {
+    let mut names = BTreeSet::new();
+    if let Some((name, _)) = options.headers.iter().find(|(name, _)| !names.insert(name)) {
+        let words = format!("--header names {name} twice: a header has only one value");
+        return Err(Failure::Usage(words));
+    }
     let files = std::mem::take(&mut options.files);
     if files.is_empty() && io::stdin().is_terminal() {
         output.progress("each line is a message; end with Ctrl-D");
