@@ -1,14 +1,15 @@
 // Changes: each shows the `lockstepctl` command that does the same, and asks for the name where data is lost.
 
 import { html, useEffect, useRef, useState } from './view.js';
-import { isSignedIn } from './calls.js';
+import { isSignedIn, may } from './calls.js';
 import { Command, Sign } from './elements.js';
 import { reloadAll } from './live.js';
+import { hex } from './words.js';
 
 /** A longer command would bury the dialog's buttons. */
 const MAX_LINE = 600;
 
-/** Buttons for changes, for signed-in users only. The node checks their rights. */
+/** Buttons for signed-in users only. */
 export const Actions = ({ children }) => isSignedIn() && html`<div class="actions">${children}</div>`;
 
 /** Stands in for what only signed-in users get. */
@@ -38,12 +39,33 @@ function lineOf({ line }, values) {
   }
 }
 
+/** The values of a form. Spaces around a line that was typed are dropped, since nobody sees them. */
+function valuesOf(fields, entered) {
+  const isTypedLine = ({ name, rows, value = '' }) => !rows && typeof value === 'string' && entered[name] !== value;
+  return { ...entered, ...Object.fromEntries(fields.filter(isTypedLine).map(({ name }) => [name, entered[name].trim()])) };
+}
+
+/** Gives an id to a form's values: the same one as long as they are tried again unchanged. */
+function useAttemptId() {
+  const last = useRef({});
+  return (values) => {
+    const input = JSON.stringify(values);
+    if (last.current.input !== input) last.current = { input, id: `console-${hex(crypto.getRandomValues(new Uint8Array(16)))}` };
+    return last.current.id;
+  };
+}
+
+/** A change without an answer has not failed: nobody knows. */
+const refusal = (fault, { ifUnknown = 'Check before you try again' }) =>
+  fault.isUnanswered ? `No answer came, so this may or may not have taken effect (${fault.message}). ${ifUnknown}.` : `${fault.message}.`;
+
 function Dialog({ act, close }) {
   const box = useRef();
   const last = useRef();
   const { fields = [] } = act;
   const [entered, setEntered] = useState(() => Object.fromEntries(fields.map(({ name, value = '' }) => [name, value])));
-  const values = { ...entered, ...Object.fromEntries(fields.filter((field) => field.trim).map(({ name }) => [name, entered[name].trim()])) };
+  const values = valuesOf(fields, entered);
+  const idOf = useAttemptId();
   const [typed, type] = useState('');
   const [is, set] = useState({});
   useEffect(() => box.current.showModal(), []);
@@ -61,45 +83,63 @@ function Dialog({ act, close }) {
     event.preventDefault();
     set({ busy: true });
     try {
-      set({ done: (await act.run(values)) ?? 'Done.' });
+      set({ done: (await act.run(values, idOf(values))) ?? 'Done.' });
     } catch (fault) {
-      set({ refused: `${fault.message}.` });
+      set({ refused: refusal(fault, act) });
     }
   };
   const closed = () => {
+    // A change that was sent cannot be called back, so its outcome has to be seen. A second Esc closes any dialog.
+    if (is.busy) return box.current.showModal();
     close();
     if (is.done && act.next) location.hash = act.next(values);
     if (is.done) reloadAll();
   };
   const line = lineOf(act, values);
-  return html`<dialog ref=${box} onClose=${closed} aria-labelledby="question">
+  return html`<dialog ref=${box} onCancel=${(event) => is.busy && event.preventDefault()} onClose=${closed} aria-labelledby="question">
     <form onSubmit=${run}>
       <h2 id="question">${act.title}</h2>
       ${act.words && html`<p>${act.words}</p>`}
       ${fields.length > 0 &&
-      html`<fieldset disabled=${Boolean(is.done)}>
+      html`<fieldset disabled=${Boolean(is.done || is.busy)}>
         ${fields.map((field) => html`<${Field} field=${field} value=${entered[field.name]} set=${(value) => change(field, value)} />`)}
       </fieldset>`}
       ${act.name &&
       html`<label><span>Type <strong>${act.name}</strong> to confirm</span><input value=${typed} onInput=${(event) => type(event.target.value)} autocomplete="off" spellcheck="false" /></label>`}
       ${line && line.length <= MAX_LINE && html`<p>From a shell: <${Command} line=${line} /></p>`}
+      ${is.busy && html`<p class="quiet">Sent. Waiting for the answer…</p>`}
       <p role="status">${is.done}${is.refused && html`<span class="problem"><${Sign} level="warning" /><span>${is.refused}</span></span>`}</p>
       <div class="actions">
         ${!is.done && html`<button class=${act.name || act.destroys ? 'danger' : 'main'} disabled=${is.busy || (act.name && typed !== act.name)}>${act.submit ?? act.label}</button>`}
-        <button type="button" ref=${last} autofocus=${act.destroys} onClick=${() => box.current.close()}>${is.done ? 'Close' : 'Cancel'}</button>
+        <button type="button" ref=${last} autofocus=${act.destroys} disabled=${is.busy} onClick=${() => box.current.close()}>${is.done ? 'Close' : 'Cancel'}</button>
       </div>
     </form>
   </dialog>`;
 }
 
+/** The open dialog. It belongs to no page, so that its input and its outcome outlast the row that it is about. */
+export function OpenDialog() {
+  const [opened, set] = useState();
+  useEffect(() => {
+    const open = (event) => set(event.detail);
+    addEventListener('act', open);
+    return () => removeEventListener('act', open);
+  }, []);
+  if (!opened) return null;
+  // As it was at the click: an open dialog must not turn into its opposite, nor a form overwrite a newer revision.
+  const { asked, latest } = opened;
+  return html`<${Dialog} act=${latest.current.label === asked.label && !asked.fields ? latest.current : asked} close=${() => set(undefined)} />`;
+}
+
 /**
- * A button for one change. `act` has its `label`, the dialog's `title` and `words`, the shell's `line`, and `run`. Optional:
- * `fields` to fill in, whose values go to `line`, `run` and `next`; the `name` to type, or `destroys` for a single item;
- * the `submit` button's text; the address to go to `next`. A field may `trim` its text, or `convert` the others when it changes.
+ * A button for one change, if the user has the right that it `needs`. `act` has its `label`, the dialog's `title` and `words`, the
+ * shell's `line`, and `run`, which returns the outcome in words. Optional: `fields` to fill in, whose values go to `line`, `run` and
+ * `next`; the `name` to type, or `destroys` for a single item; the `submit` button's text; the address to go to `next`; advice
+ * `ifUnknown` whether it was done. A field may `convert` the others when it changes. `run` also gets an id for deduplication.
  */
 export function Act({ act }) {
-  // As it was at the click: an open dialog must not turn into its opposite, nor a form overwrite a newer revision.
-  const [asked, set] = useState();
-  return html`<button type="button" onClick=${() => set(act)}>${act.label}…</button>
-    ${asked && html`<${Dialog} act=${act.label === asked.label && !act.fields ? act : asked} close=${() => set(undefined)} />`}`;
+  const latest = useRef();
+  latest.current = act;
+  const open = () => dispatchEvent(new CustomEvent('act', { detail: { asked: act, latest } }));
+  return may(...act.needs) && html`<button type="button" onClick=${open}>${act.label}…</button>`;
 }

@@ -2,21 +2,24 @@
 
 import { html, render, useEffect, useRef } from './view.js';
 import { Access } from './access.js';
-import { signOut, whoAmI } from './calls.js';
+import { OpenDialog } from './act.js';
+import { whoAmI } from './calls.js';
 import { CachePage } from './cache.js';
 import { Changes } from './changes.js';
 import { Cluster } from './cluster.js';
-import { Problem, Sign, inAWord } from './elements.js';
+import { Sign, inAWord } from './elements.js';
 import { health, nameOf } from './health.js';
 import { Jobs } from './jobs.js';
 import { useKeys } from './keys.js';
 import { useLive } from './live.js';
 import { Locks } from './locks.js';
+import { Memory } from './memory.js';
 import { Health, Overview } from './overview.js';
 import { Queues } from './queues.js';
+import { useQuotas } from './quotas.js';
 import { to, useRoute } from './route.js';
 import { Sessions } from './sessions.js';
-import { SignIn } from './signin.js';
+import { SignIn, SignOut } from './signin.js';
 import { useStatus } from './status.js';
 import { Topics } from './topics.js';
 
@@ -29,21 +32,24 @@ const PAGES = [
   ['topics', 'Topics'],
   ['cache', 'Cache'],
   ['cluster', 'Cluster'],
+  ['memory', 'Memory'],
 ];
 
-/** How often the node is asked who calls: another tab may have signed in as somebody else. */
+/** How often the node is asked who calls: rights change, and cookies expire. */
 const CALLER_MS = 30_000;
+/** How often the health takes in the use of quotas. */
+const QUOTAS_MS = 10_000;
 
 /** What is to be said first. A node that does not answer is worse than anything that it said before. */
-function findingsOf(seen) {
+function findingsOf(seen, quotas) {
   const { data, fault } = seen;
   if (fault?.code === 'no_answer') {
     const words = 'The node that served this page is not responding.';
     return [{ level: 'down', words, advice: 'Open another node’s console, or restart this node. This page reconnects by itself.' }];
   }
   if (fault?.code === 'permission_denied') return [{ level: 'busy', label: 'Limited access', words: `${fault.message}.` }];
-  if (fault && !data) return [{ level: 'warning', label: 'Not serving', words: `${fault.message}.` }];
-  return data ? health(data) : [];
+  if (fault) return [{ level: 'warning', label: 'Not serving', words: `${fault.message}.` }];
+  return data ? health(data, quotas) : [];
 }
 
 /** Since when the first sentence has been what it is. */
@@ -53,7 +59,7 @@ function useSince(words) {
   return first.current.at;
 }
 
-const Head = ({ page, seen, findings, caller }) => html`
+const Head = ({ page, status, findings, caller }) => html`
   <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById('main').focus(); }}>Skip to content</a>
   <header class="head">
     <span class="name">Lockstep</span>
@@ -62,8 +68,8 @@ const Head = ({ page, seen, findings, caller }) => html`
     </nav>
     ${findings.length > 0 &&
     html`<a class="chip" href=${to('overview')}><${Sign} level=${findings[0].level} />${inAWord(findings[0])}</a>`}
-    ${seen.data && html`<span class="by">via ${nameOf(seen.data.nodes, seen.data.answeredBy)}</span>`}
-    ${caller && html`<button type="button" onClick=${() => signOut().then(() => location.reload(), (fault) => alert(`You are still signed in: ${fault.message}.`))}>Sign out ${caller}</button>`}
+    ${status && html`<span class="by">via ${nameOf(status.nodes, status.answeredBy)}</span>`}
+    ${caller && html`<${SignOut} caller=${caller} />`}
   </header>
 `;
 
@@ -76,7 +82,10 @@ function App() {
   const seen = useStatus();
   const identity = useLive(whoAmI, seen.fault?.code, CALLER_MS);
   const changes = useRef(new Changes());
-  const findings = findingsOf(seen);
+  // An old status would show a node as ready that has died.
+  const status = !seen.fault && seen.data;
+  const quotas = useQuotas(Boolean(status), QUOTAS_MS);
+  const findings = findingsOf(seen, quotas.data);
   const since = useSince(findings[0]?.words);
   useKeys((event) => {
     const chosen = PAGES[Number(event.key) - 1];
@@ -86,10 +95,9 @@ function App() {
   useEffect(() => {
     document.title = `${findings[0] && findings[0].level !== 'good' ? `${inAWord(findings[0])} – ` : ''}${known[1]} – Lockstep`;
   });
-  if (seen.fault?.code === 'unauthenticated') return html`<${SignIn} />`;
+  if ([seen, identity].some(({ fault }) => fault?.code === 'unauthenticated')) return html`<${SignIn} />`;
   const happened = seen.data ? changes.current.see(seen.data, seen.at) : [];
   const isLimited = seen.fault?.code === 'permission_denied';
-  const status = !isLimited && seen.data;
   const unknown = html`<${Unknown} seen=${seen} findings=${findings} since=${since} />`;
   const home = isLimited && identity.data ? html`<${Access} caller=${identity.data} />` : unknown;
   const pages = {
@@ -100,14 +108,16 @@ function App() {
     queues: () => html`<${Queues} at=${at} />`,
     topics: () => html`<${Topics} at=${at} />`,
     cache: () => html`<${CachePage} at=${at} />`,
-    cluster: () => (status ? html`<${Problem} seen=${seen} /><${Cluster} status=${status} />` : unknown),
+    cluster: () => (status ? html`<${Cluster} status=${status} />` : unknown),
+    memory: () => (status ? html`<${Memory} status=${status} />` : unknown),
   };
   return html`
-    <${Head} page=${known[0]} seen=${seen} findings=${findings} caller=${identity.data?.name} />
+    <${Head} page=${known[0]} status=${status} findings=${findings} caller=${identity.data?.name} />
     <main id="main" tabindex="-1">
       <h1 class="hidden">${known[1]}</h1>
       ${(identity.at > 0 || identity.fault || known[0] === 'overview') && pages[known[0]]()}
     </main>
+    <${OpenDialog} />
   `;
 }
 

@@ -84,7 +84,7 @@ function Namespaces({ at }) {
   return html`
     <div class="bar"><h2>Namespaces</h2><${Actions}><${Act} act=${createNamespace()} /><//></div>
     <${Problem} seen=${seen} />
-    <${Table} caption="Namespaces" columns=${['Namespace', ...numbers('Keys', 'Size'), 'Write policy', 'Default TTL', 'When full']}>
+    <${Table} caption="Namespaces" columns=${['Namespace', ...numbers('Keys', 'Payload'), 'Write policy', 'Default TTL', 'When full']}>
       ${seen.data && namespaces.length === 0 && html`<${Nothing} columns="6">No namespaces. Create one with <code>lockstepctl cache ns create NAME</code>.<//>`}
       ${namespaces.map(
         (one, place) => html`<tr key=${one.name}>

@@ -1,6 +1,6 @@
 // A namespace's settings, and what can be done with it and its keys.
 
-import { cache, createOrDeclare } from './calls.js';
+import { cache, createNew, creation } from './calls.js';
 import { operand, quoted } from './health.js';
 import { to } from './route.js';
 import { BYTES, DURATION, choice, settingsForm } from './settings.js';
@@ -22,9 +22,9 @@ const NEW_WRITE_POLICY = choice([['WRITE_POLICY_UNSPECIFIED', 'default'], ...WRI
 const settings = (policy) => [
   { name: 'writePolicy', label: 'Write policy', type: policy, flag: 'write-policy' },
   { name: 'defaultTtlMs', label: 'Default TTL', type: DURATION, flag: 'default-ttl', zero: 'forever', hint: 'none; e.g. 10m or 7d' },
-  { name: 'maxBytes', label: 'Max bytes per shard', type: BYTES, flag: 'max-bytes', hint: 'no limit' },
+  { name: 'maxBytes', label: 'Max size per shard', type: BYTES, flag: 'max-bytes', hint: 'no limit; e.g. 64Mi' },
   { name: 'eviction', label: 'When full', type: EVICTION, flag: 'eviction' },
-  { name: 'maxValueBytes', label: 'Max value bytes', type: BYTES, flag: 'max-value-bytes', hint: 'default' },
+  { name: 'maxValueBytes', label: 'Max value size', type: BYTES, flag: 'max-value-bytes', hint: 'default; e.g. 256Ki' },
 ];
 export const NAMESPACE_SETTINGS = settings(WRITE_POLICY);
 
@@ -32,10 +32,11 @@ export function createNamespace() {
   const form = settingsForm(settings(NEW_WRITE_POLICY));
   return {
     label: 'Create namespace',
+    needs: ['cache', 'use'],
     title: 'Create a namespace',
-    fields: [{ name: 'name', label: 'Name', required: true, trim: true }, ...form.fields],
+    fields: [{ name: 'name', label: 'Name', required: true }, ...form.fields],
     line: (values) => values.name && `lockstepctl cache ns create${form.options(values)} ${operand(values.name)}`,
-    run: (values) => createOrDeclare(cache, 'Namespace', { name: values.name, settings: form.settings(values) }),
+    run: (values) => createNew(cache, creation('cache', values.name), 'Namespace', { name: values.name, settings: form.settings(values) }),
     next: ({ name }) => to('cache', { namespace: name }),
   };
 }
@@ -44,6 +45,7 @@ export function editNamespace({ name, settings: present, revision }) {
   const form = settingsForm(NAMESPACE_SETTINGS, present);
   return {
     label: 'Edit namespace',
+    needs: ['cache', 'admin', name],
     submit: 'Save',
     title: `Edit ${name}`,
     fields: form.fields,
@@ -54,6 +56,7 @@ export function editNamespace({ name, settings: present, revision }) {
 
 export const removeNamespace = ({ name }) => ({
   label: 'Delete namespace',
+  needs: ['cache', 'admin', name],
   title: `Delete ${name} and all its keys`,
   words: 'This cannot be undone.',
   name,
@@ -84,8 +87,9 @@ function ttl(words) {
 
 export const addKey = (at) => ({
   label: 'Add key',
+  needs: ['cache', 'use', at.namespace],
   title: `Add a key to ${at.namespace}`,
-  fields: [{ name: 'key', label: 'Key', required: true, trim: true, wide: true }, ...valueFields('Value'), { name: 'ttl', label: 'TTL', hint: 'the namespace’s default; e.g. 10m' }],
+  fields: [{ name: 'key', label: 'Key', required: true, wide: true }, ...valueFields('Value'), { name: 'ttl', label: 'TTL', hint: 'the namespace’s default; e.g. 10m' }],
   line: (values) => {
     const lifetime = ttl(values.ttl);
     return values.key && command(`put --if-absent${lifetime ? ` --ttl ${duration(lifetime.ttlMs)}` : ''}`, at.namespace, toBytes(values.key), typedText(values));
@@ -103,6 +107,7 @@ const CHANGED = 'The key has changed or expired since you loaded it. Refresh, th
 /** Only over the version that was shown. */
 export const editValue = ({ namespace, key }, { value, version }) => ({
   label: 'Edit value',
+  needs: ['cache', 'use', namespace],
   submit: 'Save',
   title: `Edit ${text(key)}`,
   words: 'This overwrites the value, and keeps its TTL.',
@@ -116,6 +121,7 @@ export const editValue = ({ namespace, key }, { value, version }) => ({
 
 export const setTtl = ({ namespace, key }) => ({
   label: 'Set TTL',
+  needs: ['cache', 'use', namespace],
   title: `Set the TTL of ${text(key)}`,
   words: 'It counts from now. Leave it empty to remove the TTL.',
   fields: [{ name: 'ttl', label: 'TTL', hint: 'none; e.g. 30s, 10m or 7d' }],
@@ -128,6 +134,7 @@ export const setTtl = ({ namespace, key }) => ({
 
 export const removeKey = ({ namespace, key }, next) => ({
   label: 'Delete key',
+  needs: ['cache', 'use', namespace],
   title: `Delete ${text(key)}`,
   words: 'This cannot be undone.',
   destroys: true,

@@ -5,7 +5,10 @@
 /** Longer than the node itself waits for the cluster. */
 const TIMEOUT_MS = 15_000;
 
-let caller = '';
+/** Each includes those before it. */
+const VERBS = ['read', 'use', 'admin'];
+
+let caller = { name: '' };
 /** How far this machine's clock is behind the node's. */
 let behindMs = 0;
 
@@ -15,6 +18,16 @@ export class Fault extends Error {
     super(message);
     this.code = code;
     this.reason = reason;
+  }
+
+  /** True if a change may have been made all the same. */
+  get isUnanswered() {
+    return ['no_answer', 'deadline_exceeded'].includes(this.code) || ['NO_ANSWER', 'UNKNOWN_OUTCOME'].includes(this.reason);
+  }
+
+  /** True if it says nothing about what was asked for, such as that it is gone. */
+  get isTransient() {
+    return this.isUnanswered || ['unavailable', 'resource_exhausted'].includes(this.code);
   }
 }
 
@@ -30,12 +43,18 @@ export const signOut = () => call('logout');
 
 /** Asks the node who calls, with which rules. The name is empty where it does not ask callers. */
 export async function whoAmI(signal) {
-  const found = await auth('WhoAmI', {}, signal);
-  caller = found.name;
-  return found;
+  caller = await auth('WhoAmI', {}, signal);
+  return caller;
 }
 
-export const isSignedIn = () => caller !== '';
+export const isSignedIn = () => caller.name !== '';
+
+/** Whether the caller's rules allow a verb on all these names, or without any, on some name. The node checks it again. */
+export function may(service, verb, ...names) {
+  const rules = (caller.rules ?? []).filter((rule) => ['*', service].includes(rule.service) && VERBS.indexOf(rule.verb) >= VERBS.indexOf(verb));
+  const covers = (pattern, name) => (pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern);
+  return rules.length > 0 && names.every((name) => rules.some((rule) => covers(rule.names, name)));
+}
 
 /** The time by the node's clock, to the second. */
 export const now = () => Date.now() + behindMs;
@@ -58,23 +77,24 @@ export async function call(name, message = {}, signal = undefined) {
     throw new Fault('no_answer', '', 'the node that served this page is not responding');
   }
   const date = Date.parse(response.headers.get('date') ?? '');
-  // The header has no fractions of a second.
-  if (Math.abs(date - Date.now()) > 2_000) behindMs = date - Date.now();
+  // The header has no fractions of a second, so the middle of that second is the best guess.
+  if (Math.abs(date - Date.now()) > 2_000) behindMs = date + 500 - Date.now();
   if (response.ok) return answer;
   throw new Fault(answer.code, answer.reason, answer.message);
 }
 
-/** Creates a `kind` of a service. The right to use it is only enough to declare it, which keeps one that exists. */
-export async function createOrDeclare(service, kind, message) {
-  try {
-    await service(`Create${kind}`, message);
-    return 'Created.';
-  } catch (fault) {
-    if (fault.code !== 'permission_denied') throw fault;
-    await service(`Declare${kind}`, message);
-    return 'It exists now. If it did before, it has kept its settings.';
-  }
+/** Creates a `kind` of a service by the method `Create` or `Declare`. Both also succeed if it exists, so this looks first. */
+export async function createNew(service, method, kind, message) {
+  const found = await service(`Get${kind}`, { name: message.name }).catch((fault) => {
+    if (fault.isTransient) throw new Error(fault.message);
+  });
+  if (found) throw new Error(`The ${kind.toLowerCase()} ${message.name} already exists. Nothing was changed`);
+  await service(`${method}${kind}`, message);
+  return 'Created.';
 }
+
+/** The method by which the caller can create a queue or namespace: the right to use a name is only enough to declare it. */
+export const creation = (service, name) => (may(service, 'admin', name) ? 'Create' : 'Declare');
 
 export const auth = (method, message, signal) => call(`lockstep.auth.v1.AuthService/${method}`, message, signal);
 export const cluster = (method, message, signal) => call(`lockstep.cluster.v1.ClusterService/${method}`, message, signal);

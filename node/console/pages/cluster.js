@@ -5,7 +5,6 @@ import { Act, Actions } from './act.js';
 import { cluster, isSignedIn } from './calls.js';
 import { Command, Nothing, Table } from './elements.js';
 import { moves, nameOf, operand, shardName } from './health.js';
-import { Quotas } from './quotas.js';
 import { Certificates, Users } from './security.js';
 import { count, several } from './words.js';
 
@@ -47,10 +46,13 @@ function Moves({ status }) {
   `;
 }
 
+const ADMIN = ['cluster', 'admin', ''];
+
 const transfer = ({ name, nodeId }) => ({
   label: `Transfer leadership from ${name}`,
+  needs: ADMIN,
   title: `Transfer shard leadership away from ${name}`,
-  words: 'Leadership is rebalanced back later, unless you drain or stop the node.',
+  words: 'It then leads only what no other node can, until you let it lead again here, or it restarts.',
   line: `lockstepctl leader transfer ${operand(name)}`,
   run: async () => {
     const { transferred, kept } = await cluster('TransferLeaders', { nodeId });
@@ -59,6 +61,18 @@ const transfer = ({ name, nodeId }) => ({
   },
 });
 
+const leadAgain = ({ name, nodeId }, revision) => ({
+  label: `Let ${name} lead again`,
+  needs: ADMIN,
+  title: `Let ${name} lead shards again`,
+  words: 'Leadership is then spread evenly, after a while.',
+  line: `lockstepctl node activate ${operand(name)}`,
+  run: async () => void (await cluster('ActivateNode', { nodeId, expectedRevision: revision })),
+});
+
+/** The same call ends a drain, so a draining node has only its button to activate it. */
+const leadership = (node, { revision }) => (node.avoidsLeadership && node.lifecycle === 'NODE_LIFECYCLE_ACTIVE' ? leadAgain(node, revision) : transfer(node));
+
 /** What can be done with nodes. */
 const Changes = ({ status }) => html`<${Actions}>
   ${status.nodes.map((node) => {
@@ -66,6 +80,7 @@ const Changes = ({ status }) => html`<${Actions}>
     const asked = { nodeId, expectedRevision: status.revision };
     const drain = {
       label: `Drain ${name}`,
+      needs: ADMIN,
       title: `Move all replicas off ${name}`,
       words: 'It keeps serving meanwhile. Once it is drained, you can stop and remove it.',
       name,
@@ -74,6 +89,7 @@ const Changes = ({ status }) => html`<${Actions}>
     };
     const activate = {
       label: `Activate ${name}`,
+      needs: ADMIN,
       title: `Place replicas on ${name} again`,
       line: `lockstepctl node activate ${operand(name)}`,
       run: async () => void (await cluster('ActivateNode', asked)),
@@ -97,8 +113,7 @@ export const Cluster = ({ status }) => html`
   <${Shards} status=${status} />
   <${Moves} status=${status} />
   <${Changes} status=${status} />
-  <${Actions}>${status.nodes.map((node) => html`<${Act} key=${node.nodeId} act=${transfer(node)} />`)}<//>
-  <${Quotas} />
+  <${Actions}>${status.nodes.map((node) => html`<${Act} key=${node.nodeId} act=${leadership(node, status)} />`)}<//>
   <${Certificates} status=${status} />
   ${isSignedIn() && html`<${Users} />`}
 `;

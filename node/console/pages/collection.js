@@ -42,13 +42,15 @@ async function write(change, done) {
 
 export const addField = (hash) => ({
   label: 'Add field',
+  needs: ['cache', 'use', hash.namespace],
   title: `Add a field to ${short(hash.key)}`,
-  fields: [{ name: 'name', label: 'Field', required: true, trim: true, wide: true }, ...valueFields('Value')],
+  fields: [{ name: 'name', label: 'Field', required: true, wide: true }, ...valueFields('Value')],
   run: (values) => write({ ...hash, name: toBytes(values.name), value: toBase64(valueOf(values)) }, 'Added.'),
 });
 
 const editField = (hash, { field: name, value }) => ({
   label: 'Edit field',
+  needs: ['cache', 'use', hash.namespace],
   submit: 'Save',
   title: `Edit ${short(name)}`,
   fields: valueFields('Value', fromBase64(value)),
@@ -57,6 +59,7 @@ const editField = (hash, { field: name, value }) => ({
 
 const removeField = (hash, { field: name, value }) => ({
   label: 'Delete field',
+  needs: ['cache', 'use', hash.namespace],
   title: `Delete ${short(name)}`,
   words: 'This cannot be undone. The key is deleted with its last field.',
   destroys: true,

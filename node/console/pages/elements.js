@@ -36,12 +36,12 @@ export function Command({ line }) {
   >`;
 }
 
-/** Why there is nothing to show, or nothing new. */
+/** Why there is nothing to show, or nothing new. The style sheet greys out the old data that follow it. */
 export function Problem({ seen }) {
   if (!seen.fault) return null;
   const { code, message } = seen.fault;
   const since = seen.at ? ` Showing data from ${clock(seen.at)}.` : '';
-  return html`<p class="problem"><${Sign} level=${code === 'permission_denied' ? 'busy' : 'warning'} /><span>${message}.${since}</span></p>`;
+  return html`<p class=${since ? 'problem stale' : 'problem'}><${Sign} level=${code === 'permission_denied' ? 'busy' : 'warning'} /><span>${message}.${since}</span></p>`;
 }
 
 /** A table that scrolls by itself when it is too wide. `columns`: texts, or elements that are `th`. */

@@ -1,6 +1,6 @@
-// What is wrong with the cluster, and what to do: from its status alone, which a node tells without a majority.
+// What is wrong with the cluster, and what to do: mostly from its status, which a node tells without a majority.
 
-import { list, several } from './words.js';
+import { bytes, list, several } from './words.js';
 
 /** How bad it is, the worst first. */
 const LEVELS = ['down', 'warning', 'busy', 'good'];
@@ -53,7 +53,10 @@ function unserved(status, away) {
   return found;
 }
 
-/** Nodes that do not answer, while all shards are served. */
+/** True if the cluster needs nothing of a node any more, so that it may be stopped. */
+export const isDrained = (node) => node.lifecycle === 'NODE_LIFECYCLE_DRAINING' && node.shardsPlaced === 0;
+
+/** Nodes that do not answer, while every shard has a majority. */
 function missing(status, away) {
   const isThere = (id) => status.nodes.some((node) => node.nodeId === id && node.reachable);
   const edge = status.shards.filter((shard) => {
@@ -62,9 +65,10 @@ function missing(status, away) {
   });
   const next = edge.length ? ` If one more node fails, ${several(edge.length, 'shard')} may become unavailable.` : '';
   const one = away.length === 1;
+  const served = status.shards.every((shard) => shard.leader !== '0') ? ' All shards are available.' : '';
   return {
     level: 'warning',
-    words: `${list(away)} ${one ? 'is' : 'are'} unreachable. All shards are available.${next}`,
+    words: `${list(away)} ${one ? 'is' : 'are'} unreachable.${served}${next}`,
     advice: one ? 'Restart it. If it will not come back, replace it:' : 'Restart them.',
     command: one ? `lockstepctl node replace ${operand(away[0])}` : undefined,
   };
@@ -101,8 +105,8 @@ function ofNode(node) {
         ? { level: 'busy', words: `${node.name} is draining: ${several(node.shardsPlaced, 'replica')} left.` }
         : {
             level: 'busy',
-            words: `${node.name} is drained.`,
-            advice: 'Stop it, then remove it:',
+            words: `${node.name} is drained${node.reachable ? '' : ' and stopped'}.`,
+            advice: node.reachable ? 'Stop it, then remove it:' : 'Remove it:',
             command: `lockstepctl node remove ${operand(node.name)}`,
           },
     );
@@ -129,14 +133,23 @@ export function quoted(text) {
 /** A name as the last argument of `lockstepctl`, which must not take it for an option. */
 export const operand = (name) => `${name.startsWith('-') ? '-- ' : ''}${quoted(name)}`;
 
+/** Tenants whose writes are refused. */
+function overQuota(quotas) {
+  const over = quotas.filter((one) => Number(one.usedMemoryBytes) >= Number(one.memoryBytes));
+  if (over.length === 0) return [];
+  const who = list(over.map((one) => `${one.tenant} (${bytes(one.memoryBytes)})`));
+  const words = `New messages and keys are refused for ${isAre(over.length, 'a tenant that has', 'tenants that have')} used up the memory quota: ${who}.`;
+  return [{ level: 'warning', words, advice: 'The page Memory shows what takes it. Delete data, or raise the quota.' }];
+}
+
 /** All that is to be said of a cluster, the worst first; never empty. */
-export function health(status) {
+export function health(status, quotas = []) {
   const { nodes, shards } = status;
-  const gone = nodes.filter((node) => !node.reachable && node.lifecycle !== 'NODE_LIFECYCLE_LOST');
+  const gone = nodes.filter((node) => !node.reachable && node.lifecycle !== 'NODE_LIFECYCLE_LOST' && !isDrained(node));
   const away = gone.map((node) => node.name);
   const found = unserved(status, away);
   if (away.length > 0 && found.every((one) => one.level !== 'down')) found.push(missing(status, away));
-  found.push(...nodes.flatMap(ofNode));
+  found.push(...nodes.flatMap(ofNode), ...overQuota(quotas));
   // While nodes are away, replicas wait for them: that says nothing new.
   for (const obstacle of away.length > 0 ? [] : status.obstacles.slice(0, MAX_OBSTACLES)) {
     found.push({ level: 'warning', words: `Rebalancing is blocked: ${obstacle}.` });

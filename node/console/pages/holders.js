@@ -1,7 +1,7 @@
 // Holders and waiters of a lock, for the pages of locks and sessions.
 
 import { html } from './view.js';
-import { now, sessionCall } from './calls.js';
+import { sessionCall } from './calls.js';
 import { Nothing, Since, Table, numbers } from './elements.js';
 import { useLive } from './live.js';
 import { to } from './route.js';
@@ -35,14 +35,14 @@ export const Session = ({ id, owner, labels, at }) => html`
 `;
 
 /** Holders and waiters of a lock, in order. Rows of the session `own` stand out. */
-export const Parties = ({ lock, labels, at, own }) => html`
+export const Parties = ({ lock, labels, at, own, now }) => html`
   <${Table} caption="Holders of ${lock.name}" columns=${['Holder', 'Mode', ...numbers('Held for', 'Fencing token')]}>
     ${lock.holders.length === 0 && html`<${Nothing} columns="4">No holders.<//>`}
     ${lock.holders.map(
       (one) => html`<tr aria-current=${one.sessionId === own ? 'true' : undefined}>
         <td><${Session} id=${one.sessionId} owner=${one.owner} labels=${labels} at=${at} />${one.value && html` <q>${text(one.value)}</q>`}</td>
         <td>${mode(one)}</td>
-        <td class="number"><${Since} at=${one.sinceMs} now=${now()} /></td>
+        <td class="number"><${Since} at=${one.sinceMs} now=${now} /></td>
         <td class="number">${count(one.token)}</td>
       </tr>`,
     )}
@@ -53,7 +53,7 @@ export const Parties = ({ lock, labels, at, own }) => html`
       (one) => html`<tr aria-current=${one.sessionId === own ? 'true' : undefined}>
         <td><${Session} id=${one.sessionId} owner=${one.owner} labels=${labels} at=${at} /></td>
         <td>${mode(one)}</td>
-        <td class="number"><${Since} at=${one.sinceMs} now=${now()} /></td>
+        <td class="number"><${Since} at=${one.sinceMs} now=${now} /></td>
         <td class="number">${one.position}</td>
       </tr>`,
     )}

@@ -6,10 +6,14 @@ import { editValue, removeKey, setTtl } from './cache_actions.js';
 import { cache, cachedValue, isSignedIn } from './calls.js';
 import { Collection, MAX_LOADED, addField, entryAsElement, kindName } from './collection.js';
 import { Details, Problem, Refresh, Table } from './elements.js';
+import { Groups } from './groups.js';
 import { ONCE, useLive } from './live.js';
 import { to } from './route.js';
 import { MAX_EDITED_BYTES, Value } from './value.js';
-import { bytes, constant, count, fromHex, span, text, toBase64, toBytes } from './words.js';
+import { beginning, bytes, constant, count, fromBase64, fromHex, span, text, toBase64, toBytes } from './words.js';
+
+/** The Redis port takes longer keys than the calls that the console makes. */
+const MAX_KEY_BYTES = 1_024;
 
 async function loadElements(asked, offset, signal) {
   const page = await cache('GetElements', { ...asked, offset, pageSize: MAX_LOADED, acceptsStream: true }, signal);
@@ -44,7 +48,8 @@ function Content({ asked, close }) {
         ${found.elements && html`<dt>Length</dt><dd>${count(found.length)}</dd>`}
         <dt>TTL</dt><dd>${found.ttlMs === null ? 'unknown' : found.ttlMs > 0 ? span(found.ttlMs - (Date.now() - seen.at)) : 'none'}</dd>
       </dl>
-      ${found.elements ? html`<${Collection} key=${found.offset} asked=${asked} loaded=${found} load=${setOffset} />` : html`<${Value} label="Value" data=${found.value} size=${found.bytes} whole=${whole} />`}`}
+      ${found.elements ? html`<${Collection} key=${found.offset} asked=${asked} loaded=${found} load=${setOffset} />` : html`<${Value} label="Value" data=${found.value} size=${found.bytes} whole=${whole} />`}
+      ${kindName(found.kind) === 'stream' && html`<${Groups} asked=${asked} />`}`}
     <${Actions}>
       <${Refresh} />
       ${found && !found.elements && found.bytes <= MAX_EDITED_BYTES && html`<${Act} act=${editValue(asked, found)} />`}
@@ -80,6 +85,14 @@ export function chosenKey({ key = '', hex = '' }) {
 export function Key({ at }) {
   const asked = { namespace: at.namespace, key: chosenKey(at) };
   const close = to('cache', { ...at, key: '', hex: '' });
+  const title = beginning(text(asked.key), 200);
+  const { length } = fromBase64(asked.key);
+  if (length > MAX_KEY_BYTES) {
+    return html`<${Details} title=${title} close=${close}>
+      <p>This key has ${count(length)} bytes. Only a Redis client can read or delete a key of over ${count(MAX_KEY_BYTES)} bytes.</p>
+      <${Value} label="Key" data=${asked.key} size=${length} />
+    <//>`;
+  }
   return html`<${Details} title=${text(asked.key)} close=${close}>
     ${isSignedIn() ? html`<${Content} asked=${asked} close=${close} />` : html`<${NeedsSignIn} what="see its value" />`}
     <${Copies} asked=${asked} />

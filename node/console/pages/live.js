@@ -1,6 +1,7 @@
 // Data that is asked for again and again, while somebody looks at it.
 
 import { useEffect, useState } from './view.js';
+import { now } from './calls.js';
 
 /** How often what changes all the time is asked for. */
 export const PERIOD_MS = 2_000;
@@ -12,7 +13,8 @@ export const reloadAll = () => dispatchEvent(new Event('reload'));
 
 /**
  * What `load` gives, renewed every `period` milliseconds after it came, and at once when `key` changes. Nothing is asked
- * for while the page is hidden. After a failure the last data stay, with the `fault` beside them.
+ * for while the page is hidden. `at` is when the data came, and `now` the same by the node's clock: ages count up to that. After a
+ * transient failure the last data stay, with the `fault` beside them. After any other they are not true any more, and go.
  */
 export function useLive(load, key = '', period = PERIOD_MS) {
   const [seen, show] = useState({ data: undefined, fault: undefined, at: 0 });
@@ -33,9 +35,9 @@ export function useLive(load, key = '', period = PERIOD_MS) {
       let next;
       try {
         const data = await load(stop.signal);
-        next = () => ({ data, fault: undefined, at: Date.now() });
+        next = () => ({ data, key, fault: undefined, at: Date.now(), now: now() });
       } catch (fault) {
-        next = (last) => ({ ...last, fault });
+        next = (last) => (fault.isTransient && last.key === key ? { ...last, fault } : { fault, at: 0 });
       }
       if (stop.signal.aborted) return;
       show(next);

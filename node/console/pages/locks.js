@@ -1,7 +1,7 @@
 // Who holds which lock, who waits for it, and which deadlocks were broken.
 
 import { html } from './view.js';
-import { locks, now } from './calls.js';
+import { locks } from './calls.js';
 import { Deadlocks } from './deadlocks.js';
 import { Details, Nothing, Pager, Prefix, Problem, Since, Table, numbers } from './elements.js';
 import { Parties, Session, mode, useLabels, who } from './holders.js';
@@ -12,7 +12,7 @@ import { count, several } from './words.js';
 
 const PAGE_SIZE = 100;
 
-function Row({ lock, labels, at }) {
+function Row({ lock, labels, at, now }) {
   const [holder] = lock.holders;
   const [waiter] = lock.waiters;
   const others = lock.holderCount - 1;
@@ -20,10 +20,10 @@ function Row({ lock, labels, at }) {
     <th scope="row"><a href=${to('locks', { ...at, session: '', lock: lock.name })}>${lock.name}</a></th>
     <td>${holder ? mode(holder) : '–'}</td>
     <td>${holder ? html`<${Session} id=${holder.sessionId} owner=${holder.owner} labels=${labels} at=${at} />` : 'none'}${others > 0 && html` <small>and ${several(others, 'other')}</small>`}</td>
-    <td class="number">${holder && html`<${Since} at=${holder.sinceMs} now=${now()} />`}</td>
+    <td class="number">${holder && html`<${Since} at=${holder.sinceMs} now=${now} />`}</td>
     <td class="number">${holder && count(holder.token)}</td>
     <td class="number">${lock.waiterCount > 0 ? count(lock.waiterCount) : '–'}</td>
-    <td class="number">${waiter && html`<${Since} at=${waiter.sinceMs} now=${now()} />`}</td>
+    <td class="number">${waiter && html`<${Since} at=${waiter.sinceMs} now=${now} />`}</td>
   </tr>`;
 }
 
@@ -32,7 +32,7 @@ function Lock({ name, labels, at }) {
   return html`<${Details} title=${name} close=${to('locks', { ...at, lock: '' })}>
     <${Problem} seen=${seen} />
     ${seen.data?.lock &&
-    html`<${Parties} lock=${seen.data.lock} labels=${labels} at=${at} />
+    html`<${Parties} lock=${seen.data.lock} labels=${labels} at=${at} now=${seen.now} />
       ${seen.data.lock.waiterCount === 0 && html`<p>No waiters.</p>`}`}
   <//>`;
 }
@@ -51,7 +51,7 @@ function List({ at, labels }) {
       columns=${['Lock', 'Mode', 'Holder', ...numbers('Held for', 'Fencing token', 'Waiters', 'Longest wait')]}
     >
       ${seen.data && found.length === 0 && html`<${Nothing} columns="7">${prefix ? `No held or awaited lock starts with “${prefix}”.` : 'No locks are held.'}<//>`}
-      ${found.map((lock) => html`<${Row} key=${lock.name} lock=${lock} labels=${labels} at=${at} />`)}
+      ${found.map((lock) => html`<${Row} key=${lock.name} lock=${lock} labels=${labels} at=${at} now=${seen.now} />`)}
     <//>
     <${Pager} label="Pages of locks" page="locks" at=${at} next=${next} size=${PAGE_SIZE} />
   `;

@@ -66,7 +66,7 @@ export function Namespace({ at }) {
     ${namespace &&
     html`<div class="beside halves">
       <div>
-        <dl class="figures"><${Figure} name="Keys" value=${count(keys)} /><${Figure} name="Size" value=${bytes(size)} /></dl>
+        <dl class="figures"><${Figure} name="Keys" value=${count(keys)} /><${Figure} name="Payload" value=${bytes(size)} /></dl>
         ${redis?.failure && html`<p class="problem">${redis.failure.message}.</p>`}
         ${redis && html`<p class="quiet">Only the Redis behind this namespace knows all its keys. List them there.</p>`}
         ${!redis && !isSignedIn() && html`<${NeedsSignIn} what="browse keys" />`}

@@ -3,7 +3,7 @@
 import { html } from './view.js';
 import { queueSummary } from './calls.js';
 import { Command, Figure, inAWord, Nothing, Sign, Table, Usage, numbers } from './elements.js';
-import { problemsOf } from './health.js';
+import { isDrained, problemsOf } from './health.js';
 import { useLive } from './live.js';
 import { to } from './route.js';
 import { bytes, clock, count, several, span, staleness } from './words.js';
@@ -14,11 +14,13 @@ const STATES = {
   unready: ['warning', 'not ready'],
   unhealthy: ['warning', 'unhealthy'],
   draining: ['busy', 'draining'],
+  drained: ['busy', 'drained'],
   ready: ['good', 'ready'],
 };
 
 function stateOf(node) {
   if (node.lifecycle === 'NODE_LIFECYCLE_LOST') return STATES.lost;
+  if (isDrained(node)) return STATES.drained;
   if (!node.reachable) return STATES.away;
   if (!node.ready) return STATES.unready;
   if (problemsOf(node).length > 0) return STATES.unhealthy;
@@ -85,7 +87,8 @@ const Nodes = ({ status }) => html`
 
 function Figures({ status, findings }) {
   const seen = useLive((signal) => queueSummary({}, signal));
-  const ready = status.nodes.filter((node) => node.ready && node.reachable).length;
+  const needed = status.nodes.filter((node) => !isDrained(node));
+  const ready = needed.filter((node) => node.ready && node.reachable).length;
   const led = status.shards.filter((shard) => shard.leader !== '0').length;
   const full = status.shards.filter((shard) => shard.replicas.filter((one) => one.voter).length >= status.replicationFactor).length;
   const all = seen.fault ? undefined : seen.data?.all;
@@ -93,13 +96,13 @@ function Figures({ status, findings }) {
   const down = findings.some((one) => one.level === 'down');
   return html`
     <dl class="figures">
-      <${Figure} name="Nodes ready" value="${ready} of ${status.nodes.length}" level=${ready < status.nodes.length && 'warning'} />
+      <${Figure} name="Nodes ready" value="${ready} of ${needed.length}" level=${ready < needed.length && 'warning'} />
       <${Figure} name="Shards with a leader" value=${down ? '–' : `${led} of ${status.shards.length}`} level=${led < status.shards.length && 'warning'} />
       <${Figure} name="Replication factor" value=${status.replicationFactor} note=${missing > 0 && `${several(missing, 'shard')} under-replicated`} level=${missing > 0 && 'warning'} />
       <${Figure} name="Cluster version" value=${status.clusterVersion} note=${status.availableClusterVersion > 0 && `${status.availableClusterVersion} available`} />
       <${Figure} name="Messages ready" value=${all ? count(all.ready) : '–'} note=${all && all.ready + all.delayed + all.inFlight > 0 && `oldest ${span(all.oldestAgeMs)}`} />
       <${Figure} name="Dead messages" value=${all ? count(all.dead) : '–'} level=${all?.dead > 0 && 'warning'} note=${all?.dead > 0 && html`<a href=${to('queues', { order: 'dead' })}>by queue</a>`} />
-      <${Figure} name="Queue size" value=${all ? bytes(all.bytes) : '–'} note=${all && staleness(seen.data.ageMs)} />
+      <${Figure} name="Payload in queues" value=${all ? bytes(all.bytes) : '–'} note=${all && staleness(seen.data.ageMs)} />
     </dl>
   `;
 }

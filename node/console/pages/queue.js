@@ -56,7 +56,7 @@ function Consumers({ name }) {
 
 const Partitions = ({ partitions }) => html`
   <h2>Partitions</h2>
-  <${Table} caption="Partitions" columns=${numbers('Partition', 'Shard', 'Ready', 'In flight', 'Delayed', 'Dead', 'Oldest', 'Size')}>
+  <${Table} caption="Partitions" columns=${numbers('Partition', 'Shard', 'Ready', 'In flight', 'Delayed', 'Dead', 'Oldest', 'Payload')}>
     ${partitions.map(
       (one) => html`<tr key=${one.partition}>
         <th scope="row" class="number">${one.partition}</th>
@@ -88,7 +88,7 @@ function Body({ seen, at }) {
   const sum = (read) => partitions.reduce((all, one) => all + Number(read(one) ?? 0), 0);
   const [ready, inFlight] = [sum((one) => one.ready), sum((one) => one.inFlight)];
   const totals = { published: sum((one) => one.totals?.published), acknowledged: sum((one) => one.totals?.acknowledged) };
-  const allDead = sum(dead) + Number(moved ?? 0);
+  const allDead = sum(dead);
   const labels = Object.entries(queue.settings.labels?.pairs ?? {}).sort();
   // The charts stay mounted on the other tabs, or they would lose their history.
   return html`
@@ -96,9 +96,9 @@ function Body({ seen, at }) {
       <${Figure} name="Ready" value=${count(ready)} />
       <${Figure} name="In flight" value=${count(inFlight)} />
       <${Figure} name="Delayed" value=${count(sum((one) => one.delayed))} />
-      <${Figure} name="Dead" value=${count(allDead)} level=${allDead > 0 && 'warning'} note=${moved > 0 ? html`${count(moved)} in ${target}` : sum(received) > 0 && `${count(sum(received))} from other queues`} />
+      <${Figure} name="Dead" value=${count(allDead)} level=${(allDead > 0 || moved > 0) && 'warning'} note=${moved > 0 ? html`${count(moved)} moved to ${target}` : sum(received) > 0 && `${count(sum(received))} from other queues`} />
       <${Figure} name="Oldest" value=${age(Math.max(0, ...partitions.map((one) => Number(one.oldestAgeMs))))} />
-      <${Figure} name="Size" value=${bytes(sum((one) => one.bytes))} />
+      <${Figure} name="Payload" value=${bytes(sum((one) => one.bytes))} />
     </dl>
     <nav class="tabs" aria-label="Queue">
       ${TABS.map(([one, words]) => html`<a href=${to('queues', { ...at, tab: one, after: '' })} aria-current=${tab === one ? 'true' : undefined}>${words}</a>`)}

@@ -1,6 +1,6 @@
 // A queue's settings, and what can be done with it.
 
-import { createOrDeclare, queues } from './calls.js';
+import { Fault, createNew, creation, queues } from './calls.js';
 import { operand } from './health.js';
 import { publishing } from './publish.js';
 import { to } from './route.js';
@@ -28,9 +28,9 @@ export const QUEUE_SETTINGS = [
   { name: 'maxDeliveries', label: 'Max deliveries', type: DELIVERIES, flag: 'max-deliveries', hint: 'default; a number or unlimited' },
   { name: 'deadLetterQueue', label: 'Dead-letter queue', type: NAME, flag: 'dead-letter-queue', hint: 'none', link: (queue) => to('queues', { queue }) },
   { name: 'maxLength', label: 'Max length per partition', type: NUMBER, flag: 'max-length', hint: 'no limit' },
-  { name: 'maxBytes', label: 'Max bytes per partition', type: BYTES, flag: 'max-bytes', hint: 'no limit' },
+  { name: 'maxBytes', label: 'Max size per partition', type: BYTES, flag: 'max-bytes', hint: 'no limit; e.g. 64Mi' },
   { name: 'overflow', label: 'When full', type: OVERFLOW, flag: 'overflow' },
-  { name: 'maxMessageBytes', label: 'Max message bytes', type: BYTES, flag: 'max-message-bytes', hint: 'default' },
+  { name: 'maxMessageBytes', label: 'Max message size', type: BYTES, flag: 'max-message-bytes', hint: 'default; e.g. 256Ki' },
   { name: 'idWindowMs', label: 'Deduplication window', type: DURATION, flag: 'id-window', hint: '5m' },
   { name: 'maxInFlight', label: 'Max in flight per consumer', type: NUMBER, flag: 'max-in-flight', hint: '4096' },
   { name: 'retentionMs', label: 'Retention', type: DURATION, flag: 'retention', hint: 'no limit' },
@@ -45,10 +45,11 @@ export function create() {
   const form = settingsForm(QUEUE_SETTINGS);
   return {
     label: 'Create queue',
+    needs: ['queue', 'use'],
     title: 'Create a queue',
-    fields: [{ name: 'name', label: 'Name', required: true, trim: true, wide: true }, ...form.fields],
+    fields: [{ name: 'name', label: 'Name', required: true, wide: true }, ...form.fields],
     line: (values) => values.name && queueCommand(`create${form.options(values)}`, values.name),
-    run: (values) => createOrDeclare(queues, 'Queue', { name: values.name, settings: form.settings(values) }),
+    run: (values) => createNew(queues, creation('queue', values.name), 'Queue', { name: values.name, settings: form.settings(values) }),
     next: ({ name }) => to('queues', { queue: name }),
   };
 }
@@ -57,6 +58,7 @@ export function edit({ name, settings, revision }) {
   const form = settingsForm(QUEUE_SETTINGS, settings);
   return {
     label: 'Edit',
+    needs: ['queue', 'admin', name],
     submit: 'Save',
     title: `Edit ${name}`,
     fields: form.fields,
@@ -71,13 +73,14 @@ export const publish = ({ name }) =>
     (verb) => queueCommand(verb, name),
     async (message) => {
       const [{ failure, stored }] = (await queues('Publish', { queue: name, messages: [message] })).results;
-      if (failure) throw new Error(failure.message);
-      return stored ? `Published to partition ${stored.partition}.` : 'Dropped as a duplicate.';
+      if (failure) throw new Fault('', failure.reason, failure.message);
+      return stored ? `Published to partition ${stored.partition}.` : 'An earlier try has published it. It is stored once.';
     },
   );
 
 export const pause = ({ name, settings, revision }) => ({
   label: settings.paused ? 'Resume' : 'Pause',
+  needs: ['queue', 'admin', name],
   title: `${settings.paused ? 'Resume' : 'Pause'} ${name}`,
   words: settings.paused ? undefined : 'Nothing is delivered until you resume it. Publishing continues.',
   line: queueCommand(settings.paused ? 'resume' : 'pause', name),
@@ -87,6 +90,7 @@ export const pause = ({ name, settings, revision }) => ({
 /** `received`: how many of the waiting messages are dead letters of other queues. */
 export const purge = ({ name }, received) => ({
   label: 'Purge',
+  needs: ['queue', 'admin', name],
   title: `Delete all waiting messages of ${name}`,
   words: `This cannot be undone. It also deletes ${received > 0 ? `the ${several(received, 'dead letter')}` : 'any dead letters'} that came here from other queues. Only messages in flight, and those that failed in this queue itself, stay.`,
   name,
@@ -96,6 +100,7 @@ export const purge = ({ name }, received) => ({
 
 export const remove = ({ name }) => ({
   label: 'Delete queue',
+  needs: ['queue', 'admin', name],
   title: `Delete ${name} and all its messages`,
   words: 'This cannot be undone. Its consumers and producers get an error.',
   name,
@@ -106,6 +111,7 @@ export const remove = ({ name }) => ({
 
 export const redriveAll = (name) => ({
   label: 'Redrive all',
+  needs: ['queue', 'admin', name],
   title: `Redrive all dead letters of ${name}`,
   words: 'Each one in this queue goes to the tail of its source queue.',
   line: queueCommand('redrive', name),
@@ -120,6 +126,7 @@ export const redriveAll = (name) => ({
 
 export const purgeDead = (name) => ({
   label: 'Delete all',
+  needs: ['queue', 'admin', name],
   title: `Delete all dead letters of ${name}`,
   words: 'This cannot be undone. It includes those that came from other queues.',
   name,
@@ -129,6 +136,7 @@ export const purgeDead = (name) => ({
 
 export const redriveOne = (queue, { partition, sequence, origin }) => ({
   label: 'Redrive',
+  needs: ['queue', 'admin', queue],
   title: `Redrive message ${partition}:${sequence}`,
   words: `It goes to the tail of ${origin?.queue ?? queue}.`,
   line: queueCommand(`redrive --partition ${partition} --sequence ${sequence}`, queue),
@@ -137,6 +145,7 @@ export const redriveOne = (queue, { partition, sequence, origin }) => ({
 
 export const removeOne = (queue, { partition, sequence }) => ({
   label: 'Delete',
+  needs: ['queue', 'admin', queue],
   title: `Delete message ${partition}:${sequence} of ${queue}`,
   words: 'This cannot be undone.',
   destroys: true,

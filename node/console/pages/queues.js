@@ -81,7 +81,7 @@ function Totals({ seen }) {
       <${Figure} name="In flight" value=${shown('inFlight')} />
       <${Figure} name="Dead" value=${shown('dead')} level=${all?.dead > 0 && 'warning'} />
       <${Figure} name="Oldest" value=${all?.oldestAgeMs > 0 ? span(all.oldestAgeMs) : '–'} />
-      <${Figure} name="Size" value=${shown('bytes', bytes)} note=${staleness(ageMs)} />
+      <${Figure} name="Payload" value=${shown('bytes', bytes)} note=${staleness(ageMs)} />
     </dl>
     ${found > 0 && html`<${Charts} key=${seen.data.prefix} seen=${seen} />`}
   `;

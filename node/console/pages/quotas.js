@@ -16,10 +16,14 @@ function Row({ of }) {
   </tr>`;
 }
 
+/** The quotas, as `useLive` gives them. They need the right of the status, so they are asked for only if that `isAllowed`. */
+export const useQuotas = (isAllowed, period) =>
+  useLive(async (signal) => (isAllowed ? (await auth('ListQuotas', {}, signal)).quotas : []), isAllowed, period);
+
 /** Nothing in a cluster without quotas. */
 export function Quotas() {
-  const seen = useLive((signal) => auth('ListQuotas', {}, signal));
-  const quotas = seen.data?.quotas ?? [];
+  const seen = useQuotas(true);
+  const quotas = seen.data ?? [];
   if (quotas.length === 0) return null;
   return html`
     <h2>Quotas</h2>

@@ -2,7 +2,7 @@
 
 import { html } from './view.js';
 import { Act, Actions } from './act.js';
-import { locks, now, sessionCall } from './calls.js';
+import { locks, sessionCall } from './calls.js';
 import { Details, Nothing, Pager, Problem, Since, Table, numbers } from './elements.js';
 import { Parties } from './holders.js';
 import { useLive } from './live.js';
@@ -13,6 +13,7 @@ const PAGE_SIZE = 100;
 
 const closing = (id, info) => ({
   label: 'Close session',
+  needs: ['lock', 'admin', ''],
   title: `Close session ${id}`,
   words: `Its client is notified at once. Its locks are released when its lease expires, within ${span(info.ttlMs)}.`,
   name: id,
@@ -37,11 +38,11 @@ export function SessionDetails({ id, labels, at, close }) {
       </dl>
       <${Actions}><${Act} act=${closing(id, info)} /><//>
       ${seen.data.locks.length === 0 && html`<p>It holds no locks and waits for none.</p>`}
-      ${seen.data.locks.map((lock) => html`<h3><a href=${to('locks', { ...at, session: '', lock: lock.name })}>${lock.name}</a></h3><${Parties} lock=${lock} labels=${labels} at=${at} own=${info.sessionId} />`)}`}
+      ${seen.data.locks.map((lock) => html`<h3><a href=${to('locks', { ...at, session: '', lock: lock.name })}>${lock.name}</a></h3><${Parties} lock=${lock} labels=${labels} at=${at} own=${info.sessionId} now=${seen.now} />`)}`}
   <//>`;
 }
 
-function Row({ one, at }) {
+function Row({ one, at, now }) {
   const id = session(one.sessionId);
   const { host, process, ...others } = one.labels;
   return html`<tr aria-current=${at.session === id ? 'true' : undefined}>
@@ -49,7 +50,7 @@ function Row({ one, at }) {
     <td class="wrap">${process ?? '–'}</td>
     <td class="wrap">${host ?? '–'}</td>
     <td class="wrap">${Object.entries(others).sort().map((pair) => pair.join('=')).join(', ') || '–'}</td>
-    <td class="number"><${Since} at=${one.openedAtMs} now=${now()} /></td>
+    <td class="number"><${Since} at=${one.openedAtMs} now=${now} /></td>
     <td class="number">${span(one.ttlMs)}</td>
   </tr>`;
 }
@@ -65,7 +66,7 @@ export function Sessions({ at }) {
       <${Problem} seen=${seen} />
       <${Table} caption="Sessions" columns=${['Session', 'Process', 'Host', 'Labels', ...numbers('Age', 'TTL')]}>
         ${seen.data && sessions.length === 0 && html`<${Nothing} columns="6">No open sessions.<//>`}
-        ${sessions.map((one) => html`<${Row} key=${one.sessionId} one=${one} at=${at} />`)}
+        ${sessions.map((one) => html`<${Row} key=${one.sessionId} one=${one} at=${at} now=${seen.now} />`)}
       <//>
       <${Pager} label="Pages of sessions" page="sessions" at=${at} next=${nextPageToken} size=${PAGE_SIZE} />
     </div>

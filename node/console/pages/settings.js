@@ -2,7 +2,7 @@
 
 import { html } from './view.js';
 import { quoted } from './health.js';
-import { bytes, count, duration, parseDuration } from './words.js';
+import { bytes, count, duration, parseDuration, parseSize, size } from './words.js';
 
 const whole = (text, label) => {
   if (!/^\d*$/.test(text.trim())) throw new Error(`${label} must be a whole number`);
@@ -12,7 +12,7 @@ const unlessZero = (write) => (value) => (Number(value) > 0 ? write(value) : '')
 
 /** How a type of setting is shown, put into a form, read from it, and given to `lockstepctl`. Zero is the default. */
 export const NUMBER = { show: unlessZero(count), edit: unlessZero(String), read: whole };
-export const BYTES = { ...NUMBER, show: unlessZero(bytes) };
+export const BYTES = { show: unlessZero(bytes), edit: unlessZero(size), read: parseSize, option: size };
 export const DURATION = { show: unlessZero(duration), edit: unlessZero(duration), read: parseDuration, option: duration };
 export const NAME = { show: String, edit: (value) => value ?? '', read: String };
 export const SWITCH = { show: (value) => (value ? 'yes' : 'no'), edit: Boolean, read: Boolean };

@@ -2,11 +2,11 @@
 
 import { html } from './view.js';
 import { Act, Actions } from './act.js';
-import { topics } from './calls.js';
-import { Details, Nothing, Pager, Problem, Refresh, Table, numbers } from './elements.js';
+import { createNew, topics } from './calls.js';
+import { Details, Nothing, Pager, Problem, Table, numbers } from './elements.js';
 import { quoted } from './health.js';
-import { ONCE, useLive } from './live.js';
-import { parseHeaders, publishing } from './publish.js';
+import { useLive } from './live.js';
+import { SAFE_TO_REPEAT, parseHeaders, publishing } from './publish.js';
 import { to } from './route.js';
 import { count, list } from './words.js';
 
@@ -16,10 +16,11 @@ const command = (verb, ...names) => `lockstepctl topic ${verb} ${names.some((one
 
 const create = {
   label: 'Create topic',
+  needs: ['queue', 'use'],
   title: 'Create a topic',
-  fields: [{ name: 'name', label: 'Name', required: true, trim: true, wide: true }],
+  fields: [{ name: 'name', label: 'Name', required: true, wide: true }],
   line: ({ name }) => name && command('create', name),
-  run: ({ name }) => topics('CreateTopic', { name }).then(() => 'Created.'),
+  run: ({ name }) => createNew(topics, 'Create', 'Topic', { name }),
   next: ({ name }) => to('topics', { topic: name }),
 };
 
@@ -28,14 +29,18 @@ const publish = (topic) =>
     topic,
     (verb) => command(verb, topic),
     async (message) => {
+      const { subscriptions } = (await topics('GetTopic', { name: topic })).topic;
+      const matching = subscriptions.filter(({ filter, suspended }) => !suspended && Object.entries(filter).every(([name, value]) => message.headers[name] === value));
+      if (matching.length === 0) throw new Error('No active subscription matches these headers, so nothing was published');
       const [{ failure }] = (await topics('Publish', { topic, messages: [message] })).results;
-      if (failure) throw new Error(failure.message);
-      return 'Published to every matching subscription.';
+      if (failure) throw new Error(`${failure.message}. Some queues may have the message already. ${SAFE_TO_REPEAT}`);
+      return `Published to ${list(matching.map(({ queue }) => queue))}.`;
     },
   );
 
 const subscribe = (topic) => ({
   label: 'Subscribe',
+  needs: ['queue', 'use', topic],
   title: `Subscribe a queue to ${topic}`,
   words: 'The queue gets each new message that has all the filter’s headers. If it is already subscribed, this replaces its filter.',
   fields: [
@@ -48,6 +53,7 @@ const subscribe = (topic) => ({
 
 const unsubscribe = (topic, queue) => ({
   label: 'Unsubscribe',
+  needs: ['queue', 'use', topic, queue],
   title: `Unsubscribe ${queue} from ${topic}`,
   words: 'The queue keeps its messages, and misses all that are published from now on.',
   destroys: true,
@@ -57,6 +63,7 @@ const unsubscribe = (topic, queue) => ({
 
 const remove = (name) => ({
   label: 'Delete topic',
+  needs: ['queue', 'admin', name],
   title: `Delete ${name} and its subscriptions`,
   words: 'The queues keep their messages. Publishers get an error.',
   name,
@@ -66,8 +73,7 @@ const remove = (name) => ({
 });
 
 function Topic({ name, at }) {
-  // Not polled: a subscription's row, and the dialog in it, stay until that dialog is closed.
-  const seen = useLive((signal) => topics('GetTopic', { name }, signal), '', ONCE);
+  const seen = useLive((signal) => topics('GetTopic', { name }, signal));
   const topic = seen.data?.topic;
   return html`<${Details} title=${name} close=${to('topics', { after: at.after })}>
     <${Problem} seen=${seen} />
@@ -83,7 +89,7 @@ function Topic({ name, at }) {
         )}
       <//>
       ${topic.manager && html`<dl class="facts"><dt>Managed by</dt><dd>${topic.manager}</dd></dl>`}
-      <${Actions}><${Refresh} />${[publish, subscribe, remove].map((act) => html`<${Act} act=${act(name)} />`)}<//>`}
+      <${Actions}>${[publish, subscribe, remove].map((act) => html`<${Act} act=${act(name)} />`)}<//>`}
   <//>`;
 }
 

@@ -56,7 +56,10 @@ export const beginning = (words, most) => (words.length > most ? `${words.slice(
 export const session = (id) => BigInt(id).toString(16).padStart(16, '0');
 
 /** The number of a session, of what `session` wrote. */
-export const sessionNumber = (text) => BigInt(`0x${text}`).toString();
+export function sessionNumber(text) {
+  if (!/^[0-9a-f]{1,16}$/i.test(text)) throw new Error('This is not the id of a session, which has 16 hex digits');
+  return BigInt(`0x${text}`).toString();
+}
 
 /** Protobuf's JSON has bytes in base64. */
 export function fromBase64(base64) {
@@ -107,6 +110,24 @@ export function parseDuration(words, label) {
   const [, number, unit] = /^\s*(\d{1,12})\s*(ms|s|m|h|d)\s*$/.exec(words) ?? [];
   if (!unit) throw new Error(`${label} must be a whole number with a unit, such as 500ms, 30s, 5m, 2h or 7d`);
   return String(BigInt(number) * BigInt(UNITS[unit] ?? 24 * UNITS.h));
+}
+
+const SIZE_UNITS = ['', 'Ki', 'Mi', 'Gi', 'Ti'];
+const sizeOfUnit = (unit) => 1024n ** BigInt(SIZE_UNITS.indexOf(unit));
+
+/** Bytes exactly, as `lockstepctl` takes them: `1500`, `64Mi`. */
+export function size(value) {
+  const all = BigInt(value);
+  const unit = all > 0 ? SIZE_UNITS.findLast((one) => all % sizeOfUnit(one) === 0n) : '';
+  return `${all / sizeOfUnit(unit)}${unit}`;
+}
+
+/** The bytes in what `size` writes, also with a `B`; 0 for an empty text. */
+export function parseSize(words, label) {
+  if (words.trim() === '') return '0';
+  const [, number, unit = ''] = /^\s*(\d+)\s*([KMGT]i)?B?\s*$/.exec(words) ?? [];
+  if (!number) throw new Error(`${label} must be a whole number of bytes, or have a unit, such as 64Ki, 256Mi or 2Gi`);
+  return String(BigInt(number) * sizeOfUnit(unit));
 }
 
 /** `LOCK_MODE_EXCLUSIVE` → `exclusive`. */

@@ -51,6 +51,7 @@ test('every page shows what lockstepctl made', { skip }, async () => {
       ['cache', 'flags'],
       ['cache?namespace=flags&key=dark-mode', 'Directory state'],
       ['cluster', 'leader'],
+      ['memory', 'flags'],
     ]) {
       await page.goto(`${url}#/${path}`);
       await page.locator('main').getByText(words).first().waitFor();
@@ -85,7 +86,7 @@ test('other sites get nothing', { skip }, async () => {
   assert.equal((await ask({ 'content-type': 'text/plain' })).code, 400);
   assert.equal((await ask({ ...json, 'sec-fetch-site': 'same-site' })).answer.reason, 'OTHER_HOST');
   assert.equal((await ask(json, 'lockstep.auth.v1.AuthService/AddToken')).answer.reason, 'NOT_OFFERED');
-  for (const name of ['lockstep.queue.v1.QueueService/DeleteQueue', 'lockstep.queue.v1.QueueService/PeekQueue', 'lockstep.cache.v1.CacheService/Scan', 'value']) {
+  for (const name of ['lockstep.queue.v1.QueueService/DeleteQueue', 'lockstep.queue.v1.QueueService/PeekQueue', 'lockstep.cache.v1.CacheService/Scan', 'value', 'stream-groups']) {
     assert.equal((await ask(json, name)).answer.reason, 'CALLERS_UNKNOWN', name);
   }
 });
@@ -112,7 +113,7 @@ test('the sentence follows nodes that die, and the page loads without a majority
   await page.close();
 });
 
-test('a viewer of the overview asks for one summary every two seconds, and nothing else', { skip }, async () => {
+test('a viewer of the overview asks for one summary every two seconds, and nothing else as often', { skip }, async () => {
   const { page } = await open(browser, 'about:blank');
   // By the page's own clock, which a slow machine can only stretch.
   await page.addInitScript(() => {
@@ -133,9 +134,11 @@ test('a viewer of the overview asks for one summary every two seconds, and nothi
   const summaries = summariesOf(calls);
   // Browsers round their clocks.
   for (const [at, next] of summaries.slice(1).entries()) assert.ok(next.at - summaries[at].at > 1_990, JSON.stringify(summaries));
-  // The status is asked for only if its stream falls silent, and the caller every 30 s.
-  const others = calls.filter((call) => !summaries.includes(call) && !/(GetStatus|WhoAmI)$/.test(call.path));
+  // The status is asked for only if its stream falls silent, the caller every 30 s, and quotas every 10 s.
+  const others = calls.filter((call) => !summaries.includes(call) && !/(GetStatus|WhoAmI|ListQuotas)$/.test(call.path));
   assert.deepEqual(others, []);
+  const quotas = calls.filter(({ path }) => path.endsWith('ListQuotas'));
+  for (const [at, next] of quotas.slice(1).entries()) assert.ok(next.at - quotas[at].at > 9_990, JSON.stringify(quotas));
 });
 
 test('the list of ten thousand queues loads one page, and does not wait for their totals', { skip }, async () => {

@@ -6,7 +6,8 @@ import { test } from 'node:test';
 import { perSecond, remember } from '../pages/history.js';
 import { patched } from '../pages/status.js';
 import { dump, indented, valueFields, valueOf } from '../pages/value.js';
-import { asText, duration, fromHex, parseDuration } from '../pages/words.js';
+import { html } from '../pages/view.js';
+import { asText, duration, fromHex, parseDuration, parseSize, size } from '../pages/words.js';
 
 test('a patch merges objects, replaces lists, removes nulls, and leaves the old status alone', () => {
   const before = Object.freeze({ kept: 1, gone: 2, list: [1, 2], inner: Object.freeze({ a: 1, b: 2 }) });
@@ -41,6 +42,18 @@ test('a duration is read back as it was written', () => {
   assert.deepEqual(['1500ms', '120s', ' 2 d', ''].map((words) => parseDuration(words, 'TTL')), ['1500', '120000', '172800000', '0']);
   assert.deepEqual(['1500', '120000', '172800000'].map(duration), ['1500ms', '2m', '48h']);
   for (const words of ['5', '-1s', '1.5h']) assert.throws(() => parseDuration(words, 'TTL'), /TTL must be/);
+});
+
+test('a size is read back as it was written', () => {
+  assert.deepEqual(['1500', '64Mi', ' 2 GiB', ''].map((words) => parseSize(words, 'Size')), ['1500', '67108864', '2147483648', '0']);
+  assert.deepEqual(['1500', '67108864', 1_049_600, '0'].map(size), ['1500', '64Mi', '1025Ki', '0']);
+  for (const words of ['1G', '1MB', '-1', '1.5Gi']) assert.throws(() => parseSize(words, 'Size'), /Size must be/);
+});
+
+test('joiners and CR are spelt out only where they could hide', () => {
+  const shown = (text) => html`<p>${text}</p>`.props.children;
+  for (const text of ['می\u200cخواهم', '👩🏽\u200d💻', '❤\ufe0f\u200d🔥', 'a\r\nb']) assert.equal(shown(text), text);
+  assert.deepEqual(['ad\u200dmin', 'a\rb', '👩\u200d'].map(shown), ['ad\\u{200d}min', 'a\\u{d}b', '👩\\u{200d}']);
 });
 
 test('switching the encoding of a value keeps its bytes, or is refused', () => {

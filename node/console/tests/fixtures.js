@@ -390,6 +390,16 @@ function cluster({ locks = LOCKS, records = RECORDS, queues = QUEUES, sessions =
       return found ? { session: info(found), locks: own, moreLocks: false } : missing;
     },
     [`${LOCK}/ListDeadlocks`]: { deadlocks, count: String(deadlocks.length) },
+    memory: {
+      node: '1',
+      dataBytes: 200 << 20,
+      users: [
+        { kind: 'namespace', name: namespaces[0]?.name, bytes: 100 << 20 },
+        { kind: 'queue', name: queues[0]?.name, bytes: 12 << 20 },
+        { kind: 'locks', name: '', bytes: 1 << 20 },
+      ],
+      tenants: [{ name: 'shop', bytes: 100 << 20 }],
+    },
     queues: (asked) => table(queues, asked),
     'queue-page': ({ prefix, after, rows }) => ({ ...page(queues, { prefix, pageSize: rows, pageToken: after }), silentShards: [] }),
     [`${QUEUE}/ListConsumers`]: { consumers: CONSUMERS, truncated: false },
@@ -440,7 +450,7 @@ function cluster({ locks = LOCKS, records = RECORDS, queues = QUEUES, sessions =
 }
 
 /** As somebody sees it who has signed in. */
-export const signedIn = (of, name = 'ops') => ({ ...of, [`${AUTH}/WhoAmI`]: { name } });
+export const signedIn = (of, name = 'ops', rules = [rule('*', 'admin', '*')]) => ({ ...of, [`${AUTH}/WhoAmI`]: { name, rules } });
 
 const away = (id) => node(id, { reachable: false, ready: false, shardsHeld: 0, shardsLed: 0, security: undefined, resources: undefined, diskTotalBytes: '0', diskFreeBytes: '0' });
 

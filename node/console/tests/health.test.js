@@ -38,6 +38,21 @@ test('a shard without a leader is named', () => {
   assert.deepEqual(first({ ...healthy, shards }), ['warning', 'Shard meta has no leader.', undefined]);
 });
 
+test('no finding calls all shards available while one has no leader', () => {
+  const degraded = status('degraded');
+  const shards = degraded.shards.map((shard) => (shard.shard === 1 ? { ...shard, leader: '0' } : shard));
+  assert.deepEqual(
+    health({ ...degraded, shards }).map((one) => one.words),
+    ['Shard 1 has no leader.', 'node-3 is unreachable. If one more node fails, 9 shards may become unavailable.'],
+  );
+});
+
+test('a drained node that is stopped is to be removed, not restarted', () => {
+  const healthy = status('healthy');
+  const stopped = { ...status('degraded').nodes[2], nodeId: '4', name: 'node-4', lifecycle: 'NODE_LIFECYCLE_DRAINING', shardsPlaced: 0 };
+  assert.deepEqual(first({ ...healthy, nodes: [...healthy.nodes, stopped] }), ['busy', 'node-4 is drained and stopped.', 'lockstepctl node remove node-4']);
+});
+
 test('the problems of a node are named, each once', () => {
   const healthy = status('healthy');
   const problems = [

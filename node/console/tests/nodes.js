@@ -15,6 +15,7 @@ const LAUNCHER = fileURLToPath(new URL('../../../clients/python/tests/cluster.py
 const BIN = process.env.LOCKSTEP_BIN ?? join(process.env.CARGO_TARGET_DIR ?? join(homedir(), '.cache/lockstep/target'), 'checked');
 const NODE = join(BIN, 'lockstep-node');
 const CTL = join(BIN, 'lockstepctl');
+export const PLUGIN = join(BIN, 'kubectl-lockstep');
 /** Why there can be no nodes, if so. */
 export const skip = !existsSync(NODE) || !existsSync(CTL) ? `no programs in ${BIN}: make build ASSERTIONS=1` : false;
 /** How long a cluster may take to be founded, on a machine that has other things to do. */

@@ -10,7 +10,7 @@ import { GET_STATUS, HOSTILE_NAMES, NOW, Refused, TOKEN, fixtures, guarded, sign
 import { until } from './nodes.js';
 import { start } from './server.js';
 
-const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'jobs', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster'];
+const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'jobs', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster', 'memory'];
 
 let browser;
 before(async () => {
@@ -97,6 +97,7 @@ test('the sentence follows the cluster, and says what happened', async () => {
     assert.ok(!server.calls.includes(GET_STATUS), 'it all came as events');
     await server.stop();
     await sentence.getByText('The node that served this page is not responding').waitFor({ timeout: 3_000 });
+    assert.equal(await page.locator('.nodes, .figures, .sign.good').count(), 0, 'nothing shows the dead node as ready');
   });
 });
 
@@ -107,7 +108,7 @@ test('without a majority every page loads and says what is missing', async () =>
 });
 
 test('a quota is shown with its use, once that is measured', async () => {
-  await on(fixtures.healthy, 'cluster', async (page) => {
+  await on(fixtures.healthy, 'memory', async (page) => {
     await page.getByRole('row', { name: /^shop 100 MiB of 256 MiB SyncCluster/ }).waitFor();
     await page.getByRole('row', { name: /^search – of 64 MiB/ }).waitFor();
   });
@@ -131,6 +132,85 @@ test('a job is on schedule, running, failed or ahead of its time', async () => {
       ['migrate/schema', '1 h', '2026-03-14 13:00:00', 'due for 2 min', 'running for 12 min', 'invoice-export/8 on batch-1'],
     ]);
   await on(fixtures.healthy, 'jobs', look, { timezoneId: 'UTC' });
+});
+
+test('jobs are on the first page, although many semaphores sort before them', async () => {
+  const { records } = fixtures.healthy[RECORDS]({});
+  const all = [...Array.from({ length: 110 }, (_, at) => ({ name: `a/${at}`, size: 5 })), ...records];
+  const list = ({ pageSize, pageToken }) => {
+    const end = Number(pageToken) + pageSize;
+    return { records: all.slice(Number(pageToken), end), nextPageToken: end < all.length ? String(end) : '' };
+  };
+  await on({ ...fixtures.healthy, [RECORDS]: list }, 'jobs', async (page) => assert.equal((await jobRows(page)).length, 4));
+});
+
+test('what is gone is not shown, and what cannot be renewed is marked and stops ageing', async () => {
+  const [GET_SESSION, LIST_LOCKS] = ['GetSession', 'ListLocks'].map((method) => `lockstep.lock.v1.LockService/${method}`);
+  await on({ ...fixtures.healthy }, 'locks?session=0000000000000001', async (page, server) => {
+    const details = page.locator('.details');
+    await details.getByRole('link', { name: 'orders/41' }).waitFor();
+    const held = page.getByRole('row', { name: /^reports.daily/ }).locator('time');
+    await held.waitFor();
+    server.fixture[GET_SESSION] = new Refused(404, 'not_found', 'SESSION_NOT_FOUND', 'the session has ended');
+    server.fixture[LIST_LOCKS] = new Refused(503, 'unavailable', 'NO_LEADER', 'no leader');
+    await details.getByText('the session has ended').waitFor();
+    assert.equal(await details.getByRole('table').count(), 0);
+    await page.getByText('no leader. Showing data from').waitFor();
+    // Each answer sets the page's clock, so it is moved and drawn in one step.
+    const age = await held.textContent();
+    const later = await page.evaluate(() => {
+      const { now } = Date;
+      Date.now = () => now() + 600_000;
+      dispatchEvent(new HashChangeEvent('hashchange'));
+      return new Promise((drawn) => requestAnimationFrame(() => drawn(document.querySelector('tbody tr:last-child time').textContent)));
+    });
+    assert.equal(later, age);
+    await page.goto(`${server.url}#/sessions?session=zzz`);
+    await page.getByText('This is not the id of a session').waitFor();
+  });
+});
+
+test('in a narrow window, a panel opens in sight', async () => {
+  const look = async (page) => {
+    await page.getByRole('link', { name: 'orders/00000' }).click();
+    const { y } = await page.locator('.details').boundingBox();
+    assert.ok(y > 0 && y < 700, `it is at ${y}`);
+  };
+  await on(fixtures.many, 'locks', look, { viewport: { width: 900, height: 700 } });
+});
+
+test('a dialog stays until its outcome is known, and outlasts its queue', async () => {
+  await on(signedIn(fixtures.healthy), 'queues?queue=mails', async (page, server) => {
+    const sent = Promise.withResolvers();
+    await page.route('**/Purge', sent.resolve);
+    await page.getByRole('button', { name: 'Purge…' }).click();
+    const question = page.getByRole('dialog');
+    await question.getByRole('textbox').fill('mails');
+    await question.getByRole('button', { name: 'Purge' }).click();
+    await question.getByText('Waiting for the answer').waitFor();
+    assert.ok(await question.getByRole('button', { name: 'Cancel' }).isDisabled());
+    for (const key of ['Escape', 'Escape']) await page.keyboard.press(key);
+    server.fixture['lockstep.queue.v1.QueueService/GetQueue'] = new Refused(404, 'not_found', 'QUEUE_NOT_FOUND', 'there is no queue mails');
+    await page.getByText('Visibility timeout').waitFor({ state: 'detached' });
+    await (await sent.promise).abort();
+    await question.getByText('may or may not have taken effect').waitFor();
+  });
+});
+
+test('a user gets the buttons that its rules allow', async () => {
+  for (const [rule, buttons] of [
+    ['* read *', []],
+    ['queue use mail*', ['Publish…']],
+    ['queue admin mail', []],
+    ['cache admin *', []],
+    ['queue admin mails', ['Publish…', 'Pause…', 'Edit…', 'Purge…', 'Delete queue…']],
+  ]) {
+    const [service, verb, names] = rule.split(' ');
+    await on(signedIn(fixtures.healthy, 'ada', [{ service, verb, names }]), 'queues?queue=mails', async (page) => {
+      await page.getByText('Visibility timeout').waitFor();
+      assert.deepEqual(await page.locator('main').getByRole('button').allTextContents(), buttons, rule);
+    });
+  }
 });
 
 test('a run that is completed between two calls has not failed', async () => {

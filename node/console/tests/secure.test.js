@@ -1,15 +1,19 @@
 // The console of a real cluster with TLS and users: signing in, changes, rights and the audit log.
 
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
 
 import { isAccessible, launch, open, signIn } from './browser.js';
 import { startIssuer } from './issuer.js';
-import { Cluster, skip, until } from './nodes.js';
+import { startKubernetes } from './kubernetes.js';
+import { Cluster, PLUGIN, skip, until } from './nodes.js';
 
 const cluster = new Cluster();
 const path = (name) => join(cluster.dir, name);
@@ -45,15 +49,16 @@ after(async () => {
 });
 
 /** Runs `look` on a page where `user` has signed in. */
-async function as(user, where, look) {
-  const { page, wrong } = await open(browser, `${cluster.nodes[0].url}#/${where}`, { ignoreHTTPSErrors: true });
+async function as(user, where, look, url = cluster.nodes[0].url) {
+  const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ignoreHTTPSErrors: true });
+  const { page, wrong } = await open(context, `${url}#/${where}`);
   try {
     await signIn(page, tokens[user]);
     await page.getByRole('button', { name: `Sign out ${user}` }).waitFor();
     await look(page);
     assert.deepEqual(wrong, []);
   } finally {
-    await page.close();
+    await context.close();
   }
 }
 
@@ -74,11 +79,14 @@ const audited = (event, who, method) =>
     return lines.some((line) => line.event === event && line.who === who && line.method.endsWith(method));
   }, `the audit log has ${method}`);
 
-test('the cookie is out of reach of scripts and other sites, and signing out removes it', { skip }, () =>
+test('the cookie is out of reach of scripts and other sites, and signing out ends it in all windows', { skip }, () =>
   as('ops', '', async (page) => {
     const [{ httpOnly, secure, sameSite }] = await page.context().cookies();
     assert.deepEqual({ httpOnly, secure, sameSite }, { httpOnly: true, secure: true, sameSite: 'Strict' });
+    const { page: other } = await open(page.context(), page.url());
+    await other.getByRole('button', { name: 'Sign out' }).waitFor();
     await page.getByRole('button', { name: 'Sign out' }).click();
+    await other.getByLabel('Token').waitFor({ timeout: 10_000 });
     await signIn(page, 'ops.wrong');
     await page.getByRole('alert').waitFor();
     assert.deepEqual(await page.context().cookies(), []);
@@ -103,8 +111,10 @@ const described = async (...args) => JSON.parse(await ctl(...args, '-o', 'json')
 
 test('a queue is created, edited, watched, cleared of dead letters one by one, and deleted', { skip }, () =>
   as('ops', 'queues', async (page) => {
+    await act(page, 'Create queue', /mails already exists/, { Name: 'mails' });
     await act(page, 'Create queue', /Created/, { Name: 'jobs ', Partitions: '2', 'Max deliveries': '1' });
-    await act(page, 'Edit', /Saved/, { 'Visibility timeout': '2m' });
+    await act(page, 'Edit', /Saved/, { 'Visibility timeout': '2m', 'Max size per partition': '64Mi' });
+    await page.getByText('Max size per partition64 MiB').waitFor();
     await page.getByText('Visibility timeout2m').waitFor();
     for (const Message of ['first', 'second']) await act(page, 'Publish', /Published/, { Message });
     await ctl('queue', 'consume', 'jobs', '--count', '2', '--exec', 'false').catch(() => {});
@@ -205,18 +215,30 @@ test('sets, sorted sets and lists are shown in pages, as text', { skip }, async 
   });
 });
 
-test('a stream is shown by entry, also without any', { skip }, async () => {
+test('a stream is shown by entry, also without any, and with its groups', { skip }, async () => {
   const added = [['XADD', 'events', '1-1', 'kind', '<b>new</b>', 'user', 'ada'], ['XADD', 'drained', 'MAXLEN', '0', '1-1', 'kind', 'old']];
+  added.push(['XGROUP', 'CREATE', 'events', 'idle', '0'], ['XGROUP', 'CREATE', 'events', 'mailers', '0'], ['XREADGROUP', 'GROUP', 'mailers', 'm1', 'STREAMS', 'events', '>']);
   const written = await redis(['SELECT', '1'], ['EVAL', `${added.map((words) => `redis.call('${words.join("', '")}')`).join(' ')} return 1`, '0']);
   assert.deepEqual(written, ['+OK', ':1']);
   await as('ops', 'cache?namespace=redis-1', async (page) => {
     const row = (name) => page.getByRole('row', { name });
     await row('events stream (1)').getByRole('link').click();
     await row('1-1 kind: <b>new</b>, user: ada').waitFor();
+    await row('idle 0 0 1 0-0').waitFor();
+    await row('mailers 1 1 0 1-1').waitFor();
     await page.getByRole('button', { name: '1-1', exact: true }).click();
     await page.getByRole('group', { name: 'user' }).getByText('ada').waitFor();
     await row(/^drained stream/).getByRole('link').click();
     await page.getByText('No entries.').waitFor();
+    await page.getByText('No groups.').waitFor();
+  });
+});
+
+test('a key that is too long for the console says who can reach it', { skip }, async () => {
+  assert.deepEqual(await redis(['SELECT', '2'], ['SET', 'k'.repeat(1_501), 'v']), ['+OK', '+OK']);
+  await as('ops', 'cache?namespace=redis-2', async (page) => {
+    await page.getByRole('link', { name: /^kkk/ }).click();
+    await page.getByText('This key has 1,501 bytes. Only a Redis client').waitFor();
   });
 });
 
@@ -253,9 +275,11 @@ test('a topic passes a message to the queue that subscribes', { skip }, () =>
   as('ops', 'topics', async (page) => {
     await ctl('queue', 'create', 'billing');
     await act(page, 'Create topic', /Created/, { Name: 'orders' });
-    await act(page, 'Subscribe', /Subscribed/, { Queue: 'billing', Filter: 'status=paid' });
+    await act(page, 'Subscribe', /region is named twice/, { Queue: 'billing', Filter: 'region=eu\nregion=us' });
+    await act(page, 'Subscribe', /Subscribed/, { Queue: 'billing ', Filter: 'status=paid' });
     await page.getByRole('row', { name: /^billing status=paid/ }).waitFor();
-    for (const status of ['paid', 'open']) await act(page, 'Publish', /Published/, { Message: status, Headers: `status=${status}` });
+    await act(page, 'Publish', /^Published to billing.$/, { Message: 'paid', Headers: 'status=paid' });
+    await act(page, 'Publish', /nothing was published/, { Message: 'open', Headers: 'status=open' });
     assert.equal((await described('queue', 'peek', 'billing')).messages.length, 1);
     await page.getByRole('link', { name: 'billing' }).click();
     await page.getByText('Fed by topicsorders').getByRole('link', { name: 'orders' }).click();
@@ -266,6 +290,70 @@ test('a topic passes a message to the queue that subscribes', { skip }, () =>
     for (const method of ['Subscribe', 'Unsubscribe', 'DeleteTopic']) await audited('administered', 'ops', method);
   }));
 
+test('a publish that is repeated after a failure, or a lost answer, is stored once', { skip }, async () => {
+  await ctl('topic', 'create', 'news');
+  await ctl('queue', 'create', 'roomy');
+  await ctl('queue', 'create', 'tight', '--partitions', '1', '--max-length', '1');
+  for (const queue of ['roomy', 'tight']) await ctl('topic', 'subscribe', 'news', queue);
+  await ctl('queue', 'publish', 'tight', '--file', 'auth/rights');
+  const depths = () => Promise.all(['roomy', 'tight'].map(async (queue) => (await described('queue', 'describe', queue)).ready));
+  await as('ops', 'topics?topic=news', async (page) => {
+    await page.getByRole('button', { name: 'Publish…' }).click();
+    const question = page.getByRole('dialog');
+    const publish = async (answer) => {
+      await question.getByRole('button', { name: 'Publish' }).click();
+      await question.getByText(answer).waitFor();
+    };
+    await question.getByLabel('Message').fill('hello');
+    await publish('Some queues may have the message already');
+    await ctl('queue', 'purge', 'tight');
+    await page.route('**/Publish', (route) => route.fetch().then(() => route.abort()), { times: 1 });
+    await publish('may or may not have taken effect');
+    await publish('Published to roomy and tight.');
+    assert.deepEqual(await depths(), [1, 1]);
+    await question.getByRole('button', { name: 'Close' }).click();
+    await ctl('queue', 'purge', 'tight');
+    await act(page, 'Publish', /Published/, { Message: 'hello' });
+    assert.deepEqual(await depths(), [2, 1], 'another dialog publishes another message');
+  });
+});
+
+test('users of memory are ranked for those who may read them, and a full quota is not healthy', { skip }, async () => {
+  for (const [queue, messages] of [['acme.large', 12_000], ['acme.small', 1_000]]) {
+    await ctl('queue', 'create', queue);
+    const publishing = cluster.ctl('queue', 'publish', queue, '--delay', '1h');
+    publishing.child.stdin.end('x\n'.repeat(messages));
+    await publishing;
+  }
+  await ctl('user', 'add', 'monitor', '--allow', 'cluster read *', '--allow', 'queue read acme.small');
+  tokens.monitor = await ctl('token', 'new', 'monitor');
+  const ranked = (page) => page.getByRole('region', { name: 'Largest users of memory' }).getByRole('link', { name: /^acme/ });
+  await as('ops', 'memory', async (page) => {
+    await ranked(page).nth(1).waitFor();
+    assert.deepEqual(await ranked(page).allTextContents(), ['acme.large', 'acme.small']);
+    await page.getByRole('region', { name: 'Largest tenants' }).getByRole('row', { name: /^acme [\d.]+ MiB/ }).waitFor();
+  });
+  assert.deepEqual(await described('quota', 'set', 'acme', '--memory', '1Mi'), { tenant: 'acme', memory_bytes: 1 << 20 });
+  await until(async () => (await described('quota', 'ls')).quotas[0].used_memory_bytes > 1 << 20, 'the quota is measured');
+  await as('monitor', '', async (page) => {
+    await page.getByRole('status').getByText(/^Degraded.*memory quota: acme/).waitFor();
+    await page.getByRole('link', { name: 'Memory' }).click();
+    await ranked(page).waitFor();
+    assert.deepEqual(await ranked(page).allTextContents(), ['acme.small']);
+  });
+  await ctl('quota', 'rm', 'acme');
+  for (const queue of ['acme.large', 'acme.small']) await ctl('queue', 'rm', queue);
+});
+
+test('lockstepctl takes an https endpoint, lists only jobs, and names the right that is missing', { skip }, async () => {
+  await ctl('semaphore', 'resize', 'licences', '--size', '2');
+  await ctl('job', 'run', 'report', '--every', '1d', '--once', '--', 'true');
+  const { jobs } = await described('--endpoints', `https://${cluster.client.LOCKSTEP_ENDPOINTS}`, 'job', 'ls', '--limit', '1');
+  assert.deepEqual(jobs.map((job) => [job.name, job.every_ms]), [['report', 86_400_000]]);
+  await writeFile(path('shop.token'), tokens.shop);
+  await assert.rejects(ctl('--token-file', 'shop.token', 'lock', 'run', 'a', '--', 'true'), /lacks a rule that begins with `lock use`/);
+});
+
 test('rights to a prefix list its queues, and show no others and no values', { skip }, async () => {
   await ctl('queue', 'create', 'shop/orders');
   await ctl('cache', 'ns', 'create', 'private');
@@ -275,7 +363,7 @@ test('rights to a prefix list its queues, and show no others and no values', { s
     await page.getByText('Queues1', { exact: true }).waitFor();
     assert.deepEqual(await page.getByRole('rowheader').allTextContents(), ['shop/orders']);
     const ask = async (name, message) => (await import('./console/calls.js')).call(name, message).catch((fault) => fault.code);
-    for (const call of [['value', { namespace: 'private', key: btoa('pin') }], ['hash-field', { namespace: 'shop', key: 'YQ==', name: '' }], ['queue-page', { prefix: 'm' }], ['queues', { prefix: 'm' }]]) {
+    for (const call of [['value', { namespace: 'private', key: btoa('pin') }], ['hash-field', { namespace: 'shop', key: 'YQ==', name: '' }], ['stream-groups', { namespace: 'private', key: 'YQ==' }], ['memory', {}], ['queue-page', { prefix: 'm' }], ['queues', { prefix: 'm' }]]) {
       assert.equal(await page.evaluate(`(${ask})(...${JSON.stringify(call)})`), 'permission_denied', call[0]);
     }
   });
@@ -319,6 +407,7 @@ test('dead letters in a dead-letter queue are counted and linked, and Purge says
     await page.getByText('Dead messages2').getByRole('link').click();
     await page.getByRole('row', { name: /^failed 2 0 0 2 / }).waitFor();
     await page.getByRole('link', { name: 'tasks' }).click();
+    await page.getByText('Dead02 moved to failed').waitFor();
     await page.getByRole('link', { name: 'Dead letters' }).click();
     await page.getByText('2 dead letters of this queue moved to').getByRole('link').click();
     await page.getByText('2 from other queues').waitFor();
@@ -335,9 +424,9 @@ test('the right to use a name creates its queue and its namespace', { skip }, as
   tokens.team = await ctl('token', 'new', 'team');
   await as('team', 'queues', async (page) => {
     await act(page, 'Create queue', /queue use other/, { Name: 'other' });
-    await act(page, 'Create queue', /exists now/, { Name: 'team' });
+    await act(page, 'Create queue', /Created/, { Name: 'team' });
   });
-  await as('team', 'cache', (page) => act(page, 'Create namespace', /exists now/, { Name: 'team' }));
+  await as('team', 'cache', (page) => act(page, 'Create namespace', /Created/, { Name: 'team' }));
 });
 
 test('a large token of a slow issuer signs in with the rights of its groups', { skip }, async () => {
@@ -356,6 +445,42 @@ test('a large token of a slow issuer signs in with the rights of its groups', { 
   });
 });
 
+test('an issuer’s token signs in, unless it is for another audience or has expired', { skip }, async () => {
+  await ctl('user', 'add', 'oidc:bob', '--allow', '* read *');
+  tokens['oidc:bob'] = issuer.token(256, { sub: 'bob' });
+  await as('oidc:bob', '', async (page) => {
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    for (const [claims, why] of [[{ aud: 'wiki' }, /audience/], [{ exp: Date.now() / 1000 - 3_600 }, /expired/]]) {
+      await signIn(page, issuer.token(256, { sub: 'bob', ...claims }));
+      await page.getByRole('alert').getByText(why).waitFor();
+    }
+    assert.deepEqual(await page.context().cookies(), []);
+  });
+});
+
+const noPlugin = skip || (!existsSync(PLUGIN) && `no ${PLUGIN}`);
+
+test('kubectl lockstep console serves a signed-in user, also when pods go', { skip: noPlugin }, async () => {
+  const kubernetes = await startKubernetes(cluster.nodes.map((node) => node.url));
+  await writeFile(path('kubeconfig'), kubernetes.kubeconfig);
+  // Without the environment, whose proxy and cluster are not the test's.
+  const plugin = spawn(PLUGIN, ['--kubeconfig', path('kubeconfig'), 'console', '--port', '0'], { env: {}, stdio: ['ignore', 'pipe', 'inherit'] });
+  try {
+    const { value: url } = await createInterface(plugin.stdout)[Symbol.asyncIterator]().next();
+    assert.match(url, /^https:\/\/127.0.0.1:\d+\/$/);
+    const look = async (page) => {
+      const [, number] = /node-(\d)/.exec(await page.getByText(/^via node/).textContent());
+      kubernetes.deletePod(`demo-${number - 1}`);
+      await page.getByText(new RegExp(`^via node-[^${number}]`)).waitFor();
+      await act(page, 'Create topic', /Created/, { Name: 'tunnelled' });
+    };
+    await as('ops', 'topics', look, url);
+    assert.deepEqual(kubernetes.forwarded.filter((one) => !one.endsWith(':7402')), []);
+  } finally {
+    plugin.kill();
+  }
+});
+
 test('the cluster page shows users and certificates, and transfers leads', { skip }, () =>
   as('ops', 'cluster', async (page) => {
     await page.getByRole('row', { name: /^ada viewer/ }).waitFor();
@@ -363,11 +488,16 @@ test('the cluster page shows users and certificates, and transfers leads', { ski
     await isAccessible(page, 'cluster');
     await act(page, 'Transfer leadership from node-2', /shards? transferred/);
     await audited('administered', 'ops', 'TransferLeaders');
+    await act(page, 'Let node-2 lead again', /Done/);
+    await page.getByRole('button', { name: 'Transfer leadership from node-2' }).waitFor();
   }));
 
 test('a reader changes nothing, and is signed out when deleted', { skip }, () =>
   as('ada', 'queues?queue=mails', async (page) => {
-    await act(page, 'Purge', /may not/, { Type: 'mails' });
+    await page.getByText('Visibility timeout').waitFor();
+    assert.equal(await page.locator('main').getByRole('button').count(), 0);
+    const purge = async () => (await import('./console/calls.js')).queues('Purge', { queue: 'mails' }).catch((fault) => fault.code);
+    assert.equal(await page.evaluate(purge), 'permission_denied');
     await audited('denied', 'ada', 'Purge');
     await ctl('user', 'rm', 'ada');
     await page.getByLabel('Token').waitFor();

@@ -34,6 +34,7 @@ mod reporting;
 pub mod scan;
 pub mod service;
 mod stream;
+pub(crate) mod stream_groups;
 pub mod transact;
 mod transaction;
 pub mod uplink;

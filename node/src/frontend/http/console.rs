@@ -8,6 +8,7 @@ mod events;
 mod files;
 mod hash_field;
 mod login;
+mod memory;
 mod offer;
 mod queues;
 mod value;
@@ -94,6 +95,8 @@ impl Console {
             .route("/api/queues", post(queues))
             .route("/api/queue-page", post(queue_page))
             .route("/api/value", post(value))
+            .route("/api/stream-groups", post(stream_groups))
+            .route("/api/memory", post(memory))
             .route("/api/hash-field", post(hash_field))
             .route("/api/{service}/{method}", post(call))
             .route("/api/events", get(events::serve))
@@ -216,6 +219,33 @@ async fn value(
     let asked = async {
         let (caller, asked) = (console.caller(&head, "Get").await?, parse(&message)?);
         written(&value::read(console.calls.services(), &caller, &asked).await?)
+    };
+    console.answer(asked).await.map(json)
+}
+
+/// The consumer groups of a stream.
+async fn stream_groups(
+    State(console): State<Console>,
+    head: Parts,
+    message: Bytes,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    offer(offer::CACHE, "Get", console.authorizer.authenticates())?;
+    let asked = async {
+        let (caller, asked) = (console.caller(&head, "Get").await?, parse(&message)?);
+        let _charge = caller.charge_bytes(message.len())?;
+        written(&value::groups(&console.entry, &caller, &asked).await?)
+    };
+    console.answer(asked).await.map(json)
+}
+
+/// The largest users of this node's memory.
+async fn memory(State(console): State<Console>, head: Parts) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    let asked = async {
+        let caller = console.caller(&head, "GetStatus").await?;
+        let _charge = caller.charge_bytes(0)?;
+        written(&memory::rank(&*console.entry.context()?, &caller)?)
     };
     console.answer(asked).await.map(json)
 }

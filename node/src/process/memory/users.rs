@@ -214,6 +214,23 @@ impl Users {
         self.memory.of(user)
     }
 
+    /// A user's name, if it is known yet. That of locks is empty.
+    #[must_use]
+    pub fn name(&self, user: MemoryUser) -> Option<String> {
+        match user {
+            MemoryUser::Locks => Some(String::new()),
+            MemoryUser::Queue(_) | MemoryUser::Namespace(_) => {
+                self.names.get(&user).map(Name::to_string)
+            }
+        }
+    }
+
+    /// Bytes of memory by tenant, with or without a quota.
+    pub fn tenants(&self) -> impl Iterator<Item = (&str, u64)> {
+        let tenants = self.memory.tenants.iter();
+        tenants.map(|(name, size)| (name.as_str(), size.total))
+    }
+
     /// Bytes of memory that a user has added since memory became short.
     #[must_use]
     pub fn growth(&self, user: MemoryUser) -> u64 {
@@ -299,11 +316,7 @@ impl Users {
 
     fn name_user(&self, user: MemoryUser) -> Option<NamedUser> {
         let bytes = Some(self.size(user)).filter(|bytes| *bytes >= MIN_NAMED_BYTES)?;
-        let name = match user {
-            MemoryUser::Locks => String::new(),
-            MemoryUser::Queue(_) | MemoryUser::Namespace(_) => self.names.get(&user)?.to_string(),
-        };
-        let kind = user.kind();
+        let (kind, name) = (user.kind(), self.name(user)?);
         Some(NamedUser { kind, name, bytes })
     }
 

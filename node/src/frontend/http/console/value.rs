@@ -1,4 +1,4 @@
-//! The start of a cached value, with its type and TTL.
+//! The start of a cached value, with its type and TTL, and the consumer groups of a stream.
 //!
 //! Invariant: the answer is small, however large the value is. Rights and limits are those of `Get`.
 
@@ -9,9 +9,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    auth::{Caller, Service},
+    auth::{Caller, Service, Verb},
     error::{fault::Fault, reason::Reason},
-    service::Services,
+    service::{
+        Services,
+        cache::{program::Database, stream_groups},
+        context::EntryPoint,
+    },
 };
 
 /// Most bytes of a string that are sent.
@@ -23,6 +27,31 @@ pub(super) struct Asked {
     namespace: String,
     /// In base64.
     key: String,
+}
+
+impl Asked {
+    fn key(&self) -> Result<Bytes, Fault> {
+        let key = STANDARD.decode(&self.key).map(Bytes::from);
+        key.map_err(|_| Fault::invalid("key", "must be base64"))
+    }
+}
+
+/// The consumer groups of a stream. The read is audited.
+pub(super) async fn groups(
+    entry: &EntryPoint,
+    caller: &Caller,
+    asked: &Asked,
+) -> Result<Value, Fault> {
+    let access = caller.access(Service::Cache, "Get");
+    access.may(Verb::Read, [asked.namespace.as_str()])?;
+    let audit = access.audit(|| json!({"namespace": asked.namespace}));
+    let found = Box::pin(async {
+        let database = Database::open(&entry.context()?, caller, &asked.namespace).await?;
+        stream_groups::describe(&database, &asked.key()?).await
+    });
+    let found = found.await;
+    audit.finish(&found);
+    found
 }
 
 /// `{"found": ...}`, with null if the key has no value. The read is audited.
@@ -39,8 +68,7 @@ pub(super) async fn read(
 }
 
 async fn find(services: &Services, caller: &Caller, asked: &Asked) -> Result<Option<Value>, Fault> {
-    let key = STANDARD.decode(&asked.key);
-    let key = Bytes::from(key.map_err(|_| Fault::invalid("key", "must be base64"))?);
+    let key = asked.key()?;
     let get = pb::GetRequest {
         namespace: asked.namespace.clone(),
         key: key.clone(),
