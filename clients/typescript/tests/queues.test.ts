@@ -35,6 +35,20 @@ test('a message arrives as it was when it was published', async () => {
   assert.deepEqual({ ...delivery, age: 0, duplicate }, { ...options, ...place, ...content, age: 0, duplicate: false });
 });
 
+test('messages of one partition occupy all handlers of a worker', async () => {
+  const queue = await filled('crowded', Array.from('12345678'), { partitions: 4 });
+  const [stop, gate] = [new AbortController(), Promise.withResolvers<void>()];
+  let begun = 0;
+  const working = queue.work(() => gate.promise.finally(void begun++), { concurrency: 8, signal: stop.signal });
+  try {
+    await until(() => begun, 8);
+  } finally {
+    stop.abort();
+    gate.resolve();
+    await working;
+  }
+});
+
 test('a worker bounds its handlers, and finishes them when it stops', async () => {
   const queue = await filled('bounded', ['1', '2', '3', '4', '5']);
   const [stop, gate] = [new AbortController(), Promise.withResolvers<void>()];

@@ -235,6 +235,19 @@ impl Consumer {
         self.lend();
     }
 
+    /// True if messages wait for credit while other partitions have some.
+    #[must_use]
+    pub fn is_contended(&self) -> bool {
+        self.credit.is_contended()
+    }
+
+    /// Recalls the credit that has found no message since the last call.
+    pub fn recall_idle(&mut self) {
+        for place in self.credit.idle_partitions() {
+            self.order(place, Request::Recall(wire::RecallCredit {}));
+        }
+    }
+
     /// These deliveries are settled.
     pub fn settled<'r>(&mut self, receipts: impl Iterator<Item = &'r Receipt>) {
         let count = receipts

@@ -2,7 +2,8 @@
 //!
 //! Half of it, where there is enough, stands at the partitions and waits for messages: those are delivered without
 //! a round trip. The rest goes to partitions that say they have messages, so that a consumer which takes one at a
-//! time is served by whichever has any, and one busy partition can use most of the credit.
+//! time is served by whichever has any, and one busy partition can use most of the credit. It gets the
+//! rest too once that has stood unused for a while.
 //!
 //! While partitions have urgent messages, credit goes only to those with the highest priority, and is reserved for it.
 //! While one has a suspect, nothing is lent until the consumer has nothing left; then it gets the suspect alone.
@@ -39,7 +40,19 @@ struct Lent {
     /// It has returned credit, and delivered nothing since, so what stands there is not topped up. It may have more than
     /// is counted here, because deliveries that it sends again use none of its credit.
     has_returned: bool,
+    activity: Activity,
     head: Head,
+}
+
+/// What a partition has done with its credit lately.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Activity {
+    /// It has asked for credit, and not used it yet. On a slow cluster a recall could come first, again and again.
+    Asking,
+    #[default]
+    Recent,
+    /// It had credit at the last [`Credit::idle_partitions`], and has delivered nothing since.
+    Idle,
 }
 
 /// Credit for a partition, by its place among the queue's.
@@ -102,12 +115,34 @@ impl Credit {
         self.partitions.iter().any(|lent| lent.credit > 0)
     }
 
+    /// True if a partition has messages and no credit, while credit is lent elsewhere.
+    #[must_use]
+    pub fn is_contended(&self) -> bool {
+        self.partitions.iter().any(|lent| lent.ready)
+            && self.is_lent()
+            && self.head() == Head::Plain
+    }
+
+    /// The partitions whose credit has found no message since the last call.
+    pub fn idle_partitions(&mut self) -> Vec<usize> {
+        let mut idle = Vec::new();
+        for (partition, lent) in self.partitions.iter_mut().enumerate() {
+            match lent.activity {
+                Activity::Recent if lent.credit > 0 => lent.activity = Activity::Idle,
+                Activity::Idle if lent.credit > 0 => idle.push(partition),
+                Activity::Asking | Activity::Recent | Activity::Idle => {}
+            }
+        }
+        idle
+    }
+
     /// A partition has delivered.
     pub fn delivered(&mut self, partition: usize, count: u32) {
         self.in_hand = self.in_hand.saturating_add(count);
         self.took_back(partition, count);
         if let Some(lent) = self.partitions.get_mut(partition) {
             lent.has_returned = false;
+            lent.activity = Activity::Recent;
         }
     }
 
@@ -122,6 +157,7 @@ impl Credit {
         if let Some(lent) = self.partitions.get_mut(partition) {
             lent.ready = false;
             lent.has_returned = true;
+            lent.activity = Activity::Recent;
         }
     }
 
@@ -129,6 +165,7 @@ impl Credit {
     pub fn ready(&mut self, partition: usize) {
         if let Some(lent) = self.partitions.get_mut(partition) {
             lent.ready = true;
+            lent.activity = Activity::Asking;
         }
     }
 
@@ -269,6 +306,22 @@ mod tests {
         credit.settled(12);
         credit.ready(1);
         assert_eq!(credit.lend(|_| true), [loan(1, 12)]);
+    }
+
+    #[test]
+    fn credit_that_stands_unused_goes_to_the_busy_partition() {
+        let mut credit = Credit::new(2, 8);
+        credit.ready(1);
+        assert_eq!(credit.lend(|_| true), [loan(0, 2), loan(1, 6)]);
+        assert_eq!(credit.idle_partitions(), [0; 0]);
+        assert_eq!(credit.idle_partitions(), [0], "not one that has asked");
+        credit.delivered(1, 6);
+        assert!(!credit.is_contended());
+        credit.ready(1);
+        assert!(credit.is_contended());
+        assert_eq!(credit.idle_partitions(), [0]);
+        credit.returned(0, 2);
+        assert_eq!(credit.lend(|_| true), [loan(1, 2)]);
     }
 
     #[test]

@@ -62,6 +62,9 @@ const RECHECK_UNREAD: Duration = Duration::from_secs(1);
 const CHECKS_PER_LEASE: u32 = 4;
 /// And at least so often, because the check also ends isolations.
 const LONGEST_CHECK: Duration = Duration::from_secs(10);
+/// How long credit may stand unused at one partition while another has messages for it: many commits, so that it is not
+/// taken from a busy one, and little beside a job that is slow enough to need all handlers.
+const IDLE_CREDIT: Duration = Duration::from_millis(50);
 /// Most deliveries that a client may take at a time.
 pub const MAX_CREDIT: u32 = 65_536;
 
@@ -256,6 +259,8 @@ impl Session<'_> {
         let mut open = true;
         let mut checks = interval(LONGEST_CHECK.min(self.lease / CHECKS_PER_LEASE));
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut recalls = interval(IDLE_CREDIT);
+        recalls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut lapsed = Box::pin(right.lapsed());
         loop {
             tokio::select! {
@@ -280,6 +285,7 @@ impl Session<'_> {
                     News::Over(fault) => self.turn(fault).await?,
                 },
                 _ = checks.tick(), if !self.consumer.in_hand().is_empty() => self.consumer.check_oldest(),
+                _ = recalls.tick(), if open && self.consumer.is_contended() => self.consumer.recall_idle(),
                 () = drain.begun(), if open && !self.can_return => return self.finish().await,
                 () = stop.cancelled() => return Err(stopping()),
                 () = self.answers.closed() => return Ok(()),

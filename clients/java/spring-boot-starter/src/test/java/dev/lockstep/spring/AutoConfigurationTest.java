@@ -5,7 +5,6 @@ import static org.awaitility.Awaitility.await;
 
 import dev.lockstep.LockstepClient;
 import dev.lockstep.MessageQueue;
-import dev.lockstep.QueueSettings;
 import dev.lockstep.junit.DevNode;
 import dev.lockstep.junit.LockstepExtension;
 import dev.lockstep.spring.cache.LockstepCacheAutoConfiguration;
@@ -37,8 +36,7 @@ class AutoConfigurationTest {
     @Test
     void aListenerFinishesItsMessagesWhenTheApplicationStops(DevNode node) {
         Shipping shipping = new Shipping();
-        // With more partitions, some of the concurrency would be kept for the idle ones.
-        MessageQueue orders = node.client().queue("orders").declare(new QueueSettings().partitions(1));
+        MessageQueue orders = node.client().queue("orders").declare();
         runner(node).withPropertyValues("shop.queue=orders").withBean(Shipping.class, () -> shipping).run(context -> {
             IntStream.range(0, 10).mapToObj(at -> "order " + at).forEach(orders.producer()::publish);
             await().forever().until(() -> shipping.begun.size() == 8);
