@@ -342,7 +342,7 @@ node-modules:
 	@.ci/setup.sh node
 	npm --prefix node/console ci --ignore-scripts --no-audit --no-fund
 
-test-console: build chromium node-modules python-environment ## Test the web console in a browser
+test-console: build operator chromium node-modules python-environment ## Test the web console in a browser
 	@$(SUITES) console $(ARGS)
 
 .PHONY: bench-console

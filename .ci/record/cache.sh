@@ -28,7 +28,7 @@ fill_cache() {
     lockstepctl cache ns create "$1-taken-over" --max-bytes 9000
     lockstepctl cache ns create "$1-gone"
     lockstepctl cache put "$1-gone" key value
-    lockstepctl cache ns rm "$1-gone"
+    lockstepctl cache ns rm "$1-gone" </dev/null
 
     # Not asked about, since the answers depend on the day; it only has to be readable.
     lockstepctl cache ns create "$1-timed"

@@ -58,7 +58,7 @@ scenario_redis() {
     "$docker" start "$container" >/dev/null
     check 'redis: it gets them when it is back' await 60 'Redis has the value' redis_unlike second get backed:ours
     check 'redis: it has kept its data' empty redis_unlike old get backed:theirs
-    cli cache ns rm backed
+    cli cache ns rm backed </dev/null
     "$docker" rm --force "$container" >/dev/null
 }
 # redis_unlike ANSWER COMMAND...: with the scenario's `container` and `password`.

@@ -23,7 +23,7 @@ pub enum AddressError {
         text: String,
     },
     /// It names a protocol that is not supported.
-    #[error("endpoint {text:?} asks for {scheme:?}: only http is supported; write host:port")]
+    #[error("endpoint {text:?} asks for {scheme:?}: write host:port; a CA certificate turns on TLS")]
     Scheme {
         /// What was given.
         text: String,

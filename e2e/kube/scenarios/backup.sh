@@ -95,7 +95,7 @@ scenario_backup_volume() {
     k delete synccluster/restored syncbackupschedule/nightly >/dev/null
     k delete jobs --all >/dev/null
     k delete pvc backups --wait=false >/dev/null
-    cli demo cache ns rm saved
+    cli demo cache ns rm saved </dev/null
 }
 
 # From the volume on which `backup_volume` has saved demo.
