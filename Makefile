@@ -509,6 +509,7 @@ lint-js: node-modules ## Run eslint on new JavaScript files
 
 lint-java: java-tools ## Run Checkstyle on all Java; the compiler's lints run with the tests
 	mvn --batch-mode --quiet --file clients/java checkstyle:check
+	mvn --batch-mode --quiet --file clients/java --non-recursive checkstyle:check@programs
 
 lint-typescript: typescript-modules ## Run eslint on the TypeScript client, and tsc on its source
 	npm --prefix clients/typescript run --silent lint

@@ -57,7 +57,7 @@ class Suite:
     command: Sequence[str]
     directory: Path = ROOT
     environment: Mapping[str, str] = field(default_factory=dict)
-    # JUnit XML, or a directory of such files. Without it, the counts are read from the output of `cargo test` or `go test`.
+    # JUnit XML, or a directory of it. Without it, the counts come from the output of `cargo test` or `go test`.
     report: Path | None = None
     # The tool that it needs and this machine lacks.
     missing: str | None = None
@@ -158,7 +158,8 @@ def typescript(report: Path, arguments: Sequence[str]) -> Suite:
 def bridge(arguments: Sequence[str]) -> Suite:
     """Describe the bridge's own tests. Beside both native libraries, it has the features that it was compiled with."""
     packages = [f"--package=lockstep-bridge{suffix}" for suffix in ("", "-jni", "-napi")]
-    return Suite(["cargo", "test", "--profile", Path(os.environ["LOCKSTEP_BIN"]).name, "--locked", *packages, *arguments])
+    profile = Path(os.environ["LOCKSTEP_BIN"]).name
+    return Suite(["cargo", "test", "--profile", profile, "--locked", *packages, *arguments])
 
 
 def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:

@@ -101,6 +101,17 @@
           <includeResources>false</includeResources>
           <includeTestResources>false</includeTestResources>
         </configuration>
+        <executions>
+          <!-- The repository's Java outside these modules. JedisCache is older than this check. -->
+          <execution>
+            <id>programs</id>
+            <phase>none</phase>
+            <configuration>
+              <sourceDirectories>package-test,../../e2e/bench/clients/java/src,../../e2e/redis/programs/java,../../e2e/sqs/java-sdk</sourceDirectories>
+              <excludes>**/JedisCache.java</excludes>
+            </configuration>
+          </execution>
+        </executions>
         <dependencies>
           <dependency>
             <groupId>com.puppycrawl.tools</groupId>

@@ -4,6 +4,7 @@ import java.nio.file.Path;
 
 /** Uses the jar from two class loaders, as two applications in one server do. Takes the jar and a node's address. */
 public final class LoadTwice {
+    /** Fails unless both can connect. */
     public static void main(String[] arguments) throws Exception {
         URL[] jar = {Path.of(arguments[0]).toUri().toURL()};
         try (var one = new URLClassLoader(jar); var other = new URLClassLoader(jar)) {

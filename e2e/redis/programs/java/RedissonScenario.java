@@ -119,8 +119,8 @@ final class RedissonScenario {
     }
 
     private void batches() {
-        for (var mode :
-                List.of(ExecutionMode.IN_MEMORY, ExecutionMode.IN_MEMORY_ATOMIC, ExecutionMode.REDIS_WRITE_ATOMIC)) {
+        var modes = List.of(ExecutionMode.IN_MEMORY, ExecutionMode.IN_MEMORY_ATOMIC, ExecutionMode.REDIS_WRITE_ATOMIC);
+        for (var mode : modes) {
             var batch = one.createBatch(BatchOptions.defaults().executionMode(mode));
             batch.getAtomicLong("count:" + mode).addAndGetAsync(5);
             batch.getMapCache("batched").fastPutAsync(mode.name(), "x");

@@ -46,7 +46,7 @@ final class SpringSessionScenario {
                 switch (event) {
                     case SessionDeletedEvent it -> deleted.add(it.getSession().getAttribute("cart"));
                     case SessionExpiredEvent it -> expired.add(it.getSession().getAttribute("cart"));
-                    default -> {}
+                    default -> { }
                 }
             });
             logInAndOut(plain);
