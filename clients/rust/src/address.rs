@@ -23,7 +23,9 @@ pub enum AddressError {
         text: String,
     },
     /// It names a protocol that is not supported.
-    #[error("endpoint {text:?} asks for {scheme:?}: write host:port; a CA certificate turns on TLS")]
+    #[error(
+        "endpoint {text:?} asks for {scheme:?}: write host:port; a CA certificate turns on TLS"
+    )]
     Scheme {
         /// What was given.
         text: String,

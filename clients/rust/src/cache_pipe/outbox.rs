@@ -55,6 +55,8 @@ struct Pending {
     lane: Lane,
     /// True if a try of it may have taken effect.
     in_doubt: bool,
+    /// True while a try has no answer. If it is given up meanwhile, that try may still take effect.
+    is_under_way: bool,
     /// How often it was tried in vain.
     failures: u32,
     /// True if its message was refused for the sake of one of its operations, perhaps this one.
@@ -154,6 +156,7 @@ impl Outbox {
                 submission,
                 lane,
                 in_doubt: false,
+                is_under_way: false,
                 failures: 0,
                 is_suspect: false,
                 last: Trouble::Unsent,
@@ -236,7 +239,7 @@ impl Outbox {
             .reserve(waiting.serials.len().min(RESERVED_OPERATIONS));
         let (mut bytes, mut most) = (0, MAX_OPERATIONS);
         while let Some(serial) = waiting.serials.front().copied() {
-            let Some(next) = pending.get(&serial) else {
+            let Some(next) = pending.get_mut(&serial) else {
                 waiting.serials.pop_front();
                 continue;
             };
@@ -268,6 +271,7 @@ impl Outbox {
                 identity,
                 ..next.submission.operation.clone()
             });
+            next.is_under_way = true;
             serials.push(serial);
             waiting.serials.pop_front();
         }
@@ -360,6 +364,7 @@ impl Outbox {
         for serial in serials.iter().rev() {
             if let Some(pending) = self.pending.get_mut(serial) {
                 pending.is_suspect = true;
+                pending.is_under_way = false;
                 self.waiting(lane).serials.push_front(*serial);
             }
         }
@@ -501,13 +506,19 @@ impl Pending {
     /// A try was in vain; `in_doubt` says whether it may have taken effect.
     fn fail(&mut self, trouble: Trouble, in_doubt: bool) {
         self.failures += 1;
+        self.is_under_way = false;
         self.in_doubt |= in_doubt;
         self.last = trouble;
     }
 
     fn give_up(self, now: LeaseTime) {
         let after = now - self.submission.started;
-        let error = match (self.in_doubt && self.lane == Lane::Writes, self.last) {
+        let last = match self.last {
+            Trouble::Unsent if self.is_under_way => Trouble::Silence("it was sent".to_owned()),
+            last @ (Trouble::Refused(_) | Trouble::Silence(_) | Trouble::Unsent) => last,
+        };
+        let may_have_run = self.in_doubt || self.is_under_way;
+        let error = match (may_have_run && self.lane == Lane::Writes, last) {
             (true, last) => CacheError::UnknownOutcome {
                 after,
                 last: last.into_words(),

@@ -135,7 +135,7 @@ impl Drop for Shared {
             tracing::warn!(
                 to = self.queue,
                 messages,
-                "the runtime ended with unconfirmed messages, which may be lost: await Producer::close first"
+                "the client ended with unconfirmed messages, which may be lost: close the producer first, and wait for that"
             );
         }
     }

@@ -176,6 +176,21 @@ fn a_write_says_when_it_was_sent_and_when_it_is_given_up() {
 }
 
 #[test]
+fn a_write_that_is_given_up_on_its_way_may_have_taken_effect() {
+    let mut test = Test::new();
+    let mut sent = test.put("a");
+    test.next().unwrap();
+    let mut unsent = test.put("b");
+    test.outbox.expire(test.now + LIMIT);
+    let (after, last) = (LIMIT, "it was sent".to_owned());
+    let unknown = CacheError::UnknownOutcome { after, last };
+    assert_eq!(sent.try_recv().unwrap(), Err(unknown));
+    let last = "it was not sent".to_owned();
+    let unreachable = CacheError::Unreachable { after, last };
+    assert_eq!(unsent.try_recv().unwrap(), Err(unreachable));
+}
+
+#[test]
 fn an_error_says_whether_a_write_may_have_taken_effect() {
     let mut test = Test::new();
     let [mut forgotten, mut refused, mut silent] = ["a", "b", "c"].map(|key| test.put(key));
