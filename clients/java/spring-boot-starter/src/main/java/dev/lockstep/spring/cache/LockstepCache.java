@@ -28,12 +28,6 @@ final class LockstepCache extends AbstractValueAdaptingCache {
     private static final String SEPARATOR = "::";
     /** Bounds the deletes that are under way while a cache is cleared. */
     private static final int CLEAR_BATCH = 1_000;
-    private static final ClassValue<Boolean> HAS_TEXT = new ClassValue<>() {
-        @Override
-        protected Boolean computeValue(Class<?> type) {
-            return ReflectionUtils.findMethod(type, "toString").getDeclaringClass() != Object.class;
-        }
-    };
 
     private final String name;
     private final Cache store;
@@ -165,11 +159,7 @@ final class LockstepCache extends AbstractValueAdaptingCache {
     }
 
     private String storeKey(Object key) {
-        if (!HAS_TEXT.get(key.getClass())) {
-            throw new IllegalArgumentException("a key of the cache " + name + " is a " + key.getClass().getTypeName()
-                    + ", whose text differs in each process: give that class a toString, or name another key");
-        }
-        return name + SEPARATOR + key;
+        return name + SEPARATOR + CacheKeys.text(key);
     }
 
     private byte[] write(Object value) {
