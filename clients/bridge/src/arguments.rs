@@ -23,6 +23,12 @@ impl Arguments {
         }
     }
 
+    /// As [`Self::optional`], but null is refused: for an argument without which a call would do more than it should.
+    pub(crate) fn unless_absent<T: Argument>(&mut self, name: &str) -> Result<Option<T>, Error> {
+        let is_named = self.0.iter().any(|(known, _)| known == name);
+        is_named.then(|| self.required(name)).transpose()
+    }
+
     pub(crate) fn required<T: Argument>(&mut self, name: &str) -> Result<T, Error> {
         self.optional(name)?
             .ok_or_else(|| Error::invalid(format!("{name} is missing: give {}", T::EXPECTED)))

@@ -49,6 +49,21 @@ test('messages of one partition occupy all handlers of a worker', async () => {
   }
 });
 
+test('a worker begins no handler after its stop', async () => {
+  const queue = await filled('stopped', ['1']);
+  const [stop, gate] = [new AbortController(), Promise.withResolvers<void>()];
+  let begun = 0;
+  const working = queue.work(() => gate.promise.finally(void begun++), { concurrency: 1, signal: stop.signal });
+  await until(() => begun, 1);
+  // The message comes again, and waits for the handler that has lost it.
+  await node.expireLeases('stopped');
+  await until(() => counts(queue), { inFlight: 1 });
+  stop.abort();
+  gate.resolve();
+  await working;
+  assert.deepEqual([begun, await counts(queue)], [1, { ready: 1 }]);
+});
+
 test('a worker bounds its handlers, and finishes them when it stops', async () => {
   const queue = await filled('bounded', ['1', '2', '3', '4', '5']);
   const [stop, gate] = [new AbortController(), Promise.withResolvers<void>()];

@@ -47,8 +47,8 @@ impl Condition {
         let given = [
             arguments.flag("ifAbsent")?.then_some(Self::Absent),
             arguments.flag("ifPresent")?.then_some(Self::Present),
-            arguments.optional("ifVersion")?.map(Self::Version),
-            arguments.optional("ifValue")?.map(Self::Value),
+            arguments.unless_absent("ifVersion")?.map(Self::Version),
+            arguments.unless_absent("ifValue")?.map(Self::Value),
         ];
         at_most_one(given, "ifAbsent, ifPresent, ifVersion and ifValue")
     }

@@ -74,7 +74,9 @@ fn without_loader<E>(error: LoadError<E>) -> Error {
         LoadError::Session(inner) => inner.into(),
         LoadError::Lock(inner) => inner.into(),
         // Nobody waits for the result of a load whose own loader has failed.
-        _ => Error::other_loader(LoadError::<Infallible>::OtherLoader),
+        LoadError::Loader(_) | LoadError::OtherLoader | _ => {
+            Error::other_loader(LoadError::<Infallible>::OtherLoader)
+        }
     }
 }
 

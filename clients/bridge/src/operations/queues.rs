@@ -84,10 +84,11 @@ pub(super) fn update(call: &mut Call) -> Started {
 pub(super) fn delete(call: &mut Call) -> Started {
     let ((queues, name), if_empty) = (named(call)?, call.flag("ifEmpty")?);
     run(async move {
-        Ok(match if_empty {
+        match if_empty {
             true => queues.delete_if_empty(&name).await?,
             false => queues.delete(&name).await?,
-        })
+        }
+        Ok(())
     })
 }
 

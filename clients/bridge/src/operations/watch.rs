@@ -74,15 +74,15 @@ fn lock_event(event: WatchEvent) -> Value {
             "token": change.token,
             "shared": change.mode == Some(Mode::Shared),
             "value": Bytes::from(change.value),
-            "shard": u32::from(change.shard.0),
+            "shard": change.shard.0,
         },
         WatchEvent::Began {
             shard,
             history_lost,
         } => {
-            map! {"kind": "began", "shard": u32::from(shard.0), "historyLost": history_lost}
+            map! {"kind": "began", "shard": shard.0, "historyLost": history_lost}
         }
-        WatchEvent::Current { shard } => map! {"kind": "current", "shard": u32::from(shard.0)},
+        WatchEvent::Current { shard } => map! {"kind": "current", "shard": shard.0},
         WatchEvent::Interrupted { cause } => map! {"kind": "interrupted", "cause": cause},
         WatchEvent::Resumed => map! {"kind": "resumed"},
         WatchEvent::OtherCluster { .. } => map! {"kind": "otherCluster"},

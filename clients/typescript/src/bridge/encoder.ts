@@ -111,6 +111,7 @@ export class Encoder {
       if (bits < 0x80) return;
       this.length = at;
     }
+    if (!text.isWellFormed()) refuse(name, 'has half of a surrogate pair: pass bytes, or cut the text between characters');
     const size = Buffer.byteLength(text);
     this.#reserve(name, HEADER_BYTES + size);
     this.#count(size);

@@ -87,7 +87,7 @@ export class Delivery implements AsyncDisposable {
     return this.#lease.isValid();
   }
 
-  /** Whether `ack`, `nack` or `reject` was called. */
+  /** Whether `ack`, `nack`, `reject` or `giveBack` was called. */
   get isSettled(): boolean {
     return this.#isSettled;
   }
@@ -110,6 +110,13 @@ export class Delivery implements AsyncDisposable {
   /** No try can succeed: the message becomes a dead letter. */
   reject(options?: RejectOptions): Promise<void> {
     return this.#settle('delivery.reject', options);
+  }
+
+  /** Gives it back at once, which counts as no try. */
+  giveBack(): void {
+    this.#isSettled = true;
+    this.#lease.end();
+    this.#handle.free();
   }
 
   /** A block cannot tell this method whether it has succeeded. So an unsettled message is tried again. */

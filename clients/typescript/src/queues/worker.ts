@@ -33,7 +33,9 @@ export class Worker {
         // Also while all handlers are busy: a pending receive keeps the process alive.
         const delivery = await consumer.receive();
         while (this.#running >= concurrency) await this.#oneHasFinished();
-        void this.#process(delivery);
+        // That wait can outlast the lease, or the worker.
+        if (stop.aborted || !delivery.isLeased) delivery.giveBack();
+        else void this.#process(delivery);
       }
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;
@@ -66,7 +68,7 @@ export class Worker {
       await traceProcess(this.#queue, delivery.headers.traceparent, () => this.#handler(delivery));
     } catch (error) {
       warn(`${this.#describe(delivery)} failed in try ${delivery.attempts + 1}`, error);
-      const text = error instanceof Error ? String(error) : inspect(error);
+      const text = (error instanceof Error ? String(error) : inspect(error)).toWellFormed();
       if (!delivery.isSettled) await delivery.nack({ delay: delivery.retryDelay, error: text });
       return;
     }

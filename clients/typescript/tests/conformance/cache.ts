@@ -16,7 +16,7 @@ export const cache: Operations = {
     const { written } = await namespace(scope).put(step.key, step.value, {
       ifAbsent: step.if_absent,
       ifPresent: step.if_present,
-      ifVersion: step.if_version && scope.get<Entry>(step.if_version).version,
+      ...(step.if_version && { ifVersion: scope.get<Entry>(step.if_version).version }),
       ttl: step.ttl_ms,
       ttlIfNew: step.ttl_if_new_ms,
       clearTtl: step.clear_ttl,
