@@ -1,7 +1,5 @@
 //! What the bridge guarantees for every operation. The clients' conformance suites test the operations themselves.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
-
 use std::{sync::mpsc, time::Duration};
 
 use bytes::Bytes;
@@ -33,7 +31,7 @@ impl Host {
     fn new() -> Self {
         let (notify, notified) = mpsc::channel();
         Self(
-            Bridge::new(move || drop(notify.send(()))).unwrap(),
+            Bridge::new(move || notify.send(()).unwrap_or_default()).unwrap(),
             notified,
         )
     }
