@@ -87,6 +87,8 @@ pub struct Agent {
     room: Room,
     /// The segment that a sweep looks at next.
     hand: AtomicUsize,
+    /// What lines took when the last sweep found none that could go; 0 if it made enough room.
+    swept_to: AtomicUsize,
     /// Bytes of calls that wait.
     waiting: Arc<AtomicUsize>,
     /// The most of these.
@@ -190,6 +192,7 @@ impl Agent {
             hasher: RandomState::new(),
             room: Room::new(capacity),
             hand: AtomicUsize::new(0),
+            swept_to: AtomicUsize::new(0),
             waiting: Arc::default(),
             max_waiting: AtomicUsize::new(MAX_WAITING_BYTES),
             waiting_in_reserve: Arc::default(),

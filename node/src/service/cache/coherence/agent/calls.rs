@@ -135,7 +135,12 @@ impl Agent {
     fn find_room(self: &Arc<Self>) -> Result<(), CallError> {
         self.sweep();
         let max_waiting = self.max_waiting.load(Ordering::Relaxed);
-        match self.room.used() / 2 > self.room.capacity().max(max_waiting) {
+        let most = self.room.capacity().max(max_waiting).saturating_mul(2);
+        if self.room.used() > most {
+            // Lines may have become idle since the last sweep.
+            self.sweep_to(most);
+        }
+        match self.room.used() > most {
             true => Err(CallError::Busy),
             false => Ok(()),
         }

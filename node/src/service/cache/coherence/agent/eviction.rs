@@ -76,11 +76,16 @@ impl Agent {
     }
 
     /// Makes room in all segments, if much is missing. The caller holds no segment's lock.
+    ///
+    /// What the last sweep could not take does not count, or every call would look at the same busy lines again.
     pub(super) fn sweep(self: &Arc<Self>) {
-        self.sweep_to(self.room.capacity().saturating_add(SLACK_BYTES));
+        let (capacity, left) = (self.room.capacity(), self.swept_to.load(Ordering::Relaxed));
+        if self.room.used() > capacity.max(left).saturating_add(SLACK_BYTES) {
+            self.sweep_to(capacity.saturating_add(SLACK_BYTES));
+        }
     }
 
-    fn sweep_to(self: &Arc<Self>, most: usize) {
+    pub(super) fn sweep_to(self: &Arc<Self>, most: usize) {
         let mut fruitless = 0;
         while self.room.used() > most && fruitless < FRUITLESS {
             let at = self.hand.fetch_add(1, Ordering::Relaxed) % SEGMENTS;
@@ -90,6 +95,12 @@ impl Agent {
                 .map_or(0, |segment| self.make_room(&mut segment.write()));
             fruitless = if gone == 0 { fruitless + 1 } else { 0 };
         }
+        let left = if fruitless < FRUITLESS {
+            0
+        } else {
+            self.room.used()
+        };
+        self.swept_to.store(left, Ordering::Relaxed);
     }
 
     /// Gives up lines that nobody has read lately, if all take too much. Gives their number.
