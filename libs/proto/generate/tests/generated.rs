@@ -8,18 +8,18 @@ use std::{fs, path::Path};
 
 use prost::Message as _;
 
-const PROTOS: [&str; 7] = [
-    "lockstep/auth/v1/auth.proto",
-    "lockstep/cache/v1/cache.proto",
-    "lockstep/cluster/v1/cluster.proto",
-    "lockstep/lock/v1/lock.proto",
-    "lockstep/queue/v1/queue.proto",
-    "lockstep/raft/v2/raft.proto",
-    "lockstep/session/v1/session.proto",
-];
+/// All `lockstep/SERVICE/VERSION/*.proto`, in order.
+fn protos(root: &Path) -> Vec<String> {
+    let below = |dir: String| {
+        let names = files(&root.join(&dir)).into_iter();
+        names.map(move |name| format!("{dir}/{name}"))
+    };
+    let services = below("lockstep".to_owned());
+    services.flat_map(below).flat_map(below).collect()
+}
 
 fn generate(root: &Path, out: &Path) {
-    let descriptors = protox::compile(PROTOS, [root]).expect("the protos compile");
+    let descriptors = protox::compile(protos(root), [root]).expect("the protos compile");
     fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec()).expect("write descriptors");
     tonic_prost_build::configure()
         .out_dir(out)
