@@ -89,6 +89,7 @@ reasons! {
     QueueGone = "QUEUE_GONE",
     QueueBeingDeleted = "QUEUE_BEING_DELETED",
     QueueNotEmpty = "QUEUE_NOT_EMPTY",
+    DeletionProtected = "DELETION_PROTECTED",
     QueueExists = "QUEUE_EXISTS",
     QueueManaged = "QUEUE_MANAGED",
     QueueFull = "QUEUE_FULL",

@@ -130,6 +130,8 @@ reasons! {
     QueueBeingDeleted = "QUEUE_BEING_DELETED" => Retry,
     /// The queue was to be deleted only if it is empty, and is not.
     QueueNotEmpty = "QUEUE_NOT_EMPTY" => Final,
+    /// The queue or namespace is protected from deletion.
+    DeletionProtected = "DELETION_PROTECTED" => Final,
     /// A queue of this name exists, with other settings.
     QueueExists = "QUEUE_EXISTS" => Final,
     /// Something else manages the queue.
