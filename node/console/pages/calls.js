@@ -5,8 +5,8 @@
 /** Longer than the node itself waits for the cluster. */
 const TIMEOUT_MS = 15_000;
 
-/** Each includes those before it. */
-const VERBS = ['read', 'use', 'admin'];
+/** The verbs that allow each verb, beside itself and `admin`. */
+const WIDER = { read: ['consume', 'redrive', 'use'], publish: ['use'], consume: ['use'] };
 
 let caller = { name: '' };
 /** How far this machine's clock is behind the node's. */
@@ -51,7 +51,7 @@ export const isSignedIn = () => caller.name !== '';
 
 /** Whether the caller's rules allow a verb on all these names, or without any, on some name. The node checks it again. */
 export function may(service, verb, ...names) {
-  const rules = (caller.rules ?? []).filter((rule) => ['*', service].includes(rule.service) && VERBS.indexOf(rule.verb) >= VERBS.indexOf(verb));
+  const rules = (caller.rules ?? []).filter((rule) => ['*', service].includes(rule.service) && [verb, 'admin', ...(WIDER[verb] ?? [])].includes(rule.verb));
   const covers = (pattern, name) => (pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern);
   return rules.length > 0 && names.every((name) => rules.some((rule) => covers(rule.names, name)));
 }

@@ -20,7 +20,7 @@ export const SAFE_TO_REPEAT = 'Publish it again from here, unchanged: within its
 /** `command` makes the `lockstepctl` line of its options; `send` publishes a message, and says what became of it. */
 export const publishing = (name, command, send) => ({
   label: 'Publish',
-  needs: ['queue', 'use', name],
+  needs: ['queue', 'publish', name],
   title: `Publish a message to ${name}`,
   fields: [...valueFields('Message'), { name: 'key', label: 'Ordering key', hint: 'none' }, { name: 'headers', label: 'Headers (name=value, one per line)', rows: 2 }],
   line: (values) => {

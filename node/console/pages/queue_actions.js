@@ -111,7 +111,7 @@ export const remove = ({ name }) => ({
 
 export const redriveAll = (name) => ({
   label: 'Redrive all',
-  needs: ['queue', 'admin', name],
+  needs: ['queue', 'redrive', name],
   title: `Redrive all dead letters of ${name}`,
   words: 'Each one in this queue goes to the tail of its source queue.',
   line: queueCommand('redrive', name),
@@ -136,7 +136,7 @@ export const purgeDead = (name) => ({
 
 export const redriveOne = (queue, { partition, sequence, origin }) => ({
   label: 'Redrive',
-  needs: ['queue', 'admin', queue],
+  needs: ['queue', 'redrive', queue],
   title: `Redrive message ${partition}:${sequence}`,
   words: `It goes to the tail of ${origin?.queue ?? queue}.`,
   line: queueCommand(`redrive --partition ${partition} --sequence ${sequence}`, queue),

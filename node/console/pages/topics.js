@@ -40,7 +40,7 @@ const publish = (topic) =>
 
 const subscribe = (topic) => ({
   label: 'Subscribe',
-  needs: ['queue', 'use', topic],
+  needs: ['queue', 'consume', topic],
   title: `Subscribe a queue to ${topic}`,
   words: 'The queue gets each new message that has all the filter’s headers. If it is already subscribed, this replaces its filter.',
   fields: [
@@ -53,7 +53,7 @@ const subscribe = (topic) => ({
 
 const unsubscribe = (topic, queue) => ({
   label: 'Unsubscribe',
-  needs: ['queue', 'use', topic, queue],
+  needs: ['queue', 'consume', topic, queue],
   title: `Unsubscribe ${queue} from ${topic}`,
   words: 'The queue keeps its messages, and misses all that are published from now on.',
   destroys: true,

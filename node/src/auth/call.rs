@@ -65,11 +65,12 @@ impl Call {
         if caller.known().is_none() {
             return Ok(call);
         }
+        let administers = verb.includes(Verb::Redrive);
         caller.check_lease(call.urgency)?;
         if !shape.streams_requests {
             let length = request.encoded_len();
             // Padding must not keep administration out of the audit log.
-            if verb == Verb::Admin && length > MAX_SHOWN_BYTES {
+            if administers && length > MAX_SHOWN_BYTES {
                 let words = format!("must have at most {MAX_SHOWN_BYTES} bytes");
                 return Err(Fault::invalid("message", words));
             }
@@ -82,7 +83,7 @@ impl Call {
         }
         let access = &call.access;
         scope(request, &Need { access, verb })?;
-        if verb == Verb::Admin || caller.is_audited() {
+        if administers || caller.is_audited() {
             let method = declaration.descriptor();
             call.audit = access.audit(|| match method.filter(|_| !shape.streams_requests) {
                 Some(method) => redacted(&method.input(), &request.encode_to_vec()),

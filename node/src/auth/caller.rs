@@ -202,7 +202,7 @@ impl Caller {
             names
                 .split_once('.')
                 .is_some_and(|(first, _)| first == tenant)
-                && rule.allows(service, Verb::Read, &What::Something)
+                && rule.allows(service, Verb::Describe, &What::Something)
         });
         has_rule.then_some(tenant)
     }
@@ -385,10 +385,10 @@ impl Access {
         names.try_for_each(|name| self.check(verb, &What::Name(name.as_bytes())))
     }
 
-    /// Whether the caller may be shown this. Nothing is audited: it has not asked for it.
+    /// Whether the caller may be shown this name, with its settings and counts. Nothing is audited: it has not asked for it.
     #[must_use]
     pub fn may_see(&self, what: &What<'_>) -> bool {
-        self.allows(Verb::Read, what)
+        self.allows(Verb::Describe, what)
     }
 
     /// Whether a rule allows this. Nothing is audited.
@@ -401,7 +401,7 @@ impl Access {
         })
     }
 
-    /// Which names with this prefix the caller may read: patterns as in rules, in order and without overlap.
+    /// Which names with this prefix the caller may see: patterns as in rules, in order and without overlap.
     #[must_use]
     pub fn readable(&self, prefix: &str) -> Vec<String> {
         if self.may_see(&What::Prefix(prefix.as_bytes())) {
@@ -410,7 +410,7 @@ impl Access {
         let (_, rules) = self.describe();
         let rules = rules
             .iter()
-            .filter(|rule| rule.allows(self.service, Verb::Read, &What::Something));
+            .filter(|rule| rule.allows(self.service, Verb::Describe, &What::Something));
         let mut patterns: Vec<&str> = rules.map(Rule::words).map(|[.., names]| names).collect();
         patterns.retain(|pattern| stem(pattern).starts_with(prefix));
         patterns.sort_by_key(|&pattern| (stem(pattern), !pattern.ends_with('*')));

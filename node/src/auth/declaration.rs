@@ -97,6 +97,13 @@ pub struct Need<'a> {
 }
 
 impl Need<'_> {
+    /// For a part of the request that needs another verb than its operation.
+    #[must_use]
+    pub const fn with(&self, verb: Verb) -> Self {
+        let access = self.access;
+        Self { access, verb }
+    }
+
     /// No right: every known caller may do it.
     pub fn nothing(&self) -> Result<(), Fault> {
         self.access.check_proof()

@@ -178,19 +178,19 @@ pub(super) fn broken_off(fault: Fault) -> Status {
 }
 
 impl Access {
-    /// True if no rule lets the caller use this name. A caller whose token has only lapsed may come back with another.
+    /// True if no rule lets the caller do this with the name. A caller whose token has only lapsed may come back with another.
     #[must_use]
-    pub fn is_denied(&self, name: &str) -> bool {
-        !self.allows(Verb::Use, &What::Name(name.as_bytes()))
+    pub fn is_denied(&self, verb: Verb, name: &str) -> bool {
+        !self.allows(verb, &What::Name(name.as_bytes()))
     }
 
-    /// Waits until [`Self::is_denied`] holds for one of these names.
+    /// Waits until no rule lets the caller use one of these names.
     pub async fn denied(&self, names: &[&str]) {
         let Some(known) = self.known() else {
             return pending().await;
         };
         let mut changes = known.gate.rules.subscribe();
-        while !names.iter().any(|name| self.is_denied(name)) {
+        while !names.iter().any(|name| self.is_denied(Verb::Use, name)) {
             // It cannot fail, because the sender is borrowed.
             let _ = changes.changed().await;
         }

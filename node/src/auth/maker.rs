@@ -10,20 +10,20 @@ use lockstep_model::{
 use super::{Authorizer, caller::Access, gate::Proof};
 
 impl Access {
-    /// The caller, as the maker of something that needs `use` on two names; none if the node does not ask who calls. A
-    /// token may name hundreds of groups, so only some are kept, of those that give the right to each name.
+    /// The caller, as the maker of something that needs these rights; none if the node does not ask who calls. A token
+    /// may name hundreds of groups, so only some are kept, of those that give each right.
     #[must_use]
-    pub fn maker(&self, service: Service, names: [&str; 2]) -> Option<Maker> {
+    pub fn maker(&self, service: Service, rights: &[(Verb, &str)]) -> Option<Maker> {
         let known = self.known()?;
         let (identity, rules) = (&known.identity, known.gate.rules.borrow());
         let mut groups = Vec::new();
-        for name in names {
+        for &(verb, name) in rights {
             let what = What::Name(name.as_bytes());
             let giving = identity.groups.iter().filter(|group| {
                 let mut own = rules.of_absent([group.as_str()].into_iter(), false);
-                own.any(|rule| rule.allows(service, Verb::Use, &what))
+                own.any(|rule| rule.allows(service, verb, &what))
             });
-            groups.extend(giving.take(MAX_MAKER_GROUPS / names.len()).cloned());
+            groups.extend(giving.take(MAX_MAKER_GROUPS / rights.len()).cloned());
         }
         groups.sort_unstable();
         groups.dedup();
@@ -36,15 +36,21 @@ impl Access {
 }
 
 impl Authorizer {
-    /// Whether a maker may use a name now.
-    pub(crate) fn allows_maker(&self, maker: &Maker, service: Service, name: &str) -> bool {
+    /// Whether a maker has a right now.
+    pub(crate) fn allows_maker(
+        &self,
+        maker: &Maker,
+        service: Service,
+        verb: Verb,
+        name: &str,
+    ) -> bool {
         self.gate.as_ref().is_none_or(|gate| {
             let rules = gate.rules.borrow();
             // Nothing tells a node that the holder of a certificate, or of another issuer's token, is gone.
             let is_known = !maker.had_token || rules.has_user(&maker.name);
             let principals = maker.groups.iter().chain([&maker.name]);
             let mut own = rules.of_absent(principals.map(String::as_str), is_known);
-            own.any(|rule| rule.allows(service, Verb::Use, &What::Name(name.as_bytes())))
+            own.any(|rule| rule.allows(service, verb, &What::Name(name.as_bytes())))
         })
     }
 }

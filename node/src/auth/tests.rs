@@ -425,9 +425,11 @@ async fn a_maker_keeps_the_groups_that_give_it_the_rights() {
     let remote = Remote::of(&http::Extensions::new());
     let ann = Caller::new(Some(Known::new(gate, identity, None)), &remote);
     let (access, names) = (ann.access(Service::Queue, "Subscribe"), ["topic", "queue"]);
-    let maker = access.maker(Service::Queue, names).unwrap();
+    let maker = access
+        .maker(Service::Queue, &names.map(|name| (Verb::Use, name)))
+        .unwrap();
     assert_eq!(maker.groups, ["oidc-group:q", "oidc-group:t"]);
-    let allowed = || names.map(|name| node.allows_maker(&maker, Service::Queue, name));
+    let allowed = || names.map(|name| node.allows_maker(&maker, Service::Queue, Verb::Use, name));
     assert_eq!(allowed(), [true, true]);
     gate.rules.send_replace(rules(QUEUE, ""));
     assert_eq!(allowed(), [false, true]);

@@ -25,11 +25,19 @@ pub enum Service {
     Cluster,
 }
 
-/// What is done. Each includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// What is done. [`Verb::includes`] says which verbs allow others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Look.
+    /// See that something exists, with its settings and counts. Every verb includes it, so rules have no word for it.
+    Describe,
+    /// Also look at what it holds.
     Read,
+    /// Send messages to a queue or topic.
+    Publish,
+    /// Take messages from a queue, and subscribe to a topic.
+    Consume,
+    /// Send a queue's dead letters back.
+    Redrive,
     /// Take and release locks, send and take messages, write keys.
     Use,
     /// Create, change and delete queues and namespaces; change the cluster.
@@ -65,7 +73,9 @@ pub enum BadRule {
     #[error("the service must be lock, queue, cache, cluster or *")]
     Service,
     /// The verb is unknown.
-    #[error("the verb must be read, use or admin")]
+    #[error(
+        "the verb must be read, use or admin, or for the service queue also publish, consume or redrive"
+    )]
     Verb,
     /// The pattern is empty.
     #[error("it names nothing; * stands for everything")]
@@ -96,7 +106,9 @@ impl Rule {
                     .ok_or(BadRule::Service)?,
             ),
         };
-        let mut verbs = [Verb::Read, Verb::Use, Verb::Admin].into_iter();
+        let of_queues = [Verb::Publish, Verb::Consume, Verb::Redrive].into_iter();
+        let of_queues = of_queues.filter(|_| service == Some(Service::Queue));
+        let mut verbs = of_queues.chain([Verb::Read, Verb::Use, Verb::Admin]);
         let verb = verbs
             .find(|one| one.as_str() == verb)
             .ok_or(BadRule::Verb)?;
@@ -124,7 +136,9 @@ impl Rule {
     /// True if the rule allows this.
     #[must_use]
     pub fn allows(&self, service: Service, verb: Verb, what: &What<'_>) -> bool {
-        self.verb >= verb && self.service.is_none_or(|own| own == service) && self.covers(what)
+        self.verb.includes(verb)
+            && self.service.is_none_or(|own| own == service)
+            && self.covers(what)
     }
 
     fn covers(&self, what: &What<'_>) -> bool {
@@ -170,11 +184,26 @@ impl Service {
 }
 
 impl Verb {
-    /// Its word in rules.
+    /// True if a rule with this verb allows the other one.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self == other
+            || match other {
+                Self::Describe => true,
+                Self::Read => !matches!(self, Self::Describe | Self::Publish),
+                Self::Publish | Self::Consume => matches!(self, Self::Use | Self::Admin),
+                Self::Redrive | Self::Use | Self::Admin => self == Self::Admin,
+            }
+    }
+
+    /// The word of the narrowest rule that allows it in every service that has it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Read => "read",
+            Self::Describe | Self::Read => "read",
+            Self::Publish => "publish",
+            Self::Consume => "consume",
+            Self::Redrive => "redrive",
             Self::Use => "use",
             Self::Admin => "admin",
         }
@@ -224,6 +253,28 @@ impl Decode for Rule {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_verb_allows_what_the_manual_says() {
+        use Verb::{Admin, Consume, Describe, Publish, Read, Redrive, Use};
+        let all = [Describe, Read, Publish, Consume, Redrive, Use, Admin];
+        for (word, expected) in [
+            ("read", &[Describe, Read][..]),
+            ("publish", &[Describe, Publish]),
+            ("consume", &[Describe, Read, Consume]),
+            ("redrive", &[Describe, Read, Redrive]),
+            ("use", &[Describe, Read, Publish, Consume, Use]),
+            ("admin", &all),
+        ] {
+            let rule = Rule::new("queue", word, "*").unwrap();
+            let is_allowed = |verb: &Verb| rule.allows(Service::Queue, *verb, &What::All);
+            let allowed: Vec<_> = all.into_iter().filter(is_allowed).collect();
+            assert_eq!(allowed, expected, "{word}");
+        }
+        for service in ["*", "cache"] {
+            assert_eq!(Rule::new(service, "consume", "*"), Err(BadRule::Verb));
+        }
+    }
 
     #[test]
     fn a_pattern_ends_where_it_says() {

@@ -5,7 +5,8 @@ pub struct Rule {
     /// `lock`, `queue`, `cache`, `cluster`, or `*` for all.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// `read`, `use` or `admin`. Each includes those before it.
+    /// `read`, `use` or `admin`. Each includes those before it. The service `queue` also has `publish` and `consume`, which
+    /// are the parts of `use`, and `redrive`, which is a part of `admin`.
     #[prost(string, tag = "2")]
     pub verb: ::prost::alloc::string::String,
     /// One name, or with `*` at its end, all names that begin so. 1 to 513 bytes.

@@ -25,7 +25,7 @@ pub struct Subscription {
     /// Only in answers: the user who subscribed last. Empty if the nodes did not ask who calls, or were older than 0.5.0.
     #[prost(string, tag = "3")]
     pub maker: ::prost::alloc::string::String,
-    /// Only in answers: its maker lacks `use` on the topic or on the queue, so it misses what is published meanwhile.
+    /// Only in answers: its maker lacks `consume` on the topic or `use` on the queue, so it misses what is published meanwhile.
     #[prost(bool, tag = "4")]
     pub suspended: bool,
 }

@@ -100,7 +100,7 @@ fn check(declaration: &Declaration, method: &MethodDescriptor) -> Result<(), &'s
         return Err("streams differently in the protos");
     }
     let names_session = method.input().get_field_by_name("session_id").is_some();
-    if names_session && declaration.verb >= Verb::Use && !declaration.is_checked_by_body {
+    if names_session && declaration.verb.includes(Verb::Use) && !declaration.is_checked_by_body {
         return Err("acts for a session, so its body must check whose that is");
     }
     Ok(())

@@ -138,7 +138,11 @@ impl Call<'_> {
         let mut turn = None;
         if !wait.is_zero() {
             let access = self.caller.access(Service::Queue, "Receive");
-            let right = Right::to_use(&access, [queue.record.name.as_str()]);
+            let right = Right::on_names(
+                &access,
+                crate::auth::Verb::Consume,
+                [queue.record.name.as_str()],
+            );
             let waiting = Box::pin(async { Ok(self.server.polls.turn(queue.record.queue).await) });
             let Ok(given) = timeout_at(until, right.during(waiting)).await else {
                 // Others have watched the queue all the time.

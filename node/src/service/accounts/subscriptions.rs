@@ -31,20 +31,22 @@ pub(super) async fn warning(
     before: &[Rule],
     after: &[Rule],
 ) -> Option<String> {
-    let may_use = |rule: &Rule, what: What<'_>| rule.allows(Service::Queue, Verb::Use, &what);
+    let allows = |rule: &Rule, verb, what: What<'_>| rule.allows(Service::Queue, verb, &what);
     let gone: Vec<&Rule> = before
         .iter()
-        .filter(|rule| may_use(rule, What::Something) && !after.contains(rule))
+        .filter(|rule| allows(rule, Verb::Consume, What::Something) && !after.contains(rule))
         .collect();
     if gone.is_empty() {
         return None;
     }
-    let is_lost = |name: &Name| {
+    let is_lost = |verb, name: &Name| {
         let what = What::Name(name.as_str().as_bytes());
-        gone.iter().any(|rule| may_use(rule, what)) && !after.iter().any(|rule| may_use(rule, what))
+        gone.iter().any(|rule| allows(rule, verb, what))
+            && !after.iter().any(|rule| allows(rule, verb, what))
     };
     let search = async {
-        let wanted = |topic: &Name, queue: &Name| is_lost(topic) || is_lost(queue);
+        let wanted =
+            |topic: &Name, queue: &Name| is_lost(Verb::Consume, topic) || is_lost(Verb::Use, queue);
         let found = topics::subscriptions(router, wanted).await?;
         Ok::<_, Fault>((Judge::of(router, authorizer, &found).await?, found))
     };

@@ -103,7 +103,11 @@ impl<T: Send + 'static> Drop for Running<T> {
         }
         let place = access.may_have_groups().then(|| WATCHED.try_acquire().ok());
         let place = place.flatten();
-        if place.is_none() && !names.iter().any(|name| access.is_denied(name.as_str())) {
+        if place.is_none()
+            && !names
+                .iter()
+                .any(|name| access.is_denied(crate::auth::Verb::Use, name.as_str()))
+        {
             return;
         }
         let shard_of = |name| router.directory().shard_of_lock(name);

@@ -12,7 +12,7 @@ use lockstep_model::{
 };
 
 use crate::{
-    auth::{Access, Authorizer, Service},
+    auth::{Access, Authorizer, Service, Verb},
     cluster::router::Router,
     error::fault::Fault,
     service::rights,
@@ -43,7 +43,7 @@ pub(super) async fn is_suspended(
     let Some(maker) = of(&source.definition) else {
         return Ok(false);
     };
-    let may_use = |name| authorizer.allows_maker(&maker, Service::Queue, name);
+    let may_use = |name| authorizer.allows_maker(&maker, Service::Queue, Verb::Use, name);
     let is_allowed = || may_use(source.name.as_str()) && may_use(target);
     rights::prepare(router, authorizer, is_allowed).await?;
     Ok(!is_allowed())
@@ -68,7 +68,10 @@ pub(super) fn record(
             && present.labels.detached_dead_letter().map(|it| it.queue) == detached
     });
     let maker = match target.map(Name::as_str).or(detached) {
-        Some(target) if adopts || !is_same => access.maker(Service::Queue, [name.as_str(), target]),
+        Some(target) if adopts || !is_same => access.maker(
+            Service::Queue,
+            &[(Verb::Use, name.as_str()), (Verb::Use, target)],
+        ),
         Some(_) | None => present.and_then(of),
     };
     let text = maker.map(|it| serde_json::json!([it.name, it.groups, it.had_token]).to_string());

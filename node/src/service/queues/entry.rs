@@ -40,27 +40,27 @@ operations! {
     unary DeleteQueue delete_queue(pb::DeleteQueueRequest) -> pb::DeleteQueueResponse:
         Admin, |it, need| need.name(&it.name), deduplicated;
     unary GetQueue get_queue(pb::GetQueueRequest) -> pb::GetQueueResponse:
-        Read, |it, need| need.name(&it.name);
+        Describe, |it, need| need.name(&it.name);
     unary ListQueues list_queues(pb::ListQueuesRequest) -> pb::ListQueuesResponse:
-        Read, |it, need| need.listing(&it.prefix, it.readable_only);
+        Describe, |it, need| need.listing(&it.prefix, it.readable_only);
     unary ListConsumers list_consumers(pb::ListConsumersRequest) -> pb::ListConsumersResponse:
         Read, |it, need| need.name(&it.queue);
 
     unary Publish publish(pb::PublishRequest) -> pb::PublishResponse:
-        Use, |it, need| need.name(&it.queue);
+        Publish, |it, need| need.name(&it.queue);
     bidirectional PublishStream publish_stream(pb::PublishStreamRequest) -> pb::PublishStreamResponse:
-        Use, |_, need| need.any(), checked_by_body;
+        Publish, |_, need| need.any(), checked_by_body;
     unary LocateQueue locate_queue(pb::LocateQueueRequest) -> pb::LocateQueueResponse:
-        Use, |it, need| need.name(&it.queue);
+        Describe, |it, need| need.name(&it.queue);
     unary CloseProducer close_producer(pb::CloseProducerRequest) -> pb::CloseProducerResponse:
-        Use, |it, need| need.name(&it.queue);
+        Publish, |it, need| need.name(&it.queue);
 
     bidirectional Consume consume(pb::ConsumeRequest) -> pb::ConsumeResponse:
-        Use, |_, need| need.any(), checked_by_body;
+        Consume, |_, need| need.any(), checked_by_body;
     unary Receive receive(pb::ReceiveRequest) -> pb::ReceiveResponse:
-        Use, |it, need| need.name(&it.queue), waiting;
+        Consume, |it, need| need.name(&it.queue), waiting;
     unary Settle settle(pb::SettleRequest) -> pb::SettleResponse:
-        Use, |it, need| need.name(&it.queue), unpaced;
+        Consume, |it, need| need.name(&it.queue), unpaced;
 
     unary Peek peek(pb::PeekRequest) -> pb::PeekResponse:
         Read, |it, need| need.name(&it.queue);
@@ -69,9 +69,9 @@ operations! {
     unary Purge purge(pb::PurgeRequest) -> pb::PurgeResponse:
         Admin, |it, need| need.name(&it.queue), deduplicated;
     unary Redrive redrive(pb::RedriveRequest) -> pb::RedriveResponse:
-        Admin, |it, need| need.name(&it.queue), deduplicated;
+        Redrive, |it, need| need.name(&it.queue), deduplicated;
     unary RedriveDeadLetter redrive_dead_letter(pb::RedriveDeadLetterRequest) -> pb::RedriveDeadLetterResponse:
-        Admin, |it, need| need.name(&it.queue), deduplicated;
+        Redrive, |it, need| need.name(&it.queue), deduplicated;
     unary DeleteDeadLetter delete_dead_letter(pb::DeleteDeadLetterRequest) -> pb::DeleteDeadLetterResponse:
         Admin, |it, need| need.name(&it.queue), deduplicated;
     unary PurgeDeadLetters purge_dead_letters(pb::PurgeDeadLettersRequest) -> pb::PurgeDeadLettersResponse:
@@ -148,12 +148,12 @@ impl Queues {
     /// is what counts against the caller's rate, so this does only if it fails.
     ///
     /// # Errors
-    /// If there is no such queue, or the caller may not read it.
+    /// If there is no such queue, or the caller has no right to it.
     pub async fn remembered(&self, caller: &Caller, name: &str) -> Result<Arc<Queue>, Fault> {
         let access = caller.access(Service::Queue, "GetQueue");
         let found = async {
             if !access.may_see(&What::Name(name.as_bytes())) {
-                access.may(Verb::Use, [name])?;
+                access.may(Verb::Describe, [name])?;
             }
             let (router, queue) = self.0.find(name).await?;
             Ok::<_, Fault>(self.0.queues.newest_here(&router, queue))

@@ -72,17 +72,22 @@ impl Queues {
     ) -> Result<MoveTaskId, MoveTaskError> {
         let _open = caller.admit(&Self::Redrive.declaration)?;
         let access = caller.access(Service::Queue, "StartMessageMoveTask");
-        let (router, queue) = self.move_source(&access, Verb::Use, source).await?;
+        let (router, queue) = self
+            .move_source(&access, verb_to_move(&access, source), source)
+            .await?;
         let origins = dead_letter_sources::list(&router, source).await?;
         if origins.is_empty() {
             return Err(MoveTaskError::NotDeadLetterQueue);
         }
         if let Some(destination) = &destination {
-            access.may(Verb::Use, [destination.as_str()])?;
+            access.may(Verb::Publish, [destination.as_str()])?;
             let found = definitions::of_name(&router, destination).await?;
             found.ok_or(MoveTaskError::NoQueue("DestinationArn"))?;
-        } else {
-            access.may(Verb::Use, origins.iter().map(|origin| origin.name.as_str()))?;
+        } else if verb_to_move(&access, source) != Verb::Redrive {
+            access.may(
+                Verb::Publish,
+                origins.iter().map(|origin| origin.name.as_str()),
+            )?;
         }
         let views = partitions(&router, &queue).await?;
         let last_sequence = |number| {
@@ -141,7 +146,9 @@ impl Queues {
     ) -> Result<u64, MoveTaskError> {
         let _open = caller.admit(&Self::Redrive.declaration)?;
         let access = caller.access(Service::Queue, "CancelMessageMoveTask");
-        let (router, queue) = self.move_source(&access, Verb::Use, source).await?;
+        let (router, queue) = self
+            .move_source(&access, verb_to_move(&access, source), source)
+            .await?;
         let all = tasks(&router, &queue).await?;
         let task = all.iter().find(|task| task.id == id && task.is_active());
         let moved = moved(&router, &queue, task.ok_or(MoveTaskError::NoTask)?).await?;
@@ -168,6 +175,16 @@ impl Queues {
         let record = record.ok_or(MoveTaskError::NoQueue("SourceArn"))?;
         let queue = Queue::new(record, router.directory().settings.queue_shards());
         Ok((router, queue))
+    }
+}
+
+/// Either `use` or `redrive` lets a caller move a queue's messages. Only the latter needs no right to their origins.
+fn verb_to_move(access: &Access, source: &QueueName) -> Verb {
+    let what = lockstep_model::rule::What::Name(source.as_str().as_bytes());
+    if access.allows(Verb::Use, &what) && !access.allows(Verb::Redrive, &what) {
+        Verb::Use
+    } else {
+        Verb::Redrive
     }
 }
 

@@ -159,8 +159,8 @@ async fn open(
             "must be `open` in the first message of a stream",
         ));
     };
-    let right = Right::to_use(access, [open.queue.as_str()]);
-    access.may(Verb::Use, [open.queue.as_str()])?;
+    let right = Right::on_names(access, Verb::Consume, [open.queue.as_str()]);
+    access.may(Verb::Consume, [open.queue.as_str()])?;
     let name = convert::name("open.queue", &open.queue)?;
     let credit = credit("open.credit", open.credit)?;
     if open.held.len() > MAX_CREDIT as usize {
@@ -305,7 +305,7 @@ impl Session<'_> {
     async fn deliver(&mut self, all: Vec<Delivered>) -> Result<(), Fault> {
         // The rules may have changed in this very moment.
         let name = self.consumer.queue.record.name.as_str();
-        if let Err(fault) = self.access.may(Verb::Use, [name]) {
+        if let Err(fault) = self.access.may(Verb::Consume, [name]) {
             return Err(self.refuse(fault, all).await);
         }
         if let Some(last) = all.last() {
@@ -319,7 +319,7 @@ impl Session<'_> {
     /// The right has lapsed: gives back `taken` and what is on its way, uncounted. What the client has keeps its leases.
     async fn refuse(&mut self, fault: Fault, mut taken: Vec<Delivered>) -> Fault {
         let name = self.consumer.queue.record.name.as_str();
-        if self.can_return && !self.access.is_denied(name) {
+        if self.can_return && !self.access.is_denied(Verb::Consume, name) {
             // It comes back with a new token, and is then sent what was on its way.
             return fault;
         }
@@ -401,7 +401,7 @@ impl Session<'_> {
             Some(Request::Settle(request)) => {
                 // A settlement may ask for no answer, and only answers make the stream check its right.
                 let name = self.consumer.queue.record.name.as_str();
-                self.access.may(Verb::Use, [name])?;
+                self.access.may(Verb::Consume, [name])?;
                 let visibility = self.consumer.queue.record.definition.visibility;
                 let all = settlements(request.settlements, visibility)?;
                 // The client has room from now on: the credit for it reaches the partition with the settlement,

@@ -106,7 +106,7 @@ pub(super) fn define(
         return Err(problems);
     }
     Ok(Definition {
-        rules: permissions.iter().filter_map(rule).collect(),
+        rules: permissions.iter().flat_map(rules).collect(),
         tokens: found.map(|found| found.tokens.clone()).unwrap_or_default(),
         new_hashes: Vec::new(),
     })
@@ -140,23 +140,27 @@ fn token_checks(user: &SyncUser) -> [(&'static str, bool, &'static str); 4] {
     ]
 }
 
-fn rule(permission: &Permission) -> Option<[String; 3]> {
+/// A rule for each verb, without those that a wider one of the list makes needless.
+fn rules(permission: &Permission) -> impl Iterator<Item = [String; 3]> {
     let service = match permission.service {
         Service::Lock => "lock",
         Service::Queue => "queue",
         Service::Cache => "cache",
         Service::Cluster => "cluster",
     };
-    let verb = match permission.verbs.iter().max()? {
-        Verb::Read => "read",
-        Verb::Use => "use",
-        Verb::Admin => "admin",
-    };
-    Some([
-        service.to_owned(),
-        verb.to_owned(),
-        format!("{}*", permission.prefix),
-    ])
+    let has = |verb| permission.verbs.contains(&verb);
+    let (admin, uses) = (has(Verb::Admin), has(Verb::Use));
+    let words = [
+        ("read", has(Verb::Read) && !uses && !admin),
+        ("publish", has(Verb::Publish) && !uses && !admin),
+        ("consume", has(Verb::Consume) && !uses && !admin),
+        ("redrive", has(Verb::Redrive) && !admin),
+        ("use", uses && !admin),
+        ("admin", admin),
+    ];
+    let names = format!("{}*", permission.prefix);
+    let needed = words.into_iter().filter(|(_, is_needed)| *is_needed);
+    needed.map(move |(verb, _)| [service.to_owned(), verb.to_owned(), names.clone()])
 }
 
 pub(super) fn trespasses(user: &SyncUser, tenant: &str) -> Vec<Problem> {

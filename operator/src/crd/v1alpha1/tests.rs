@@ -42,7 +42,7 @@ fn the_reference_page_is_generated_from_the_types() {
     assert!(kept == reference(&all()), "crds.md differs: make gen-crds");
     assert!(
         kept.contains(
-            "| `spec.permissions[].verbs` | list of `read` / `use` / `admin`, required |"
+            "| `spec.permissions[].verbs` | list of `read` / `publish` / `consume` / `redrive` / `use` / `admin`, required |"
         )
     );
 }

@@ -152,8 +152,8 @@ pub struct Permission {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 512))]
     pub prefix: String,
-    /// Any of `read`, `use` and `admin`. Each includes those before it.
-    #[schemars(length(min = 1, max = 3))]
+    /// Any of `read`, `use` and `admin`. Each includes those before it. Queues also have `publish`, `consume` and `redrive`.
+    #[schemars(length(min = 1, max = 6))]
     pub verbs: Vec<Verb>,
 }
 
@@ -179,7 +179,13 @@ pub enum Service {
 pub enum Verb {
     /// Look.
     Read,
-    /// Also take locks, send and take messages, and write keys.
+    /// Only send messages to a queue or topic.
+    Publish,
+    /// Look, take messages from a queue, and subscribe to a topic.
+    Consume,
+    /// Look, and send a queue's dead letters back.
+    Redrive,
+    /// Look, take locks, send and take messages, and write keys.
     Use,
     /// Also create, change and delete.
     Admin,

@@ -154,7 +154,7 @@ mod tests {
                     let rpc = declared
                         .iter()
                         .find(|it| it.path == format!("{service}/{method}"));
-                    let looks = rpc.expect(method).verb == Verb::Read;
+                    let looks = Verb::Read.includes(rpc.expect(method).verb);
                     assert!(looks || !only_looks, "{service}/{method}");
                 }
             }

@@ -315,12 +315,19 @@ impl Run<'_> {
         &self,
         destination: QueueRecord,
     ) -> Result<Result<QueueRecord, MoveOutcome>, Fault> {
-        let may_use = |queue: &QueueRecord| {
+        let may = |verb, queue: &QueueRecord| {
             let user = &self.task.principals;
             self.authorizer
-                .allows(user, Service::Queue, Verb::Use, queue.name.as_str())
+                .allows(user, Service::Queue, verb, queue.name.as_str())
         };
-        let is_allowed = || may_use(&self.source.record) && may_use(&destination);
+        let is_allowed = || {
+            let source = &self.source.record;
+            if may(Verb::Redrive, source) {
+                self.task.destination.is_none() || may(Verb::Publish, &destination)
+            } else {
+                may(Verb::Use, source) && may(Verb::Publish, &destination)
+            }
+        };
         rights::prepare(self.router, self.authorizer, is_allowed).await?;
         let is_allowed = is_allowed();
         Ok(is_allowed.then_some(destination).ok_or(MoveOutcome::Denied))

@@ -48,7 +48,7 @@ pub(super) async fn publish_all(
                 let (server, router) = (&server, &router);
                 let mut publish = request.publish.unwrap_or_default();
                 sqs::correct_sender(&access, &mut publish.messages);
-                let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
+                let allowed = access.may(Verb::Publish, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
                 let allowed = check_follows(request.follows, &publish).and(allowed);
                 let allowed = allowed.and_then(|charge| admit(&buffers, &publish, under_way.is_empty()).map(|room| (charge, room)));
                 let place = pipeline.place(request.follows, publish.messages.last().map_or(0, |last| last.number));

@@ -1,15 +1,16 @@
 //! The operations on topics, and the rights that they need: those of a queue of the topic's name.
 //!
-//! Invariant: whoever changes a subscription needs the right to its queue too. So a publisher needs none, and the
+//! Invariant: whoever changes a subscription needs `use` on its queue too. So a publisher needs none, and the
 //! subscription is [suspended](super::suspension) when its maker loses one of the two.
 
 use std::sync::Arc;
 
 use lockstep_proto::queue::v1 as pb;
 
-use super::service::TopicServer;
+use super::{service::TopicServer, suspension::rights_of};
 use crate::{
-    auth::Authorizer,
+    auth::{Authorizer, Need},
+    error::fault::Fault,
     net::transport::MAX_PUBLISH_MESSAGE_BYTES,
     service::{context::EntryPoint, operation::operations},
 };
@@ -26,18 +27,18 @@ operations! {
     unary DeleteTopic delete_topic(pb::DeleteTopicRequest) -> pb::DeleteTopicResponse:
         Admin, |it, need| need.name(&it.name), deduplicated;
     unary GetTopic get_topic(pb::GetTopicRequest) -> pb::GetTopicResponse:
-        Read, |it, need| need.name(&it.name);
+        Describe, |it, need| need.name(&it.name);
     unary ListTopics list_topics(pb::ListTopicsRequest) -> pb::ListTopicsResponse:
-        Read, |it, need| need.listing("", it.readable_only);
+        Describe, |it, need| need.listing("", it.readable_only);
     unary Subscribe subscribe(pb::SubscribeRequest) -> pb::SubscribeResponse:
-        Use, |it, need| need.names([&it.topic, &it.queue]), deduplicated;
+        Consume, |it, need| subscription(need, &it.topic, &it.queue), deduplicated;
     unary Unsubscribe unsubscribe(pb::UnsubscribeRequest) -> pb::UnsubscribeResponse:
-        Use, |it, need| need.names([&it.topic, &it.queue]), deduplicated;
+        Consume, |it, need| subscription(need, &it.topic, &it.queue), deduplicated;
 
     unary Publish publish(pb::PublishToTopicRequest) -> pb::PublishResponse:
-        Use, |it, need| need.name(&it.topic);
+        Publish, |it, need| need.name(&it.topic);
     unary CloseProducer close_producer(pb::CloseTopicProducerRequest) -> pb::CloseProducerResponse:
-        Use, |it, need| need.name(&it.topic);
+        Publish, |it, need| need.name(&it.topic);
 }
 
 impl Topics {
@@ -46,4 +47,9 @@ impl Topics {
     pub fn new(entry: EntryPoint, authorizer: Authorizer) -> Self {
         Self(Arc::new(TopicServer::new(entry, authorizer)))
     }
+}
+
+fn subscription(need: &Need<'_>, topic: &str, queue: &str) -> Result<(), Fault> {
+    let mut needed = rights_of(topic, queue).into_iter();
+    needed.try_for_each(|(verb, name)| need.with(verb).name(name))
 }

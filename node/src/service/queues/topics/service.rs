@@ -88,8 +88,8 @@ impl TopicServer {
             let field = |name| format!("subscriptions[{at}].{name}");
             let queue = convert::name(&field("queue"), &one.queue)?;
             let filter = filter(&field("filter"), one.filter)?;
-            let names = [name.as_str(), queue.as_str()];
-            let maker = call.access().maker(Service::Queue, names);
+            let rights = super::suspension::rights_of(name.as_str(), queue.as_str());
+            let maker = call.access().maker(Service::Queue, &rights);
             makers.extend(maker.map(|maker| (queue.clone(), maker)));
             if subscriptions.insert(queue, filter).is_some() {
                 let words = "is named twice: a queue has one filter for each topic";
@@ -160,12 +160,12 @@ impl TopicServer {
         call: &Call,
         request: pb::SubscribeRequest,
     ) -> Result<pb::SubscribeResponse, Fault> {
-        let names = [request.topic.as_str(), request.queue.as_str()];
+        let rights = super::suspension::rights_of(&request.topic, &request.queue);
         let subscribe = TopicChange::Subscribe {
             topic: convert::name("topic", &request.topic)?,
             queue: convert::name("queue", &request.queue)?,
             filter: filter("filter", request.filter)?,
-            maker: call.access().maker(Service::Queue, names),
+            maker: call.access().maker(Service::Queue, &rights),
         };
         self.audited(call, &request.topic, &request.queue, subscribe)
             .await

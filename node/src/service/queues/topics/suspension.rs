@@ -10,7 +10,7 @@ use lockstep_model::{
 };
 
 use crate::{
-    auth::{Authorizer, Service},
+    auth::{Authorizer, Service, Verb},
     cluster::router::Router,
     error::fault::Fault,
     service::rights,
@@ -40,9 +40,15 @@ impl<'a> Judge<'a> {
     /// Whether a queue's subscription gets no messages now.
     #[must_use]
     pub fn suspends(&self, topic: &Topic, queue: &QueueName) -> bool {
-        let may_use =
-            |maker: &Maker, name: &Name| self.0.allows_maker(maker, Service::Queue, name.as_str());
-        let maker = topic.makers.get(queue);
-        maker.is_some_and(|maker| !may_use(maker, &topic.name) || !may_use(maker, queue))
+        let keeps_rights = |maker: &Maker| {
+            let mut needed = rights_of(topic.name.as_str(), queue.as_str()).into_iter();
+            needed.all(|(verb, name)| self.0.allows_maker(maker, Service::Queue, verb, name))
+        };
+        !topic.makers.get(queue).is_none_or(keeps_rights)
     }
+}
+
+/// What the maker of a subscription needs.
+pub(super) const fn rights_of<'a>(topic: &'a str, queue: &'a str) -> [(Verb, &'a str); 2] {
+    [(Verb::Consume, topic), (Verb::Use, queue)]
 }
