@@ -106,7 +106,7 @@ impl<T: Send + 'static> Drop for Running<T> {
         if place.is_none()
             && !names
                 .iter()
-                .any(|name| access.is_denied(crate::auth::Verb::Use, name.as_str()))
+                .any(|name| access.is_denied(Verb::Use, name.as_str()))
         {
             return;
         }

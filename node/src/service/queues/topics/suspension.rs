@@ -4,7 +4,6 @@
 //! and a subscription resumes when its maker has the right again. One without a maker always delivers.
 
 use lockstep_model::{
-    name::Name,
     queue::id::QueueName,
     topic::{Maker, Topic},
 };
