@@ -78,8 +78,8 @@ NAME =
 SECONDS = 600
 # Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT. `make ci` runs the first group, which has each service and the
 # common faults, and `make ci-full` the second.
-DRILLS_core := queue:5 sqs:3 cache:3 kill:5 partition:3 pause:3 disk-full:2 roll:2 scale:1 restore:1 gray:1:stalled-disk,cut
-DRILLS_more := model:3 queue:3:power-loss topic:3 cache-redis:3 clock:2 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 deadlock:2 rotate:2 overload:5 bit-rot:5 backup-cut:3
+DRILLS_core := queue:5 sqs:3 cache:3 kill:5 partition:3 restore:1
+DRILLS_more := pause:3 disk-full:2 roll:2 scale:1 gray:1:stalled-disk,cut model:3 queue:3:power-loss topic:3 cache-redis:3 clock:2 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 deadlock:2 rotate:2 overload:5 bit-rot:5 backup-cut:3
 E2E_DRILLS := $(DRILLS_core) $(DRILLS_more)
 
 # Where benchmarks unpack the systems that they compare with.
@@ -157,7 +157,7 @@ test-all test-rest: test-tools python-client node-modules port-clients azurite g
 test-all: native-libraries java-tools typescript-modules ## Run all test suites; installs Chromium and more, and some tests need root
 	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES)
 
-test-rest: ## Run the suites and tests of `test-all` that `test` and `test-bindings` leave out
+test-rest: ## Run the suites and tests of `test-all` that `test`, `test-bindings` and `ci-full` leave out
 	@$(WITH_REDIS) $(WITH_REFERENCE) $(WITH_PROMETHEUS) $(SUITES) --rest
 
 test-model: setup ## Test the model with all of its random cases

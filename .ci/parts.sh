@@ -1,13 +1,13 @@
-# shellcheck shell=bash disable=SC2034 # .ci/run uses the lists
+# shellcheck shell=bash disable=SC2034,SC2154 # .ci/run uses the lists, and sets `parts`
 # To be sourced by .ci/run: the parts of `make ci`, `ci-full` and `ci-release`. Each builds what it needs, so it can run alone.
 #
 # Invariant: no test is in two parts of `make ci`.
 
 # For every change.
-readonly CI_PARTS=(tests bindings simulation lints ports drills containers)
+readonly CI_PARTS=(tests bindings simulation lints drills kubernetes)
 # Every night. Together they may take five hours on two cores, without their builds.
-readonly FULL_PARTS=(model-check new-seeds more-drills long-drills gray-nodes full-nodes redis-programs sqs-programs
-    kubernetes-shared {kubernetes,compose}-from-46cadaa1)
+readonly FULL_PARTS=(model-check new-seeds more-drills long-drills gray-nodes full-nodes ports redis-programs sqs-programs
+    kubernetes-shared compose-core {kubernetes,compose}-from-46cadaa1)
 # For a release, beside the other two lists.
 readonly RELEASE_PARTS=(model-cases crowded-nodes large-nodes churn redis-reconnects sqs-fairness install bench-code
     compose kubernetes-{first,own,last})
@@ -20,7 +20,15 @@ need() { .ci/setup.sh build "$@"; }
 part_tests() {
     need python node java chromium faults go micromamba
     step test make test
+    [[ " ${parts[*]} " != *' lints '* ]] || begin_rust_lints
     step test-rest make test-rest
+}
+
+# These only compile, so they get the processor time that tests leave while they wait for clusters.
+begin_rust_lints() {
+    [[ -z ${began_at[lint-rust]:-} ]] || return 0
+    begin lint-rust nice -n 19 make lint-rust
+    begin deny nice -n 19 make deny
 }
 
 part_bindings() {
@@ -41,17 +49,7 @@ part_lints() {
     for language in python go java js typescript shell; do
         step "lint-$language" make "lint-$language"
     done
-    # These only compile, so they get the processor time that the next parts leave while they wait for clusters.
-    begin lint-rust nice -n 19 make lint-rust
-    begin deny nice -n 19 make deny
-}
-
-part_ports() {
-    need python node tcl micromamba
-    # Each has one client at a time, and mostly waits.
-    begin sqs make test-sqs ARGS='moto kombu'
-    step redis make test-redis ARGS='tcl redis-py django'
-    finish sqs
+    begin_rust_lints
 }
 
 part_drills() {
@@ -60,11 +58,10 @@ part_drills() {
     step full make e2e-full ARGS='--mib 256 --kinds lists --skip replacement'
 }
 
-part_containers() {
+part_kubernetes() {
     # Before the containers start: priorities do not count between control groups.
     finish_all
     kubernetes kubernetes core
-    compose compose core
 }
 
 # --- make ci-full ---
@@ -74,7 +71,11 @@ part_model_check() {
     step fuzz make fuzz SECONDS=300
 }
 
-part_new_seeds() { step new-seeds make simulate ARGS='--count 100 --seconds 1800 --keep-going'; }
+part_new_seeds() {
+    need python micromamba
+    step new-seeds make simulate ARGS='--count 100 --seconds 1800 --keep-going'
+    step reverted-fixes make test ARGS='--test campaign -- reverted_fixes::'
+}
 
 part_more_drills() {
     need faults python
@@ -108,6 +109,14 @@ part_full_nodes() {
     step full-nodes make e2e-full ASSERTIONS=0 ARGS='--kinds state'
 }
 
+part_ports() {
+    need python node tcl micromamba
+    # Each has one client at a time, and mostly waits.
+    begin sqs make test-sqs ARGS='moto kombu'
+    step redis make test-redis ARGS='tcl redis-py django'
+    finish sqs
+}
+
 part_redis_programs() {
     need python node go java tcl redis-programs micromamba
     step redis-listeners make test-redis ARGS='tcl-tracking redis-py-pubsub'
@@ -124,6 +133,7 @@ part_sqs_programs() {
 }
 
 part_kubernetes_shared() { kubernetes kubernetes-shared stage-shared; }
+part_compose_core() { compose compose-core core; }
 part_kubernetes_from_46cadaa1() { kubernetes from-46cadaa1 from_46cadaa1 46cadaa1; }
 part_compose_from_46cadaa1() { compose compose-from-46cadaa1 from_46cadaa1 46cadaa1; }
 

@@ -46,8 +46,12 @@ LANES = (
 # They start many clusters at once, so they come after the others.
 BINDING_LANES = (("java", "java-package"), ("typescript", "bridge"))
 REST_LANES = (("rest", "redis"), *LANES[1:-1], ("check",))
-# With the profile `quick`, this selects the Rust tests that neither `make test` nor the suite `check` runs.
-REST = ("--ignore-default-filter", "--filterset", "not (default() | package(lockstep-check))")
+# With the profile `quick`, this selects the Rust tests that are left by `make test`, the suite `check` and `ci-full`.
+REST = (
+    "--ignore-default-filter",
+    "--filterset",
+    "not (default() | package(lockstep-check) | test(/^reverted_fixes::/))",
+)
 
 
 @dataclass(frozen=True)

@@ -94,6 +94,7 @@ def test_a_release_is_published_only_after_every_list() -> None:
 
 def test_the_workflow_runs_exactly_the_parts_with_containers_on_the_host() -> None:
     script = """source .ci/parts.sh
+        parts=(); declare -A began_at=()
         need() { :; }; step() { :; }; begin() { :; }; finish() { :; }; finish_all() { :; }
         kubernetes() { echo "$part"; }; compose() { echo "$part"; }
         for part in "${CI_PARTS[@]}" "${FULL_PARTS[@]}" "${RELEASE_PARTS[@]}"; do "part_${part//-/_}"; done"""

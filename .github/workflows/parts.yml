@@ -44,7 +44,7 @@ jobs:
       CI_LIMIT: 10800
       PART: ${{ matrix.part }}
       # These parts start containers, so they run on the host and only build in Debian.
-      ON_HOST: ${{ matrix.part == 'containers' || startsWith(matrix.part, 'compose') || startsWith(matrix.part, 'kubernetes') }}
+      ON_HOST: ${{ startsWith(matrix.part, 'compose') || startsWith(matrix.part, 'kubernetes') }}
       # A part without a cache of its own starts from that of another with the same profile.
       BUILD: ${{ contains(fromJSON('["model-check", "full-nodes", "crowded-nodes", "large-nodes", "churn"]'), matrix.part) && 'release' || 'checked' }}
     steps:

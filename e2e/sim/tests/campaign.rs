@@ -156,74 +156,6 @@ fn an_interrupted_run_prints_its_totals() {
     assert!(text.starts_with(totals), "{text}");
 }
 
-/// These lasting faults stop no service, unless the fix is taken out.
-fn needs_fix(faults: &str, fix: &str) {
-    // The seed has three nodes and one data shard.
-    let flags = format!("--seed=2 --loads=expiry --faults={faults} --fault-seconds=0");
-    let fixed = simulate(&flags, &[]);
-    assert_eq!(fixed.code, Some(0), "{}", fixed.text);
-    let reverted = simulate(&flags, &[("LOCKSTEP_REVERT", fix)]);
-    assert_eq!(reverted.code, Some(1), "{}", reverted.text);
-    let finding = reverted.after("violation: ");
-    assert!(finding.contains("no node serves"), "{}", reverted.text);
-}
-
-#[test]
-fn dropped_answers_to_heartbeats_are_found_on_slow_links() {
-    needs_fix("all-links-slow", "late-heartbeats");
-}
-
-#[test]
-fn dropped_requests_for_votes_are_found_on_slow_disks() {
-    needs_fix("all-disks-slow,crash", "slow-elections");
-}
-
-/// Some seed finds this if the fix is taken out, and passes with it. An earlier seed may find another symptom of the same
-/// fault, and must then pass with the fix too.
-fn is_found_without(fix: &str, flags: &str, finding: &str) {
-    const LAST_SEED: u64 = 60;
-    let mut first = 1;
-    while first <= LAST_SEED {
-        let count = LAST_SEED + 1 - first;
-        let campaign = format!("--seed={first} --count={count} --seconds=600 {flags}");
-        let reverted = simulate(&campaign, &[("LOCKSTEP_REVERT", fix)]);
-        assert_eq!(reverted.code, Some(1), "{}", reverted.text);
-        let replay = reverted.after("ARGS='").trim_end_matches('\'');
-        let fixed = simulate(replay, &[]);
-        assert_eq!(fixed.code, Some(0), "{}", fixed.text);
-        if reverted.after("violation: ").contains(finding) {
-            return;
-        }
-        let is_replayed = |seed: &u64| replay.starts_with(&format!("--seed={seed} "));
-        first = (first..=LAST_SEED).find(is_replayed).unwrap_or(LAST_SEED) + 1;
-    }
-    panic!("no seed finds that {finding}");
-}
-
-#[test]
-fn the_election_of_a_lagging_node_by_an_older_copy_is_found() {
-    let flags = "--loads=backlog --faults=old-disk --fault-seconds=12";
-    is_found_without("older-copies", flags, "the leader lacks entries");
-}
-
-#[test]
-fn a_late_deletion_is_found() {
-    let flags = "--loads=late-deletions --faults=late-requests --fault-seconds=15";
-    is_found_without("late-changes", flags, "a late deletion has taken");
-}
-
-#[test]
-fn an_abandoned_write_is_found() {
-    let flags = "--loads=abandoned-writes --faults=freeze";
-    is_found_without("abandoned-commands", flags, "the abandoned write");
-}
-
-#[test]
-fn a_job_for_a_stopped_node_is_found() {
-    let flags = "--loads=blocked-clients --faults=freeze,power-loss --fault-seconds=15";
-    is_found_without("waiter-confirmation", flags, "which had stopped");
-}
-
 #[test]
 fn damage_is_found_and_backups_are_restored() {
     // The seed builds no snapshots, so a restart reads every log entry.
@@ -243,4 +175,77 @@ fn jobs_limits_and_semaphores_outlive_a_lost_disk() {
     let run = simulate(&format!("{flags} --lock-shards=default {log}"), &[]);
     assert_eq!(run.code, Some(0), "{}", run.text);
     assert!(run.log.contains("joining: joined"), "{}", run.log);
+}
+
+/// These search through seeds for minutes, and test the simulation and not the product, so they run every night.
+mod reverted_fixes {
+    use super::simulate;
+
+    /// These lasting faults stop no service, unless the fix is taken out.
+    fn needs_fix(faults: &str, fix: &str) {
+        // The seed has three nodes and one data shard.
+        let flags = format!("--seed=2 --loads=expiry --faults={faults} --fault-seconds=0");
+        let fixed = simulate(&flags, &[]);
+        assert_eq!(fixed.code, Some(0), "{}", fixed.text);
+        let reverted = simulate(&flags, &[("LOCKSTEP_REVERT", fix)]);
+        assert_eq!(reverted.code, Some(1), "{}", reverted.text);
+        let finding = reverted.after("violation: ");
+        assert!(finding.contains("no node serves"), "{}", reverted.text);
+    }
+
+    #[test]
+    fn dropped_answers_to_heartbeats_are_found_on_slow_links() {
+        needs_fix("all-links-slow", "late-heartbeats");
+    }
+
+    #[test]
+    fn dropped_requests_for_votes_are_found_on_slow_disks() {
+        needs_fix("all-disks-slow,crash", "slow-elections");
+    }
+
+    /// Some seed finds this if the fix is taken out, and passes with it. An earlier seed may find another symptom of the same
+    /// fault, and must then pass with the fix too.
+    fn is_found_without(fix: &str, flags: &str, finding: &str) {
+        const LAST_SEED: u64 = 60;
+        let mut first = 1;
+        while first <= LAST_SEED {
+            let count = LAST_SEED + 1 - first;
+            let campaign = format!("--seed={first} --count={count} --seconds=600 {flags}");
+            let reverted = simulate(&campaign, &[("LOCKSTEP_REVERT", fix)]);
+            assert_eq!(reverted.code, Some(1), "{}", reverted.text);
+            let replay = reverted.after("ARGS='").trim_end_matches('\'');
+            let fixed = simulate(replay, &[]);
+            assert_eq!(fixed.code, Some(0), "{}", fixed.text);
+            if reverted.after("violation: ").contains(finding) {
+                return;
+            }
+            let is_replayed = |seed: &u64| replay.starts_with(&format!("--seed={seed} "));
+            first = (first..=LAST_SEED).find(is_replayed).unwrap_or(LAST_SEED) + 1;
+        }
+        panic!("no seed finds that {finding}");
+    }
+
+    #[test]
+    fn the_election_of_a_lagging_node_by_an_older_copy_is_found() {
+        let flags = "--loads=backlog --faults=old-disk --fault-seconds=12";
+        is_found_without("older-copies", flags, "the leader lacks entries");
+    }
+
+    #[test]
+    fn a_late_deletion_is_found() {
+        let flags = "--loads=late-deletions --faults=late-requests --fault-seconds=15";
+        is_found_without("late-changes", flags, "a late deletion has taken");
+    }
+
+    #[test]
+    fn an_abandoned_write_is_found() {
+        let flags = "--loads=abandoned-writes --faults=freeze";
+        is_found_without("abandoned-commands", flags, "the abandoned write");
+    }
+
+    #[test]
+    fn a_job_for_a_stopped_node_is_found() {
+        let flags = "--loads=blocked-clients --faults=freeze,power-loss --fault-seconds=15";
+        is_found_without("waiter-confirmation", flags, "which had stopped");
+    }
 }
