@@ -8,6 +8,7 @@ mod certificate;
 mod collection;
 mod compare;
 mod deadlock;
+mod diagnostics;
 mod election;
 mod import;
 mod lock;
@@ -30,12 +31,14 @@ use serde::Serialize;
 pub(crate) use self::{
     cache::{
         CacheActivityList, CacheChange, CacheCounted, CacheKey, CacheKeyList, CacheValue,
-        CacheWritten, Namespace, NamespaceList, NamespaceRemoved, line_state, write_policy,
+        CacheWritten, Namespace, NamespaceExtras, NamespaceList, NamespaceRemoved, line_state,
+        write_policy,
     },
     certificate::{Certificate, CertificateList},
     collection::{CacheCollection, CacheStream, score},
     compare::{ComparedReplica, ComparedReplicas},
     deadlock::DeadlockList,
+    diagnostics::{SlowEntry, SlowList, Top},
     election::{Election, Leads},
     import::{ImportReport, ImportedDatabase, NotCopied},
     lock::{Lock, LockList, Passed, Validated, mode},

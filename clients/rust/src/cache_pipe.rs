@@ -198,7 +198,8 @@ fn size(operation: &Operation) -> usize {
         Some(Condition::Value(value)) => value.len(),
         Some(Condition::Absent(_) | Condition::Present(_) | Condition::Version(_)) | None => 0,
     };
-    operation.key.len() + value + expected
+    let lock = operation.fence.as_ref().map_or(0, |it| it.lock.len());
+    operation.key.len() + value + expected + lock
 }
 
 struct Task {

@@ -3,7 +3,7 @@
 import { cache, createNew, creation } from './calls.js';
 import { operand, quoted } from './health.js';
 import { to } from './route.js';
-import { BYTES, DURATION, choice, settingsForm } from './settings.js';
+import { BYTES, DURATION, SWITCH, choice, settingsForm } from './settings.js';
 import { typedText, valueFields, valueOf } from './value.js';
 import { asText, duration, fromBase64, hex, parseDuration, text, toBase64, toBytes } from './words.js';
 
@@ -25,6 +25,7 @@ const settings = (policy) => [
   { name: 'maxBytes', label: 'Max size per shard', type: BYTES, flag: 'max-bytes', hint: 'no limit; e.g. 64Mi' },
   { name: 'eviction', label: 'When full', type: EVICTION, flag: 'eviction' },
   { name: 'maxValueBytes', label: 'Max value size', type: BYTES, flag: 'max-value-bytes', hint: 'default; e.g. 256Ki' },
+  { name: 'deletionProtection', label: 'Deletion protection', type: SWITCH, flag: 'deletion-protection' },
 ];
 export const NAMESPACE_SETTINGS = settings(WRITE_POLICY);
 

@@ -12,7 +12,7 @@ import { to } from './route.js';
 import { MAX_EDITED_BYTES, Value } from './value.js';
 import { beginning, bytes, constant, count, fromBase64, fromHex, span, text, toBase64, toBytes } from './words.js';
 
-/** The Redis port takes longer keys than the calls that the console makes. */
+/** The Redis port takes longer keys than `Get`, `Inspect` and the calls that write. */
 const MAX_KEY_BYTES = 1_024;
 
 async function loadElements(asked, offset, signal) {
@@ -26,7 +26,7 @@ async function loadElements(asked, offset, signal) {
 }
 
 /** Loaded once: each read is audited. */
-function Content({ asked, close }) {
+function Content({ asked, close, isLong }) {
   const [offset, setOffset] = useState(0);
   const load = async (signal) => {
     const value = await cachedValue(asked, signal);
@@ -35,6 +35,7 @@ function Content({ asked, close }) {
   const seen = useLive(load, offset, ONCE);
   const found = seen.data?.found;
   const whole = async () => {
+    if (isLong) throw new Error('Only a Redis client can read the whole value of so long a key');
     const { value } = await cache('Get', asked);
     if (value === undefined) throw new Error('The key no longer exists');
     return value;
@@ -52,9 +53,9 @@ function Content({ asked, close }) {
       ${kindName(found.kind) === 'stream' && html`<${Groups} asked=${asked} />`}`}
     <${Actions}>
       <${Refresh} />
-      ${found && !found.elements && found.bytes <= MAX_EDITED_BYTES && html`<${Act} act=${editValue(asked, found)} />`}
+      ${found && !isLong && !found.elements && found.bytes <= MAX_EDITED_BYTES && html`<${Act} act=${editValue(asked, found)} />`}
       ${kindName(found?.kind) === 'hash' && html`<${Act} act=${addField(asked)} />`}
-      ${found && html`<${Act} act=${setTtl(asked)} /><${Act} act=${removeKey(asked, close)} />`}
+      ${found && !isLong && html`<${Act} act=${setTtl(asked)} /><${Act} act=${removeKey(asked, close)} />`}
     <//>
   `;
 }
@@ -85,16 +86,14 @@ export function chosenKey({ key = '', hex = '' }) {
 export function Key({ at }) {
   const asked = { namespace: at.namespace, key: chosenKey(at) };
   const close = to('cache', { ...at, key: '', hex: '' });
-  const title = beginning(text(asked.key), 200);
   const { length } = fromBase64(asked.key);
-  if (length > MAX_KEY_BYTES) {
-    return html`<${Details} title=${title} close=${close}>
-      <p>This key has ${count(length)} bytes. Only a Redis client can read or delete a key of over ${count(MAX_KEY_BYTES)} bytes.</p>
-      <${Value} label="Key" data=${asked.key} size=${length} />
-    <//>`;
-  }
-  return html`<${Details} title=${text(asked.key)} close=${close}>
-    ${isSignedIn() ? html`<${Content} asked=${asked} close=${close} />` : html`<${NeedsSignIn} what="see its value" />`}
-    <${Copies} asked=${asked} />
+  const isLong = length > MAX_KEY_BYTES;
+  return html`<${Details} title=${isLong ? beginning(text(asked.key), 200) : text(asked.key)} close=${close}>
+    ${isSignedIn() ? html`<${Content} asked=${asked} close=${close} isLong=${isLong} />` : html`<${NeedsSignIn} what="see its value" />`}
+    ${isLong
+      ? html`<h3>Key</h3>
+          <p class="quiet">Only a Redis client can replace or delete a key of over ${count(MAX_KEY_BYTES)} bytes.</p>
+          <${Value} label="Key" data=${asked.key} size=${length} />`
+      : html`<${Copies} asked=${asked} />`}
   <//>`;
 }

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
@@ -234,11 +235,16 @@ test('a stream is shown by entry, also without any, and with its groups', { skip
   });
 });
 
-test('a key that is too long for the console says who can reach it', { skip }, async () => {
-  assert.deepEqual(await redis(['SELECT', '2'], ['SET', 'k'.repeat(1_501), 'v']), ['+OK', '+OK']);
+test('the longest keys of a Redis client are opened', { skip }, async () => {
+  const written = await redis(['SELECT', '2'], ['SET', 'k'.repeat(1_501), 'far down', 'EX', '7200'], ['RPUSH', 'l'.repeat(8_000), 'an item']);
+  assert.deepEqual(written, ['+OK', '+OK', ':1']);
   await as('ops', 'cache?namespace=redis-2', async (page) => {
     await page.getByRole('link', { name: /^kkk/ }).click();
-    await page.getByText('This key has 1,501 bytes. Only a Redis client').waitFor();
+    await page.getByRole('group', { name: 'Value' }).getByText('far down').waitFor();
+    await page.getByText('Only a Redis client can replace or delete').waitFor();
+    assert.equal(await page.getByRole('button', { name: 'Delete key' }).count(), 0);
+    await page.getByRole('link', { name: /^lll/ }).click();
+    await page.getByRole('cell', { name: 'an item' }).waitFor();
   });
 });
 
@@ -270,6 +276,22 @@ test('a hash of a Redis client is shown and changed by field', { skip }, async (
     await page.getByText('No keys.').waitFor();
   });
 });
+
+test('a schedule publishes, says why it fails, and is paused and deleted', { skip }, () =>
+  as('ops', 'schedules', async (page) => {
+    await ctl('queue', 'create', 'ticks', '--partitions', '1', '--max-length', '1');
+    const form = { Name: 'tick', 'Queue or topic': 'ticks', Message: 'now' };
+    await act(page, 'Add schedule', /five fields/, { ...form, 'Cron expression': 'often' });
+    await act(page, 'Add schedule', /Saved/, { ...form, 'Cron expression': '* * * * * *' });
+    await page.getByRole('row', { name: /^tick .* UTC queue ticks .*failing: / }).waitFor();
+    await isAccessible(page, 'schedules');
+    assert.deepEqual((await described('queue', 'peek', 'ticks')).messages.map(({ data }) => data), ['now']);
+    await act(page, 'Pause', /Paused/);
+    await act(page, 'Resume', /Resumed/);
+    await act(page, 'Delete', /Deleted/);
+    await page.getByText('No schedules').waitFor();
+    await ctl('queue', 'rm', 'ticks');
+  }));
 
 test('a topic passes a message to the queue that subscribes', { skip }, () =>
   as('ops', 'topics', async (page) => {
@@ -345,6 +367,29 @@ test('users of memory are ranked for those who may read them, and a full quota i
   for (const queue of ['acme.large', 'acme.small']) await ctl('queue', 'rm', queue);
 });
 
+test('a slow script, a hot key and a large queue are found on one page, by those who may read them', { skip }, async () => {
+  const script = "local began = os.clock() while os.clock() - began < 0.15 do end return redis.call('INCR', KEYS[1])";
+  const hash = createHash('sha1').update(script).digest('hex');
+  assert.deepEqual(await redis(['SELECT', '3'], ['EVAL', script, '1', 'report']), ['+OK', ':1']);
+  await ctl('queue', 'create', 'backlog');
+  const publishing = cluster.ctl('queue', 'publish', 'backlog');
+  publishing.child.stdin.end(`${'x'.repeat(2_000)}\n`.repeat(3_000));
+  await publishing;
+  await redis(['SELECT', '3'], ...Array.from({ length: 2_500 }, () => ['GET', 'front-page']));
+  const row = (page, table, name) => page.getByRole('region', { name: table, exact: true }).getByRole('row', { name });
+  await as('ada', 'diagnostics', async (page) => {
+    await row(page, 'Slow scripts', new RegExp(`^${hash} [\\d,]+ ms redis-3 report ops 127`)).waitFor();
+    await row(page, 'Hottest', /^key redis-3 front-page \d/).waitFor();
+    await row(page, 'Largest', /^queue /).first().getByText('3,000 messages').waitFor();
+    await isAccessible(page, 'diagnostics');
+  });
+  await as('shop', 'diagnostics', async (page) => {
+    for (const table of ['Slow requests', 'Hottest', 'Largest']) await row(page, table, /./).first().waitFor();
+    assert.doesNotMatch(await page.locator('main').textContent(), /redis-3|front-page|backlog|ops/);
+  });
+  await ctl('queue', 'rm', 'backlog');
+});
+
 test('lockstepctl takes an https endpoint, lists only jobs, and names the right that is missing', { skip }, async () => {
   await ctl('semaphore', 'resize', 'licences', '--size', '2');
   await ctl('job', 'run', 'report', '--every', '1d', '--once', '--', 'true');
@@ -363,7 +408,7 @@ test('rights to a prefix list its queues, and show no others and no values', { s
     await page.getByText('Queues1', { exact: true }).waitFor();
     assert.deepEqual(await page.getByRole('rowheader').allTextContents(), ['shop/orders']);
     const ask = async (name, message) => (await import('./console/calls.js')).call(name, message).catch((fault) => fault.code);
-    for (const call of [['value', { namespace: 'private', key: btoa('pin') }], ['hash-field', { namespace: 'shop', key: 'YQ==', name: '' }], ['stream-groups', { namespace: 'private', key: 'YQ==' }], ['memory', {}], ['queue-page', { prefix: 'm' }], ['queues', { prefix: 'm' }]]) {
+    for (const call of [['value', { namespace: 'private', key: btoa('pin') }], ['hash-field', { namespace: 'shop', key: 'YQ==', name: '' }], ['stream-groups', { namespace: 'private', key: 'YQ==' }], ['queue-page', { prefix: 'm' }], ['queues', { prefix: 'm' }]]) {
       assert.equal(await page.evaluate(`(${ask})(...${JSON.stringify(call)})`), 'permission_denied', call[0]);
     }
   });

@@ -436,6 +436,12 @@ impl Access {
         self.access(service, self.method).check(verb, &What::All)
     }
 
+    /// The caller's rights on locks, in the same call.
+    #[must_use]
+    pub fn of_locks(&self) -> Self {
+        self.access(Service::Lock, self.method)
+    }
+
     /// Audits an attempt to use or close another client's session.
     pub fn record_foreign_session(&self, allowed: bool, owner: &str) {
         if let Some(known) = self.known() {

@@ -4,7 +4,7 @@
 //! `execute` hands operations to this node's agent (`here`), or to the runner at their home (`writes`); a `stream` brings
 //! many requests. An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
 //! caches `borrow` lines. A `program` changes several keys at once, and reaches another node through `forward`; `transact`
-//! is the native one. A `direct` read takes no line.
+//! is the native one. A `fence` ties a write to the grant of a lock. A `direct` read takes no line.
 //!
 //! Invariant: it keeps no lines and decides about none.
 
@@ -19,6 +19,7 @@ pub mod direct;
 mod elements;
 pub mod entry;
 pub mod execute;
+mod fence;
 pub mod field_sweep;
 mod forward;
 pub(crate) mod hash_field;

@@ -63,6 +63,7 @@ fn every_cache_setting_has_a_field_and_is_read_back() {
         json!({
             "defaultTtl": "1h", "maxValueSize": "1Ki", "maxSizePerShard": "1Mi", "eviction": "LRU",
             "nearCache": false, "oneShard": true, "requireEncryption": true,
+            "deletionProtection": true,
         }),
         json!({"writePolicy": "WriteBackLocal", "backing": {"redis": {"secretName": "redis"}}}),
         json!({"oneShard": false}),

@@ -233,6 +233,7 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
         default_ttl_ms: 3_600_000,
         eviction: pb::Eviction::None.into(),
         max_value_bytes: 1 << 20,
+        deletion_protection: Some(false),
         ..pb::NamespaceSettings::default()
     };
     {
@@ -277,6 +278,34 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
     settle_held::<SyncCache>(&world, &client, "sessions").await;
     assert!(world.lock().namespaces.is_empty());
     assert!(world.lock().get("synccaches", "sessions").is_err());
+    members.abort();
+}
+
+#[tokio::test]
+async fn a_protected_cache_goes_only_once_its_spec_turns_that_off() {
+    let (world, client, members) = crate::upkeep::cluster(173, json!({})).await;
+    world.lock().plant("synccaches/kept", json!({
+        "metadata": {"name": "kept", "namespace": "default", "uid": "cache", "generation": 1},
+        "spec": {"clusterRef": {"name": "demo"}, "deletionPolicy": "Delete", "deletionProtection": true},
+    }));
+    settle_held::<SyncCache>(&world, &client, "kept").await;
+    world.lock().uproot("synccaches/kept");
+    for (protection, stays) in [
+        (json!(true), true),
+        (json!(null), true),
+        (json!(false), false),
+    ] {
+        let patch = json!({"spec": {"deletionProtection": protection}});
+        let patched = world
+            .lock()
+            .patch("synccaches", "kept", &patch, false, false);
+        assert!(patched.is_ok());
+        settle_held::<SyncCache>(&world, &client, "kept").await;
+        let world = world.lock();
+        let has_object = world.get("synccaches", "kept").is_ok();
+        let has_keys = world.namespaces.contains_key("kept");
+        assert_eq!((has_object, has_keys), (stays, stays), "{protection}");
+    }
     members.abort();
 }
 

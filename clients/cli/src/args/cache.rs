@@ -5,10 +5,13 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Subcommand, ValueEnum};
-use lockstep_client::CacheVersion;
+use lockstep_client::{CacheVersion, FencingToken};
 
 use super::{DEFAULT_ROWS, file, size};
-use crate::{exit, span};
+use crate::{
+    exit::{self, Failure},
+    span,
+};
 
 /// What to do with the cache.
 #[derive(Debug, Subcommand)]
@@ -34,6 +37,9 @@ pub(crate) enum CacheAction {
         /// Only if the key has this value
         #[arg(long, value_name = "VALUE", conflicts_with = "if_version")]
         if_value: Option<String>,
+        /// The grant that it depends on
+        #[command(flatten)]
+        fence: FenceOptions,
     },
     /// Add to a number, and print the sum; a key without a value counts as 0
     Incr {
@@ -52,6 +58,9 @@ pub(crate) enum CacheAction {
         /// How long it lives
         #[command(flatten)]
         life: TtlOptions,
+        /// The grant that it depends on
+        #[command(flatten)]
+        fence: FenceOptions,
     },
     /// Change the TTL of a key
     #[command(after_long_help = exit::HELP)]
@@ -185,6 +194,9 @@ pub(crate) struct PutOptions {
     /// When to write
     #[command(flatten)]
     pub(crate) condition: ConditionOptions,
+    /// The grant that it depends on
+    #[command(flatten)]
+    pub(crate) fence: FenceOptions,
 }
 
 /// A transaction.
@@ -211,6 +223,34 @@ pub(crate) struct TransactOptions {
     /// Only if this key has a value of this version, as `get --output json` shows it
     #[arg(long, num_args = 2, value_names = ["KEY", "VERSION"])]
     pub(crate) if_version: Vec<String>,
+    /// The grant that it depends on
+    #[command(flatten)]
+    pub(crate) fence: FenceOptions,
+}
+
+/// The grant of a lock that a write depends on.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FenceOptions {
+    /// Only while this lock is held under this fencing token; under `lock run`, write --fence "$LOCKSTEP_LOCK"
+    /// "$LOCKSTEP_TOKEN"
+    #[arg(long, num_args = 2, value_names = ["LOCK", "TOKEN"], action = clap::ArgAction::Set)]
+    fence: Vec<String>,
+}
+
+impl FenceOptions {
+    /// Gives a write the fence, if there is one.
+    pub(crate) fn apply<T>(
+        &self,
+        write: T,
+        fence: impl FnOnce(T, String, FencingToken) -> T,
+    ) -> Result<T, Failure> {
+        let [lock, token] = self.fence.as_slice() else {
+            return Ok(write);
+        };
+        let bad = |_| Failure::Usage("--fence: TOKEN must be the number of a grant".to_owned());
+        let token = FencingToken(token.parse().map_err(bad)?);
+        Ok(fence(write, lock.clone(), token))
+    }
 }
 
 /// How long a value lives.
@@ -336,6 +376,9 @@ pub(crate) struct NamespaceOptions {
     /// Refuse unless every node encrypts its disk [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) require_encryption: Option<bool>,
+    /// Refuse to delete the namespace [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) deletion_protection: Option<bool>,
     /// A Redis behind the namespace, redis://[USER@]HOST[:PORT][/DATABASE] or with TLS rediss://..., as the nodes
     /// reach it: keys that the cluster does not have are read from it, and what changes is written to it
     /// [default: none]

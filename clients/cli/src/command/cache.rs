@@ -12,7 +12,7 @@ mod watch;
 
 use std::io::{IsTerminal as _, Read as _};
 
-use lockstep_client::{Cache, Client, Increment, Written};
+use lockstep_client::{Cache, Client, Delete, Increment, Put, Written};
 
 use crate::{
     args::{CacheAction, Format, PutOptions, TtlOptions},
@@ -45,8 +45,9 @@ pub(crate) async fn act(
             key,
             if_version,
             if_value,
+            fence,
         } => {
-            let mut delete = client.cache(namespace).delete(&key);
+            let mut delete = fence.apply(client.cache(namespace).delete(&key), Delete::fence)?;
             if let Some(version) = if_version {
                 delete = delete.if_version(version);
             }
@@ -60,8 +61,10 @@ pub(crate) async fn act(
             key,
             by,
             life,
+            fence,
         } => {
             let increment = client.cache(namespace).increment(&key, by);
+            let increment = fence.apply(increment, Increment::fence)?;
             counted(key, with_ttl(increment, life).await?, output)?;
         }
         CacheAction::Touch {
@@ -115,7 +118,8 @@ async fn put(client: &Client, options: PutOptions, output: &Output) -> Result<Wr
         Some(value) => value.into_bytes(),
         None => read(output).await?,
     };
-    let mut put = cache.put(options.key, value);
+    let put = cache.put(options.key, value);
+    let mut put = options.fence.apply(put, Put::fence)?;
     if let Some(ttl) = options.life.ttl {
         put = put.ttl(ttl.0);
     } else if let Some(ttl) = options.life.ttl_if_new {

@@ -168,8 +168,27 @@ pub(crate) struct RedisState {
     pub(crate) message: Option<String>,
 }
 
+/// The settings that [`NamespaceSettings`] lacks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NamespaceExtras {
+    pub(crate) eviction: Eviction,
+    pub(crate) one_shard: bool,
+    pub(crate) deletion_protection: bool,
+}
+
+impl NamespaceExtras {
+    pub(crate) const fn of(found: &NamespaceDescription) -> Self {
+        Self {
+            eviction: found.eviction,
+            one_shard: found.one_shard,
+            deletion_protection: found.deletion_protection,
+        }
+    }
+}
+
 /// Settings of a namespace.
 #[derive(Debug, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a setting")]
 pub(crate) struct Settings {
     pub(crate) write_policy: &'static str,
     /// Null unless writes are acknowledged before they are committed.
@@ -183,6 +202,7 @@ pub(crate) struct Settings {
     pub(crate) near_cache: bool,
     pub(crate) require_encryption: bool,
     pub(crate) one_shard: bool,
+    pub(crate) deletion_protection: bool,
     /// The URL of the Redis behind it.
     pub(crate) redis: Option<String>,
 }
@@ -326,21 +346,17 @@ impl Namespace {
                     message: failure.map(|(_, words)| words.clone()),
                 }
             }),
-            ..Self::new(&info.namespace, found.eviction, found.one_shard)
+            ..Self::new(&info.namespace, NamespaceExtras::of(found))
         }
     }
 
     /// Without what it holds.
-    pub(crate) fn new(
-        namespace: &lockstep_client::Namespace,
-        eviction: Eviction,
-        one_shard: bool,
-    ) -> Self {
+    pub(crate) fn new(namespace: &lockstep_client::Namespace, extras: NamespaceExtras) -> Self {
         Self {
             name: namespace.name.clone(),
             revision: namespace.revision,
             manager: namespace.manager.clone(),
-            settings: Settings::new(&namespace.settings, eviction, one_shard),
+            settings: Settings::new(&namespace.settings, extras),
             keys: None,
             bytes: None,
             spread: None,
@@ -350,7 +366,7 @@ impl Namespace {
 }
 
 impl Settings {
-    fn new(settings: &NamespaceSettings, eviction: Eviction, one_shard: bool) -> Self {
+    fn new(settings: &NamespaceSettings, extras: NamespaceExtras) -> Self {
         let delay = match settings.write_policy {
             WritePolicy::BackLocal { delay } => Some(millis(delay)),
             WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through => None,
@@ -361,10 +377,11 @@ impl Settings {
             default_ttl_ms: settings.default_ttl.map(millis),
             max_value_bytes: settings.max_value_bytes,
             max_bytes: settings.max_bytes,
-            eviction: eviction.as_str(),
+            eviction: extras.eviction.as_str(),
             near_cache: settings.near_cache,
             require_encryption: settings.require_encryption,
-            one_shard,
+            one_shard: extras.one_shard,
+            deletion_protection: extras.deletion_protection,
             redis: settings.redis.as_ref().map(|redis| redis.url.clone()),
         }
     }

@@ -74,6 +74,8 @@ pub struct NamespaceDescription {
     pub one_shard: bool,
     /// True if its keys are spread over all shards, whether or not that was [asked for](NamespaceOptions::spread).
     pub spread: bool,
+    /// See [`NamespaceOptions::deletion_protection`].
+    pub deletion_protection: bool,
 }
 
 /// What happens to a write that would take a namespace above [`NamespaceSettings::max_bytes`].
@@ -230,7 +232,8 @@ impl Namespaces {
     /// Deletes a namespace with all its keys.
     ///
     /// # Errors
-    /// If there is no such namespace, if something else manages it, or if the cluster does not answer.
+    /// If there is no such namespace, if something else manages it, if it is
+    /// [protected](NamespaceOptions::deletion_protection), or if the cluster does not answer.
     pub async fn delete(&self, name: &str) -> Result<(), RequestError> {
         self.delete_as(name, String::new()).await
     }
@@ -288,6 +291,8 @@ impl Namespaces {
         let eviction = Eviction::of(&namespace);
         let one_shard = namespace.settings.as_ref().is_some_and(|it| it.one_shard);
         let spread = namespace.settings.as_ref().is_some_and(|it| it.spread);
+        let settings = namespace.settings.as_ref();
+        let deletion_protection = settings.is_some_and(|it| it.deletion_protection == Some(true));
         let info = NamespaceInfo {
             namespace: namespace.into(),
             keys: found.keys,
@@ -299,6 +304,7 @@ impl Namespaces {
             eviction,
             one_shard,
             spread,
+            deletion_protection,
         })
     }
 
@@ -357,6 +363,7 @@ impl From<&NamespaceSettings> for wire::NamespaceSettings {
             no_near_cache: !settings.near_cache,
             one_shard: false,
             spread: false,
+            deletion_protection: None,
             require_encryption: settings.require_encryption,
             redis: settings.redis.as_ref().map(|redis| wire::Redis {
                 url: redis.url.clone(),

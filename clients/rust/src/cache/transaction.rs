@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use lockstep_model::cache::id::Version;
+use lockstep_model::{FencingToken, cache::id::Version};
 use lockstep_proto::cache::v1::{
     self as wire, cache_service_client::CacheServiceClient, condition::Condition,
     operation::Operation as Work, operation_result::Result as Answer,
@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     Cache, CacheEntry, Written, entry,
     entry::to_wire,
-    write::{if_new, lifetime},
+    write::{fence, if_new, lifetime},
 };
 use crate::{
     cache_pipe::odd_answer,
@@ -108,6 +108,12 @@ impl Transaction {
         self.only_if(key.as_ref(), Condition::Value(value.into()))
     }
 
+    /// As [`crate::Put::fence`], for the whole transaction. It has one fence: another call replaces it.
+    pub fn fence(mut self, lock: impl Into<String>, token: FencingToken) -> Self {
+        self.request.fence = Some(fence(lock.into(), token));
+        self
+    }
+
     /// Reads a key, as the operations before have left it.
     pub fn get(self, key: impl AsRef<[u8]>) -> Self {
         self.then(key.as_ref(), Work::Get(wire::Get {}))
@@ -174,6 +180,7 @@ impl Transaction {
         self.request.operations.push(wire::Operation {
             key: Bytes::copy_from_slice(key),
             identity: None,
+            fence: None,
             operation: Some(work),
         });
         self

@@ -6,7 +6,10 @@
 use std::{future::IntoFuture, pin::Pin, time::Duration};
 
 use bytes::Bytes;
-use lockstep_model::cache::id::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Version};
+use lockstep_model::{
+    FencingToken, LockName,
+    cache::id::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Version},
+};
 use lockstep_proto::cache::v1::{self as wire, condition, lifetime, operation, operation_result};
 
 use super::{
@@ -31,6 +34,7 @@ type Answer<T> = Pin<Box<dyn Future<Output = Result<T, CacheError>> + Send>>;
 pub struct Put {
     cache: Cache,
     key: Bytes,
+    fence: Option<wire::Fence>,
     put: wire::Put,
 }
 
@@ -40,6 +44,7 @@ pub struct Put {
 pub struct Delete {
     cache: Cache,
     key: Bytes,
+    fence: Option<wire::Fence>,
     delete: wire::Delete,
 }
 
@@ -49,6 +54,7 @@ pub struct Delete {
 pub struct Increment {
     cache: Cache,
     key: Bytes,
+    fence: Option<wire::Fence>,
     increment: wire::Increment,
 }
 
@@ -57,6 +63,7 @@ impl Put {
         Self {
             cache: cache.clone(),
             key: Bytes::copy_from_slice(key),
+            fence: None,
             put: wire::Put {
                 value,
                 ..wire::Put::default()
@@ -80,6 +87,21 @@ impl Put {
     /// Clears the old TTL: the value gets the namespace's default TTL, or none.
     pub const fn clear_ttl(mut self) -> Self {
         self.put.lifetime = Some(CLEAR);
+        self
+    }
+
+    /// Write only while this grant of a lock is held, and so never after a later holder has written. Otherwise the write
+    /// is refused with [`crate::Reason::StaleToken`]. Not with a Redis or [`crate::WritePolicy::BackLocal`].
+    ///
+    /// ```no_run
+    /// # use lockstep_client::{Cache, CacheError, LockGuard};
+    /// # async fn example(cache: Cache, lock: LockGuard) -> Result<(), CacheError> {
+    /// cache.put("report", "done").fence(lock.name(), lock.token()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn fence(mut self, lock: impl Into<String>, token: FencingToken) -> Self {
+        self.fence = Some(fence(lock.into(), token));
         self
     }
 
@@ -115,7 +137,7 @@ impl Put {
         check_value(self.put.value.len())?;
         check_condition(self.put.condition.as_ref())?;
         check_lifetime(self.put.lifetime)?;
-        operation(self.key, operation::Operation::Put(self.put))
+        fenced(self.key, self.fence, operation::Operation::Put(self.put))
     }
 }
 
@@ -124,6 +146,7 @@ impl Delete {
         Self {
             cache: cache.clone(),
             key: Bytes::copy_from_slice(key),
+            fence: None,
             delete: wire::Delete::default(),
         }
     }
@@ -132,6 +155,12 @@ impl Delete {
     pub(super) fn mark_loading(mut self) -> Self {
         self.delete.mark_loading = true;
         self.only_if(condition::Condition::Absent(true))
+    }
+
+    /// As [`Put::fence`].
+    pub fn fence(mut self, lock: impl Into<String>, token: FencingToken) -> Self {
+        self.fence = Some(fence(lock.into(), token));
+        self
     }
 
     /// Delete only if the key still has this version.
@@ -157,6 +186,7 @@ impl Increment {
         Self {
             cache: cache.clone(),
             key: Bytes::copy_from_slice(key),
+            fence: None,
             increment: wire::Increment { by, lifetime: None },
         }
     }
@@ -171,6 +201,12 @@ impl Increment {
     /// As [`Put::ttl_if_new`]: only the first increment sets the TTL.
     pub fn ttl_if_new(mut self, ttl: Duration) -> Self {
         self.increment.lifetime = Some(if_new(ttl));
+        self
+    }
+
+    /// As [`Put::fence`].
+    pub fn fence(mut self, lock: impl Into<String>, token: FencingToken) -> Self {
+        self.fence = Some(fence(lock.into(), token));
         self
     }
 
@@ -205,7 +241,8 @@ impl IntoFuture for Delete {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             check_condition(self.delete.condition.as_ref())?;
-            let delete = operation(self.key, operation::Operation::Delete(self.delete))?;
+            let delete = operation::Operation::Delete(self.delete);
+            let delete = fenced(self.key, self.fence, delete)?;
             let answer = self.cache.execute(delete).await?;
             if let operation_result::Result::Delete(deleted) = answer {
                 Ok(Written::new(deleted.deleted, deleted.version))
@@ -223,7 +260,8 @@ impl IntoFuture for Increment {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             check_lifetime(self.increment.lifetime)?;
-            let add = operation(self.key, operation::Operation::Increment(self.increment))?;
+            let add = operation::Operation::Increment(self.increment);
+            let add = fenced(self.key, self.fence, add)?;
             let answer = self.cache.execute(add).await?;
             if let operation_result::Result::Increment(sum) = answer {
                 Ok(sum.value)
@@ -248,8 +286,28 @@ pub(super) fn operation(
     Ok(wire::Operation {
         key,
         identity: None,
+        fence: None,
         operation: Some(operation),
     })
+}
+
+/// The same, with a fence that is checked too.
+fn fenced(
+    key: Bytes,
+    fence: Option<wire::Fence>,
+    work: operation::Operation,
+) -> Result<wire::Operation, CacheError> {
+    if let Some(fence) = &fence {
+        LockName::new(&fence.lock).map_err(|bad| invalid(format!("the fence's lock: {bad}")))?;
+    }
+    let mut operation = operation(key, work)?;
+    operation.fence = fence;
+    Ok(operation)
+}
+
+pub(super) const fn fence(lock: String, token: FencingToken) -> wire::Fence {
+    let token = token.0;
+    wire::Fence { lock, token }
 }
 
 /// A new time to live, checked.

@@ -552,10 +552,9 @@ impl Trouble {
 
 /// True if a message was refused for the sake of a single operation, such as a value that is too large.
 fn is_of_one(failure: &Failure) -> bool {
-    matches!(
-        Reason::parse(&failure.reason),
-        Reason::InvalidArgument | Reason::ValueTooLarge
-    )
+    let reason = Reason::parse(&failure.reason);
+    let is_of_a_fence = failure.metadata.contains_key("lock");
+    is_of_a_fence || matches!(reason, Reason::InvalidArgument | Reason::ValueTooLarge)
 }
 
 #[cfg(test)]

@@ -179,6 +179,7 @@ impl User {
                     by: 1,
                     lifetime: None,
                     identity,
+                    fence: None,
                 };
                 let answer = client.increment(request).await;
                 answer.map(|answer| Deed::Add(Some(answer.into_inner().value)))
@@ -189,6 +190,7 @@ impl User {
                     key,
                     condition: None,
                     identity,
+                    fence: None,
                 };
                 let answer = client.delete(request).await;
                 answer.map(|answer| Deed::Delete(Some(answer.into_inner().deleted)))
@@ -267,6 +269,7 @@ fn put(
         lifetime: None,
         condition,
         identity,
+        fence: None,
     }
 }
 

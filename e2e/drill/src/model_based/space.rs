@@ -140,6 +140,7 @@ pub(super) async fn churn(node: &Node) -> Result<(), Stop> {
                 value: random(),
                 ..Default::default()
             })),
+            fence: None,
         });
         let puts = cache::ExecuteRequest {
             namespace: name(),

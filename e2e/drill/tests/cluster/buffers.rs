@@ -45,6 +45,7 @@ fn gets(count: usize) -> pb::ExecuteRequest {
         key: Bytes::from_static(b"k"),
         identity: None,
         operation: Some(pb::operation::Operation::Get(pb::Get {})),
+        fence: None,
     };
     pb::ExecuteRequest {
         namespace: "n".to_owned(),

@@ -368,6 +368,7 @@ fn put_late(key: &str, identity: Option<pb::Identity>) -> pb::ExecuteRequest {
             key: Bytes::copy_from_slice(key.as_bytes()),
             identity,
             operation: Some(pb::operation::Operation::Put(put)),
+            fence: None,
         }],
     }
 }

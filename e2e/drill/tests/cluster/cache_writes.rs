@@ -56,6 +56,7 @@ fn operation(key: &str, work: Work) -> pb::Operation {
         key: Bytes::copy_from_slice(key.as_bytes()),
         identity: None,
         operation: Some(work),
+        fence: None,
     }
 }
 

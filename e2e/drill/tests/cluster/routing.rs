@@ -68,6 +68,7 @@ fn request(request_id: u64, operations: &[(&'static str, Operation)]) -> pb::Exe
         key: Bytes::from_static(key.as_bytes()),
         identity: None,
         operation: Some(operation.clone()),
+        fence: None,
     });
     pb::ExecuteStreamRequest {
         request_id,

@@ -2,11 +2,13 @@
 
 mod at_rest;
 mod client_ports;
+mod fences;
 mod files;
 mod founding;
 mod least_rights;
 mod members;
 mod methods;
+mod schedules;
 mod streams;
 mod tenants;
 mod topics;

@@ -153,6 +153,7 @@ async fn execute(mut node: Node, counters: &Shared, written: Option<usize>) -> a
         } else {
             Operation::Get(pb::Get {})
         }),
+        fence: None,
     });
     let request = pb::ExecuteRequest {
         namespace: NAMESPACE.to_owned(),

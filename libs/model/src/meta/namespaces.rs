@@ -26,4 +26,12 @@ defined! {
 
 pub(super) type NamespaceTable = Register<NamespaceRecord>;
 
-impl Rules for NamespaceRecord {}
+impl Rules for NamespaceRecord {
+    fn check_deletion(&self, _all: &Register<Self>) -> Result<(), MetaRefusal> {
+        if self.definition.deletion_protection {
+            let name = self.name.clone();
+            return Err(MetaRefusal::NamespaceProtected { name });
+        }
+        Ok(())
+    }
+}

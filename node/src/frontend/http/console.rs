@@ -8,7 +8,6 @@ mod events;
 mod files;
 mod hash_field;
 mod login;
-mod memory;
 mod offer;
 mod queues;
 mod value;
@@ -96,7 +95,6 @@ impl Console {
             .route("/api/queue-page", post(queue_page))
             .route("/api/value", post(value))
             .route("/api/stream-groups", post(stream_groups))
-            .route("/api/memory", post(memory))
             .route("/api/hash-field", post(hash_field))
             .route("/api/{service}/{method}", post(call))
             .route("/api/events", get(events::serve))
@@ -165,14 +163,26 @@ async fn call(
     State(console): State<Console>,
     Path((service, method)): Path<(String, String)>,
     mut head: Parts,
-    message: Bytes,
+    mut message: Bytes,
 ) -> Result<Response, Refusal> {
     is_json(&head.headers)?;
+    if service == offer::DIAGNOSTICS && !console.authorizer.authenticates() {
+        message = without_keys(&message)?;
+    }
     if offer(&service, &method, console.authorizer.authenticates())? == Offer::Action {
         head.extensions.insert(Audited);
     }
     let asked = console.calls.call(&service, &method, &message, &head);
     console.answer(asked).await.map(json)
+}
+
+/// A request for diagnostics whose answer has no keys: the console shows them only to known callers.
+fn without_keys(message: &[u8]) -> Result<Bytes, Refusal> {
+    let mut fields: serde_json::Map<String, serde_json::Value> = parse(message)?;
+    // Protobuf's JSON has two spellings.
+    fields.remove("hide_keys");
+    fields.insert("hideKeys".to_owned(), true.into());
+    written(&fields).map(Bytes::from)
 }
 
 /// A page of the table of all queues.
@@ -218,7 +228,8 @@ async fn value(
     offer(offer::CACHE, "Get", console.authorizer.authenticates())?;
     let asked = async {
         let (caller, asked) = (console.caller(&head, "Get").await?, parse(&message)?);
-        written(&value::read(console.calls.services(), &caller, &asked).await?)
+        let services = console.calls.services();
+        written(&value::read(&console.entry, services, &caller, &asked).await?)
     };
     console.answer(asked).await.map(json)
 }
@@ -235,17 +246,6 @@ async fn stream_groups(
         let (caller, asked) = (console.caller(&head, "Get").await?, parse(&message)?);
         let _charge = caller.charge_bytes(message.len())?;
         written(&value::groups(&console.entry, &caller, &asked).await?)
-    };
-    console.answer(asked).await.map(json)
-}
-
-/// The largest users of this node's memory.
-async fn memory(State(console): State<Console>, head: Parts) -> Result<Response, Refusal> {
-    is_json(&head.headers)?;
-    let asked = async {
-        let caller = console.caller(&head, "GetStatus").await?;
-        let _charge = caller.charge_bytes(0)?;
-        written(&memory::rank(&*console.entry.context()?, &caller)?)
     };
     console.answer(asked).await.map(json)
 }

@@ -205,6 +205,7 @@ pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
         require_encryption: definition.require_encryption,
         one_shard: definition.requires_one_shard(),
         spread: !definition.one_shard,
+        deletion_protection: definition.deletion_protection.then_some(true),
         redis: definition.redis.as_ref().map(|redis| pb::Redis {
             url: redis.url.as_str().to_owned(),
             authorities: redis.authorities.as_str().to_owned(),

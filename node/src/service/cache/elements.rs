@@ -8,7 +8,7 @@ use bytes::Bytes;
 use lockstep_model::{
     cache::{
         collection::{Collection, stream::Stream},
-        id::Kind,
+        id::{CacheKey, Kind},
         view::{View, WriteError},
     },
     page::MAX_PAGE_BYTES,
@@ -35,7 +35,9 @@ pub(super) async fn get_elements(
 ) -> Result<pb::GetElementsResponse, Fault> {
     convert::page_size(request.page_size)?;
     let namespace = definitions::find(context, &request.namespace).await?;
-    let key = convert::key("", namespace.record.namespace, &request.key)?;
+    // Collections come from the Redis port, which takes longer keys.
+    let key = CacheKey::long(namespace.record.namespace, &request.key);
+    let key = key.map_err(|bad| Fault::invalid("key", bad.to_string()))?;
     let code = Code::Elements(request.encode_to_vec().into());
     let reply = submit(context, &namespace, code, vec![key]).await?;
     task::decode(&reply)

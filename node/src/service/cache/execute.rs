@@ -13,7 +13,7 @@ use lockstep_model::cache::{id::BootTime, memory::WritePolicy};
 use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome};
 
 use super::{
-    convert, definitions,
+    convert, definitions, fence,
     here::{Begun, begin_here},
     writes::{self, Numbered},
 };
@@ -72,10 +72,11 @@ pub(super) fn may_execute(access: &Access, request: &pb::ExecuteRequest) -> Resu
 /// If the request is malformed, or there is no such namespace.
 pub async fn execute(
     context: &Arc<NodeContext>,
+    access: &Access,
     request: pb::ExecuteRequest,
     sent: BootTime,
 ) -> Result<pb::ExecuteResponse, Fault> {
-    let execution = begin(context, request, sent).await?;
+    let execution = begin(context, access, request, sent).await?;
     let routing = Some(execution.routing);
     let results = execution.results().await.map(convert::result).collect();
     Ok(pb::ExecuteResponse { results, routing })
@@ -84,6 +85,7 @@ pub async fn execute(
 /// Starts the operations of a request.
 pub(super) async fn begin(
     context: &Arc<NodeContext>,
+    access: &Access,
     request: pb::ExecuteRequest,
     sent: BootTime,
 ) -> Result<Execution, Fault> {
@@ -94,7 +96,7 @@ pub(super) async fn begin(
     }
     let namespace = definitions::find(context, &request.namespace).await?;
     let field = |at| format!("operations[{at}].");
-    begin_in(context, &namespace, request.operations, field, sent).await
+    begin_in(context, access, &namespace, request.operations, field, sent).await
 }
 
 /// Carries one operation out.
@@ -103,6 +105,7 @@ pub(super) async fn begin(
 /// If it is malformed, or was not carried out, as far as is known.
 pub async fn execute_one(
     context: &Arc<NodeContext>,
+    access: &Access,
     namespace: &str,
     operation: pb::Operation,
 ) -> Result<Outcome, Fault> {
@@ -110,6 +113,7 @@ pub async fn execute_one(
     let namespace = definitions::find(context, namespace).await?;
     let begun = begin_in(
         context,
+        access,
         &namespace,
         vec![operation],
         |_| String::new(),
@@ -123,6 +127,7 @@ pub async fn execute_one(
 /// `field` says where an operation stands in the request.
 async fn begin_in(
     context: &Arc<NodeContext>,
+    access: &Access,
     namespace: &Arc<Namespace>,
     operations: Vec<pb::Operation>,
     field: fn(usize) -> String,
@@ -138,8 +143,20 @@ async fn begin_in(
     let count = checked.len();
     let reads = checked.iter().filter(|it| it.0.operation.only_reads());
     let reads = reads.count();
+    let mut is_fenced = false;
+    for (at, operation) in operations.iter().enumerate() {
+        let Some(wire) = &operation.fence else {
+            continue;
+        };
+        if reads > 0 {
+            let words = "is for requests that only write: send the gets in another one";
+            return Err(Fault::invalid(format!("{}fence", field(at)), words));
+        }
+        fence::admit(access, namespace, &field(at), wire)?;
+        is_fenced = true;
+    }
     let timer = Timer::start(reads == count);
-    let (done, waiting) = if reads == 0 && skips_lines(context, namespace, count) {
+    let (done, waiting) = if is_fenced || (reads == 0 && skips_lines(context, namespace, count)) {
         let counts = &context.cache.agent.counts;
         counts.writes.fetch_add(count as u64, Relaxed);
         let keys = checked.into_iter().map(|(one, _)| one.key);

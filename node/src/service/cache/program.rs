@@ -33,6 +33,7 @@ pub use lockstep_model::cache::{
 pub use self::database::{Database, Page, TooLarge};
 pub(crate) use self::remote::serve;
 pub(super) use self::{
+    check::check_supported,
     refresh::refresh,
-    submit::{submit, submit_uncounted},
+    submit::{submit, submit_fenced, submit_uncounted},
 };

@@ -101,6 +101,7 @@ impl CacheServer {
             .and_then(|settings| settings.redis.clone());
         let eviction = settings.as_ref().map_or(0, |settings| settings.eviction);
         let has_value_limit = settings.as_ref().is_some_and(|it| it.max_value_bytes > 0);
+        let protection = settings.as_ref().and_then(|it| it.deletion_protection);
         let placement = Placement::of(settings.as_ref())?;
         let mut definition = convert::definition(settings, self.write_policy)?;
         if !has_value_limit && is_redis_database(name.as_str()) {
@@ -115,6 +116,9 @@ impl CacheServer {
         let present = found.clone().filter(|_| expected.is_some());
         definition.redis = redis::settings(&name, redis, present.as_ref())?;
         definition.eviction = convert::eviction(eviction, &definition, present.as_ref())?;
+        // A client that does not know the setting must not turn it off.
+        let was_protected = found.as_ref().is_some_and(|it| it.deletion_protection);
+        definition.deletion_protection = protection.unwrap_or(was_protected);
         let nodes = context.directory().nodes().len();
         match &present {
             Some(present) => placement.update(&mut definition, present)?,
@@ -156,17 +160,25 @@ impl CacheServer {
 
     async fn one(
         &self,
+        call: &Call,
         namespace: &str,
-        key: bytes::Bytes,
-        identity: Option<pb::Identity>,
-        operation: Wire,
+        operation: pb::Operation,
     ) -> Result<Outcome, Fault> {
-        let operation = pb::Operation {
-            key,
-            identity,
-            operation: Some(operation),
-        };
-        execute_one(&self.entry.context()?, namespace, operation).await
+        execute_one(&self.entry.context()?, call.access(), namespace, operation).await
+    }
+}
+
+const fn operation(
+    key: bytes::Bytes,
+    identity: Option<pb::Identity>,
+    fence: Option<pb::Fence>,
+    operation: Wire,
+) -> pb::Operation {
+    pb::Operation {
+        key,
+        identity,
+        fence,
+        operation: Some(operation),
     }
 }
 
@@ -320,7 +332,7 @@ impl CacheServer {
 
     pub(super) async fn get(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::GetRequest,
     ) -> Result<pb::GetResponse, Fault> {
         let context = self.entry.context()?;
@@ -341,9 +353,8 @@ impl CacheServer {
                 version: Some(convert::version(version)),
             });
         }
-        let get = Wire::Get(pb::Get {});
-        let Outcome::Get(answer) = self.one(&request.namespace, request.key, None, get).await?
-        else {
+        let get = operation(request.key, None, None, Wire::Get(pb::Get {}));
+        let Outcome::Get(answer) = self.one(call, &request.namespace, get).await? else {
             return Err(mismatch());
         };
         Ok(answer)
@@ -351,7 +362,7 @@ impl CacheServer {
 
     pub(super) async fn put(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::PutRequest,
     ) -> Result<pb::PutResponse, Fault> {
         let put = Wire::Put(pb::Put {
@@ -359,7 +370,8 @@ impl CacheServer {
             lifetime: request.lifetime,
             condition: request.condition,
         });
-        let outcome = self.one(&request.namespace, request.key, request.identity, put);
+        let put = operation(request.key, request.identity, request.fence, put);
+        let outcome = self.one(call, &request.namespace, put);
         let Outcome::Put(answer) = outcome.await? else {
             return Err(mismatch());
         };
@@ -368,14 +380,15 @@ impl CacheServer {
 
     pub(super) async fn delete(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::DeleteRequest,
     ) -> Result<pb::DeleteResponse, Fault> {
         let delete = Wire::Delete(pb::Delete {
             condition: request.condition,
             mark_loading: false,
         });
-        let outcome = self.one(&request.namespace, request.key, request.identity, delete);
+        let delete = operation(request.key, request.identity, request.fence, delete);
+        let outcome = self.one(call, &request.namespace, delete);
         let Outcome::Delete(answer) = outcome.await? else {
             return Err(mismatch());
         };
@@ -384,14 +397,15 @@ impl CacheServer {
 
     pub(super) async fn increment(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::IncrementRequest,
     ) -> Result<pb::IncrementResponse, Fault> {
         let increment = Wire::Increment(pb::Increment {
             by: request.by,
             lifetime: request.lifetime,
         });
-        let outcome = self.one(&request.namespace, request.key, request.identity, increment);
+        let increment = operation(request.key, request.identity, request.fence, increment);
+        let outcome = self.one(call, &request.namespace, increment);
         let Outcome::Increment(answer) = outcome.await? else {
             return Err(mismatch());
         };
@@ -400,13 +414,14 @@ impl CacheServer {
 
     pub(super) async fn touch(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::TouchRequest,
     ) -> Result<pb::TouchResponse, Fault> {
         let touch = Wire::Touch(pb::Touch {
             lifetime: request.lifetime,
         });
-        let outcome = self.one(&request.namespace, request.key, request.identity, touch);
+        let touch = operation(request.key, request.identity, None, touch);
+        let outcome = self.one(call, &request.namespace, touch);
         let Outcome::Touch(answer) = outcome.await? else {
             return Err(mismatch());
         };
@@ -421,16 +436,16 @@ impl CacheServer {
         let access = call.access();
         let context = self.entry.context()?;
         may_execute(access, &request)?;
-        let executed = execute(&context, request, now()).await?;
+        let executed = execute(&context, access, request, now()).await?;
         Ok(executed)
     }
 
     pub(super) async fn transact(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::TransactRequest,
     ) -> Result<pb::TransactResponse, Fault> {
-        transact(&self.entry.context()?, request).await
+        transact(&self.entry.context()?, call.access(), request).await
     }
 
     pub(super) async fn get_elements(
@@ -455,7 +470,8 @@ impl CacheServer {
         request: Streaming<pb::ExecuteStreamRequest>,
     ) -> Result<Repoll<Executing>, Fault> {
         let (context, access) = (self.entry.context()?, call.access().clone());
-        let answers = Executing::new(context, access, request, self.stop.clone());
+        let observer = self.entry.observer(&access);
+        let answers = Executing::new(context, (access, observer), request, self.stop.clone());
         Ok(Repoll::new(answers))
     }
 

@@ -34,7 +34,12 @@ use super::{
 use crate::{
     auth::Access,
     error::fault::Fault,
-    service::{cache::coherence::now, context::NodeContext, drain::stopping},
+    service::{
+        cache::coherence::now,
+        context::NodeContext,
+        drain::stopping,
+        recorder::{observer::Observer, subject::Subject},
+    },
 };
 
 /// Requests of a stream that are under way; beyond, the client's next ones wait.
@@ -55,6 +60,7 @@ enum Phase {
 pub(super) struct Executing {
     context: Arc<NodeContext>,
     access: Access,
+    observer: Observer,
     opened: BootTime,
     /// None once the client has said all.
     requests: Option<Streaming<pb::ExecuteStreamRequest>>,
@@ -67,13 +73,14 @@ pub(super) struct Executing {
 impl Executing {
     pub(super) fn new(
         context: Arc<NodeContext>,
-        access: Access,
+        (access, observer): (Access, Observer),
         requests: Streaming<pb::ExecuteStreamRequest>,
         stop: CancellationToken,
     ) -> Self {
         Self {
             context,
             access,
+            observer,
             opened: now(),
             requests: Some(requests),
             under_way: SelectAll::new(),
@@ -108,11 +115,15 @@ impl Executing {
         let execute = request.execute.unwrap_or_default();
         let allowed = may_execute(&self.access, &execute);
         let allowed = allowed.and_then(|()| self.access.charge(&execute));
-        let context = Arc::clone(&self.context);
-        let begun =
-            async move { Ok::<_, Fault>((allowed?, begin(&context, execute, sent).await?)) };
+        let (context, access) = (Arc::clone(&self.context), self.access.clone());
+        let subject = Subject::keys(&execute.namespace, &execute.operations);
+        let timing = self.observer.begin("Execute", &subject);
+        let held = allowed.map(|charge| (charge, timing));
+        let begun = async move {
+            Ok::<_, Fault>((held?, begin(&context, &access, execute, sent).await?))
+        };
         let answers = begun.map(move |begun| match begun {
-            Ok((charge, execution)) => answers(request_id, execution, allow_parts, charge),
+            Ok((held, execution)) => answers(request_id, execution, allow_parts, held),
             Err(fault) => {
                 let refusal = answer(request_id, Outcome::Failure(failure(fault)), Vec::new());
                 stream::once(ready(refusal)).boxed()
@@ -198,12 +209,12 @@ fn sent_at(opened: BootTime, sent_ms: Option<u64>) -> BootTime {
     sent_ms.map_or(now, |sent| opened.plus(Millis(sent)).min(now))
 }
 
-/// The answers to a request that has begun. `charge` is kept until the last.
+/// The answers to a request that has begun. `held` is kept until the last.
 fn answers(
     request_id: u64,
     execution: Execution,
     allow_parts: bool,
-    charge: impl Send + 'static,
+    held: impl Send + 'static,
 ) -> BoxStream<'static, pb::ExecuteStreamResponse> {
     let Execution {
         count,
@@ -212,7 +223,7 @@ fn answers(
         routing,
         timer,
     } = execution;
-    let held = (charge, timer);
+    let held = (held, timer);
     let to_answer = move |mut part: Vec<Numbered>| {
         let _until_the_last = &held;
         part.sort_unstable_by_key(|(index, _)| *index);

@@ -8,14 +8,14 @@ use lockstep_proto::cache::v1 as pb;
 use prost::Message as _;
 
 use super::{
-    definitions,
+    definitions, fence,
     program::{
-        submit,
+        submit_fenced,
         task::{self, Code},
     },
     transaction::Steps,
 };
-use crate::{error::fault::Fault, service::context::NodeContext};
+use crate::{auth::Access, error::fault::Fault, service::context::NodeContext};
 
 /// Most conditions, and most operations, of a request.
 const MAX_STEPS: usize = lockstep_model::cache::memory::transact::MAX_PLAIN_KEYS;
@@ -26,6 +26,7 @@ const MAX_STEPS: usize = lockstep_model::cache::memory::transact::MAX_PLAIN_KEYS
 /// If it is malformed, or one of its operations fails: nothing has changed then, unless the outcome is unknown.
 pub async fn transact(
     context: &Arc<NodeContext>,
+    access: &Access,
     request: pb::TransactRequest,
 ) -> Result<pb::TransactResponse, Fault> {
     for (field, count) in [
@@ -39,7 +40,11 @@ pub async fn transact(
     }
     let namespace = definitions::find(context, &request.namespace).await?;
     let keys = Steps::new(&namespace.record, &request)?.keys();
+    if let Some(wire) = &request.fence {
+        fence::admit(access, &namespace, "", wire)?;
+    }
+    let fences = fence::decode_all(&request.fence)?;
     let code = Code::Transact(request.encode_to_vec().into());
-    let reply = submit(context, &namespace, code, keys).await?;
+    let reply = submit_fenced(context, &namespace, code, keys, fences).await?;
     task::decode(&reply)
 }

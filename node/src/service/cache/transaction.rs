@@ -15,7 +15,11 @@ use lockstep_proto::cache::v1 as pb;
 use prost::Message as _;
 use tonic::Code;
 
-use super::convert::{self, Asked};
+use super::{
+    convert::{self, Asked},
+    fence,
+    program::task::Task,
+};
 use crate::error::{fault::Fault, reason::Reason};
 
 /// A request that was checked.
@@ -53,6 +57,10 @@ impl Steps {
                 let words = "must be left out: a transaction is not recognized when it is repeated";
                 return Err(Fault::invalid(format!("{field}identity"), words));
             }
+            if wire.fence.is_some() {
+                let words = "must be left out: give the transaction the fence";
+                return Err(Fault::invalid(format!("{field}fence"), words));
+            }
             if let Operation::Put { condition, .. } | Operation::Delete { condition } =
                 &checked.operation
                 && *condition != Condition::Always
@@ -81,14 +89,11 @@ impl Steps {
 }
 
 /// Runs an encoded request, and returns the encoded response.
-pub(super) fn run(
-    namespace: &NamespaceRecord,
-    code: Bytes,
-    view: &mut View,
-) -> Result<Vec<u8>, Fault> {
+pub(super) fn run(task: &Task, code: Bytes, view: &mut View) -> Result<Vec<u8>, Fault> {
     let request = pb::TransactRequest::decode(code);
     let request = request.map_err(|bad| Fault::invalid("code", bad.to_string()))?;
-    let steps = Steps::new(namespace, &request)?;
+    let steps = Steps::new(&task.namespace.record, &request)?;
+    fence::check(task, request.fence.as_ref())?;
     let mut response = pb::TransactResponse::default();
     for (at, (key, condition)) in (0..).zip(&steps.conditions) {
         if !holds(view, key.name(), condition).map_err(refused)? {

@@ -11,10 +11,10 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use lockstep_model::{
-    ShardId,
+    Millis, ShardId,
     cache::{
         id::{BootTime, CacheKey},
-        operation::{CallReply, Operation, Ttl},
+        operation::{Call, CallReply, Operation, Ttl},
         view::View,
     },
 };
@@ -23,7 +23,7 @@ use prost::Message as _;
 
 use super::{
     coherence::{agent::CallError, events::Events, namespaces::Namespace, now},
-    convert, forward,
+    convert, fence, forward,
     program::{
         submit_uncounted,
         task::{self, Code, Failure, Task},
@@ -121,7 +121,8 @@ impl Request {
         };
         let code = Code::Writes(request.encode_to_vec().into(), self.sent);
         let keys = writes.iter().map(|it| it.key.clone()).collect();
-        let reply = submit_uncounted(&self.context, &self.namespace, code, keys).await?;
+        let fences = fence::decode_all(writes.iter().flat_map(|it| &it.operation.fence))?;
+        let reply = submit_uncounted(&self.context, &self.namespace, code, keys, fences).await?;
         Ok(task::decode::<pb::ExecuteResponse>(&reply)?.results)
     }
 }
@@ -156,6 +157,12 @@ pub(super) fn run(
         let identity = identity.ok_or_else(|| Fault::invalid("identity", "is missing"))?;
         let mut call = identity.call(age, checked.operation);
         call.is_repeat |= task.is_repeat;
+        if let Err(stale) = fence::check(task, operation.fence.as_ref()) {
+            let earlier = earlier_reply(view, &checked.key, call)?;
+            let done = earlier.map_or(Err(stale), |reply| convert::reply(asked, reply));
+            results.push(convert::result(done));
+            continue;
+        }
         let mark = view.mark_changes();
         let reply = match view.call(&checked.key, &call).map_err(refused)? {
             None => return Err(Failure::NotDone),
@@ -171,6 +178,22 @@ pub(super) fn run(
     }
     let routing = None;
     Ok(pb::ExecuteResponse { results, routing }.encode_to_vec())
+}
+
+/// The answer to a write whose fence is not held any more, if an earlier attempt has or may have taken effect.
+fn earlier_reply(
+    view: &mut View,
+    key: &CacheKey,
+    mut call: Call,
+) -> Result<Option<CallReply>, Failure> {
+    if !call.is_repeat {
+        return Ok(None);
+    }
+    // A call that is too late changes nothing, but still finds its answer.
+    call.patience = Millis(0);
+    let reply = view.call(key, &call).map_err(refused)?;
+    let reply = reply.ok_or(Failure::NotDone)?;
+    Ok((reply != CallReply::NotDone).then_some(reply))
 }
 
 /// The class and the name of the keyspace notification for a write.

@@ -48,6 +48,8 @@ pub struct Definition {
     pub has_one_shard: bool,
     /// Whether its keys are spread over all shards. With neither, the cluster chooses.
     pub is_spread: bool,
+    /// It cannot be deleted.
+    pub is_protected: bool,
     /// What is behind it.
     pub redis: Option<Redis>,
 }
@@ -86,6 +88,17 @@ impl plan::Definition for Definition {
             return Some(why.to_owned());
         }
         (self.redis.is_some() != found.redis.is_some()).then(|| WHY.to_owned())
+    }
+
+    fn is_protected(&self) -> bool {
+        self.is_protected
+    }
+
+    fn unprotected(&self) -> Self {
+        Self {
+            is_protected: false,
+            ..self.clone()
+        }
     }
 }
 
@@ -199,6 +212,7 @@ pub fn define(
         requires_encryption: spec.require_encryption.unwrap_or(false),
         has_one_shard,
         is_spread: found.map_or(spec.one_shard == Some(false), |found| found.is_spread),
+        is_protected: (spec.deletion_protection).unwrap_or(found.is_some_and(|it| it.is_protected)),
         // Filled in from its Secret.
         redis: spec.backing.as_ref().map(|_| Redis::default()),
     })

@@ -131,6 +131,7 @@ pub(crate) fn settings(definition: &Definition) -> NamespaceSettings {
         require_encryption: definition.requires_encryption,
         one_shard: definition.has_one_shard,
         spread: definition.is_spread,
+        deletion_protection: Some(definition.is_protected),
     }
 }
 
@@ -154,6 +155,7 @@ pub(crate) fn definition(settings: NamespaceSettings) -> Definition {
         requires_encryption: settings.require_encryption,
         has_one_shard: settings.one_shard,
         is_spread: settings.spread,
+        is_protected: settings.deletion_protection.unwrap_or(false),
         redis: settings.redis.map(|redis| Redis {
             url: redis.url,
             login: None,

@@ -15,6 +15,17 @@ pub trait Definition: Clone + Debug + PartialEq {
 
     /// Why a resource that is as `found` can never become this one, and what to do about it.
     fn conflict(&self, found: &Self) -> Option<String>;
+
+    /// True if its cluster refuses to delete it.
+    fn is_protected(&self) -> bool {
+        false
+    }
+
+    /// The same without that protection.
+    #[must_use]
+    fn unprotected(&self) -> Self {
+        self.clone()
+    }
 }
 
 /// What is wanted.
@@ -147,6 +158,8 @@ pub enum Refusal {
     OtherManager(String),
     /// The resource can never become what is wanted; why, in words.
     Conflict(String),
+    /// It is to go, but is protected from deletion.
+    Protected,
     /// It is to go when it is empty.
     NotEmpty {
         /// How much it holds.
@@ -223,6 +236,14 @@ fn let_go<D: Definition>(
                 unit: D::CONTENTS,
             })
         }
+        (Manager::This, _) if resource.definition.is_protected() => match wanted {
+            // The spec was changed after the object's deletion had begun.
+            Some(wanted) if !wanted.is_protected() => Step::Update {
+                revision: resource.revision,
+                definition: resource.definition.unprotected(),
+            },
+            Some(_) | None => Step::Refuse(Refusal::Protected),
+        },
         (Manager::This, DeletionPolicy::Delete | DeletionPolicy::DeleteIfEmpty) => Step::Delete {
             if_empty: policy == DeletionPolicy::DeleteIfEmpty,
         },
@@ -239,6 +260,7 @@ impl Refusal {
             Self::ClusterSilent(_) | Self::NotDeleted(_) => "ClusterSilent",
             Self::OtherManager(_) => "OtherManager",
             Self::Conflict(_) => "Conflict",
+            Self::Protected => "DeletionProtected",
             Self::NotEmpty { .. } => "NotEmpty",
         }
     }
@@ -264,6 +286,9 @@ impl fmt::Display for Refusal {
                 "{other} manages it: name another one in this spec, or delete this object and use that one. What a deleted object has retained stays its own: create that object again"
             ),
             Self::NoSecret(why) | Self::Conflict(why) => out.write_str(why),
+            Self::Protected => out.write_str(
+                "it is protected from deletion: set spec.deletionProtection to false; or set spec.deletionPolicy to Retain, and the object goes without it",
+            ),
             Self::NotEmpty { contents, unit } => write!(
                 out,
                 "it still holds {contents} {unit}, and spec.deletionPolicy is DeleteIfEmpty: empty it, or change the policy"

@@ -108,6 +108,10 @@ pub struct SyncCacheSpec {
     /// Refused unless the cluster has `spec.encryption`. Not with `backing`. Default `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require_encryption: Option<bool>,
+    /// While `true`, the cluster refuses to delete the cache, whatever `deletionPolicy` says. Default: `false` for a new
+    /// cache, else as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_protection: Option<bool>,
     /// What becomes of the keys when this object is deleted: `Retain` (default) keeps them, for a new object of the same
     /// name; `Delete` deletes them; `DeleteIfEmpty` waits until there are none, and a key that is written at that very
     /// moment is lost: stop writers first. Where the cluster or its namespace goes, nothing is waited for.

@@ -17,7 +17,7 @@ use crate::{
     command::{collect, confirm},
     exit::Failure,
     output::Output,
-    row::{self, NamespaceList, NamespaceRemoved},
+    row::{self, NamespaceExtras as Extras, NamespaceList, NamespaceRemoved},
     span::show,
     table::{Table, printable},
 };
@@ -58,18 +58,24 @@ pub(super) async fn act(
             redis.apply(&mut settings);
             let eviction = options.eviction().unwrap_or_default();
             let all = lockstep_client::NamespaceOptions::from(&settings).eviction(eviction);
-            let (all, namespaces) = (
-                all.one_shard(one_shard).spread(spread),
-                redis.namespaces(client),
-            );
+            let all = options.protect(all.one_shard(one_shard).spread(spread));
+            let namespaces = redis.namespaces(client);
             if declares {
                 namespaces.declare_with(&name, &all).await?;
                 let found = namespaces.describe(&name).await?;
-                let extras = (found.eviction, found.one_shard);
-                changed(&found.info.namespace, extras, "exists", output)?;
+                changed(&found.info.namespace, Extras::of(&found), "exists", output)?;
             } else {
-                let created = namespaces.create_with(&name, &all);
-                changed(&created.await?, (eviction, one_shard), "created", output)?;
+                let created = namespaces.create_with(&name, &all).await?;
+                let mut extras = Extras {
+                    eviction,
+                    one_shard,
+                    deletion_protection: options.deletion_protection == Some(true),
+                };
+                // Without the option, a namespace that existed has kept its protection. Only JSON shows that.
+                if options.deletion_protection.is_none() && output.format() == Format::Json {
+                    extras = Extras::of(&namespaces.describe(&name).await?);
+                }
+                changed(&created, extras, "created", output)?;
             }
             redis.check(client, &name, output).await;
             Ok(())
@@ -130,21 +136,20 @@ async fn update(
         let _checked = settings.apply(of);
         redis.apply(of);
     };
-    let updated = match settings.eviction() {
-        Some(eviction) => {
-            namespaces
-                .change_with_eviction(name, eviction, change)
-                .await
-        }
-        None => namespaces.change(name, change).await,
-    };
-    let eviction = settings.eviction().unwrap_or(present.eviction);
-    let updated = updated?;
+    let mut options = settings.protect(lockstep_client::NamespaceOptions::new());
+    let mut extras = Extras::of(&present);
+    if let Some(eviction) = settings.eviction() {
+        (options, extras.eviction) = (options.eviction(eviction), eviction);
+    }
+    if let Some(enabled) = settings.deletion_protection {
+        extras.deletion_protection = enabled;
+    }
+    let updated = namespaces.modify(name, &options, change).await?;
     let how = match updated.revision == present.info.namespace.revision {
         true => "is unchanged",
         false => "is updated",
     };
-    changed(&updated, (eviction, present.one_shard), how, output)?;
+    changed(&updated, extras, how, output)?;
     redis.check(client, name, output).await;
     Ok(())
 }
@@ -155,6 +160,16 @@ impl NamespaceOptions {
             EvictionOption::None => Eviction::None,
             EvictionOption::Lru => Eviction::Lru,
         })
+    }
+
+    const fn protect(
+        &self,
+        options: lockstep_client::NamespaceOptions,
+    ) -> lockstep_client::NamespaceOptions {
+        match self.deletion_protection {
+            Some(enabled) => options.deletion_protection(enabled),
+            None => options,
+        }
     }
 
     fn apply(&self, settings: &mut NamespaceSettings) -> Result<(), Failure> {
@@ -210,12 +225,12 @@ pub(super) fn read(option: &str, path: &Path) -> Result<String, Failure> {
 
 fn changed(
     namespace: &Namespace,
-    (eviction, one_shard): (Eviction, bool),
+    extras: Extras,
     how: &str,
     output: &Output,
 ) -> Result<(), Failure> {
     match output.format() {
-        Format::Json => output.json(&row::Namespace::new(namespace, eviction, one_shard)),
+        Format::Json => output.json(&row::Namespace::new(namespace, extras)),
         Format::Table => output.write(&format!("{} {how}\n", printable(&namespace.name))),
     }
 }
@@ -300,6 +315,7 @@ fn in_words(found: &NamespaceDescription, colour: bool) -> String {
         ),
         ("near cache", settings.near_cache.to_string()),
         ("one shard", one_shard.to_owned()),
+        ("deletion protection", found.deletion_protection.to_string()),
     ] {
         table.row([name.into(), value.into()]);
     }

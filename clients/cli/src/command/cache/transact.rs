@@ -38,6 +38,7 @@ pub(super) async fn transact(
     output: &Output,
 ) -> Result<(), Failure> {
     let transaction = client.cache(options.namespace.as_str()).transaction();
+    let transaction = options.fence.apply(transaction, Transaction::fence)?;
     let (transaction, guarded) = conditions(transaction, &options)?;
     let (transaction, steps) = operations(transaction, &options.operations)?;
     let (results, failed) = match transaction.commit().await? {

@@ -156,7 +156,11 @@ impl Namespaces {
             .await
     }
 
-    async fn modify(
+    /// Applies `options` and then `change`, in one step: see [`Self::change_with`] and [`Self::change`].
+    ///
+    /// # Errors
+    /// As [`Self::change_with`].
+    pub async fn modify(
         &self,
         name: &str,
         options: &NamespaceOptions,
@@ -179,6 +183,7 @@ impl Namespaces {
                 && !has_identity
                 && (found.spread || !options.spread)
                 && options.eviction.is_none_or(|it| it == found.eviction)
+                && (options.deletion_protection).is_none_or(|it| it == found.deletion_protection)
             {
                 return Ok(namespace);
             }
@@ -230,6 +235,7 @@ impl Namespaces {
         });
         settings.one_shard = options.one_shard.unwrap_or(self.one_shard);
         settings.spread = options.spread;
+        settings.deletion_protection = options.deletion_protection;
         let identity = options.redis_identity.as_ref();
         let identity = identity.or(self.redis_identity.as_ref());
         if let (Some(redis), Some(identity)) = (&mut settings.redis, identity) {

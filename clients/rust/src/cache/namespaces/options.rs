@@ -29,6 +29,7 @@ pub struct NamespaceOptions {
     require_encryption: Option<bool>,
     pub(super) one_shard: Option<bool>,
     pub(super) spread: bool,
+    pub(super) deletion_protection: Option<bool>,
     redis: Option<Redis>,
     pub(super) redis_identity: Option<Identity>,
 }
@@ -121,6 +122,13 @@ impl NamespaceOptions {
     /// or [`WritePolicy::BackLocal`].
     pub const fn spread(mut self, enabled: bool) -> Self {
         self.spread = enabled;
+        self
+    }
+
+    /// Has every deletion of the namespace refused with [`crate::Reason::DeletionProtected`]. Default false. Its keys can
+    /// still be deleted.
+    pub const fn deletion_protection(mut self, enabled: bool) -> Self {
+        self.deletion_protection = Some(enabled);
         self
     }
 

@@ -33,6 +33,7 @@ impl Test {
                 key: key.as_bytes().to_vec().into(),
                 identity: None,
                 operation: Some(work),
+                fence: None,
             },
             bytes: key.len(),
             started: self.now,

@@ -233,6 +233,7 @@ pub(super) fn encode_operation(number: u16, operation: Operation) -> pb::Operati
         key: key(number).into(),
         identity: None,
         operation: Some(operation),
+        fence: None,
     }
 }
 

@@ -57,6 +57,7 @@ pub(super) async fn transact(
             .iter()
             .map(|(number, it)| encode_operation(*number, *it))
             .collect(),
+        fence: None,
     };
     let sent = Instant::now();
     let seen = match answer(node.cache().transact(request).await)? {

@@ -343,6 +343,7 @@ async fn batches(client: &mut Client, findings: &mut Findings) -> anyhow::Result
         key: Bytes::from_static(b"k"),
         identity: None,
         operation: Some(operation::Operation::Get(pb::Get {})),
+        fence: None,
     };
     let execute = |operations| pb::ExecuteRequest {
         namespace: "small".to_owned(),
@@ -440,6 +441,7 @@ async fn foreign_version(client: &mut Client) -> anyhow::Result<()> {
         key: "own".into(),
         condition,
         identity: None,
+        fence: None,
     };
     let answer = client.delete(request).await?.into_inner();
     ensure!(!answer.deleted && answer.version == own, "{answer:?}");
@@ -455,6 +457,7 @@ async fn largest(client: &mut Client) -> anyhow::Result<()> {
         key: vec![7; 1_024].into(),
         identity: None,
         operation: Some(operation::Operation::Get(pb::Get {})),
+        fence: None,
     };
     let request = pb::ExecuteRequest {
         namespace: "large".to_owned(),

@@ -73,6 +73,8 @@ pub struct Definition {
     /// True once an update has changed its policy to or from [`WritePolicy::BackLocal`]. Only shards know it. Agents go
     /// by another policy than theirs for a while, so they learn this before the update, and never forget it.
     pub was_back_local: bool,
+    /// True if it cannot be deleted.
+    pub deletion_protection: bool,
     /// What is behind it, if anything. A namespace has one from its beginning to its end, or never.
     pub redis: Option<Redis>,
 }
@@ -91,6 +93,7 @@ impl Default for Definition {
             one_shard: false,
             is_default_placement: false,
             was_back_local: false,
+            deletion_protection: false,
             redis: None,
         }
     }
@@ -141,6 +144,7 @@ impl Encode for Definition {
             one_shard,
             is_default_placement,
             was_back_local,
+            deletion_protection,
             redis,
         } = self;
         write_policy.encode_into(out);
@@ -154,7 +158,8 @@ impl Encode for Definition {
                 | u8::from(evicts) << 2
                 | u8::from(*one_shard) << 3
                 | u8::from(*is_default_placement) << 4
-                | u8::from(*was_back_local) << 5,
+                | u8::from(*was_back_local) << 5
+                | u8::from(*deletion_protection) << 6,
         );
         Redis::encode_optional(redis.as_ref(), out);
     }
@@ -170,7 +175,8 @@ impl Decode for Definition {
             ..Self::default()
         };
         let flags = match input.byte()? {
-            flags @ (0..=15 | 24..=47 | 56..=63) => flags,
+            // The default placement (16) is one shard (8).
+            flags @ 0..=127 if flags & 24 != 16 => flags,
             tag => return Err(DecodeError::UnknownTag { what: "flags", tag }),
         };
         definition.near_cache = flags & 1 != 0;
@@ -178,6 +184,7 @@ impl Decode for Definition {
         definition.one_shard = flags & 8 != 0;
         definition.is_default_placement = flags & 16 != 0;
         definition.was_back_local = flags & 32 != 0;
+        definition.deletion_protection = flags & 64 != 0;
         if flags & 4 != 0 {
             definition.eviction = Eviction::Lru;
         }

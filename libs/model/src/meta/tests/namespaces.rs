@@ -92,3 +92,24 @@ fn a_managed_namespace_is_changed_by_its_manager_alone() {
     assert_eq!(run(&mut meta, delete(1, "")), managed());
     assert_eq!(run(&mut meta, delete(1, "SyncCache apps/a")), defined(1, 2));
 }
+
+#[test]
+fn a_protected_namespace_is_deleted_by_nobody_until_that_is_turned_off() {
+    let mut meta = founded();
+    let protect = MetaCommand::DefineNamespace {
+        name: name("a"),
+        manager: "its own".to_owned(),
+        definition: Definition {
+            deletion_protection: true,
+            ..Definition::default()
+        },
+        expected: None,
+    };
+    assert_eq!(run(&mut meta, protect), defined(1, 1));
+    let mut meta = decode_versioned::<Meta>(&encode_versioned(&meta)).unwrap();
+    let protected = MetaRefusal::NamespaceProtected { name: name("a") };
+    assert_eq!(run(&mut meta, delete(1, "its own")), refused(protected));
+    let unprotect = define("a", "its own", 1, Some(1));
+    assert_eq!(run(&mut meta, unprotect), defined(1, 2));
+    assert_eq!(run(&mut meta, delete(1, "its own")), defined(1, 3));
+}

@@ -54,8 +54,9 @@ fn definition() -> impl Strategy<Value = Definition> {
         prefix,
     });
     let settings = (policy, ttl, 1..=16_777_216_u32, option::of(redis));
-    settings.prop_map(
-        |(write_policy, default_ttl, max_value_bytes, redis)| Definition {
+    (settings, any::<bool>()).prop_map(
+        |((write_policy, default_ttl, max_value_bytes, redis), deletion_protection)| Definition {
+            deletion_protection,
             write_policy,
             default_ttl,
             max_value_bytes,

@@ -4,6 +4,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use lockstep_model::cache::id::MAX_KEY_BYTES;
 use lockstep_proto::cache::v1 as pb;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     service::{
         Services,
-        cache::{program::Database, stream_groups},
+        cache::{convert, program::Database, stream_groups},
         context::EntryPoint,
     },
 };
@@ -56,19 +57,28 @@ pub(super) async fn groups(
 
 /// `{"found": ...}`, with null if the key has no value. The read is audited.
 pub(super) async fn read(
+    entry: &EntryPoint,
     services: &Services,
     caller: &Caller,
     asked: &Asked,
 ) -> Result<Value, Fault> {
     let access = caller.access(Service::Cache, "Get");
     let audit = access.audit(|| json!({"namespace": asked.namespace}));
-    let found = Box::pin(find(services, caller, asked)).await;
+    let found = Box::pin(find(entry, services, caller, asked)).await;
     audit.finish(&found);
     Ok(json!({"found": found?}))
 }
 
-async fn find(services: &Services, caller: &Caller, asked: &Asked) -> Result<Option<Value>, Fault> {
+async fn find(
+    entry: &EntryPoint,
+    services: &Services,
+    caller: &Caller,
+    asked: &Asked,
+) -> Result<Option<Value>, Fault> {
     let key = asked.key()?;
+    if key.len() > MAX_KEY_BYTES {
+        return find_long(entry, caller, &asked.namespace, &key).await;
+    }
     let get = pb::GetRequest {
         namespace: asked.namespace.clone(),
         key: key.clone(),
@@ -93,16 +103,43 @@ async fn find(services: &Services, caller: &Caller, asked: &Asked) -> Result<Opt
     // A namespace with a Redis behind it cannot be scanned, so the TTL is unknown there.
     let scanned = services.cache.scan(caller, scan).await.unwrap_or_default();
     let listed = scanned.entries.iter().find(|entry| entry.key == key);
-    let version = got.version.unwrap_or_default();
-    Ok(Some(json!({
-        "value": STANDARD.encode(value.get(..MAX_SHOWN_BYTES).unwrap_or(&value)),
+    let (ttl_ms, version) = (listed.map(|it| it.ttl_ms), got.version.unwrap_or_default());
+    Ok(Some(string(&value, ttl_ms, version)))
+}
+
+/// `Get` refuses the long keys that the Redis port takes, so this reads one as that port does.
+async fn find_long(
+    entry: &EntryPoint,
+    caller: &Caller,
+    namespace: &str,
+    key: &[u8],
+) -> Result<Option<Value>, Fault> {
+    let access = caller.access(Service::Cache, "Get");
+    access.may(Verb::Read, [namespace])?;
+    let _charge = caller.charge_bytes(key.len())?;
+    let database = Database::open(&entry.context()?, caller, namespace).await?;
+    // A read of one key is never too large, and declares its key.
+    let view = database.read(&[key], usize::MAX).await?.ok();
+    let found = view.and_then(|mut it| it.get(key).ok()).unwrap_or_default();
+    if convert::is_collection(found.value.as_ref()) {
+        return Ok(Some(json!({"isCollection": true})));
+    }
+    let ttl_ms = Some(found.ttl.map_or(0, |ttl| ttl.0));
+    let version = convert::version(found.version);
+    Ok(found.value.map(|it| string(it.as_bytes(), ttl_ms, version)))
+}
+
+/// A TTL of 0 is for ever, and none is unknown.
+fn string(value: &[u8], ttl_ms: Option<u64>, version: pb::Version) -> Value {
+    json!({
+        "value": STANDARD.encode(value.get(..MAX_SHOWN_BYTES).unwrap_or(value)),
         "bytes": value.len(),
-        "ttlMs": listed.map(|entry| entry.ttl_ms),
+        "ttlMs": ttl_ms,
         // As text, like protobuf's JSON: JavaScript rounds 64-bit numbers.
         "version": {
             "term": version.term.to_string(),
             "grant": version.grant.to_string(),
             "sequence": version.sequence.to_string(),
         },
-    })))
+    })
 }

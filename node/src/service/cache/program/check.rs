@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Refuses a namespace whose latest values may be elsewhere than in the log.
-pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
+pub(in crate::service::cache) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
     if namespace.has_programs() {
         return Ok(());
     }
@@ -24,7 +24,7 @@ pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
     };
     let name = namespace.record.name.as_str();
     let words = format!(
-        "namespace {name} {why}, and so has no transactions: use a namespace created with one_shard"
+        "namespace {name} {why}, and so has no transactions or fenced writes: use a namespace created with one_shard"
     );
     Err(Fault::failed(Reason::TransactionsUnsupported, words))
 }

@@ -40,7 +40,7 @@ pub(super) fn interpret(
         }
         Code::Refresh => Ok(Vec::new()),
         Code::Transact(request) => {
-            transaction::run(record, request.clone(), view).map_err(Failure::Refused)
+            transaction::run(task, request.clone(), view).map_err(Failure::Refused)
         }
         Code::Writes(request, sent) => writes::run(task, (request.clone(), *sent), view, events),
         Code::Elements(request) => elements::run(request.clone(), view).map_err(Failure::Refused),

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{
     submit::attempt,
-    task::{Code, Task},
+    task::{Code, Fences, Task},
 };
 use crate::service::{
     cache::coherence::{agent::CALL_TIMEOUT, namespaces::Namespace},
@@ -29,6 +29,7 @@ pub(in crate::service::cache) async fn refresh(
         namespace: Arc::clone(namespace),
         code: Code::Refresh,
         keys,
+        fences: Fences::new(),
         deadline: Instant::now() + CALL_TIMEOUT,
         // So it travels no further.
         forwarded: Some(Arc::default()),

@@ -52,7 +52,7 @@ use crate::{
                 events::Events,
                 home::{Claim, Reservation, ShardHome},
             },
-            convert,
+            convert, fence,
         },
         context::NodeContext,
         redis::interpreter::Thread,
@@ -128,6 +128,7 @@ impl Runner {
             .filter(|job| matches!(job.task.code, Code::Watch));
         home.expire_before_watch(watches.flat_map(|job| &job.task.keys));
         let reserved = home.reserve(keys).await.ok_or(Failure::NotDone);
+        let jobs = fence::validate(context, jobs).await;
         let name = jobs.front().map(|job| &job.task.namespace.record.name);
         let tenant = name.and_then(|name| tenant::of_name(name.as_str()));
         let opened = reserved.and_then(|it| self.open(&context.broker, it, tenant));

@@ -24,7 +24,7 @@ use super::{
     recall,
     remote::Forwarder,
     runner::Runner,
-    task::{Code, Failure, Outcome, Task},
+    task::{Code, Failure, Fences, Outcome, Task},
     window::Window,
 };
 use crate::{
@@ -40,6 +40,7 @@ use crate::{
                 namespaces::Namespace,
                 reply_credit::ProgramCredit,
             },
+            fence,
             forward::Retry,
         },
         context::NodeContext,
@@ -65,8 +66,19 @@ pub(in crate::service::cache) async fn submit(
     code: Code,
     keys: Vec<CacheKey>,
 ) -> Result<Vec<u8>, Fault> {
+    submit_fenced(context, namespace, code, keys, Fences::new()).await
+}
+
+/// As [`submit`], for code that may name fences.
+pub(in crate::service::cache) async fn submit_fenced(
+    context: &Arc<NodeContext>,
+    namespace: &Arc<Namespace>,
+    code: Code,
+    keys: Vec<CacheKey>,
+    fences: Fences,
+) -> Result<Vec<u8>, Fault> {
     let (began, only_reads) = (Instant::now(), code.only_reads());
-    let done = submit_uncounted(context, namespace, code, keys).await;
+    let done = submit_uncounted(context, namespace, code, keys, fences).await;
     if !only_reads {
         Counts::count(&context.cache.agent.counts.writes);
         latency::WRITES.observe(began.elapsed().as_secs_f64());
@@ -74,14 +86,18 @@ pub(in crate::service::cache) async fn submit(
     done
 }
 
-/// As [`submit`], for a caller that keeps the metrics of writes itself.
+/// As [`submit_fenced`], for a caller that keeps the metrics of writes itself.
 pub(in crate::service::cache) async fn submit_uncounted(
     context: &Arc<NodeContext>,
     namespace: &Arc<Namespace>,
     code: Code,
     keys: Vec<CacheKey>,
+    fences: Fences,
 ) -> Result<Vec<u8>, Fault> {
     let began = Instant::now();
+    if !fences.is_empty() {
+        fence::wait_for_shards(context, &fences).await?;
+    }
     let slot = code.needs_receipt().then(|| context.programs.take_slot());
     let task = Task {
         id: slot.as_ref().map(|slot| slot.id),
@@ -89,6 +105,7 @@ pub(in crate::service::cache) async fn submit_uncounted(
         keys: checked(&code, namespace, keys)?,
         namespace: Arc::clone(namespace),
         code,
+        fences,
         deadline: began + time_left().map_or(CALL_TIMEOUT, |left| left.min(CALL_TIMEOUT)),
         forwarded: None,
         reply_credit: 0,

@@ -2,12 +2,15 @@
 //!
 //! Invariant: a task was checked on the node that has made or decoded it.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use lockstep_model::cache::{
-    id::{BootTime, CacheKey},
-    memory::receipt::ProgramId,
+use lockstep_model::{
+    FencingToken, LockName,
+    cache::{
+        id::{BootTime, CacheKey},
+        memory::receipt::ProgramId,
+    },
 };
 use tokio::time::Instant;
 
@@ -102,6 +105,16 @@ impl Code {
     }
 }
 
+/// The grant of a lock that a write depends on.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Fence {
+    pub(crate) lock: LockName,
+    pub(crate) token: FencingToken,
+}
+
+/// Each with true if it was held when the runner had reserved the keys.
+pub(crate) type Fences = BTreeMap<Fence, bool>;
+
 /// See the module.
 #[derive(Clone)]
 pub(crate) struct Task {
@@ -113,6 +126,8 @@ pub(crate) struct Task {
     pub(crate) code: Code,
     /// Ascending, distinct, and of one shard.
     pub(crate) keys: Vec<CacheKey>,
+    /// Those that its code names.
+    pub(crate) fences: Fences,
     /// From then on it is not begun.
     pub(crate) deadline: Instant,
     /// If another node has sent it: what is left for the replies of its batch. That node looks for the home again if it
@@ -126,7 +141,9 @@ impl Task {
     /// About how many bytes it takes.
     pub(crate) fn weight(&self) -> usize {
         let keys = self.keys.iter().map(|key| key.name().len() + FIXED_BYTES);
-        FIXED_BYTES + self.code.bytes() + keys.sum::<usize>()
+        let fences = self.fences.keys();
+        let fences = fences.map(|it| it.lock.as_str().len() + FIXED_BYTES);
+        FIXED_BYTES + self.code.bytes() + keys.chain(fences).sum::<usize>()
     }
 
     /// Takes room for a reply. Without any, the program has to come again.

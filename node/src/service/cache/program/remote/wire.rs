@@ -23,7 +23,7 @@ use crate::{
             coherence::{
                 self, agent::CALL_TIMEOUT, namespaces::Namespace, reply_credit::ReplyBudget,
             },
-            convert, forward,
+            convert, fence, forward,
             program::{
                 check,
                 task::{Code, Failure, Outcome, Task},
@@ -71,6 +71,7 @@ pub(super) fn encode(task: &Task, now: Instant) -> pb::CacheProgram {
     pb::CacheProgram {
         code,
         keys: (keys.iter().map(|key| Bytes::copy_from_slice(key.name()))).collect(),
+        fences: task.fences.keys().map(fence::encode).collect(),
         slot: task.id.map_or(0, |id| id.slot.0),
         sequence: task.id.map_or(0, |id| id.sequence),
         is_repeat: task.is_repeat,
@@ -117,6 +118,7 @@ pub(super) fn decode(
         }),
         is_repeat: program.is_repeat,
         keys: check::checked(&code, namespace, keys)?,
+        fences: fence::decode_all(&program.fences)?,
         namespace: Arc::clone(namespace),
         code,
         deadline: now + CALL_TIMEOUT.min(Duration::from_millis(program.patience_ms)),
