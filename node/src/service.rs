@@ -6,10 +6,12 @@ pub mod accounts;
 pub mod admin;
 pub mod broker;
 pub mod cache;
+mod calendar;
 pub mod connected;
 pub mod context;
 pub mod declared;
 mod deduplication;
+pub mod diagnostics;
 pub mod drain;
 pub mod expiry;
 pub mod locks;
@@ -18,8 +20,10 @@ pub mod propagate;
 pub mod queues;
 mod readable;
 pub mod recent_map;
+pub mod recorder;
 pub(crate) mod redis;
 mod rights;
+pub mod schedules;
 
 use std::sync::Arc;
 
@@ -30,6 +34,7 @@ use self::{
     admin::{cluster::ClusterServer, entry::Admin},
     cache::{entry::Caches, service::CacheServer},
     context::EntryPoint,
+    diagnostics::entry::Diagnostics,
     locks::{
         entry::{Locks, Sessions},
         owner::Owners,
@@ -38,8 +43,9 @@ use self::{
     },
     operation::Registry,
     queues::{entry::Queues, service::QueueServer, topics::entry::Topics},
+    schedules::entry::Schedules,
 };
-use crate::{auth::Authorizer, process::config::Config};
+use crate::{auth::Authorizer, cluster::wall_time::CalendarClock, process::config::Config};
 
 /// All that a front end needs. Cheap to clone.
 #[derive(Clone)]
@@ -56,12 +62,16 @@ pub struct Services {
     pub queues: Queues,
     /// Topics.
     pub topics: Topics,
+    /// Schedules.
+    pub schedules: Schedules,
     /// The cache.
     pub cache: Caches,
     /// Users and roles.
     pub accounts: Accounts,
     /// The cluster.
     pub admin: Admin,
+    /// Slow requests, and what is hot or large.
+    pub diagnostics: Diagnostics,
 }
 
 impl Services {
@@ -76,6 +86,7 @@ impl Services {
         let locks = Arc::new(LockServer {
             ends: SessionEnds::default(),
             owners: Owners::default(),
+            clock: CalendarClock::default(),
             authorizer: authorizer.clone(),
             entry: entry.clone(),
             stop: stop.clone(),
@@ -89,12 +100,14 @@ impl Services {
             locks: Locks(locks),
             queues: Queues(Arc::new(queues)),
             topics: Topics::new(entry.clone(), authorizer.clone()),
+            schedules: Schedules::new(entry.clone()),
             cache: Caches(Arc::new(cache)),
             accounts: Accounts(Arc::new(AuthServer {
                 entry: entry.clone(),
                 authorizer: authorizer.clone(),
                 admitting: Arc::default(),
             })),
+            diagnostics: Diagnostics::new(entry.clone()),
             admin: Admin(Arc::new(ClusterServer {
                 entry: entry.clone(),
                 stop: stop.clone(),
@@ -110,8 +123,10 @@ impl Services {
         self.locks.register(registry);
         self.queues.register(registry);
         self.topics.register(registry);
+        self.schedules.register(registry);
         self.cache.register(registry);
         self.accounts.register(registry);
         self.admin.register(registry);
+        self.diagnostics.register(registry);
     }
 }

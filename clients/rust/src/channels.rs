@@ -13,8 +13,10 @@ use lockstep_proto::{
     auth::v1::auth_service_client::AuthServiceClient,
     cache::v1::cache_service_client::CacheServiceClient,
     cluster::v1::cluster_service_client::ClusterServiceClient,
+    diagnostics::v1::diagnostics_service_client::DiagnosticsServiceClient,
     lock::v1::lock_service_client::LockServiceClient,
     queue::v1::queue_service_client::QueueServiceClient,
+    queue::v1::schedule_service_client::ScheduleServiceClient,
     queue::v1::topic_service_client::TopicServiceClient,
     session::v1::session_service_client::SessionServiceClient,
 };
@@ -81,8 +83,10 @@ services!(
     AuthServiceClient,
     CacheServiceClient,
     ClusterServiceClient,
+    DiagnosticsServiceClient,
     LockServiceClient,
     QueueServiceClient,
+    ScheduleServiceClient,
     SessionServiceClient,
     TopicServiceClient
 );
@@ -92,7 +96,7 @@ services!(
 pub(crate) struct Channels {
     pub(crate) clock: ClusterClock,
     connect_timeout: std::time::Duration,
-    security: Option<Security>,
+    pub(crate) security: Option<Security>,
     bearer: Bearer,
     failing_tasks: Arc<AtomicUsize>,
     open: Mutex<HashMap<Address, Channel>>,

@@ -7,6 +7,7 @@ mod backup;
 mod call;
 pub(crate) mod compare;
 mod deletion;
+pub(crate) mod diagnostics;
 mod look;
 mod nodes;
 mod request_ids;

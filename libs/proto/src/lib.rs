@@ -26,6 +26,14 @@ pub mod cluster {
     }
 }
 
+/// Slow requests, and what is hot or large.
+pub mod diagnostics {
+    /// Version 1.
+    pub mod v1 {
+        include!("gen/lockstep.diagnostics.v1.rs");
+    }
+}
+
 /// Locks.
 pub mod lock {
     /// Version 1.

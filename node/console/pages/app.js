@@ -7,6 +7,7 @@ import { whoAmI } from './calls.js';
 import { CachePage } from './cache.js';
 import { Changes } from './changes.js';
 import { Cluster } from './cluster.js';
+import { Diagnostics } from './diagnostics.js';
 import { Sign, inAWord } from './elements.js';
 import { health, nameOf } from './health.js';
 import { Jobs } from './jobs.js';
@@ -18,6 +19,7 @@ import { Health, Overview } from './overview.js';
 import { Queues } from './queues.js';
 import { useQuotas } from './quotas.js';
 import { to, useRoute } from './route.js';
+import { Schedules } from './schedules.js';
 import { Sessions } from './sessions.js';
 import { SignIn, SignOut } from './signin.js';
 import { useStatus } from './status.js';
@@ -30,10 +32,14 @@ const PAGES = [
   ['jobs', 'Jobs'],
   ['queues', 'Queues'],
   ['topics', 'Topics'],
+  ['schedules', 'Schedules'],
   ['cache', 'Cache'],
   ['cluster', 'Cluster'],
   ['memory', 'Memory'],
+  ['diagnostics', 'Diagnostics'],
 ];
+/** The keys that lead to them. There is none left for the schedules. */
+const DIGITS = [...'123456', undefined, ...'7890'];
 
 /** How often the node is asked who calls: rights change, and cookies expire. */
 const CALLER_MS = 30_000;
@@ -64,7 +70,7 @@ const Head = ({ page, status, findings, caller }) => html`
   <header class="head">
     <span class="name">Lockstep</span>
     <nav aria-label="Pages">
-      ${PAGES.map(([name, words], place) => html`<a href=${to(name)} aria-current=${page === name ? 'page' : undefined} aria-keyshortcuts=${place + 1}>${words}</a>`)}
+      ${PAGES.map(([name, words], place) => html`<a href=${to(name)} aria-current=${page === name ? 'page' : undefined} aria-keyshortcuts=${DIGITS[place]}>${words}</a>`)}
     </nav>
     ${findings.length > 0 &&
     html`<a class="chip" href=${to('overview')}><${Sign} level=${findings[0].level} />${inAWord(findings[0])}</a>`}
@@ -88,7 +94,7 @@ function App() {
   const findings = findingsOf(seen, quotas.data);
   const since = useSince(findings[0]?.words);
   useKeys((event) => {
-    const chosen = PAGES[Number(event.key) - 1];
+    const chosen = PAGES[DIGITS.indexOf(event.key)];
     if (chosen) location.hash = to(chosen[0]);
   });
   const known = PAGES.find(([name]) => name === page) ?? PAGES[0];
@@ -107,9 +113,11 @@ function App() {
     jobs: () => html`<${Jobs} at=${at} />`,
     queues: () => html`<${Queues} at=${at} />`,
     topics: () => html`<${Topics} at=${at} />`,
+    schedules: () => html`<${Schedules} at=${at} />`,
     cache: () => html`<${CachePage} at=${at} />`,
     cluster: () => (status ? html`<${Cluster} status=${status} />` : unknown),
-    memory: () => (status ? html`<${Memory} status=${status} />` : unknown),
+    memory: () => (status ? html`<${Memory} />` : unknown),
+    diagnostics: () => html`<${Diagnostics} />`,
   };
   return html`
     <${Head} page=${known[0]} status=${status} findings=${findings} caller=${identity.data?.name} />

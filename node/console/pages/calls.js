@@ -103,6 +103,7 @@ export const locks = (method, message, signal) => call(`lockstep.lock.v1.LockSer
 export const queues = (method, message, signal) => call(`lockstep.queue.v1.QueueService/${method}`, message, signal);
 export const topics = (method, message, signal) => call(`lockstep.queue.v1.TopicService/${method}`, message, signal);
 export const cache = (method, message, signal) => call(`lockstep.cache.v1.CacheService/${method}`, message, signal);
+export const diagnostics = (method, message, signal) => call(`lockstep.diagnostics.v1.DiagnosticsService/${method}`, message, signal);
 /** A page of queues by name, with their current depths. */
 export const queuePage = (message, signal) => call('queue-page', message, signal);
 /** Totals of all queues with a prefix, and a page of them in any order. May be some seconds old. */

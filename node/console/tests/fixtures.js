@@ -12,6 +12,20 @@ const LOCK = 'lockstep.lock.v1.LockService';
 const QUEUE = 'lockstep.queue.v1.QueueService';
 const TOPIC = 'lockstep.queue.v1.TopicService';
 const CACHE = 'lockstep.cache.v1.CacheService';
+const DIAGNOSTICS = 'lockstep.diagnostics.v1.DiagnosticsService';
+
+function diagnostics(namespace, queue) {
+  const key = Buffer.from(namespace).toString('base64');
+  const slow = { id: '1', atMs: String(NOW - 9_000), durationUs: '412000', kind: 'KIND_NAMESPACE', name: namespace, key, count: '1', script: 'c0ffee'.repeat(7).slice(2) };
+  const client = { user: queue, clientAddress: '10.0.0.7:41522', clientName: queue, node: 'node-2' };
+  const large = (kind, name, count, size) => ({ kind, name, key: kind === 'KIND_KEY' ? key : '', count, payloadBytes: String(size), memoryBytes: String(size) });
+  const items = [large('KIND_KEY', namespace, '9000', 1 << 20), large('KIND_NAMESPACE', namespace, '12', 100 << 20), large('KIND_QUEUE', queue, '12000', 12 << 20), large('KIND_TENANT', 'shop', '0', 100 << 20)];
+  return {
+    [`${DIAGNOSTICS}/ListSlowRequests`]: { scripts: [{ ...slow, ...client, operation: 'evalsha' }], requests: [{ ...slow, ...client, operation: 'set' }], unansweredNodes: [] },
+    [`${DIAGNOSTICS}/ListHottest`]: { items: [{ kind: 'KIND_KEY', name: namespace, key, perSecond: 8_400 }], unansweredNodes: ['node-3'] },
+    [`${DIAGNOSTICS}/ListLargest`]: ({ kinds }) => ({ items: items.filter((one) => kinds?.includes(one.kind) ?? true), unansweredNodes: [], memoryBytes: String(200 << 20), lockMemoryBytes: String(1 << 20) }),
+  };
+}
 
 /** What a call is refused with. */
 export class Refused {
@@ -390,16 +404,7 @@ function cluster({ locks = LOCKS, records = RECORDS, queues = QUEUES, sessions =
       return found ? { session: info(found), locks: own, moreLocks: false } : missing;
     },
     [`${LOCK}/ListDeadlocks`]: { deadlocks, count: String(deadlocks.length) },
-    memory: {
-      node: '1',
-      dataBytes: 200 << 20,
-      users: [
-        { kind: 'namespace', name: namespaces[0]?.name, bytes: 100 << 20 },
-        { kind: 'queue', name: queues[0]?.name, bytes: 12 << 20 },
-        { kind: 'locks', name: '', bytes: 1 << 20 },
-      ],
-      tenants: [{ name: 'shop', bytes: 100 << 20 }],
-    },
+    ...diagnostics(namespaces[0]?.name ?? 'flags', queues[0]?.name ?? 'mails'),
     queues: (asked) => table(queues, asked),
     'queue-page': ({ prefix, after, rows }) => ({ ...page(queues, { prefix, pageSize: rows, pageToken: after }), silentShards: [] }),
     [`${QUEUE}/ListConsumers`]: { consumers: CONSUMERS, truncated: false },

@@ -10,7 +10,7 @@ import { GET_STATUS, HOSTILE_NAMES, NOW, Refused, TOKEN, fixtures, guarded, sign
 import { until } from './nodes.js';
 import { start } from './server.js';
 
-const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'jobs', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster', 'memory'];
+const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'jobs', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster', 'memory', 'diagnostics'];
 
 let browser;
 before(async () => {

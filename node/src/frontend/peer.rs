@@ -42,6 +42,7 @@ use crate::{
         broker,
         cache::{blocking, coherence::downlink, convert, direct, inspect, program, renewal},
         context::{EntryPoint, NodeContext},
+        diagnostics,
         locks::changes::{relay, target::Target},
     },
 };
@@ -389,6 +390,16 @@ impl PeerService for PeerServer {
         self.addressed(to)?;
         let lines = self.entry.connected().of_redis(user.as_deref(), &ids);
         Ok(Response::new(pb::ListRedisClientsResponse { lines }))
+    }
+
+    async fn diagnose(
+        &self,
+        request: Request<pb::DiagnoseRequest>,
+    ) -> Result<Response<pb::DiagnoseResponse>, Status> {
+        let pb::DiagnoseRequest { to, question } = request.into_inner();
+        self.addressed(to)?;
+        let answer = diagnostics::local::answer(&self.entry, question).await?;
+        Ok(Response::new(answer))
     }
 
     async fn inspect_cache_line(

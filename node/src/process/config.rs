@@ -46,6 +46,8 @@ const MAX_REPLACE_LOST_AFTER_SECONDS: u64 = 604_800;
 const MAX_SNAPSHOT_MIB_PER_SECOND: u64 = 65_536;
 /// More than the one thread of the scrub can read.
 const MAX_SCRUB_MIB_PER_SECOND: u64 = 1_024;
+/// Greatest threshold of the slow log: an hour, which no request takes.
+const MAX_SLOW_MS: u64 = 3_600_000;
 /// Least room for logs: a few of the largest batches for each of some shards.
 const MIN_LOG_BUDGET_MIB: u64 = 16;
 /// Most room for logs: a tebibyte, which takes hours to apply again.
@@ -140,6 +142,8 @@ pub struct Config {
     pub allowed_hosts: AllowedHosts,
     /// Only a caller with the right `admin` creates a queue or a namespace by declaring or using it.
     pub declare_needs_admin: bool,
+    /// Requests that take so long are kept in the slow log.
+    pub slow_request: Duration,
     /// Where traces go; none: there are none.
     pub otlp_endpoint: Option<String>,
     /// What to log: a tracing filter.
@@ -275,8 +279,7 @@ impl Checker {
         let initial_nodes =
             self.initial_nodes(raw.initial_nodes, &peer_advertise, raw.replication_factor);
         let allowed_hosts = self.allowed_hosts(&raw.allowed_hosts);
-        let dial = self.dial(&raw.dial);
-        let log_format = self.log_format(&raw.log_format);
+        let (dial, log_format) = (self.dial(&raw.dial), self.log_format(&raw.log_format));
         if !self.problems.is_empty() {
             return Err(ConfigError::Invalid(self.problems));
         }
@@ -322,6 +325,7 @@ impl Checker {
             allowed_hosts,
             encryption_key_file: raw.encryption_key_file,
             declare_needs_admin: raw.declare_needs_admin,
+            slow_request: Duration::from_millis(raw.slow_request_ms),
             otlp_endpoint: raw.otlp_endpoint,
             log: raw.log,
             log_format,
@@ -376,6 +380,7 @@ impl Checker {
         );
         let scrub = raw.scrub_mib_per_second;
         self.bound("scrub_mib_per_second", scrub, 1, MAX_SCRUB_MIB_PER_SECOND);
+        self.bound("slow_request_ms", raw.slow_request_ms, 0, MAX_SLOW_MS);
         if raw.replace_lost_after_seconds != 0 {
             self.bound(
                 "replace_lost_after_seconds",

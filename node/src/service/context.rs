@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use crate::{
+    auth::Access,
     cluster::{formation::Lobby, router::Router, status},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
@@ -23,6 +24,7 @@ use crate::{
         cache::{coherence::Cache, program::queue::Programs},
         connected::Connected,
         drain::Drain,
+        recorder::{Recorder, observer::Observer},
         redis::interpreter::Interpreter,
     },
     storage::Storage,
@@ -39,7 +41,12 @@ const STARTUP_POLL: Duration = Duration::from_secs(1);
 /// administration most then.
 #[must_use]
 pub fn is_administrative(name: &str) -> bool {
-    name.starts_with("lockstep.cluster.") || name.starts_with("lockstep.auth.")
+    let packages = [
+        "lockstep.cluster.",
+        "lockstep.auth.",
+        "lockstep.diagnostics.",
+    ];
+    packages.iter().any(|package| name.starts_with(package))
 }
 
 /// The parts of a running node. It dereferences to the router, which nearly every user needs.
@@ -75,14 +82,16 @@ pub struct EntryPoint {
     memory: Arc<Memory>,
     context: Arc<OnceLock<Arc<NodeContext>>>,
     connected: Arc<Connected>,
+    recorder: Arc<Recorder>,
     drain: Drain,
 }
 
 impl EntryPoint {
     /// Closed until [`EntryPoint::open`].
     #[must_use]
-    pub fn new(lobby: Arc<Lobby>, memory: Arc<Memory>) -> Self {
+    pub fn new(lobby: Arc<Lobby>, memory: Arc<Memory>, recorder: Recorder) -> Self {
         Self {
+            recorder: Arc::new(recorder),
             lobby,
             memory,
             context: Arc::default(),
@@ -205,6 +214,18 @@ impl EntryPoint {
     #[must_use]
     pub const fn connected(&self) -> &Arc<Connected> {
         &self.connected
+    }
+
+    /// What this node remembers of its clients' requests.
+    #[must_use]
+    pub const fn recorder(&self) -> &Arc<Recorder> {
+        &self.recorder
+    }
+
+    /// Records the requests of a caller's stream.
+    #[must_use]
+    pub fn observer(&self, access: &Access) -> Observer {
+        Observer::new(&self.recorder, access.clone())
     }
 
     /// What this node waits for before it stops.

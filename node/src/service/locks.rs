@@ -21,6 +21,8 @@ pub mod look;
 )]
 pub mod operation;
 pub mod owner;
+mod periods;
+mod properties;
 mod records;
 #[expect(
     clippy::wildcard_enum_match_arm,

@@ -6,14 +6,21 @@
 //! Invariant: the bodies of operations are private to their service, and front ends reach them only through its table.
 //! So no operation is served without a declared right.
 
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
 use futures::future::BoxFuture;
 use prost::Message;
 use tonic::{Status, Streaming};
 
+use super::{
+    context::EntryPoint,
+    recorder::{
+        observer::{Observer, Timing},
+        subject::Subject,
+    },
+};
 use crate::{
-    auth::{AuthorizedStream, Call, Caller, Declaration, Responses, Scope},
+    auth::{AuthorizedStream, Call, Caller, Declaration, Responses, Scope, Service},
     error::fault::Fault,
 };
 
@@ -31,6 +38,7 @@ pub struct Operation<S, M, In, Out, E> {
     pub declaration: Declaration,
     pub(crate) scope: Scope<M>,
     pub(super) body: Body<S, In, Out, E>,
+    pub(super) entry: fn(&S) -> &EntryPoint,
 }
 
 /// One request, one response.
@@ -108,8 +116,27 @@ pub(crate) async fn unary<S, M: Payload, R>(
     request: M,
 ) -> Result<R, Fault> {
     let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
+    let entry = (operation.entry)(server);
+    let _timing = observe(entry, caller, &operation.declaration, &request);
     let result = call.run((operation.body)(server, &call, request)).await;
     call.finish(result)
+}
+
+/// Samples and times a unary request. Those to the cluster itself are left out: they wait for silent nodes on purpose.
+pub(super) fn observe(
+    entry: &EntryPoint,
+    caller: &Caller,
+    declaration: &Declaration,
+    request: &dyn Any,
+) -> Option<Timing> {
+    let subject = match declaration.service {
+        Service::Lock => Subject::of_lock_request(request),
+        Service::Queue => Subject::of_queue_request(request),
+        Service::Cache => Subject::of_cache_request(request),
+        Service::Cluster => return None,
+    };
+    let access = caller.access(declaration.service, declaration.method);
+    Observer::new(entry.recorder(), access).begin(declaration.method, &subject)
 }
 
 pub(crate) async fn server_stream<S, M: Payload, R: Payload>(
@@ -207,6 +234,7 @@ macro_rules! operations {
                         }$(.$flag())*,
                         scope: $scope,
                         body: operations!(@body $shape $body),
+                        entry: |server| &server.entry,
                     };
 
                 operations!(@method $shape $grpc $name $body $request, $response);

@@ -81,6 +81,21 @@ impl Locks {
         waits.map(|(key, wait)| (*key, names(&wait.goal))).collect()
     }
 
+    /// See [`crate::Shard::contended_locks`].
+    pub(crate) fn contended(
+        &self,
+        after: Option<WaitKey>,
+    ) -> impl Iterator<Item = (WaitKey, &LockName, usize)> {
+        let first = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let waits = self.waits.range_from(first.as_ref());
+        waits.filter_map(|(key, wait)| {
+            let name = wait.goal.lock()?;
+            let lock = self.table.get(name)?;
+            let waiters = lock.queued() + usize::from(lock.upgrader.is_some());
+            Some((*key, name, waiters))
+        })
+    }
+
     fn is_valid(&self, name: &LockName, token: FencingToken, session: Option<SessionId>) -> bool {
         let hold = self.table.get(name).and_then(|lock| lock.held.get(token));
         hold.is_some_and(|hold| session.is_none_or(|session| session == hold.session))

@@ -10,14 +10,16 @@ mod handshake;
 mod info;
 mod keyspace;
 mod muting;
+mod observer;
 mod pipeline;
 mod pubsub;
 mod scripts;
+mod slowlog;
 mod tenant;
 mod tracking;
 mod transaction;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 pub(super) use self::blocking::Blocked;
 use self::{
@@ -128,9 +130,15 @@ impl Session {
                 return self
                     .close_with(Error::new("this port speaks the Redis protocol, not HTTP"));
             }
-            Err(error) => return self.refuse(error),
+            Err(error) => {
+                let command = request.first().and_then(|name| commands::named(name));
+                if let Some((observer, command)) = self.observer_of_known().zip(command) {
+                    observer.rejected(command);
+                }
+                return self.refuse(error);
+            }
         };
-        command.count();
+        command.count(1);
         self.client.note_command(command.name);
         if self.caller.is_none()
             && !handshake::is_open_to_strangers(command)
@@ -139,7 +147,13 @@ impl Session {
             return self.refuse(error);
         }
         let call = Call { command, request };
-        match self.admit(&call) {
+        let admitted = self.admit(&call);
+        match (self.observer_of_known(), &admitted) {
+            (Some(observer), Ok(_)) => observer.admitted(&call),
+            (Some(observer), Err(_)) => observer.rejected(command),
+            (None, _) => {}
+        }
+        match admitted {
             Ok(charge) => self.dispatch(call, charge),
             Err(error) if command.name == "exec" => {
                 // Clients take the transaction to be over, whatever the reply.
@@ -166,6 +180,9 @@ impl Session {
         } else if let Action::Session(what) = command.action {
             self.deferred = Some((Deferred::Control(what, call), charge));
         } else if let Some(reply) = self.run_at_once(&call) {
+            if matches!(reply, Reply::Error(_)) {
+                self.observer().failed(command);
+            }
             reply.encode(self.protocol, &mut self.replies);
         } else if let Some(blocked) = Blocked::of(&call) {
             self.deferred = Some((Deferred::Blocking(blocked), charge));
@@ -263,7 +280,8 @@ impl Session {
 
     /// Runs a command on the connection or on all keys.
     async fn control(&mut self, what: SessionCommand, call: &Call) -> Outcome {
-        let args = arguments(&call.request);
+        let (args, began) = (arguments(&call.request), Instant::now());
+        let observer = self.observer_of_known().cloned();
         let outcome = match what {
             SessionCommand::Auth => self.auth(args).await,
             SessionCommand::Client => self.client(args).await,
@@ -288,6 +306,7 @@ impl Session {
                 self.follow_selected().await;
                 outcome
             }
+            SessionCommand::SlowLog => Box::pin(self.slowlog(args)).await,
             SessionCommand::Unwatch => Ok(self.transaction.unwatch()),
             SessionCommand::Wait => self.wait(args),
             SessionCommand::Watch => self.watch(call).await,
@@ -297,6 +316,9 @@ impl Session {
             | SessionCommand::Multi
             | SessionCommand::PubSub => Err(Error::NOT_IN_TRANSACTION),
         };
+        if let Some(observer) = observer {
+            observer.ran_alone(call, began.elapsed(), outcome.is_err());
+        }
         outcome.map(bounded)
     }
 

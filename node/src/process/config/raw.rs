@@ -181,6 +181,8 @@ keys! {
     /// Demand the right `admin` of a caller that creates a queue or a namespace by `declare`, by SQS's CreateQueue, or by
     /// the first write to a Redis database [default: false]
     declare_needs_admin["BOOL"]: bool = false;
+    /// Requests that take so long are kept in the slow log, and scripts that run for a tenth of it [default: 100]
+    slow_request_ms["MS"]: u64 = 100;
     /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317, or https:// for TLS.
     otlp_endpoint["URL"]: Option<String> = None;
     /// What to log: a filter such as info,lockstep_node=debug [default: info,openraft=warn]

@@ -117,6 +117,7 @@ impl Memory {
         for (id, sizes) in shards {
             let bytes = bytes_with_quota(sizes, &users, quotas);
             users.by_shard.insert(*id, bytes);
+            users.locks_by_shard.insert(*id, sizes.tenant_locks.clone());
         }
         for (tenant, quota) in quotas {
             let (name, all) = (

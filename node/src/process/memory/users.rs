@@ -148,6 +148,8 @@ pub struct Users {
     pub quotas: BTreeMap<Name, QuotaUse>,
     /// What those tenants take in each replica of this node.
     pub by_shard: BTreeMap<ShardId, TenantBytes>,
+    /// What all tenants' locks and sessions take in each replica.
+    pub locks_by_shard: BTreeMap<ShardId, TenantBytes>,
     /// Of the queues and namespaces, as far as they are known.
     pub(super) names: BTreeMap<MemoryUser, Name>,
     memory: Sizes,
@@ -215,20 +217,13 @@ impl Users {
     }
 
     /// A user's name, if it is known yet. That of locks is empty.
-    #[must_use]
-    pub fn name(&self, user: MemoryUser) -> Option<String> {
+    fn name(&self, user: MemoryUser) -> Option<String> {
         match user {
             MemoryUser::Locks => Some(String::new()),
             MemoryUser::Queue(_) | MemoryUser::Namespace(_) => {
                 self.names.get(&user).map(Name::to_string)
             }
         }
-    }
-
-    /// Bytes of memory by tenant, with or without a quota.
-    pub fn tenants(&self) -> impl Iterator<Item = (&str, u64)> {
-        let tenants = self.memory.tenants.iter();
-        tenants.map(|(name, size)| (name.as_str(), size.total))
     }
 
     /// Bytes of memory that a user has added since memory became short.

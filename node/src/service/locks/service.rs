@@ -28,6 +28,7 @@ use crate::{
     cluster::{
         fan_out::everywhere,
         router::{RouteError, Router},
+        wall_time::CalendarClock,
     },
     error::fault::Fault,
     process::repoll::Repoll,
@@ -43,6 +44,8 @@ pub struct LockServer {
     pub ends: SessionEnds,
     /// Whose they are.
     pub owners: Owners,
+    /// For jobs with calendars.
+    pub clock: CalendarClock,
     /// Knows their rights.
     pub authorizer: Authorizer,
     /// Cancelled when the node stops.
@@ -56,6 +59,7 @@ impl LockServer {
 
     fn shared(&self, call: &Call) -> Result<Shared, Fault> {
         Ok(Shared {
+            observer: self.entry.observer(call.access()),
             router: self.router()?,
             ends: self.ends.clone(),
             owners: self.owners.clone(),

@@ -13,14 +13,10 @@ use std::{
 
 use futures::{Future, FutureExt as _, Stream, StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{
-    Command, LockName, Reply, Serial, SessionCommand, SessionId, SessionReply, ShardId,
+    Command, Reply, Serial, SessionCommand, SessionId, SessionReply, ShardId,
     request::{AckedRanges, MAX_RANGES_PER_REQUEST, RequestId, SerialRange},
 };
 use lockstep_proto::lock::v1 as pb;
-use opentelemetry::{
-    KeyValue,
-    trace::{SpanBuilder, SpanKind},
-};
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -28,6 +24,7 @@ use tonic::Status;
 use super::{
     cycle, operation,
     owner::Owners,
+    properties::{keeps_or_releases, may_block, names_of, shards_of, span_of},
     unanswered::{Class, Unanswered},
     waiter::Waiter,
 };
@@ -37,8 +34,10 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Budget,
     process::memory::{Buffers, Permit},
-    service::locks::session_ends::SessionEnds,
-    telemetry::traces::Span,
+    service::{
+        locks::session_ends::SessionEnds,
+        recorder::{observer::Observer, subject::Subject},
+    },
 };
 
 /// Unanswered operations allowed on one stream: as many as the state machine keeps answers for.
@@ -74,6 +73,8 @@ pub struct Shared {
     pub buffers: Buffers,
     /// The connection's bounds.
     pub budget: Arc<Budget>,
+    /// Samples and times operations.
+    pub observer: Observer,
 }
 
 /// The first message names the session.
@@ -360,8 +361,10 @@ impl<Requests> SessionStream<Requests> {
             }
             Some(_) | None => Ok((permit, self.access.charge(&operation)?)),
         });
-        let span = span_of(&operation);
+        let (span, (name, subject)) = (span_of(&operation), Subject::of_lock_operation(&operation));
+        let timing = self.shared.observer.begin(name, &subject);
         self.pending.push(Box::pin(async move {
+            let _timing = &timing;
             let result = match (allowed, waiter) {
                 (Ok(_charge), Some(waiter)) => {
                     let (waiter, right) = *waiter;
@@ -427,77 +430,6 @@ async fn give_up(
         tracing::debug!(%session, %serial, reason = %fault.reason, "cancellation failed");
     }
     Event::Nothing
-}
-
-fn span_of(operation: &pb::Operation) -> Span {
-    use pb::operation::Operation;
-    Span::for_all(
-        std::iter::once(Span::remote(&operation.traceparent)),
-        || {
-            let name = match operation.operation {
-                Some(Operation::Acquire(_)) => "lock acquire",
-                Some(Operation::Release(_)) => "lock release",
-                Some(Operation::Renew(_)) => "lock renew",
-                Some(Operation::Upgrade(_)) => "lock upgrade",
-                Some(Operation::Downgrade(_)) => "lock downgrade",
-                Some(Operation::Proclaim(_)) => "lock proclaim",
-                None => "lock",
-            };
-            let first = names_of(operation)
-                .next()
-                .and_then(|name| LockName::new(name).ok());
-            SpanBuilder::from_name(name)
-                .with_kind(SpanKind::Server)
-                .with_attributes(first.map(|name| KeyValue::new("lockstep.lock", name.to_string())))
-        },
-    )
-}
-
-/// The locks that an operation is about.
-fn names_of(operation: &pb::Operation) -> impl Iterator<Item = &str> + Clone {
-    use pb::operation::Operation;
-    let (several, one): (&[pb::LockSpec], _) = match &operation.operation {
-        Some(Operation::Acquire(acquire)) => (&acquire.locks, None),
-        Some(Operation::Release(release)) => (&[], Some(&release.name)),
-        Some(Operation::Renew(renew)) => (&[], Some(&renew.name)),
-        Some(Operation::Upgrade(upgrade)) => (&[], Some(&upgrade.name)),
-        Some(Operation::Downgrade(downgrade)) => (&[], Some(&downgrade.name)),
-        Some(Operation::Proclaim(proclaim)) => (&[], Some(&proclaim.name)),
-        None => (&[], None),
-    };
-    let names = several.iter().map(|lock| &lock.name).chain(one);
-    names.map(String::as_str)
-}
-
-const fn may_block(operation: &pb::Operation) -> bool {
-    use pb::operation::Operation;
-    matches!(
-        operation.operation,
-        Some(Operation::Acquire(_) | Operation::Upgrade(_))
-    )
-}
-
-/// Others may be waiting for these, and they wait for no other client.
-const fn keeps_or_releases(operation: &pb::Operation) -> bool {
-    use pb::operation::Operation;
-    matches!(
-        operation.operation,
-        Some(Operation::Release(_) | Operation::Renew(_) | Operation::Downgrade(_))
-    )
-}
-
-/// Where an operation can be blocked, each shard once. Empty if there is only one to ask anyway.
-fn shards_of(router: &Router, operation: &pb::Operation) -> Vec<ShardId> {
-    if !may_block(operation) || router.directory().settings.lock_shards == 1 {
-        return Vec::new();
-    }
-    let mut shards: Vec<_> = names_of(operation)
-        .filter_map(|name| LockName::new(name).ok())
-        .map(|name| router.directory().shard_of_lock(&name))
-        .collect();
-    shards.sort_unstable();
-    shards.dedup();
-    shards
 }
 
 async fn resume(router: &Router, session: SessionId) -> Result<pb::StreamAttached, Fault> {

@@ -23,7 +23,7 @@ use crate::{
     auth::{Call, Caller, Need, Service, Verb},
     error::fault::Fault,
     net::transport::MAX_PUBLISH_MESSAGE_BYTES,
-    service::operation::operations,
+    service::operation::{observe, operations},
 };
 
 operations! {
@@ -50,6 +50,8 @@ operations! {
         Publish, |it, need| need.name(&it.queue);
     bidirectional PublishStream publish_stream(pb::PublishStreamRequest) -> pb::PublishStreamResponse:
         Publish, |_, need| need.any(), checked_by_body;
+    unary CancelDelayed cancel_delayed(pb::CancelDelayedRequest) -> pb::CancelDelayedResponse:
+        Publish, |it, need| need.name(&it.queue);
     unary LocateQueue locate_queue(pb::LocateQueueRequest) -> pb::LocateQueueResponse:
         Describe, |it, need| need.name(&it.queue);
     unary CloseProducer close_producer(pb::CloseProducerRequest) -> pb::CloseProducerResponse:
@@ -92,6 +94,7 @@ impl Queues {
         let operation = Self::Receive;
         let _open = caller.admit(&operation.declaration)?;
         let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
+        let _timing = observe(&self.0.entry, caller, &operation.declaration, &request);
         let receiving = Box::pin(self.0.receive_as(&call, request, Some(mode)));
         let result = call.run(receiving).await;
         call.finish(result)

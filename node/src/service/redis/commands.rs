@@ -96,6 +96,7 @@ pub(crate) enum SessionCommand {
     Role,
     Scan,
     Select,
+    SlowLog,
     Unwatch,
     Wait,
     Watch,
@@ -107,6 +108,8 @@ pub(crate) struct Command {
     pub(crate) arity: i8,
     pub(crate) keys: Keys,
     pub(crate) action: Action,
+    /// Its place in [`COMMANDS`].
+    pub(crate) index: usize,
     /// False if it reads what other nodes do not cache: elements, exact TTLs, or the list of keys.
     is_cacheable: bool,
     calls: OnceLock<Counter>,
@@ -128,6 +131,7 @@ const ROWS: &[Row] = &[
     ("reset", 1, Nothing, Session(SessionCommand::Reset)),
     ("role", 1, Nothing, Session(SessionCommand::Role)),
     ("select", 2, Nothing, Session(SessionCommand::Select)),
+    ("slowlog", -2, Nothing, Session(SessionCommand::SlowLog)),
     ("time", 1, Nothing, Pure(time)),
     ("wait", 3, Nothing, Session(SessionCommand::Wait)),
     ("waitaof", 4, Nothing, Session(SessionCommand::Wait)),
@@ -236,11 +240,15 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
             arity,
             keys,
             action,
+            index: 0,
             is_cacheable,
             calls: OnceLock::new(),
         }));
     }
     commands.sort_by_key(|command| command.name);
+    for (index, command) in commands.iter_mut().enumerate() {
+        command.index = index;
+    }
     commands
 });
 
@@ -368,11 +376,11 @@ impl Command {
         !self.is_cacheable || self.writes() || self.uses_lua() || self.uses_channels()
     }
 
-    /// Counts a call in the metrics.
-    pub(crate) fn count(&self) {
+    /// Counts calls in the metrics.
+    pub(crate) fn count(&self, calls: u64) {
         self.calls
             .get_or_init(|| metrics::get().redis.calls_of(self.name))
-            .inc();
+            .inc_by(calls);
     }
 }
 

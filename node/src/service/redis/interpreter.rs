@@ -3,6 +3,7 @@
 //! Invariant: a program may run several times, and only its last run counts.
 
 mod direct;
+mod slow_script;
 
 use std::{
     sync::Arc,
@@ -25,7 +26,7 @@ use super::{
     store::Store,
     unblock::{Unblocker, written_since},
 };
-use crate::service::{broker::Broker, cache::coherence::events::Events};
+use crate::service::{broker::Broker, cache::coherence::events::Events, recorder::Recorder};
 
 /// The costliest command copies 16 MiB, so these take a tenth of a program's CPU time.
 const COMMANDS_PER_TIME_CHECK: usize = 32;
@@ -55,14 +56,17 @@ pub(crate) struct Interpreter {
     pub(crate) cursors: Cursors,
     /// Without one, nothing is charged.
     broker: Option<Arc<Broker>>,
+    /// Without one, slow scripts are not logged.
+    recorder: Option<Arc<Recorder>>,
 }
 
 impl Interpreter {
     /// One whose replies and scripts take their room beside this broker's messages.
-    pub(crate) fn new(broker: Arc<Broker>) -> Self {
+    pub(crate) fn new(broker: Arc<Broker>, recorder: Arc<Recorder>) -> Self {
         Self {
             scripts: Scripts::beside(broker.buffers()),
             broker: Some(broker),
+            recorder: Some(recorder),
             ..Self::default()
         }
     }
@@ -142,6 +146,7 @@ pub(crate) fn run(
         protocol,
         database: view.namespace(),
         scripts: leader.map(|it| &it.scripts),
+        recorder: leader.and_then(|it| it.recorder.as_deref()),
         position: 0,
         deadline,
         unblocker: events.and_then(|events| Unblocker::new(events, deadline)),
@@ -174,6 +179,7 @@ struct Runner<'a> {
     protocol: Protocol,
     database: NamespaceId,
     scripts: Option<&'a Scripts>,
+    recorder: Option<&'a Recorder>,
     /// Counts the calls of a run.
     position: usize,
     /// When it has to leave a worker of the runtime.
@@ -306,12 +312,15 @@ impl Runner<'_> {
                     .into());
             }
         };
-        match script {
-            Ok(script) => script
-                .run(store, args, may_write)
-                .map_err(Interrupted::Script),
-            Err(error) => Ok(Reply::Error(error)),
+        let (script, began) = match script {
+            Ok(script) => (script, Instant::now()),
+            Err(error) => return Ok(Reply::Error(error)),
+        };
+        let ran = script.run(store, args, may_write);
+        if let Some((recorder, publisher)) = self.recorder.zip(store.outbox.publisher.as_ref()) {
+            slow_script::log_if_slow(recorder, publisher, (call, &script), began.elapsed());
         }
+        ran.map_err(Interrupted::Script)
     }
 }
 

@@ -8,13 +8,14 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use lockstep_model::cache::id::Version;
+use lockstep_proto::diagnostics::v1::SlowRequest;
 
 use super::{
     commands::{self, Command, Keys, arguments},
     publish::Publisher,
     reply::{Cause, Error, Protocol},
 };
-use crate::service::broker::Message;
+use crate::service::{broker::Message, recorder::key_prefix};
 
 /// Most arguments of a command: `DEL` of many keys.
 pub(crate) const MAX_ARGUMENTS: usize = 1 << 18;
@@ -87,6 +88,19 @@ impl Call {
     pub(crate) fn of(request: Args) -> Result<Self, Error> {
         let command = commands::find(&request)?;
         Ok(Self { command, request })
+    }
+
+    /// Adds what the slow log keeps of its arguments to what it says of its client.
+    pub(crate) fn logged(&self, client: &SlowRequest) -> SlowRequest {
+        let args = arguments(&self.request);
+        let first = self.command.keys_in(args).next();
+        SlowRequest {
+            key: first
+                .map(|key| key_prefix(key).to_vec())
+                .unwrap_or_default(),
+            arguments: u32::try_from(args.len()).unwrap_or(u32::MAX),
+            ..client.clone()
+        }
     }
 
     /// False for such as `PING`.

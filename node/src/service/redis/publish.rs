@@ -43,6 +43,8 @@ pub(crate) struct Publisher {
     pub(crate) broker: Arc<Broker>,
     pub(crate) scope: Scope,
     pub(crate) origin: Origin,
+    /// What the slow log says of its client if a script is slow, as an encoded `SlowRequest`.
+    pub(crate) client: Bytes,
 }
 
 impl Publisher {
@@ -60,6 +62,7 @@ impl Publisher {
             tenant.encode().to_vec(),
             number(self.origin.client),
             number(self.origin.serial),
+            self.client.to_vec(),
         ]
     }
 
@@ -76,6 +79,7 @@ impl Publisher {
                 client: number(3)?,
                 serial: number(4)?,
             },
+            client: parts.get(5)?.clone(),
             broker: Arc::clone(broker),
         })
     }

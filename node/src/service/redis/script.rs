@@ -93,6 +93,10 @@ impl Script {
         })
     }
 
+    pub(crate) const fn sha(&self) -> Sha {
+        self.sha
+    }
+
     /// Runs it with the arguments of `EVAL`.
     pub(crate) fn run(
         &self,

@@ -10,7 +10,12 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 75] = [
+pub(crate) const CLIENT_METHODS: [&str; 81] = [
+    "/lockstep.queue.v1.ScheduleService/PutSchedule",
+    "/lockstep.queue.v1.ScheduleService/ListSchedules",
+    "/lockstep.diagnostics.v1.DiagnosticsService/ListSlowRequests",
+    "/lockstep.diagnostics.v1.DiagnosticsService/ListHottest",
+    "/lockstep.diagnostics.v1.DiagnosticsService/ListLargest",
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -70,6 +75,7 @@ pub(crate) const CLIENT_METHODS: [&str; 75] = [
     "/lockstep.queue.v1.QueueService/RedriveDeadLetter",
     "/lockstep.queue.v1.QueueService/DeleteDeadLetter",
     "/lockstep.queue.v1.QueueService/PurgeDeadLetters",
+    "/lockstep.queue.v1.QueueService/CancelDelayed",
     "/lockstep.cache.v1.CacheService/CreateNamespace",
     "/lockstep.cache.v1.CacheService/UpdateNamespace",
     "/lockstep.cache.v1.CacheService/DeleteNamespace",
@@ -89,7 +95,8 @@ pub(crate) const CLIENT_METHODS: [&str; 75] = [
 ];
 
 /// What nodes say to each other.
-pub(crate) const PEER_METHODS: [&str; 20] = [
+pub(crate) const PEER_METHODS: [&str; 21] = [
+    "/lockstep.raft.v2.PeerService/Diagnose",
     "/lockstep.raft.v2.PeerService/ExchangeAcknowledged",
     "/lockstep.raft.v2.PeerService/CompareShard",
     "/lockstep.raft.v2.PeerService/GetDigest",

@@ -15,7 +15,9 @@ const SESSION: &str = "lockstep.session.v1.SessionService";
 const LOCK: &str = "lockstep.lock.v1.LockService";
 const QUEUE: &str = "lockstep.queue.v1.QueueService";
 const TOPIC: &str = "lockstep.queue.v1.TopicService";
+const SCHEDULE: &str = "lockstep.queue.v1.ScheduleService";
 pub(super) const CACHE: &str = "lockstep.cache.v1.CacheService";
+pub(super) const DIAGNOSTICS: &str = "lockstep.diagnostics.v1.DiagnosticsService";
 
 /// Methods by service.
 type Methods = &'static [(&'static str, &'static [&'static str])];
@@ -24,6 +26,10 @@ type Methods = &'static [(&'static str, &'static [&'static str])];
 const FOR_ALL: Methods = &[
     (AUTH, &["ListQuotas", "ListRoles", "ListUsers", "WhoAmI"]),
     (CLUSTER, &["GetStatus"]),
+    (
+        DIAGNOSTICS,
+        &["ListHottest", "ListLargest", "ListSlowRequests"],
+    ),
     (
         LOCK,
         &[
@@ -37,6 +43,7 @@ const FOR_ALL: Methods = &[
     (SESSION, &["ListSessions"]),
     (QUEUE, &["GetQueue", "ListConsumers", "ListQueues"]),
     (TOPIC, &["GetTopic", "ListTopics"]),
+    (SCHEDULE, &["ListSchedules"]),
     (
         CACHE,
         &["GetActivity", "GetNamespace", "Inspect", "ListNamespaces"],
@@ -47,8 +54,18 @@ const FOR_KNOWN: Methods = &[
     (CLUSTER, &["ActivateNode", "DrainNode", "TransferLeaders"]),
     (SESSION, &["CloseSession"]),
     (
+        SCHEDULE,
+        &[
+            "DeleteSchedule",
+            "PauseSchedule",
+            "PutSchedule",
+            "ResumeSchedule",
+        ],
+    ),
+    (
         QUEUE,
         &[
+            "CancelDelayed",
             "CreateQueue",
             "DeclareQueue",
             "DeleteDeadLetter",
@@ -131,8 +148,10 @@ mod tests {
             accounts::entry::Accounts,
             admin::entry::Admin,
             cache::entry::Caches,
+            diagnostics::entry::Diagnostics,
             locks::entry::{Locks, Sessions},
             queues::{entry::Queues, topics::entry::Topics},
+            schedules::entry::Schedules,
         },
     };
 
@@ -142,8 +161,10 @@ mod tests {
             Accounts::DECLARATIONS,
             Admin::DECLARATIONS,
             Caches::DECLARATIONS,
+            Diagnostics::DECLARATIONS,
             Locks::DECLARATIONS,
             Queues::DECLARATIONS,
+            Schedules::DECLARATIONS,
             Sessions::DECLARATIONS,
             Topics::DECLARATIONS,
         ]

@@ -45,19 +45,19 @@ impl Session {
         let Some(keys) = is_plain.then(|| leading_gets(input)).flatten() else {
             return false;
         };
-        let Some(database) = self.selected.fresh() else {
+        let (Some(database), Some(get)) = (self.selected.fresh(), *GET) else {
             return false;
         };
+        let began = Instant::now();
         let (mut entries, missed) = database.read_local(&keys);
-        if !missed.is_empty() {
-            let began = Instant::now();
-            if let Some(rest) = database.read_remote(missed).await {
-                entries.extend(rest);
-                metrics::get().redis.ran(true, began.elapsed());
-            }
+        if !missed.is_empty()
+            && let Some(rest) = database.read_remote(missed).await
+        {
+            entries.extend(rest);
+            metrics::get().redis.ran(true, began.elapsed());
         }
-        let (mut used, mut left) = (0, keys.len());
-        for (key, entry) in keys.into_iter().zip(entries) {
+        let (mut used, mut answered) = (0, 0);
+        for (key, entry) in keys.iter().zip(entries) {
             let bytes = entry.value.as_ref().map_or(0, |it| it.as_bytes().len());
             let base = self.charge.bytes();
             let mut room = ReplyRoom::of_connection(&mut self.charge, base);
@@ -65,26 +65,32 @@ impl Session {
                 break;
             }
             used += encoded_len(key);
-            if let Err(error) = self.answer_get(key, entry) {
+            if let Err(error) = self.answer_get(get, key, entry) {
+                get.count(1);
+                self.observer().rejected(get);
                 self.refuse(error);
                 break;
             }
-            left -= 1;
+            answered += 1;
         }
+        let (done, left) = keys.split_at(answered);
+        get.count(answered as u64);
+        self.observer().got(get, done, began.elapsed());
+        let is_done = left.is_empty();
         input.advance(used);
-        left == 0
+        is_done
     }
 
     /// Admitted only now, so that a command which is left to the general path is not counted twice.
-    fn answer_get(&mut self, key: &[u8], entry: Entry) -> Result<(), Error> {
-        if let Some(command) = *GET {
-            command.count();
-        }
+    fn answer_get(&mut self, get: &Command, key: &[u8], entry: Entry) -> Result<(), Error> {
         let caller = self.caller().ok_or(super::handshake::NO_AUTH)?;
         let command = self.on_selected("get", false);
         Caches::admit(caller, GET_BYTES + key.len(), Some(command))?;
         let reply = match entry.value {
-            Some(value) if value.kind() != Kind::Bytes => Reply::Error(Error::WRONG_TYPE),
+            Some(value) if value.kind() != Kind::Bytes => {
+                self.observer().failed(get);
+                Reply::Error(Error::WRONG_TYPE)
+            }
             value => Reply::value(value),
         };
         reply.encode(self.protocol, &mut self.replies);

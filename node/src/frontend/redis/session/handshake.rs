@@ -222,7 +222,8 @@ impl Session {
         ))
     }
 
-    fn set_name(&self, name: &[u8]) {
+    fn set_name(&mut self, name: &[u8]) {
+        self.selected.observer.take();
         let name = String::from_utf8_lossy(name).into_owned();
         self.client.with_profile(|it| it.name = name);
     }

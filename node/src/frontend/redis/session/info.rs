@@ -18,6 +18,7 @@ use crate::{
     service::{
         broker::Classes,
         cache::{definitions, program::Database},
+        recorder::slow_log::MAX_ENTRIES,
         redis::{
             commands::{REDIS_VERSION, split, word},
             glob::Glob,
@@ -29,13 +30,16 @@ use crate::{
 
 /// How long `INFO` waits for the cluster before it leaves out what only that knows. Clients' handshakes allow 5 s.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(3);
-const SECTIONS: [&str; 8] = [
+/// The one section that a plain `INFO` leaves out.
+const COMMAND_STATS: &str = "Commandstats";
+const SECTIONS: [&str; 9] = [
     "Server",
     "Clients",
     "Memory",
     "Persistence",
     "Stats",
     "Replication",
+    COMMAND_STATS,
     "Cluster",
     "Keyspace",
 ];
@@ -46,9 +50,11 @@ const SECONDS_PER_DAY: u64 = 86_400;
 impl Session {
     pub(super) async fn info(&self, args: &[Bytes]) -> Reply {
         let is_wanted = |section: &&str| {
-            let names = [*section, "default", "all", "everything"].map(str::as_bytes);
+            let is_default = *section != COMMAND_STATS;
+            let default = if is_default { "default" } else { section };
+            let names = [*section, default, "all", "everything"].map(str::as_bytes);
             let names_it = |asked: &Bytes| names.iter().any(|it| asked.eq_ignore_ascii_case(it));
-            args.is_empty() || args.iter().any(names_it)
+            (args.is_empty() && is_default) || args.iter().any(names_it)
         };
         let mut sections = Vec::new();
         for name in SECTIONS.into_iter().filter(is_wanted) {
@@ -100,6 +106,7 @@ impl Session {
                 None => "blocked_clients:0\n".to_owned(),
             },
             "Memory" => format!("maxmemory_policy:{}\n", self.eviction_policy().await?),
+            COMMAND_STATS => Box::pin(self.command_stats()).await?,
             "Keyspace" => {
                 let databases = self.readable_databases().await?;
                 let lines = databases
@@ -159,6 +166,8 @@ impl Session {
         let context = self.services.entry.context()?;
         context.broker.wait_for_snapshots().await;
         let notifications = context.broker.notifications(self.database_id());
+        let slow = self.services.entry.recorder().slow_log.threshold();
+        let slow = slow.as_micros();
         let mut settings = vec![
             ("appendfsync", Reply::bulk("always")),
             ("appendonly", Reply::bulk("yes")),
@@ -175,6 +184,8 @@ impl Session {
                 Reply::bulk(Limits::CLIENT.bytes.to_string()),
             ),
             ("save", Reply::bulk("")),
+            ("slowlog-log-slower-than", Reply::bulk(slow.to_string())),
+            ("slowlog-max-len", Reply::bulk(MAX_ENTRIES.to_string())),
             ("timeout", Reply::bulk("0")),
         ];
         let mut found = Vec::new();

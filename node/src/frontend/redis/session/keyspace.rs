@@ -2,6 +2,8 @@
 //!
 //! Invariant: these commands work piece by piece, and are not atomic. A key that exists throughout is found.
 
+use std::sync::{Arc, OnceLock};
+
 use bytes::Bytes;
 use lockstep_model::cache::id::{CacheKey, Kind, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use lockstep_proto::cache::v1 as pb;
@@ -11,6 +13,7 @@ use tonic::Code;
 use super::{
     Session,
     handshake::NO_AUTH,
+    observer::Observer,
     tenant::{DATABASES, Tenant},
 };
 use crate::{
@@ -60,6 +63,8 @@ pub(super) struct Selected {
     pub(super) number: u8,
     pub(super) namespace: String,
     database: Option<Database>,
+    /// See [`Session::observer`].
+    pub(super) observer: OnceLock<Arc<Observer>>,
 }
 
 impl Selected {
@@ -68,6 +73,7 @@ impl Selected {
             number,
             namespace: tenant.namespace(number),
             database: None,
+            observer: OnceLock::new(),
         }
     }
 

@@ -154,8 +154,11 @@ impl Session {
         let Some(replies) = database.and_then(|it| it.run_local(steps, self.protocol)) else {
             return false;
         };
+        let (observer, time) = (self.observer(), began.elapsed());
+        observer.answered(steps, Some(&replies));
+        observer.ran(steps, time);
         self.batch.answer(replies, &mut self.replies);
-        metrics::get().redis.ran(true, began.elapsed());
+        metrics::get().redis.ran(true, time);
         true
     }
 
@@ -189,6 +192,16 @@ impl Session {
 
     /// Runs steps together on the selected database, and returns their replies.
     pub(super) async fn run(&mut self, steps: Arc<[Step]>) -> Result<Vec<u8>, Failure> {
+        let (timing, is_alone) = (self.observer().time(&steps), steps.len() == 1);
+        let ran = self.run_program(steps).await;
+        // Otherwise they run again, in parts.
+        if is_alone || !matches!(ran, Err(Failure::TooMuch(_))) {
+            timing.answered(ran.as_deref().ok());
+        }
+        ran
+    }
+
+    async fn run_program(&mut self, steps: Arc<[Step]>) -> Result<Vec<u8>, Failure> {
         if self.tracking.is_on() {
             Box::pin(self.track(&steps)).await;
         }

@@ -198,6 +198,7 @@ impl Session {
         Publisher {
             broker: Arc::clone(broker),
             scope: self.channel_scope(Verb::Use),
+            client: self.observer().encoded_client(),
             origin: Origin {
                 client: self.client.id,
                 serial: SERIAL.fetch_add(1, Relaxed),

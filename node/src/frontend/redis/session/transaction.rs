@@ -56,9 +56,9 @@ impl Queued {
 
 /// The command, if it needs no key but the connection. It runs here, once the rest of its transaction is committed.
 fn on_connection(call: &Call) -> Option<SessionCommand> {
-    use SessionCommand::{Client, Command, Config, Function, Info, Role, Select, Wait};
+    use SessionCommand::{Client, Command, Config, Function, Info, Role, Select, SlowLog, Wait};
     if let Action::Session(
-        what @ (Client | Command | Config | Function | Info | Role | Select | Wait),
+        what @ (Client | Command | Config | Function | Info | Role | Select | SlowLog | Wait),
     ) = call.command.action
     {
         return Some(what);

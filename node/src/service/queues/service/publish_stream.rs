@@ -9,22 +9,21 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_proto::queue::v1::{self as pb, publish_stream_response::Outcome};
 use prost::Message as _;
 use tokio::sync::mpsc;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::{MAX_PUBLISHING, QueueServer};
 use crate::{
     auth::{Access, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    process::memory::{BufferCharge, Buffers},
-    service::queues::{
-        publish::{Pipeline, failure},
-        sqs,
+    service::{
+        queues::{
+            publish::{Pipeline, failure, reserve},
+            sqs,
+        },
+        recorder::subject::Subject,
     },
 };
-
-/// A request that is under way exists here, and on its shard's leader.
-const REQUEST_COPIES: usize = 2;
 
 /// Serves a publish stream to its end: requests are carried out side by side, and answered as they are done.
 pub(super) async fn publish_all(
@@ -35,6 +34,7 @@ pub(super) async fn publish_all(
     answers: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
 ) {
     let (pipeline, buffers) = (Pipeline::default(), server.entry.memory().buffers());
+    let observer = server.entry.observer(&access);
     let mut under_way = FuturesUnordered::new();
     let (mut open, mut unreadable) = (true, None);
     while open || !under_way.is_empty() {
@@ -50,9 +50,11 @@ pub(super) async fn publish_all(
                 sqs::correct_sender(&access, &mut publish.messages);
                 let allowed = access.may(Verb::Publish, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
                 let allowed = check_follows(request.follows, &publish).and(allowed);
-                let allowed = allowed.and_then(|charge| admit(&buffers, &publish, under_way.is_empty()).map(|room| (charge, room)));
+                let allowed = allowed.and_then(|charge| reserve(&buffers, publish.encoded_len(), under_way.is_empty()).map(|room| (charge, room)));
                 let place = pipeline.place(request.follows, publish.messages.last().map_or(0, |last| last.number));
+                let timing = observer.begin("Publish", &Subject::messages(&publish.queue, publish.messages.len()));
                 under_way.push(async move {
+                    let _timing = timing;
                     let published = match allowed {
                         Ok(_charges) => server.publisher.publish_at(router, &server.queues, publish, Some(place)).await,
                         Err(fault) => Err(fault),
@@ -83,26 +85,6 @@ pub(super) async fn publish_all(
     if let Some(fault) = unreadable {
         let _ = answers.send(Err(fault.into())).await;
     }
-}
-
-/// Charges a request until it is answered. One that `is_alone` on its stream always gets room, so every producer goes on.
-fn admit(
-    buffers: &Buffers,
-    publish: &pb::PublishRequest,
-    is_alone: bool,
-) -> Result<Option<BufferCharge>, Fault> {
-    let bytes = REQUEST_COPIES * publish.encoded_len();
-    if is_alone {
-        return Ok(buffers.in_transit(bytes));
-    }
-    buffers.try_reserve(bytes).map(Some).map_err(|full| {
-        Fault::new(
-            Code::ResourceExhausted,
-            Reason::Overloaded,
-            full.to_string(),
-        )
-        .retriable()
-    })
 }
 
 fn check_follows(follows: u64, publish: &pb::PublishRequest) -> Result<(), Fault> {

@@ -20,6 +20,7 @@ fn arities(command: &str) -> Option<&'static [(&'static str, i8)]> {
         "object" => &[("encoding", 3), ("refcount", 3)],
         "pubsub" => &[("numpat", 2)],
         "script" => &[("exists", -3), ("kill", 2), ("load", 3)],
+        "slowlog" => &[("help", 2), ("len", 2), ("reset", 2)],
         "xgroup" => &[("create", -5), ("createconsumer", 5), ("delconsumer", 5), ("destroy", 4), ("help", 2), ("setid", -5)],
         "xinfo" => &[("consumers", 4), ("groups", 3), ("help", 2), ("stream", -3)],
         _ => return None,

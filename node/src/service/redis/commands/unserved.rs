@@ -37,9 +37,14 @@ const FAMILIES: &[(&str, &str)] = &[
     ),
     ("fcall fcall_ro", "Lockstep has no functions; use EVAL"),
     (
-        "acl bgrewriteaof bgsave debug dump hotkeys lastsave latency migrate module monitor restore save \
-         shutdown slowlog",
+        "acl bgrewriteaof bgsave debug dump lastsave migrate module restore save shutdown",
         "Lockstep is administered with lockstepctl and its console",
+    ),
+    ("hotkeys", "use `lockstepctl top`"),
+    ("latency", "use SLOWLOG GET, or `lockstepctl slow`"),
+    (
+        "monitor",
+        "use INFO commandstats, `lockstepctl top` or `lockstepctl slow`",
     ),
     (
         "move pfselftest swapdb",
