@@ -1,5 +1,10 @@
 # Scales the Deployment `worker` by the length of the queue `orders`, with KEDA's scaler for Amazon SQS.
 #
+# As with Amazon, that length includes messages that wait for another one of their group. To leave those out, use KEDA's
+# scaler for Prometheus, with this query:
+#
+#   sum(lockstep_queue_deliverable_messages{queue="orders"}) + sum(lockstep_queue_messages{queue="orders", state="in_flight"})
+#
 # The SyncCluster `demo` in the namespace `default` needs `spec.protocols.sqs: true`.
 #
 # KEDA's operator has to trust the cluster's CA. This scaler uses the AWS SDK's own HTTP client, so a certificate in

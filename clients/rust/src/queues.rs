@@ -15,6 +15,7 @@ mod locate;
 mod message;
 mod options;
 mod producer;
+mod schedules;
 mod settings;
 #[cfg(unix)]
 pub(crate) mod shutdown;
@@ -42,6 +43,7 @@ pub use self::{
     message::{Message, Origin},
     options::QueueOptions,
     producer::{Confirmation, Producer, Published},
+    schedules::{Schedule, ScheduleSpec, ScheduleTarget, Schedules},
     settings::QueueSettings,
     topics::{Subscription, Topic, Topics},
 };
@@ -93,8 +95,8 @@ impl Queues {
     /// Deletes a queue with all its messages.
     ///
     /// # Errors
-    /// If there is no such queue, if it is another queue's dead-letter queue, or if the cluster does
-    /// not answer.
+    /// If there is no such queue, if it is protected from deletion or is another queue's dead-letter queue, or if the
+    /// cluster does not answer.
     pub async fn delete(&self, name: &str) -> Result<(), RequestError> {
         self.delete_if(name, String::new(), false).await
     }
@@ -199,6 +201,9 @@ impl Queues {
             dead_letters_received: received.collect(),
             in_dead_letter_queue: found.in_dead_letter_queue,
             suspended_dead_letter_maker: found.suspended_dead_letter_maker.clone(),
+            deliverable: found.partitions.iter().map(|one| one.deliverable).sum(),
+            follow_ups: found.partitions.iter().map(|one| one.follow_ups).sum(),
+            follow_up_queues: found.follow_up_queues.clone(),
             extra: extra.unwrap_or_default(),
             info: found.into(),
         })
@@ -275,8 +280,8 @@ impl Queues {
         Ok(purged.messages)
     }
 
-    /// Gives dead messages another chance, and says how many: those of the queue at its tail, those
-    /// that came from another queue at the tail of the queue that has its name. They stay if there is none.
+    /// Gives dead messages another chance, and says how many: those of the queue at its tail, or in their place if they
+    /// block their key; those that came from another queue at the tail of the queue that has its name. They stay if there is none.
     ///
     /// # Errors
     /// If there is no such queue, or the cluster does not answer. Some messages may have moved then.

@@ -26,9 +26,11 @@
 
 mod attach;
 pub mod attempt;
+mod attempt_timeout;
 mod ballast;
 mod bodies;
 mod by_sequence;
+mod cancel;
 pub mod command;
 mod dead;
 mod define;
@@ -38,6 +40,7 @@ pub mod effect;
 mod expire;
 pub mod export;
 mod failure;
+mod follow_up;
 mod former_ids;
 pub mod id;
 mod import;
@@ -58,12 +61,15 @@ mod purge;
 pub mod query;
 pub mod reply;
 mod retention;
+pub mod retry;
 pub mod route;
 mod row;
 mod rows;
+mod scheduled;
 mod settle;
 mod snapshot;
 mod sqs;
+mod stage;
 mod succeed;
 mod suspect;
 mod timer;
@@ -78,19 +84,23 @@ mod work;
 pub(crate) mod seed;
 
 pub use attach::AttachedConsumer;
+pub use attempt_timeout::ATTEMPT_TIMED_OUT;
 pub use command::{Head, QueueCommand};
 pub use definition::{Definition, Overflow};
 pub use effect::{Delivery, MoveOrder, Origin, QueueEffect};
 pub use failure::{ErrorText, MAX_ERROR_BYTES};
+pub use follow_up::{MAX_FOLLOW_UPS, PendingFollowUp};
 pub use key_window::{KeyDemand, KeyWindow};
 pub use labels::Labels;
 pub use lease::{CONSUMER_LIFE, MAX_CONSUMERS};
 pub use partition::{Counts, Totals};
 pub use query::{QueueAnswer, QueueQuery};
 pub use reply::{Offered, Published, QueueRefusal, QueueReply};
+pub use retry::RetryPolicy;
+pub use scheduled::MAX_SCHEDULE_WINDOWS;
 pub use suspect::{FIRST_ISOLATION, Oldest};
 pub use usage::{MAX_LIMITED_LEASES, MAX_LIMITED_QUEUES, RowLimits};
-pub use window::{MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, PRODUCER_LIFE, PRODUCER_SILENCE};
+pub use window::{MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, PRODUCER_LIFE, PRODUCER_SILENCE, ScheduleId};
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -100,7 +110,7 @@ use crate::{
 };
 use attempt::ReceiveAttempt;
 use failure::Failures;
-use id::{ConsumerEpoch, MessageId, PartitionId, QueueId};
+use id::{ConsumerEpoch, MessageId, MoveNumber, PartitionId, QueueId};
 use index::Index;
 use key_hashes::KeyHashes;
 use lease::{Consumer, Lease};
@@ -114,8 +124,8 @@ use window::{Numberer, RememberedId, Window};
 /// [`RowLimits`]. Few in tests of this crate, which reach them.
 pub const MAX_ROWS: usize = if cfg!(test) { 8 } else { 1_000_000 };
 
-/// The log entry in hand. Its bodies are counted from 0: those of each [`QueueCommand::Publish`] and
-/// [`QueueCommand::ReceiveMoved`], in the order of commands and messages, whether they are stored or not.
+/// The log entry in hand. Its bodies are counted from 0: those of each command that has
+/// [bodies](QueueCommand::bodies), in the order of commands and messages, whether they are stored or not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     /// Its place in the log.
@@ -146,6 +156,11 @@ pub struct Queues {
     first_received: CowMap<MessageAt, Timestamp>,
     /// The leases that answer a receive attempt.
     attempts: CowMap<MessageAt, ReceiveAttempt>,
+    /// When each lease began, in queues with an attempt timeout.
+    lease_starts: CowMap<MessageAt, ShardTime>,
+    /// The ids by which delayed messages can be cancelled.
+    delayed_ids: CowMap<MessageAt, MessageId>,
+    follow_ups: CowMap<(PartitionId, MoveNumber), PendingFollowUp>,
     index: Index,
     /// The entry in hand; no part of the state.
     entry: Entry,
@@ -198,20 +213,25 @@ impl Queues {
             QueueCommand::Remove { queue } => Ok(self.remove(queue)),
             QueueCommand::Publish { partition, producer, messages } => self.publish(partition, producer, messages),
             QueueCommand::OpenProducer { partition, producer } => self.open_producer(partition, producer),
-            QueueCommand::CloseProducer { queue, producer } => {
-                Ok(self.close_producer(queue, producer))
-            }
+            QueueCommand::CloseProducer { queue, producer } => Ok(self.close_producer(queue, producer)),
             QueueCommand::InOrder(command, after) => self.in_order(*command, after),
             QueueCommand::WithFormerIds(command, ids) => self.with_former_ids(*command, ids),
+            QueueCommand::Scheduled(command, schedule, time) => self.publish_scheduled(*command, schedule, time),
             QueueCommand::HoldingKeys(command) => self.holding_keys(*command),
+            QueueCommand::WithCancelIds(command, ids) => self.with_cancel_ids(*command, ids),
+            QueueCommand::CancelDelayed { queue, id } => self.cancel_delayed(queue, &id),
+            QueueCommand::AckWithFollowUps { partition, consumer, follow_ups } => {
+                self.ack_with_follow_ups(partition, consumer, follow_ups)
+            }
+            QueueCommand::ReceiveFollowUps { partition, source, confirmed_below, messages } => {
+                self.receive_follow_ups(partition, source, confirmed_below, messages)
+            }
             QueueCommand::ExtendForAttempt { partition, consumer, numbers, by, attempt } => {
                 self.extend_for_attempt(partition, consumer, &numbers, by, attempt)
             }
             QueueCommand::Attach { partition, consumer, received } => self.attach(partition, consumer, received),
             QueueCommand::Detach { partition, consumer } => self.detach(partition, consumer),
-            QueueCommand::Offer { partition, offers } => {
-                self.offer(partition, Head::Plain, &offers, None)
-            }
+            QueueCommand::Offer { partition, offers } => self.offer(partition, Head::Plain, &offers, None),
             QueueCommand::OfferFor { partition, head, offers } => self.offer(partition, head, &offers, None),
             QueueCommand::OfferWithSqs { partition, head, offers, sqs } => self.offer(partition, head, &offers, Some(&sqs)),
             QueueCommand::ForgetIds { partition, below } => self.forget_ids(partition, below),
@@ -232,12 +252,8 @@ impl Queues {
             QueueCommand::ReceiveMoved { partition, source, confirmed_below, messages } => {
                 self.receive_moved(partition, source, confirmed_below, messages)
             }
-            QueueCommand::ConfirmMoves { partition, moves } => {
-                self.confirm_moves(partition, &moves)
-            }
-            QueueCommand::AbandonMoves { partition, moves } => {
-                self.abandon_moves(partition, &moves)
-            }
+            QueueCommand::ConfirmMoves { partition, moves } => self.confirm_moves(partition, &moves),
+            QueueCommand::AbandonMoves { partition, moves } => self.abandon_moves(partition, &moves),
             QueueCommand::Redrive { partition, below } => self.redrive(partition, below),
             QueueCommand::Purge { partition, below } => self.purge(partition, below),
             QueueCommand::PurgeAll { partition, below } => self.purge_all(partition, below),

@@ -7,7 +7,7 @@ import { Chart } from './chart.js';
 import { Figure, Nothing, Problem, Table, Title, numbers } from './elements.js';
 import { useLive } from './live.js';
 import { Messages } from './messages.js';
-import { QUEUE_SETTINGS, edit, pause, publish, purge, queueCommand, remove } from './queue_actions.js';
+import { QUEUE_SETTINGS, cancel, edit, pause, publish, purge, queueCommand, remove } from './queue_actions.js';
 import { to } from './route.js';
 import { Settings } from './settings.js';
 import { bytes, count, several, span } from './words.js';
@@ -89,16 +89,18 @@ function Body({ seen, at }) {
   const [ready, inFlight] = [sum((one) => one.ready), sum((one) => one.inFlight)];
   const totals = { published: sum((one) => one.totals?.published), acknowledged: sum((one) => one.totals?.acknowledged) };
   const allDead = sum(dead);
+  const [deliverable, followUps] = [sum((one) => one.deliverable), sum((one) => one.followUps)];
   const labels = Object.entries(queue.settings.labels?.pairs ?? {}).sort();
   // The charts stay mounted on the other tabs, or they would lose their history.
   return html`
     <dl class="figures">
-      <${Figure} name="Ready" value=${count(ready)} />
+      <${Figure} name="Ready" value=${count(ready)} note=${deliverable < ready && `${count(deliverable)} deliverable now`} />
       <${Figure} name="In flight" value=${count(inFlight)} />
       <${Figure} name="Delayed" value=${count(sum((one) => one.delayed))} />
       <${Figure} name="Dead" value=${count(allDead)} level=${(allDead > 0 || moved > 0) && 'warning'} note=${moved > 0 ? html`${count(moved)} moved to ${target}` : sum(received) > 0 && `${count(sum(received))} from other queues`} />
       <${Figure} name="Oldest" value=${age(Math.max(0, ...partitions.map((one) => Number(one.oldestAgeMs))))} />
       <${Figure} name="Payload" value=${bytes(sum((one) => one.bytes))} />
+      ${followUps > 0 && html`<${Figure} name="Follow-ups" value=${count(followUps)} note=${`waiting for ${seen.data.followUpQueues.join(', ')}`} />`}
     </dl>
     <nav class="tabs" aria-label="Queue">
       ${TABS.map(([one, words]) => html`<a href=${to('queues', { ...at, tab: one, after: '' })} aria-current=${tab === one ? 'true' : undefined}>${words}</a>`)}
@@ -132,7 +134,7 @@ export function Queue({ name, at }) {
   const purging = (of) => purge(of, seen.data.partitions.reduce((sum, one) => sum + received(one), 0));
   return html`
     <${Title} parent="Queues" back=${to('queues', { prefix: at.prefix, order: at.order })} name=${name} tag=${queue?.settings.paused && 'paused'}>
-      ${queue && html`<${Actions}>${[publish, pause, edit, purging, remove].map((act) => html`<${Act} act=${act(queue)} />`)}<//>`}
+      ${queue && html`<${Actions}>${[publish, cancel, pause, edit, purging, remove].map((act) => html`<${Act} act=${act(queue)} />`)}<//>`}
     <//>
     <${Problem} seen=${seen} />
     ${queue && html`<${Body} seen=${seen} at=${at} />`}

@@ -1,7 +1,7 @@
 // A queue's settings, and what can be done with it.
 
 import { Fault, createNew, creation, queues } from './calls.js';
-import { operand } from './health.js';
+import { operand, quoted } from './health.js';
 import { publishing } from './publish.js';
 import { to } from './route.js';
 import { BYTES, DURATION, NAME, NUMBER, SWITCH, choice, settingsForm } from './settings.js';
@@ -26,6 +26,9 @@ export const QUEUE_SETTINGS = [
   { name: 'partitions', label: 'Partitions', type: NUMBER, flag: 'partitions', hint: 'default', fixed: true },
   { name: 'visibilityMs', label: 'Visibility timeout', type: DURATION, flag: 'visibility', hint: 'default; e.g. 30s or 5m' },
   { name: 'maxDeliveries', label: 'Max deliveries', type: DELIVERIES, flag: 'max-deliveries', hint: 'default; a number or unlimited' },
+  { name: 'minBackoffMs', label: 'Min backoff', type: DURATION, flag: 'min-backoff', hint: 'none; workers begin with 1s' },
+  { name: 'maxBackoffMs', label: 'Max backoff', type: DURATION, flag: 'max-backoff', hint: 'none; workers go up to 1m' },
+  { name: 'attemptTimeoutMs', label: 'Attempt timeout', type: DURATION, flag: 'attempt-timeout', hint: 'no limit' },
   { name: 'deadLetterQueue', label: 'Dead-letter queue', type: NAME, flag: 'dead-letter-queue', hint: 'none', link: (queue) => to('queues', { queue }) },
   { name: 'maxLength', label: 'Max length per partition', type: NUMBER, flag: 'max-length', hint: 'no limit' },
   { name: 'maxBytes', label: 'Max size per partition', type: BYTES, flag: 'max-bytes', hint: 'no limit; e.g. 64Mi' },
@@ -34,6 +37,8 @@ export const QUEUE_SETTINGS = [
   { name: 'idWindowMs', label: 'Deduplication window', type: DURATION, flag: 'id-window', hint: '5m' },
   { name: 'maxInFlight', label: 'Max in flight per consumer', type: NUMBER, flag: 'max-in-flight', hint: '4096' },
   { name: 'retentionMs', label: 'Retention', type: DURATION, flag: 'retention', hint: 'no limit' },
+  { name: 'deadLettersBlockKey', label: 'Dead letters block their key', type: SWITCH, flag: 'dead-letters-block-key' },
+  { name: 'deletionProtection', label: 'Deletion protection', type: SWITCH, flag: 'deletion-protection' },
   { name: 'singleActiveConsumer', label: 'Single active consumer', type: SWITCH, flag: 'single-active-consumer' },
   { name: 'requireEncryption', label: 'Require encryption at rest', type: SWITCH, flag: 'require-encryption' },
 ];
@@ -78,6 +83,20 @@ export const publish = ({ name }) =>
     },
   );
 
+export const cancel = ({ name }) => ({
+  label: 'Cancel delayed',
+  needs: ['queue', 'publish', name],
+  submit: 'Delete message',
+  title: `Cancel a delayed message of ${name}`,
+  destroys: true,
+  fields: [{ name: 'id', label: 'Message id', required: true, wide: true }],
+  line: ({ id }) => id && queueCommand(`cancel --id=${quoted(id)}`, name),
+  run: async ({ id }) => {
+    if (!(await queues('CancelDelayed', { queue: name, id })).cancelled) throw new Error('No delayed message has this id. It may be due already.');
+    return 'Cancelled.';
+  },
+});
+
 export const pause = ({ name, settings, revision }) => ({
   label: settings.paused ? 'Resume' : 'Pause',
   needs: ['queue', 'admin', name],
@@ -113,7 +132,7 @@ export const redriveAll = (name) => ({
   label: 'Redrive all',
   needs: ['queue', 'redrive', name],
   title: `Redrive all dead letters of ${name}`,
-  words: 'Each one in this queue goes to the tail of its source queue.',
+  words: 'Each one in this queue goes to the tail of its source queue. One that blocks its key keeps its place.',
   line: queueCommand('redrive', name),
   run: async () => {
     const done = await queues('Redrive', { queue: name });
@@ -138,7 +157,7 @@ export const redriveOne = (queue, { partition, sequence, origin }) => ({
   label: 'Redrive',
   needs: ['queue', 'redrive', queue],
   title: `Redrive message ${partition}:${sequence}`,
-  words: `It goes to the tail of ${origin?.queue ?? queue}.`,
+  words: `It goes to the tail of ${origin?.queue ?? queue}${origin ? '' : ', or keeps its place if it blocks its key'}.`,
   line: queueCommand(`redrive --partition ${partition} --sequence ${sequence}`, queue),
   run: async () => ((await queues('RedriveDeadLetter', { queue, partition, sequence })).moving ? 'It moves as soon as the queue has room.' : 'Redriven.'),
 });

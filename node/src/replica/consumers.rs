@@ -68,6 +68,8 @@ pub struct Consumers {
     pub due: Notify,
     /// Notified when a partition needs keys of its tail.
     pub keys_wanted: Notify,
+    /// Notified when an outbox has new follow-ups.
+    pub follow_ups_waiting: Notify,
 }
 
 #[derive(Default)]
@@ -309,6 +311,7 @@ impl Consumers {
             QueueEffect::AvailableFor { partition, head } => self.announce(partition, head),
             QueueEffect::Removed { queue } => self.removed(queue),
             QueueEffect::Move(_) => self.due.notify_one(),
+            QueueEffect::FollowUpsWaiting => self.follow_ups_waiting.notify_one(),
             QueueEffect::KeysWanted => self.keys_wanted.notify_one(),
             // It is looked for often enough.
             QueueEffect::NextDue(_) => {}
@@ -544,6 +547,9 @@ const fn publishes_to(command: &Command) -> Option<PartitionId> {
     if let Command::Queue(command) = command
         && let QueueCommand::Publish { partition, .. }
         | QueueCommand::ReceiveMoved { partition, .. }
+        | QueueCommand::ReceiveFollowUps { partition, .. }
+        | QueueCommand::AckWithFollowUps { partition, .. }
+        | QueueCommand::ConfirmMoves { partition, .. }
         | QueueCommand::Redrive { partition, .. }
         | QueueCommand::RedriveEach { partition, .. }
         | QueueCommand::MoveEach { partition, .. }

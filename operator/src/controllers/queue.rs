@@ -5,6 +5,7 @@
 
 pub mod definition;
 mod labels;
+pub mod retry;
 pub(super) mod service;
 
 use std::borrow::Cow;

@@ -363,6 +363,13 @@ impl QueueService for Door {
         Err(Status::unimplemented(UNUSED))
     }
 
+    async fn cancel_delayed(
+        &self,
+        _: Request<pb::CancelDelayedRequest>,
+    ) -> Result<Response<pb::CancelDelayedResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn purge_dead_letters(
         &self,
         _: Request<pb::PurgeDeadLettersRequest>,

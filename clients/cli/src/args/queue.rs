@@ -68,11 +68,19 @@ pub(crate) enum QueueAction {
     /// With --null or --file, bytes are sent as they are.
     #[command(after_long_help = exit::HELP)]
     Publish(PublishOptions),
+    /// Drop a delayed message before it is due; the exit code is 1 if there is none
+    Cancel {
+        /// The queue's name
+        name: String,
+        /// The message's id; `queue publish --id ID` gives its first message the id ID-1
+        #[arg(long)]
+        id: String,
+    },
     /// Consume messages: write them to standard output, or run a command for each
     ///
     /// A message is done once it was written, or once its command has ended with exit code 0. With any
-    /// other code it is delivered again: after 1s, 2s, 4s and so on, at most a minute. The command finds
-    /// the data on its standard input, and LOCKSTEP_QUEUE, LOCKSTEP_MESSAGE_KEY (also as LOCKSTEP_KEY),
+    /// other code it is delivered again after the queue's backoff: by default 1s, 2s, 4s and so on, at most a minute.
+    /// A command is killed at the queue's attempt timeout. It finds the data on its standard input, and LOCKSTEP_QUEUE, LOCKSTEP_MESSAGE_KEY (also as LOCKSTEP_KEY),
     /// LOCKSTEP_PARTITION, LOCKSTEP_SEQUENCE and LOCKSTEP_ATTEMPTS (failed tries before this one) in its environment.
     #[command(after_long_help = exit::HELP)]
     Consume(ConsumeOptions),
@@ -119,7 +127,7 @@ pub(crate) enum QueueAction {
     },
     /// Redeliver dead letters
     ///
-    /// Those of the queue go to its tail; in a dead-letter queue, each goes back to the queue that it came
+    /// Those of the queue go to its tail, or keep their place if they block their key; in a dead-letter queue, each goes back to the queue that it came
     /// from, or to the one that has its name now. If there is none, the message stays and the exit code is 1.
     Redrive {
         /// The queue's name
@@ -171,6 +179,22 @@ pub(crate) struct SettingOptions {
     /// Delivery attempts before a message becomes a dead letter, 1 to 1000 or "unlimited" [default: the cluster's, usually 16]
     #[arg(long, value_name = "N", value_parser = deliveries)]
     pub(crate) max_deliveries: Option<u32>,
+    /// Delay after the first failed attempt, which doubles with each; it then also follows a lease that runs out.
+    /// 0s: only workers back off, from 1s [default: 0s]
+    #[arg(long, value_name = "SPAN", value_parser = span::parse_or_zero)]
+    pub(crate) min_backoff: Option<Duration>,
+    /// Longest delay after a failed attempt; 0s: a minute, or --min-backoff if that is longer [default: 0s]
+    #[arg(long, value_name = "SPAN", value_parser = span::parse_or_zero)]
+    pub(crate) max_backoff: Option<Duration>,
+    /// Fail an attempt after so long, even if its consumer extends the lease, 1s to a year; 0s for no limit [default: 0s]
+    #[arg(long, value_name = "SPAN", value_parser = span::parse_or_zero)]
+    pub(crate) attempt_timeout: Option<Duration>,
+    /// Let a dead letter hold back its key until it is redriven or deleted; not with a dead-letter queue [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) dead_letters_block_key: Option<bool>,
+    /// Refuse to delete the queue [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) deletion_protection: Option<bool>,
     /// The dead-letter queue; "" keeps them here, as dead messages [default: ""]
     #[arg(long, value_name = "QUEUE")]
     pub(crate) dead_letter_queue: Option<String>,

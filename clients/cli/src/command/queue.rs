@@ -16,7 +16,7 @@ use crate::{
     command::confirm,
     exit::{self, Failure},
     output::Output,
-    row::{self, QueueRemoved},
+    row::{self, QueueCancelled, QueueRemoved},
     table::printable,
 };
 
@@ -46,9 +46,7 @@ pub(crate) async fn act(
             changed(&queues.declare_with(&name, &all).await?, "exists", output)?;
         }
         QueueAction::Update { name, settings } => update(client, &name, &settings, output).await?,
-        QueueAction::Pause { name } => {
-            changed(&queues.pause(&name).await?, "is paused", output)?;
-        }
+        QueueAction::Pause { name } => changed(&queues.pause(&name).await?, "is paused", output)?,
         QueueAction::Resume { name } => {
             changed(&queues.resume(&name).await?, "delivers again", output)?;
         }
@@ -83,12 +81,31 @@ pub(crate) async fn act(
             force,
             yes,
         } => remove(client, name, (if_empty, force, yes), output).await?,
+        QueueAction::Cancel { name, id } => cancel(&queues, name, id, output).await?,
         QueueAction::Publish(options) => publish::publish(client, options, output).await?,
         QueueAction::Consume(options) => {
             return consume::consume(client, options, output).await;
         }
     }
     Ok(exit::OK)
+}
+
+async fn cancel(
+    queues: &Queues,
+    queue: String,
+    id: String,
+    output: &Output,
+) -> Result<(), Failure> {
+    let (name, shown) = (printable(&queue), printable(&id));
+    if !queues.cancel_delayed(&queue, &id).await? {
+        return Err(Failure::Other(format!(
+            "{name} has no delayed message with the id {shown}: it may be due already. `queue peek --output json` shows ids"
+        )));
+    }
+    match output.format() {
+        Format::Json => output.json(&QueueCancelled { queue, id }),
+        Format::Table => output.write(&format!("{shown} is cancelled in {name}\n")),
+    }
 }
 
 async fn remove(
@@ -100,8 +117,18 @@ async fn remove(
     let queues = client.queues();
     if !yes && !if_empty {
         let count = async {
-            let depth = queues.get(&name).await?.depth();
-            Ok(depth.ready + depth.delayed + depth.in_flight + depth.dead + depth.moving)
+            let found = queues.describe(&name).await?;
+            if found.extra.deletion_protection {
+                // The cluster refuses anyway.
+                return Ok(0);
+            }
+            let (depth, follow_ups) = (found.info.depth(), found.follow_ups);
+            Ok(depth.ready
+                + depth.delayed
+                + depth.in_flight
+                + depth.dead
+                + depth.moving
+                + follow_ups)
         };
         confirm::deletion(&format!("queue {name}"), "message", count, output).await?;
     }
@@ -191,7 +218,22 @@ impl SettingOptions {
             QueueOptions::max_bytes,
         );
         all = set(all, dead_letter_queue, QueueOptions::dead_letter_queue);
-        set(all, overflow, QueueOptions::overflow)
+        all = set(
+            all,
+            self.deletion_protection,
+            QueueOptions::deletion_protection,
+        );
+        self.with_retry_policy(set(all, overflow, QueueOptions::overflow))
+    }
+
+    fn with_retry_policy(&self, mut all: QueueOptions) -> QueueOptions {
+        let spans = [self.min_backoff, self.max_backoff, self.attempt_timeout];
+        let [min, max, timeout] = spans.map(|span| span.map(unless_default));
+        all = set(all, min, QueueOptions::min_backoff);
+        all = set(all, max, QueueOptions::max_backoff);
+        all = set(all, timeout, QueueOptions::attempt_timeout);
+        let blocks = self.dead_letters_block_key;
+        set(all, blocks, QueueOptions::dead_letters_block_key)
     }
 
     /// Adds the other options.

@@ -36,6 +36,15 @@ pub(crate) struct Queue {
     /// What `peek --dead` shows: `dead`, `moving`, and the waiting messages that other queues gave up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dead_letters: Option<u64>,
+    /// Those of `ready` that consumers could get now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deliverable: Option<u64>,
+    /// Follow-ups that have not arrived in their queues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) follow_ups: Option<u64>,
+    /// Those queues.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) follow_up_queues: Vec<String>,
     /// Its messages that wait in its dead-letter queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) in_dead_letter_queue: Option<u64>,
@@ -63,13 +72,23 @@ pub(crate) struct Settings {
     pub(crate) max_message_bytes: u32,
     pub(crate) id_window_ms: u64,
     pub(crate) max_in_flight: u32,
-    /// This and the next two: only of `describe`, and only if they are set.
+    /// This and the following: only of `describe`, and only if they are set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) retention_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) count_timeouts: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) min_backoff_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_backoff_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) attempt_timeout_ms: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) dead_letters_block_key: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) deletion_protection: bool,
 }
 
 /// What a queue or a partition holds.
@@ -127,6 +146,13 @@ pub(crate) struct QueueRedriven {
 pub(crate) struct QueueMessages {
     pub(crate) queue: String,
     pub(crate) messages: u64,
+}
+
+/// `queue cancel`.
+#[derive(Debug, Serialize)]
+pub(crate) struct QueueCancelled {
+    pub(crate) queue: String,
+    pub(crate) id: String,
 }
 
 /// `queue rm`.
@@ -205,6 +231,11 @@ impl Queue {
         self.settings.retention_ms = extra.retention.map(millis);
         self.settings.count_timeouts = extra.count_timeouts;
         self.settings.labels = extra.labels;
+        self.settings.min_backoff_ms = extra.min_backoff.map(millis);
+        self.settings.max_backoff_ms = extra.max_backoff.map(millis);
+        self.settings.attempt_timeout_ms = extra.attempt_timeout.map(millis);
+        self.settings.dead_letters_block_key = extra.dead_letters_block_key;
+        self.settings.deletion_protection = extra.deletion_protection;
         self
     }
 
@@ -213,6 +244,9 @@ impl Queue {
         let info = &found.info;
         Self {
             dead_letters: Some(found.dead_letters()),
+            deliverable: Some(found.deliverable),
+            follow_ups: Some(found.follow_ups),
+            follow_up_queues: found.follow_up_queues.clone(),
             in_dead_letter_queue: found.in_dead_letter_queue,
             suspended_dead_letter_maker: found.suspended_dead_letter_maker.clone(),
             depth: Some(info.depth().into()),
@@ -240,6 +274,9 @@ impl From<&lockstep_client::Queue> for Queue {
             depth: None,
             partitions: None,
             dead_letters: None,
+            deliverable: None,
+            follow_ups: None,
+            follow_up_queues: Vec::new(),
             in_dead_letter_queue: None,
             suspended_dead_letter_maker: None,
             topics: None,
@@ -266,6 +303,11 @@ impl From<&QueueSettings> for Settings {
             retention_ms: None,
             count_timeouts: false,
             labels: BTreeMap::new(),
+            min_backoff_ms: None,
+            max_backoff_ms: None,
+            attempt_timeout_ms: None,
+            dead_letters_block_key: false,
+            deletion_protection: false,
         }
     }
 }

@@ -76,7 +76,7 @@ async fn a_command_decides_by_its_exit_code() {
     assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
     assert_eq!(text(&output.stdout), "good 0\nbad 0\nbad 1\n");
     assert!(text(&output.stderr).contains("1 of 3 commands failed"));
-    assert_eq!(fake.state().queues.by_name["q"].delays, [1_000]);
+    assert_eq!(fake.state().queues.by_name["q"].backoffs, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

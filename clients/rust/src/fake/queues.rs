@@ -58,6 +58,8 @@ pub struct FakeQueue {
     pub extended: u64,
     /// Delays that consumers asked for.
     pub delays: Vec<u64>,
+    /// How often they asked for the queue's backoff instead.
+    pub backoffs: u64,
     numbers: BTreeSet<(u64, u64)>,
     floors: BTreeMap<u64, u64>,
     ids: BTreeSet<String>,
@@ -264,13 +266,20 @@ impl FakeQueue {
                 return Ok(());
             }
             Some(Verdict::Nack(nack)) => {
-                self.delays.push(nack.delay_ms);
+                if nack.backoff {
+                    self.backoffs += 1;
+                } else {
+                    self.delays.push(nack.delay_ms);
+                }
                 message.attempts += 1;
                 message.dead = message.attempts >= most;
             }
             Some(Verdict::Reject(_)) => {
                 message.attempts += 1;
                 message.dead = true;
+            }
+            Some(Verdict::FollowUp(_)) => {
+                return Err(failure(Code::Unimplemented, "UNIMPLEMENTED"));
             }
             Some(Verdict::GiveBack(_)) | None => {}
         }
@@ -369,6 +378,7 @@ fn delivery(sequence: u64, message: &FakeMessage, lease: (u64, u64)) -> Delivery
         attempts: message.attempts,
         age_ms: 1_000,
         lease_ms: 30_000,
+        attempt_ms: 0,
         origin: None,
     }
 }

@@ -3,6 +3,7 @@
 //! Invariants: a consumer has at most as many messages as it asked for; each is leased to it until it is
 //! settled, or visibly lost; what it has not begun with is given back as soon as it stops.
 
+mod attempt;
 mod held;
 mod leases;
 mod link;
@@ -90,6 +91,18 @@ impl Shared {
         self.wake.notify_one();
     }
 
+    /// See [`Leases::begin`].
+    pub(super) fn begin(&self, receipt: &Bytes) -> bool {
+        let (mut leases, now) = (self.leases.lock(), LeaseTime::now());
+        let has_begun = leases.begin(receipt, now);
+        let has_news = leases.has_news(now);
+        drop(leases);
+        if has_news {
+            self.wake.notify_one();
+        }
+        has_begun
+    }
+
     fn stop(&self) {
         self.leases.lock().stop();
         self.wake.notify_one();
@@ -129,7 +142,7 @@ impl Consumer {
                 return Err(error.clone());
             }
             match self.deliveries.recv().await {
-                Some(Ok(delivery)) if delivery.is_leased() => return Ok(delivery),
+                Some(Ok(delivery)) if delivery.begin() => return Ok(delivery),
                 // Nobody has looked at it in time.
                 Some(Ok(_)) => {}
                 Some(Err(error)) => self.ended = Some(error),
@@ -145,8 +158,9 @@ impl Consumer {
 
     /// Handles messages until `stop` resolves, each in a task of its own, as many at a time as the
     /// consumer was created for. A message is acknowledged if `handle` returns `Ok`. If it fails or
-    /// panics, the message is tried again after [`retry_delay`](super::Received::retry_delay), or at once after a panic;
-    /// it keeps the text of the error.
+    /// panics, the message keeps the text of the error, and is tried again after the queue's
+    /// [backoff](super::QueueOptions::min_backoff); after a panic at once, unless the queue sets one. In a queue with an
+    /// [attempt timeout](super::QueueOptions::attempt_timeout), a handler is cancelled when its lease is lost.
     ///
     /// When `stop` resolves, what was not begun is given back, and what was is finished. If this future is
     /// dropped instead, all of it is given back at once. [`shutdown_signal`](crate::shutdown_signal) stops at SIGTERM;
@@ -210,18 +224,28 @@ async fn conclude<E: fmt::Display>(
     delivery: Arc<Delivery>,
     handling: impl Future<Output = Result<(), E>>,
 ) {
-    let verdict = match handling.await {
-        Ok(()) => Verdict::Ack,
-        Err(error) => {
-            let delay = delivery.retry_delay();
+    let handled = tokio::select! {
+        biased;
+        handled = handling => handled,
+        () = async { delivery.lost().await }, if delivery.has_timeout => {
             tracing::warn!(
                 partition = delivery.partition,
                 sequence = delivery.sequence,
-                ?delay,
+                "a handler is cancelled: its attempt has timed out, or its lease is lost"
+            );
+            return;
+        }
+    };
+    let verdict = match handled {
+        Ok(()) => delivery.success(),
+        Err(error) => {
+            tracing::warn!(
+                partition = delivery.partition,
+                sequence = delivery.sequence,
                 %error,
                 "a message was not handled: it is tried again"
             );
-            Verdict::Nack(delay, error_text(&error))
+            Verdict::Backoff(error_text(&error))
         }
     };
     if let Err(error) = delivery.settle(verdict).await {

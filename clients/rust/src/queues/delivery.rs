@@ -5,12 +5,14 @@
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lockstep_model::queue::ErrorText;
+use lockstep_model::queue::{ErrorText, id::QueueName};
+use lockstep_proto::queue::v1 as wire;
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::{
     consumer::{Lease, Shared, Verdict},
-    error::SettleError,
+    error::{PublishError, SettleError},
     message::{Message, Origin},
 };
 use crate::trace;
@@ -22,8 +24,9 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 /// The error text that a message keeps after a panic.
 pub(super) const PANICKED: &str = "the handler panicked";
 
-/// A message, and the lease on it. The lease is extended for as long as this value lives, so a handler
-/// that may hang needs a timeout of its own.
+/// A message, and the lease on it. The lease is extended for as long as this value lives, but only up to the queue's
+/// [attempt timeout](super::QueueOptions::attempt_timeout). Shortly before that, the try fails and the lease is
+/// [lost](Self::lost).
 ///
 /// Dropping it without settling it gives the message back at once, which counts as no try; if that
 /// happens in a panic, the try counts as failed.
@@ -34,6 +37,9 @@ pub struct Delivery {
     lease: watch::Receiver<Lease>,
     shared: Arc<Shared>,
     span: tracing::Span,
+    follow_up: Mutex<Option<Box<wire::FollowUp>>>,
+    /// True if its queue has an attempt timeout.
+    pub(super) has_timeout: bool,
 }
 
 /// What a consumer learns of a message.
@@ -55,6 +61,7 @@ pub struct Received {
 
 impl Received {
     /// A good delay before the next try, if this one fails: 1 s, 2 s, 4 s and so on, at most a minute.
+    /// [`Delivery::nack_with_backoff`] goes by the queue's settings instead.
     #[must_use]
     pub fn retry_delay(&self) -> Duration {
         let factor = 1_u32.checked_shl(self.attempts).unwrap_or(u32::MAX);
@@ -85,6 +92,7 @@ impl Delivery {
         origin_error: Option<String>,
         receipt: Bytes,
         lease: watch::Receiver<Lease>,
+        has_timeout: bool,
         shared: Arc<Shared>,
     ) -> Self {
         Self {
@@ -97,7 +105,53 @@ impl Delivery {
             receipt,
             lease,
             shared,
+            follow_up: Mutex::new(None),
+            has_timeout,
         }
+    }
+
+    /// It is about to be handed out. False if it is too late for that.
+    pub(super) fn begin(&self) -> bool {
+        (!self.has_timeout || self.shared.begin(&self.receipt)) && self.is_leased()
+    }
+
+    /// Has the acknowledgement publish a message to a queue, in the same step: exactly once, however often this message
+    /// is delivered. Follow-ups keep their order if their messages had the same key. Nothing is published unless the try
+    /// succeeds, and a second call replaces the first.
+    ///
+    /// It needs the right to publish to that queue. If the cluster refuses the follow-up, the try fails with that error.
+    ///
+    /// # Errors
+    /// If no queue would take the message.
+    pub fn set_follow_up(
+        &self,
+        queue: impl Into<String>,
+        message: impl Into<Message>,
+    ) -> Result<(), PublishError> {
+        let (queue, mut message) = (queue.into(), message.into());
+        QueueName::new(&queue).map_err(|bad| PublishError::Invalid {
+            reason: bad.to_string(),
+        })?;
+        if let Some(context) = trace::traceparent(&self.span) {
+            let header = message.headers.entry(trace::TRACEPARENT.to_owned());
+            header.or_insert(context);
+        }
+        let message = Some(message.into_wire()?);
+        *self.follow_up.lock() = Some(Box::new(wire::FollowUp { queue, message }));
+        Ok(())
+    }
+
+    /// What says that it is done.
+    pub(super) fn success(&self) -> Verdict {
+        let follow_up = self.follow_up.lock().take();
+        follow_up.map_or(Verdict::Ack, Verdict::FollowUp)
+    }
+
+    /// True if its queue has an [attempt timeout](super::QueueOptions::attempt_timeout). Its handler should then end
+    /// when the lease is [lost](Self::lost).
+    #[must_use]
+    pub const fn has_attempt_timeout(&self) -> bool {
+        self.has_timeout
     }
 
     /// The span in which to process it: it continues the publisher's trace, and ends with this value.
@@ -116,13 +170,13 @@ impl Delivery {
     /// resolves once a majority has it on disk.
     ///
     /// # Errors
-    /// If the message may be delivered again, because the lease was lost.
+    /// If the message may be delivered again, because the lease was lost or its follow-up was refused.
     pub fn ack(self) -> impl Future<Output = Result<(), SettleError>> + Send + 'static {
-        self.settle(Verdict::Ack)
+        self.settle(self.success())
     }
 
     /// The try failed: the message is delivered again after `delay` (up to a year), or given up if it was
-    /// tried too often. Otherwise as [`Self::ack`].
+    /// tried too often. With a delay of zero, the queue's backoff applies if that is set. Otherwise as [`Self::ack`].
     ///
     /// # Errors
     /// As [`Self::ack`].
@@ -143,6 +197,18 @@ impl Delivery {
         error: E,
     ) -> impl Future<Output = Result<(), SettleError>> + Send + 'static {
         self.settle(Verdict::Nack(delay, error_text(&error)))
+    }
+
+    /// As [`Self::nack_with_error`], after the queue's [backoff](super::QueueOptions::min_backoff): by default 1 s, 2 s,
+    /// 4 s and so on, up to a minute.
+    ///
+    /// # Errors
+    /// As [`Self::ack`].
+    pub fn nack_with_backoff<E: fmt::Display>(
+        self,
+        error: E,
+    ) -> impl Future<Output = Result<(), SettleError>> + Send + 'static {
+        self.settle(Verdict::Backoff(error_text(&error)))
     }
 
     /// No try can succeed: the message is given up at once. Otherwise as [`Self::ack`].

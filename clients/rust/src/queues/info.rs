@@ -42,7 +42,7 @@ pub struct QueueInfo {
 pub struct QueueDescription {
     /// Its settings, and what it holds.
     pub info: QueueInfo,
-    /// Its retention, its labels, and whether it counts timeouts.
+    /// Its other settings, such as its retention and its backoff.
     pub extra: ExtraSettings,
     /// By partition: how many of the ready and delayed messages another queue has given up.
     pub dead_letters_received: BTreeMap<u32, u64>,
@@ -50,6 +50,13 @@ pub struct QueueDescription {
     pub in_dead_letter_queue: Option<u64>,
     /// Some while its dead letters stay here: the user who set its dead-letter queue, and has lost the right to one of the two.
     pub suspended_dead_letter_maker: Option<String>,
+    /// How many of the ready messages consumers could get now: all without a key, and one of each key that is not blocked.
+    /// 0 while the queue is paused. Scale workers by this, together with the messages in flight.
+    pub deliverable: u64,
+    /// How many [follow-ups](super::Delivery::set_follow_up) have not arrived in their queues yet.
+    pub follow_ups: u64,
+    /// The queues that these wait for.
+    pub follow_up_queues: Vec<String>,
 }
 
 impl QueueDescription {
@@ -77,7 +84,7 @@ pub struct PartitionInfo {
 /// What a queue or a partition holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {
-    /// Messages to be delivered now.
+    /// Messages that are due, also those that wait for another one of their key.
     pub ready: u64,
     /// Messages to be delivered later.
     pub delayed: u64,

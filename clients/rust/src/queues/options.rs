@@ -39,6 +39,11 @@ pub struct QueueOptions {
     max_in_flight: Option<u32>,
     retention: Option<Option<Duration>>,
     count_timeouts: Option<bool>,
+    min_backoff: Option<Option<Duration>>,
+    max_backoff: Option<Option<Duration>>,
+    attempt_timeout: Option<Option<Duration>>,
+    dead_letters_block_key: Option<bool>,
+    deletion_protection: Option<bool>,
     /// A label without a value is removed.
     labels: BTreeMap<String, Option<String>>,
 }
@@ -143,6 +148,38 @@ impl QueueOptions {
         self
     }
 
+    /// The delay after the first failed try, up to a year. It doubles with each try, and varies by up to 20 %. Once this or
+    /// [`Self::max_backoff`] is set, it follows every failed try that names no delay. Default `None`: only
+    /// [`nack_with_backoff`](super::Delivery::nack_with_backoff) and workers back off, and begin with 1 s.
+    pub fn min_backoff(mut self, delay: impl Into<Option<Duration>>) -> Self {
+        self.min_backoff = Some(delay.into());
+        self
+    }
+
+    /// The longest such delay: from [`Self::min_backoff`] to a year. Default `None`: a minute, or that if it is longer.
+    pub fn max_backoff(mut self, delay: impl Into<Option<Duration>>) -> Self {
+        self.max_backoff = Some(delay.into());
+        self
+    }
+
+    /// Fails a try after so long at the latest, although its lease is extended: 1 s to a year. Default `None`: never.
+    pub fn attempt_timeout(mut self, timeout: impl Into<Option<Duration>>) -> Self {
+        self.attempt_timeout = Some(timeout.into());
+        self
+    }
+
+    /// Lets a dead letter hold back its key until it is redriven or deleted. Not with a dead-letter queue. Default false.
+    pub const fn dead_letters_block_key(mut self, enabled: bool) -> Self {
+        self.dead_letters_block_key = Some(enabled);
+        self
+    }
+
+    /// Has the cluster refuse to delete the queue, with [`crate::Reason::DeletionProtected`]. Default false.
+    pub const fn deletion_protection(mut self, enabled: bool) -> Self {
+        self.deletion_protection = Some(enabled);
+        self
+    }
+
     /// Sets one label; a change keeps the others. A queue has at most 80, with 10 KiB together. Clients of Amazon SQS
     /// see them as tags, except those that begin with `sqs.`.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
@@ -180,6 +217,11 @@ impl QueueOptions {
             max_in_flight,
             retention,
             count_timeouts,
+            min_backoff,
+            max_backoff,
+            attempt_timeout,
+            dead_letters_block_key,
+            deletion_protection,
             labels,
         } = self.clone();
         set(&mut settings.partitions, partitions);
@@ -197,6 +239,11 @@ impl QueueOptions {
         set(&mut settings.max_in_flight, max_in_flight);
         set(&mut extra.retention, retention);
         set(&mut extra.count_timeouts, count_timeouts);
+        set(&mut extra.min_backoff, min_backoff);
+        set(&mut extra.max_backoff, max_backoff);
+        set(&mut extra.attempt_timeout, attempt_timeout);
+        set(&mut extra.dead_letters_block_key, dead_letters_block_key);
+        set(&mut extra.deletion_protection, deletion_protection);
         for (name, value) in labels {
             match value {
                 Some(value) => extra.labels.insert(name, value),
@@ -214,6 +261,11 @@ impl QueueOptions {
         wire::QueueSettings {
             retention_ms: self.retention.map(|span| span.map_or(0, to_millis)),
             count_timeouts: self.count_timeouts,
+            min_backoff_ms: self.min_backoff.map(|span| span.map_or(0, to_millis)),
+            max_backoff_ms: self.max_backoff.map(|span| span.map_or(0, to_millis)),
+            attempt_timeout_ms: self.attempt_timeout.map(|span| span.map_or(0, to_millis)),
+            dead_letters_block_key: self.dead_letters_block_key,
+            deletion_protection: self.deletion_protection,
             labels: (!self.labels.is_empty()).then_some(wire::Labels { pairs }),
             ..(&settings).into()
         }

@@ -224,9 +224,8 @@ async fn run_acknowledges_what_is_handled_and_tries_the_rest_again() {
     stop.notify_one();
     soon(running).await.unwrap().unwrap();
     assert_eq!(handled.load(Ordering::Relaxed), 5);
-    let mut delays = fake.state().queues.by_name["q"].delays.clone();
-    delays.sort_unstable();
-    assert_eq!(delays, [0, 1_000]);
+    assert_eq!(fake.state().queues.by_name["q"].delays, [0]);
+    assert_eq!(fake.state().queues.by_name["q"].backoffs, 1);
 }
 
 #[tokio::test]

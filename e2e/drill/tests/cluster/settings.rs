@@ -57,6 +57,10 @@ fn queue_options() -> QueueOptions {
         .max_in_flight(9)
         .retention(HOUR)
         .count_timeouts(true)
+        .min_backoff(MINUTE)
+        .max_backoff(HOUR)
+        .attempt_timeout(2 * HOUR)
+        .deletion_protection(true)
         .label("team", "shop")
         .label("tier", "1")
 }
@@ -80,6 +84,8 @@ fn queue_settings() -> (QueueSettings, ExtraSettings) {
     };
     let mut extra = ExtraSettings::default();
     (extra.retention, extra.count_timeouts) = (Some(HOUR), true);
+    (extra.min_backoff, extra.max_backoff) = (Some(MINUTE), Some(HOUR));
+    (extra.attempt_timeout, extra.deletion_protection) = (Some(2 * HOUR), true);
     extra.labels.insert("team".into(), "shop".into());
     extra.labels.insert("tier".into(), "1".into());
     (settings, extra)
@@ -94,7 +100,7 @@ async fn read_queue(queues: &Queues, name: &str) -> anyhow::Result<(QueueSetting
 async fn each_setting_of_a_queue_arrives_and_changes_alone() -> anyhow::Result<()> {
     type Effect = fn(&mut QueueSettings, &mut ExtraSettings);
     let only = QueueOptions::new;
-    let changes: [(QueueOptions, Effect); 16] = [
+    let changes: [(QueueOptions, Effect); 17] = [
         (only().visibility(HOUR), |it, _| it.visibility = HOUR),
         (only().max_deliveries(u32::MAX), |it, _| {
             it.max_deliveries = u32::MAX;
@@ -126,6 +132,7 @@ async fn each_setting_of_a_queue_arrives_and_changes_alone() -> anyhow::Result<(
         (only().count_timeouts(false), |_, it| {
             it.count_timeouts = false;
         }),
+        (only().min_backoff(None), |_, it| it.min_backoff = None),
         (only().remove_label("tier"), |_, it| it.labels.clear()),
     ];
     Box::pin(with_client("settings-queue", async |_, client| {
@@ -211,7 +218,7 @@ if lockstepctl queue create q --retention 1ms 2>/dev/null; then exit 1; fi
 options='--partitions 3 --visibility 1m --max-deliveries 7 --dead-letter-queue dead --single-active-consumer
     --max-length 100 --max-bytes 1048576 --overflow drop-oldest --max-message-bytes 2000 --id-window 2m --max-in-flight 9'
 lockstepctl queue create q $options --retention 1h --label team=shop --label old=1
-lockstepctl queue create q $options --count-timeouts --label tier=1
+lockstepctl queue create q $options --count-timeouts --label tier=1 --min-backoff 1m --max-backoff 1h --attempt-timeout 2h --deletion-protection
 if lockstepctl queue create q --label other=1 2>/dev/null; then exit 1; fi
 lockstepctl queue update q --label old=
 lockstepctl queue update q --retention 1h

@@ -148,6 +148,7 @@ impl Consumer {
             0..4 => Verdict::Nack(pb::Nack {
                 error: "the drill says so".to_owned(),
                 delay_ms: self.rng.random_range(0..100),
+                backoff: false,
             }),
             4..7 => Verdict::GiveBack(pb::GiveBack {}),
             _ => Verdict::Ack(pb::Ack {}),

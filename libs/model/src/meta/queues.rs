@@ -56,6 +56,10 @@ impl Rules for QueueRecord {
     }
 
     fn check_deletion(&self, all: &QueueTable) -> Result<(), MetaRefusal> {
+        if self.definition.deletion_protection {
+            let name = self.name.clone();
+            return Err(MetaRefusal::QueueProtected { name });
+        }
         let user = all
             .referring_to(Reference::Id(self.queue), QueueId::default())
             .next();

@@ -48,7 +48,7 @@ impl Queues {
         consumer: ConsumerId,
         received: Option<Received>,
     ) -> Result<QueueReply, QueueRefusal> {
-        self.definition(id)?;
+        let definition = self.definition(id)?;
         let known = self.index.consumers.get(&(id, consumer)).copied();
         let (epoch, is_new) = match known {
             Some(epoch) => (epoch, false),
@@ -56,8 +56,9 @@ impl Queues {
         };
         self.hear_of(id, epoch);
         let received = received.filter(|received| received.consumer == epoch);
-        let last = received.map(|received| received.last);
-        self.send_again(id, epoch, last.unwrap_or_default());
+        let last = received.map(|received| received.last).unwrap_or_default();
+        self.restart_attempts(&definition, (id, epoch), last.next());
+        self.send_again(id, epoch, last);
         let next = self.consumers.get(&(id, epoch)).map(|known| known.next);
         Ok(QueueReply::Attached {
             consumer: epoch,

@@ -52,7 +52,8 @@ pub(super) fn possible_growth(row: &Row, state: State) -> u64 {
         Standing::Ready | Standing::Retrying(_) => most,
         Standing::Holding(_) if has_key => ENTRY_BYTES + KEY_ENTRY_BYTES,
         Standing::Delayed(_) | Standing::Holding(_) | Standing::Moving { .. } => ENTRY_BYTES,
-        Standing::Dead(_) => REDRIVABLE_BYTES,
+        Standing::Blocking(_) if has_key => REDRIVABLE_BYTES + 2 * KEY_ENTRY_BYTES,
+        Standing::Dead(_) | Standing::Blocking(_) => REDRIVABLE_BYTES,
     };
     let becomes_redrivable = row.origin.is_some() && state != State::Ready;
     most - taken + u64::from(becomes_redrivable) * REDRIVABLE_BYTES

@@ -9,6 +9,7 @@ use super::{
     message::End,
     row::{MessageAt, Standing},
 };
+use crate::types::id::Millis;
 
 impl Queues {
     pub(super) fn settle_by_sequence(
@@ -30,11 +31,18 @@ impl Queues {
         verdict: &MessageVerdict,
     ) -> bool {
         let at = (id, verdict.sequence);
-        let Some(lease) = self.leases.get(&at).copied() else {
+        let lease = self.leases.get(&at).copied();
+        let is_own =
+            lease.is_some_and(|it| (it.consumer, it.number) == (verdict.consumer, verdict.number));
+        let is_late = !is_own && matches!(verdict.settlement, Settlement::Extend { .. });
+        // It would bring back an attempt that has timed out.
+        if is_late && definition.retry.attempt_timeout.is_some() {
+            return false;
+        }
+        let Some(lease) = lease else {
             return self.settle_waiting(definition, at, verdict.settlement);
         };
         self.settle_one(definition, at, verdict.settlement);
-        let is_own = (lease.consumer, lease.number) == (verdict.consumer, verdict.number);
         if !is_own && !self.leases.contains_key(&at) {
             self.effects.push(QueueEffect::Lapsed {
                 partition: id,
@@ -67,8 +75,10 @@ impl Queues {
             Settlement::Extend { by } if self.first_received(at).is_some() && !has_key => {
                 return self.resume_lease(definition, at, by);
             }
+            // It has got its backoff already.
+            Settlement::Nack { delay: Millis(0) } if definition.retry.has_backoff() => return true,
             Settlement::Nack { delay } | Settlement::Extend { by: delay } => delay,
-            Settlement::Reject | Settlement::GiveBack => return false,
+            Settlement::Backoff | Settlement::Reject | Settlement::GiveBack => return false,
         };
         // A plain message would need a row, for which there may be no room; another message may hold its key.
         if row.is_none() || has_key {

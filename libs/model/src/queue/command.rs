@@ -4,20 +4,23 @@
 //! decoded.
 
 mod codec;
+mod contents;
+mod verdict;
 
 use std::collections::BTreeMap;
 
+pub use self::verdict::{DeliveryError, FollowUp, MessageVerdict, Settlement, Verdict};
 use super::{
     KeyWindow, RowLimits,
     attempt::ReceiveAttempt,
     definition::Definition,
-    failure::ErrorText,
     id::{
         ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MessagePriority, MoveNumber,
         OfferNumber, OrderingKey, PartitionId, ProducerEpoch, ProducerId, ProducerSequence,
         QueueId, Sequence,
     },
     suspect::Oldest,
+    window::ScheduleId,
 };
 use crate::types::{
     body::Body,
@@ -88,6 +91,39 @@ pub enum QueueCommand {
     /// A command that stores messages, perhaps within the two above. Those with a key and a delay take their place in the
     /// key's order at once, so that later ones wait behind them. Never nested.
     HoldingKeys(Box<Self>),
+    /// A [`Self::Publish`] of a schedule's message for a time. It is a duplicate unless that time is the latest so far.
+    Scheduled(Box<Self>, ScheduleId, Timestamp),
+    /// A [`Self::Publish`] or [`Self::ReceiveFollowUps`], perhaps within the three above, with the id by which each of its
+    /// delayed messages can be cancelled. Never nested.
+    WithCancelIds(Box<Self>, Vec<Option<MessageId>>),
+    /// Drops the messages of this id that were published for later, and are not due yet. At most [`MAX_EXPIRED`]: again
+    /// until none is left.
+    CancelDelayed {
+        /// Their queue.
+        queue: QueueId,
+        /// See [`Self::WithCancelIds`].
+        id: MessageId,
+    },
+    /// Acknowledges deliveries. Each whose lease is there leaves a follow-up, whose body follows in the log entry.
+    AckWithFollowUps {
+        /// The partition.
+        partition: PartitionId,
+        /// The consumer.
+        consumer: ConsumerEpoch,
+        /// 1..=[`MAX_VERDICTS`].
+        follow_ups: Vec<FollowUp>,
+    },
+    /// Stores follow-ups. Once one is refused, so are the later ones.
+    ReceiveFollowUps {
+        /// The target.
+        partition: PartitionId,
+        /// Where they wait.
+        source: PartitionId,
+        /// The source keeps no follow-up for this queue that has a lower number.
+        confirmed_below: MoveNumber,
+        /// 1..=[`MAX_MESSAGES`], each with the number that it has at the source.
+        messages: Vec<NewMessage>,
+    },
     /// A consumer comes, for the first time or again: it is sent what it has leased and not received.
     Attach {
         /// The partition.
@@ -194,7 +230,7 @@ pub enum QueueCommand {
         /// 1..=[`MAX_MESSAGES`]. Their bodies follow as those of [`QueueCommand::Publish`].
         messages: Vec<MovedMessage>,
     },
-    /// Where messages moved to has them: they are dropped here.
+    /// Where messages or follow-ups moved to has them: they are dropped here.
     ConfirmMoves {
         /// The source.
         partition: PartitionId,
@@ -208,8 +244,8 @@ pub enum QueueCommand {
         /// 1..=[`MAX_MESSAGES`].
         moves: Vec<MoveNumber>,
     },
-    /// Dead messages get another chance: those of this queue at its tail, those that came from another
-    /// one there. At most [`MAX_EXPIRED`]: again until none is left.
+    /// Dead messages get another chance: those of this queue at its tail, or in their place if they hold back
+    /// their key; those that came from another one there. At most [`MAX_EXPIRED`]: again until none is left.
     Redrive {
         /// The partition.
         partition: PartitionId,
@@ -298,9 +334,13 @@ properties!(QueueCommand, {
     OpenProducer { .. }               => false, true,      None, 0;
     CloseProducer { .. }              => false, true,      None, 0;
     InOrder(inner, _)                 => inner.grows(), inner.repeatable(), None, inner.weight();
+    Scheduled(inner, ..)              => true,  true,      None, inner.weight();
     HoldingKeys(inner)                => inner.grows(), inner.repeatable(), None, inner.weight();
-    WithFormerIds(inner, ids) =>
-        inner.grows(), inner.repeatable(), None, inner.weight() + ids.iter().flatten().map(|id| id.as_str().len()).sum::<usize>();
+    WithFormerIds(inner, ids)         => inner.grows(), inner.repeatable(), None, inner.weight() + weight_of(ids);
+    WithCancelIds(inner, ids)         => inner.grows(), inner.repeatable(), None, inner.weight() + weight_of(ids);
+    CancelDelayed { id, .. }          => false, true,      None, id.as_str().len();
+    AckWithFollowUps { follow_ups, .. } => true, true,     None, follow_ups.iter().map(FollowUp::weight).sum();
+    ReceiveFollowUps { messages, .. } => true,  true,      None, messages.iter().map(NewMessage::weight).sum();
     Attach { .. }                     => false, true,      None, 0;
     Detach { .. }                     => false, true,      None, 0;
     Offer { offers, .. }              => false, true,      None, offers.len() * EACH;
@@ -328,58 +368,8 @@ properties!(QueueCommand, {
     SetKeyWindow(_)                   => false, true,      None, 0;
 });
 
-impl QueueCommand {
-    /// The command inside [`Self::InOrder`], [`Self::WithFormerIds`] and [`Self::HoldingKeys`], or else this one.
-    #[must_use]
-    pub const fn unwrapped(&self) -> &Self {
-        if let Self::InOrder(command, _)
-        | Self::WithFormerIds(command, _)
-        | Self::HoldingKeys(command) = self
-        {
-            return command.unwrapped();
-        }
-        self
-    }
-
-    /// The bodies that come with it, in order.
-    pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
-        let (published, moved) = match self.unwrapped() {
-            Self::Publish { messages, .. } => (messages.as_slice(), [].as_slice()),
-            Self::ReceiveMoved { messages, .. } => ([].as_slice(), messages.as_slice()),
-            Self::Set { .. }
-            | Self::Remove { .. }
-            | Self::OpenProducer { .. }
-            | Self::CloseProducer { .. }
-            | Self::InOrder(..)
-            | Self::WithFormerIds(..)
-            | Self::HoldingKeys(_)
-            | Self::ExtendForAttempt { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. }
-            | Self::Offer { .. }
-            | Self::Settle { .. }
-            | Self::OfferFor { .. }
-            | Self::OfferWithSqs { .. }
-            | Self::ForgetIds { .. }
-            | Self::LimitRows(_)
-            | Self::IndexKeys { .. }
-            | Self::SetKeyWindow(_)
-            | Self::MarkOldest { .. }
-            | Self::SettleWithErrors { .. }
-            | Self::RedriveEach { .. }
-            | Self::MoveEach { .. }
-            | Self::DropEach { .. }
-            | Self::PurgeAll { .. }
-            | Self::SettleBySequence { .. }
-            | Self::ExpireDue
-            | Self::ConfirmMoves { .. }
-            | Self::AbandonMoves { .. }
-            | Self::Redrive { .. }
-            | Self::Purge { .. } => ([].as_slice(), [].as_slice()),
-        };
-        let published = published.iter().map(|message: &NewMessage| message.body);
-        published.chain(moved.iter().map(|message: &MovedMessage| message.body))
-    }
+fn weight_of(ids: &[Option<MessageId>]) -> usize {
+    ids.iter().flatten().map(|id| id.as_str().len()).sum()
 }
 
 /// Which producer numbers messages, and what it knows.
@@ -523,64 +513,4 @@ pub enum Head {
     Urgent(MessagePriority),
     /// Its lease has run out, and it is delivered alone. What is behind it waits.
     Suspect,
-}
-
-/// Why the try of a delivery failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeliveryError {
-    /// The delivery.
-    pub number: DeliveryNumber,
-    /// The reason.
-    pub text: ErrorText,
-}
-
-impl DeliveryError {
-    fn weight(&self) -> usize {
-        EACH + self.text.as_str().len()
-    }
-}
-
-/// What a consumer says of some of its deliveries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Verdict {
-    /// The first that is meant.
-    pub from: DeliveryNumber,
-    /// The last.
-    pub to: DeliveryNumber,
-    /// What it says.
-    pub settlement: Settlement,
-}
-
-/// What a consumer says of a message that was delivered to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct MessageVerdict {
-    /// The message.
-    pub sequence: Sequence,
-    /// The consumer. Another one that has the message by now is told that its lease is over.
-    pub consumer: ConsumerEpoch,
-    /// Its delivery.
-    pub number: DeliveryNumber,
-    /// What it says.
-    pub settlement: Settlement,
-}
-
-/// What becomes of a delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Settlement {
-    /// It is done.
-    Ack,
-    /// It failed: again, so much later at the earliest (up to [`MAX_SPAN`]).
-    Nack {
-        /// From now.
-        delay: Millis,
-    },
-    /// It can never be done: the message is given up.
-    Reject,
-    /// It was not begun: the message is ready again, and this was no attempt.
-    GiveBack,
-    /// The lease ends so much later than now.
-    Extend {
-        /// [`super::definition::MIN_VISIBILITY`]..=[`super::definition::MAX_VISIBILITY`].
-        by: Millis,
-    },
 }

@@ -1,8 +1,8 @@
 //! Messages that are given up, and what becomes of them.
 //!
 //! Invariants: a message that moves stays here until it is confirmed to be there; each move has a number
-//! of its own, by which its target knows it again; a message that gets another chance goes to the tail,
-//! and counts its attempts anew.
+//! of its own, by which its target knows it again; a message that gets another chance counts its
+//! attempts anew, and goes to the tail unless it has held back its key.
 
 use std::ops::Bound;
 
@@ -18,6 +18,9 @@ impl Queues {
     /// A lifted message is given up.
     pub(super) fn die(&mut self, definition: &Definition, lifted: Lifted, reason: DeathReason) {
         let standing = match definition.dead_letter {
+            None if definition.retry.dead_letters_block_key && lifted.row.key.is_some() => {
+                Standing::Blocking(reason)
+            }
             None => Standing::Dead(reason),
             Some(to) => {
                 let attempts = lifted.row.attempts;
@@ -64,9 +67,10 @@ impl Queues {
         self.definition(id)?;
         let mut count = 0;
         for number in moves {
-            if let Some(at) = self.moving(id, *number) {
-                count += u32::from(self.drop_message(at, End::Moved));
-            }
+            count += u32::from(match self.moving(id, *number) {
+                Some(at) => self.drop_message(at, End::Moved),
+                None => self.remove_follow_up(id, *number),
+            });
         }
         Ok(QueueReply::Handled { count, more: false })
     }
@@ -92,7 +96,8 @@ impl Queues {
                 | Standing::Delayed(_)
                 | Standing::Holding(_)
                 | Standing::Retrying(_)
-                | Standing::Dead(_)) => other,
+                | Standing::Dead(_)
+                | Standing::Blocking(_)) => other,
             };
             self.stand(lifted, standing);
             count += 1;
@@ -195,10 +200,16 @@ impl Queues {
         row.attempts = 0;
         row.expires = None;
         if self.definition(at.0).is_ok_and(|it| it.retention.is_some()) {
-            // It goes to the tail, where messages are the youngest.
+            // Otherwise it might be dropped at once.
             row.since = self.entry.at;
         }
-        let at = (at.0, self.next_sequence(at.0));
+        let keeps_place = matches!(row.standing, Standing::Blocking(_));
+        let sequence = if keeps_place {
+            at.1
+        } else {
+            self.next_sequence(at.0)
+        };
+        let at = (at.0, sequence);
         self.stand(Lifted { at, row }, Standing::Ready);
     }
 }

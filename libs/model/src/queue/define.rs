@@ -8,7 +8,8 @@ use std::{ops::Bound, sync::Arc};
 use super::{
     Definition, Known, QueueEffect, QueueRefusal, QueueReply, Queues,
     id::{
-        ConsumerEpoch, MessageId, PartitionId, PartitionNumber, ProducerEpoch, QueueId, Sequence,
+        ConsumerEpoch, MessageId, MoveNumber, PartitionId, PartitionNumber, ProducerEpoch, QueueId,
+        Sequence,
     },
     index::Due,
     message::End,
@@ -119,6 +120,9 @@ impl Queues {
         {
             self.drop_message((id, Sequence(plain)), End::Purged);
             left -= 1;
+        }
+        for number in take_keys(&self.follow_ups, &(id, MoveNumber(0)), &mut left) {
+            self.remove_follow_up(id, number);
         }
         for consumer in take_keys(&self.consumers, &(id, ConsumerEpoch(0)), &mut left) {
             self.forget_consumer(id, consumer);

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::{
     id::{MAX_KEY_BYTES, OrderingKey, PartitionNumber, QueueId},
     labels::Labels,
+    retry::RetryPolicy,
 };
 use crate::{
     codec::{
@@ -101,6 +102,10 @@ pub struct Definition {
     pub count_timeouts: bool,
     /// Only the meta shard has them.
     pub labels: Labels,
+    /// What becomes of tries that fail or hang.
+    pub retry: RetryPolicy,
+    /// It cannot be deleted.
+    pub deletion_protection: bool,
 }
 
 /// Settings that are encoded only if one of them is used.
@@ -121,6 +126,9 @@ fields!(Extension {
 const CLOSED: u8 = 1;
 const REQUIRE_ENCRYPTION: u8 = 2;
 const EXTENDED: u8 = 4;
+const DELETION_PROTECTION: u8 = 8;
+/// A retry policy comes first.
+const RETRY: u8 = 16;
 
 impl Definition {
     /// The largest body of a message with this key. That of a hashed key holds its text, which does not count.
@@ -132,18 +140,37 @@ impl Definition {
         self.max_message_bytes.saturating_add(allowance)
     }
 
+    /// How long a new lease is.
+    #[must_use]
+    pub fn first_lease(&self) -> Millis {
+        let timeout = self.retry.attempt_timeout;
+        timeout.map_or(self.visibility, |timeout| timeout.min(self.visibility))
+    }
+
+    pub(super) fn has_retry_policy(&self) -> bool {
+        self.retry != RetryPolicy::default()
+    }
+
     const fn is_extended(&self) -> bool {
         self.retention.is_some() || self.count_timeouts || !self.labels.is_empty()
     }
 
     fn decode_flags(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
         let bits = input.byte()?;
-        if bits > CLOSED | REQUIRE_ENCRYPTION | EXTENDED {
+        if bits > CLOSED | REQUIRE_ENCRYPTION | EXTENDED | DELETION_PROTECTION | RETRY {
             let (what, tag) = ("flags", bits);
             return Err(DecodeError::UnknownTag { what, tag });
         }
         self.closed = bits & CLOSED != 0;
         self.require_encryption = bits & REQUIRE_ENCRYPTION != 0;
+        self.deletion_protection = bits & DELETION_PROTECTION != 0;
+        if bits & RETRY != 0 {
+            self.retry = Decode::decode_from(input)?;
+            if !self.has_retry_policy() {
+                let what = "an empty retry policy";
+                return Err(DecodeError::Inconsistent { what });
+            }
+        }
         if bits & EXTENDED == 0 {
             return Ok(());
         }
@@ -189,6 +216,8 @@ impl Default for Definition {
             retention: None,
             count_timeouts: false,
             labels: Labels::default(),
+            retry: RetryPolicy::default(),
+            deletion_protection: false,
         }
     }
 }
@@ -219,6 +248,8 @@ impl Encode for Definition {
             retention,
             count_timeouts,
             labels,
+            retry,
+            deletion_protection,
         } = self;
         partitions.encode_into(out);
         put_count(out, hosted.len());
@@ -238,8 +269,13 @@ impl Encode for Definition {
         out.push(
             bit(*closed, CLOSED)
                 | bit(*require_encryption, REQUIRE_ENCRYPTION)
-                | bit(self.is_extended(), EXTENDED),
+                | bit(self.is_extended(), EXTENDED)
+                | bit(*deletion_protection, DELETION_PROTECTION)
+                | bit(self.has_retry_policy(), RETRY),
         );
+        if self.has_retry_policy() {
+            retry.encode_into(out);
+        }
         if self.is_extended() {
             retention.encode_into(out);
             count_timeouts.encode_into(out);

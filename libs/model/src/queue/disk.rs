@@ -12,7 +12,15 @@ impl Queues {
     pub fn disk_by_queue(&self) -> impl Iterator<Item = (QueueId, u64)> + '_ {
         self.partitions.iter().map(|(id, partition)| {
             let counts = partition.counts;
-            (id.queue, counts.bytes + counts.length() * MESSAGE_BYTES)
+            let bodies = counts.bytes + partition.follow_up_bytes;
+            let messages = counts.length() + counts.follow_ups;
+            (id.queue, bodies + messages * MESSAGE_BYTES)
         })
+    }
+
+    /// How many messages each partition has, and the bytes of their bodies, with its queue.
+    pub fn messages_by_queue(&self) -> impl Iterator<Item = (QueueId, u64, u64)> + '_ {
+        let partitions = self.partitions.iter();
+        partitions.map(|(id, it)| (id.queue, it.counts.length(), it.counts.bytes))
     }
 }

@@ -64,6 +64,8 @@ pub enum QueueEffect {
     },
     /// A partition has a [`super::KeyDemand`].
     KeysWanted,
+    /// Store the [follow-ups](super::Queues::follow_ups) in their queues; then confirm.
+    FollowUpsWaiting,
     /// The queue is gone: end its streams.
     Removed {
         /// The queue.
@@ -92,6 +94,8 @@ pub struct Delivery {
     pub since: ShardTime,
     /// When the lease runs out.
     pub deadline: ShardTime,
+    /// Beyond when it cannot be extended; none if the queue has no attempt timeout.
+    pub attempt_end: Option<ShardTime>,
     /// Where it came from, if it was given up there.
     pub origin: Option<Origin>,
     /// True if a lease of it has run out, but only once: its isolation is limited to [`super::FIRST_ISOLATION`].

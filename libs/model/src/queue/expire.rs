@@ -77,6 +77,7 @@ impl Queues {
             Due::Sweep(queue) => return self.sweep(queue, most),
             Due::Lease(at) => self.lapse(at),
             Due::Delay(at) => {
+                self.forget_delayed_id(at);
                 if let Some(Lifted { at, mut row }) = self.lift(at) {
                     row.standing = Standing::Ready;
                     self.place(at, row);
@@ -97,6 +98,9 @@ impl Queues {
         let Some(lease) = self.leases.get(&at).copied() else {
             return;
         };
+        let has_timed_out = self
+            .attempt_end(at)
+            .is_some_and(|end| end <= lease.deadline);
         match self.definition(at.0) {
             Ok(definition) if self.is_advanced && !definition.count_timeouts => {
                 self.suspect(&definition, at);
@@ -106,6 +110,9 @@ impl Queues {
             Err(_) => {
                 self.drop_message(at, End::Purged);
             }
+        }
+        if has_timed_out {
+            self.note_timeout(at);
         }
         self.effects.push(QueueEffect::Lapsed {
             partition: at.0,

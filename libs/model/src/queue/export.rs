@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, iter, ops::Bound};
 
 use super::{
-    Queues, Totals,
+    PendingFollowUp, Queues, Totals,
     bodies::Plain,
     command::MAX_MESSAGES,
     failure::ErrorText,
@@ -45,6 +45,7 @@ enum Position {
         last: Sequence,
     },
     FirstReceived(Sequence),
+    FollowUp(MoveNumber),
 }
 
 /// A message, or something else that a partition remembers.
@@ -85,6 +86,12 @@ pub(super) enum Saved {
         sequence: Sequence,
         row: Row,
         error: Option<ErrorText>,
+        /// By which it can be cancelled.
+        id: Option<MessageId>,
+    },
+    FollowUp {
+        number: MoveNumber,
+        pending: PendingFollowUp,
     },
     /// Of a message that came before.
     FirstReceived {
@@ -110,7 +117,7 @@ impl Item {
     pub(crate) fn for_each_queue(&mut self, mut visit: impl FnMut(&mut QueueId)) {
         match &mut self.saved {
             Saved::Window {
-                of: Numberer::Source(source),
+                of: Numberer::Source(source) | Numberer::Outbox(source),
                 ..
             } => visit(&mut source.queue),
             Saved::Row { row, .. } => {
@@ -126,17 +133,19 @@ impl Item {
             | Saved::IdOf { .. }
             | Saved::Plain { .. }
             | Saved::Keyed { .. }
+            | Saved::FollowUp { .. }
             | Saved::FirstReceived { .. }
             | Saved::Counters(_) => {}
         }
     }
 
-    /// Where its body is, if it is a message.
+    /// Where its body is, if it is a message or a follow-up.
     #[must_use]
     pub const fn body(&self) -> Option<BodyRef> {
         match &self.saved {
             Saved::Plain { body, .. } | Saved::Keyed { body, .. } => Some(*body),
             Saved::Row { row, .. } => Some(row.body),
+            Saved::FollowUp { pending, .. } => Some(pending.body),
             Saved::Window { .. }
             | Saved::Id { .. }
             | Saved::IdOf { .. }
@@ -154,12 +163,13 @@ impl Item {
                 | Standing::Delayed(_)
                 | Standing::Holding(_)
                 | Standing::Retrying(_) => (row.since, row.expires),
-                Standing::Dead(_) | Standing::Moving { .. } => return None,
+                Standing::Dead(_) | Standing::Blocking(_) | Standing::Moving { .. } => return None,
             },
             Saved::Window { .. }
             | Saved::Id { .. }
             | Saved::IdOf { .. }
             | Saved::FirstReceived { .. }
+            | Saved::FollowUp { .. }
             | Saved::Counters(_) => {
                 return None;
             }
@@ -205,6 +215,7 @@ impl Queues {
             .chain(self.saved_ids(id, &after.position))
             .chain(self.saved_messages(id, core, &after.position))
             .chain(self.saved_first_receives(id, &after.position))
+            .chain(self.saved_follow_ups(id, &after.position))
             .chain(iter::once((Position::Start, counters)));
         let (mut items, mut encoded, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut position = Position::Start;
@@ -230,7 +241,10 @@ impl Queues {
         let from = match after {
             Position::Start => Some(Bound::Included((id, Numberer::Producer(ProducerEpoch(0))))),
             Position::Window(of) => Some(Bound::Excluded((id, *of))),
-            Position::Id(_) | Position::Message { .. } | Position::FirstReceived(_) => None,
+            Position::Id(_)
+            | Position::Message { .. }
+            | Position::FirstReceived(_)
+            | Position::FollowUp(_) => None,
         };
         let windows = from.map(|from| self.windows.range_from(from.as_ref()));
         let windows = windows.into_iter().flatten();
@@ -252,7 +266,7 @@ impl Queues {
                 least.map(|least| Bound::Included((id, least)))
             }
             Position::Id(last) => Some(Bound::Excluded((id, last.clone()))),
-            Position::Message { .. } | Position::FirstReceived(_) => None,
+            Position::Message { .. } | Position::FirstReceived(_) | Position::FollowUp(_) => None,
         };
         let ids = from.map(|from| self.ids.range_from(from.as_ref()));
         let ids = ids.into_iter().flatten();
@@ -284,6 +298,7 @@ impl Queues {
                 Sequence(0)
             }
             Position::FirstReceived(last) => *last,
+            Position::FollowUp(_) => Sequence(u64::MAX),
         };
         let all = self
             .first_received
@@ -293,6 +308,26 @@ impl Queues {
             (
                 Position::FirstReceived(sequence),
                 Saved::FirstReceived { sequence, time },
+            )
+        })
+    }
+
+    /// They come after the messages: one that is acknowledged in between is then not missing from both.
+    fn saved_follow_ups(
+        &self,
+        id: PartitionId,
+        after: &Position,
+    ) -> impl Iterator<Item = (Position, Saved)> {
+        let after = if let Position::FollowUp(last) = after {
+            *last
+        } else {
+            MoveNumber(0)
+        };
+        self.follow_ups_after(id, after).map(|(number, pending)| {
+            let pending = pending.clone();
+            (
+                Position::FollowUp(number),
+                Saved::FollowUp { number, pending },
             )
         })
     }
@@ -308,7 +343,9 @@ impl Queues {
                 (Sequence(0), core.last_sequence)
             }
             Position::Message { after, last } => (*after, *last),
-            Position::FirstReceived(_) => (core.last_sequence, core.last_sequence),
+            Position::FirstReceived(_) | Position::FollowUp(_) => {
+                (core.last_sequence, core.last_sequence)
+            }
         };
         let messages = self.messages_after(id, after);
         let messages = messages.take_while(move |(_, sequence)| *sequence <= last);
@@ -319,6 +356,7 @@ impl Queues {
                     sequence,
                     row: row.into_owned(),
                     error: self.last_error(at).cloned(),
+                    id: self.delayed_ids.get(&at).cloned(),
                 },
                 None => {
                     let Plain { body, since } = core.bodies.get(sequence)?;
@@ -360,15 +398,25 @@ tagged!(Position, "position in a partition", {
     3 => Id(id),
     4 => Message { after, last },
     5 => FirstReceived(sequence),
+    6 => FollowUp(number),
 });
 
 tagged!(Saved, "saved part of a partition", {
     1 => Window { of, window },
     2 => Id { id, until },
     3 => Plain { sequence, since, body },
-    4 => Row { sequence, row, error },
+    4 => Row { sequence, row, error; id: None },
     5 => Counters(counters),
     80 => IdOf { id, until, sequence },
     81 => FirstReceived { sequence, time },
     82 => Keyed { sequence, since, body, key },
+    83 => Row { sequence, row, error, id: decode_present },
+    84 => FollowUp { number, pending },
 });
+
+/// A row without an id has its own tag.
+fn decode_present(input: &mut Reader<'_>) -> Result<Option<MessageId>, DecodeError> {
+    let what = "a delayed message without its id";
+    let id = Option::<MessageId>::decode_from(input)?;
+    id.map(Some).ok_or(DecodeError::Inconsistent { what })
+}

@@ -4,11 +4,11 @@
 //! was leased is ready. The pages of a backup without a cut may contradict each other; the state never does.
 
 use super::{
-    MAX_IDS, MAX_ROWS, PRODUCER_LIFE, QueueRefusal, Queues,
+    MAX_IDS, MAX_ROWS, PendingFollowUp, QueueRefusal, Queues,
     bodies::Arrival,
     export::{Counters, Item, Saved},
     failure::ErrorText,
-    id::{KeyHash, MessageId, PartitionId, Sequence},
+    id::{KeyHash, MessageId, MoveNumber, PartitionId, Sequence},
     index::Due,
     message::Lifted,
     row::{Row, Standing},
@@ -34,13 +34,19 @@ impl Queues {
             .all(|(at, item)| match &item.saved {
                 Saved::Window { of, window } => match of {
                     Numberer::Producer(epoch) => window.id.is_some() && epoch.0 <= MAX_NUMBER,
-                    Numberer::Source(_) => window.id.is_none(),
+                    Numberer::Source(_) | Numberer::Outbox(_) | Numberer::Schedule(_) => {
+                        window.id.is_none()
+                    }
                 },
                 Saved::Id { .. } | Saved::IdOf { .. } | Saved::FirstReceived { .. } => true,
                 Saved::Plain { sequence, .. } | Saved::Keyed { sequence, .. } => follows(*sequence),
                 Saved::Row { sequence, row, .. } => {
                     let order = row.order((id, *sequence));
                     follows(*sequence) && order.is_none_or(|order| order.number.0 <= MAX_NUMBER)
+                }
+                Saved::FollowUp { number, pending } => {
+                    (1..=MAX_NUMBER).contains(&number.0)
+                        && pending.body.length == pending.message.body.length
                 }
                 Saved::Counters(counters) => {
                     let numbers = [
@@ -81,53 +87,77 @@ impl Queues {
         };
         let mut arrivals: Vec<Arrival> = Vec::new();
         for item in items {
-            match item.saved {
-                Saved::Window { of, window } => self.import_window(id, of, window),
-                Saved::Id { id: message, until } => {
-                    self.import_id(id, message, convert(until), None);
-                }
-                Saved::IdOf {
-                    id: message,
-                    until,
-                    sequence,
-                } => self.import_id(id, message, convert(until), Some(sequence)),
-                Saved::Plain {
-                    sequence,
-                    since,
-                    body,
-                } => {
-                    let (at, since) = ((id, sequence), convert(since));
-                    self.import_plain(at, None, since, place(body), &mut arrivals);
-                }
-                Saved::Keyed {
-                    sequence,
-                    since,
-                    body,
-                    key,
-                } => {
-                    let (at, since) = ((id, sequence), convert(since));
-                    self.import_plain(at, Some(key), since, place(body), &mut arrivals);
-                }
-                Saved::Row {
-                    sequence,
-                    mut row,
-                    error,
-                } => {
-                    row.body = place(row.body);
-                    self.import_row((id, sequence), row, error, &convert);
-                }
-                Saved::FirstReceived { sequence, time } => {
-                    self.first_received.insert((id, sequence), time);
-                    // Leases are not restored.
-                    self.undo_first_receive((id, sequence));
-                }
-                Saved::Counters(counters) => self.import_counters(id, counters),
-            }
+            self.import_item(id, item.saved, &mut place, &convert, &mut arrivals);
         }
         for arrival in &arrivals {
             self.partition(id).bodies.append(arrival);
         }
         Ok(())
+    }
+
+    fn import_item(
+        &mut self,
+        id: PartitionId,
+        saved: Saved,
+        place: impl FnOnce(BodyRef) -> BodyRef,
+        convert: impl Fn(ShardTime) -> ShardTime,
+        arrivals: &mut Vec<Arrival>,
+    ) {
+        match saved {
+            Saved::Window { of, window } => self.import_window(id, of, window),
+            Saved::Id { id: message, until } => self.import_id(id, message, convert(until), None),
+            Saved::IdOf {
+                id: message,
+                until,
+                sequence,
+            } => self.import_id(id, message, convert(until), Some(sequence)),
+            Saved::Plain {
+                sequence,
+                since,
+                body,
+            } => self.import_plain((id, sequence), None, convert(since), place(body), arrivals),
+            Saved::Keyed {
+                sequence,
+                since,
+                body,
+                key,
+            } => {
+                let (at, since) = ((id, sequence), convert(since));
+                self.import_plain(at, Some(key), since, place(body), arrivals);
+            }
+            Saved::Row {
+                sequence,
+                mut row,
+                error,
+                id: message,
+            } => {
+                row.body = place(row.body);
+                self.import_row((id, sequence), row, error, convert);
+                if let Some(message) = message {
+                    self.keep_delayed_id((id, sequence), message);
+                }
+            }
+            Saved::FirstReceived { sequence, time } => {
+                self.first_received.insert((id, sequence), time);
+                // Leases are not restored.
+                self.undo_first_receive((id, sequence));
+            }
+            Saved::FollowUp { number, pending } => {
+                let (number, body) = (self.import_move(id, number), place(pending.body));
+                self.add_follow_up(id, number, PendingFollowUp { body, ..pending });
+            }
+            Saved::Counters(counters) => self.import_counters(id, counters),
+        }
+    }
+
+    /// The number of a move or a follow-up: its own, unless an earlier page has brought that.
+    fn import_move(&mut self, id: PartitionId, number: MoveNumber) -> MoveNumber {
+        if !self.is_free_move(id, number) {
+            return self.next_move(id);
+        }
+        let core = self.partition(id);
+        core.last_move = core.last_move.max(number);
+        number
     }
 
     fn check_room(&self, items: &[Item]) -> Result<(), QueueRefusal> {
@@ -157,7 +187,7 @@ impl Queues {
             core.last_producer = core.last_producer.max(epoch);
         }
         self.partition(id).counts.producers += 1;
-        window.until = self.entry.at.plus(PRODUCER_LIFE);
+        window.until = self.entry.at.plus(of.life());
         self.index.set_due(window.until, Due::Window(id, of), true);
         self.windows.insert((id, of), window);
     }
@@ -230,17 +260,15 @@ impl Queues {
             // An earlier page shows another message of its key in this state. It waits behind that one.
             Standing::Retrying(_) if is_key_busy => Standing::Ready,
             Standing::Moving { number, to, cause } => {
-                let is_taken = self.index.moving.contains_key(&(id, number));
-                let number = if is_taken { self.next_move(id) } else { number };
-                let core = self.partition(id);
-                core.last_move = core.last_move.max(number);
+                let number = self.import_move(id, number);
                 Standing::Moving { number, to, cause }
             }
             other @ (Standing::Ready
             | Standing::Delayed(_)
             | Standing::Holding(_)
             | Standing::Retrying(_)
-            | Standing::Dead(_)) => other,
+            | Standing::Dead(_)
+            | Standing::Blocking(_)) => other,
         };
         let core = self.partition(id);
         core.last_sequence = sequence;

@@ -9,7 +9,7 @@ use super::{
     command::MAX_EXPIRED,
     id::{
         ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MoveNumber, PartitionId,
-        ProducerEpoch, ProducerId, QueueId, Rank, Sequence,
+        ProducerEpoch, ProducerId, QueueId, QueueName, Rank, Sequence,
     },
     key_order::KeyOrder,
     message_set::MessageSet,
@@ -71,8 +71,14 @@ pub(crate) struct Index {
     /// Memory that error texts take.
     pub(crate) error_bytes: usize,
     pub(crate) moving: BTreeMap<(PartitionId, MoveNumber), Sequence>,
+    /// The numbers of each partition's follow-ups, by their queue. Never empty.
+    pub(crate) follow_ups: BTreeMap<PartitionId, BTreeMap<QueueName, BTreeSet<MoveNumber>>>,
+    /// The delayed messages that can be cancelled, by their id.
+    pub(crate) delayed_ids: BTreeSet<(QueueId, MessageId, MessageAt)>,
     /// Rows without a key that are ready.
     unkeyed: BTreeSet<(PartitionId, Rank, Sequence)>,
+    /// How many of these each partition has. Never 0.
+    unkeyed_counts: BTreeMap<PartitionId, u64>,
     pub(crate) keys: KeyOrder,
     /// The partitions that have a tail.
     pub(crate) tails: BTreeSet<PartitionId>,
@@ -101,7 +107,7 @@ fn change_map<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V, is_in: bool
 }
 
 /// Adds to a sum or subtracts from it, and keeps none that is 0.
-fn count<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, key: K, amount: u64, is_in: bool) {
+pub(super) fn count<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, key: K, amount: u64, is_in: bool) {
     let sum = sums.entry(key).or_default();
     *sum = if is_in {
         sum.saturating_add(amount)
@@ -119,7 +125,7 @@ fn place_in_key(row: &Row, state: State) -> Option<(Option<Rank>, bool)> {
     match row.standing {
         Standing::Ready => Some((rank, state == State::Leased)),
         Standing::Holding(_) => Some((None, false)),
-        Standing::Retrying(_) => Some((rank, true)),
+        Standing::Retrying(_) | Standing::Blocking(_) => Some((rank, true)),
         Standing::Delayed(_) | Standing::Dead(_) | Standing::Moving { .. } => None,
     }
 }
@@ -127,7 +133,9 @@ fn place_in_key(row: &Row, state: State) -> Option<(Option<Rank>, bool)> {
 impl Index {
     /// Something is to be done at a time, or is not any more.
     pub(crate) fn set_due(&mut self, at: ShardTime, due: Due, is_in: bool) {
-        if self.timers.set(at, &due, is_in) {
+        // A schedule may repeat a message after an outage of any length.
+        if matches!(due, Due::Window(_, Numberer::Schedule(_))) || self.timers.set(at, &due, is_in)
+        {
             return;
         }
         let id = if let Due::Id(partition, id) = &due {
@@ -218,8 +226,9 @@ impl Index {
             Standing::Ready if row.key.is_none() && state == State::Ready => {
                 let place = (id, row.priority.rank(), sequence);
                 is_sound &= change(&mut self.unkeyed, place, is_in);
+                count(&mut self.unkeyed_counts, id, 1, is_in);
             }
-            Standing::Ready | Standing::Dead(_) => {}
+            Standing::Ready | Standing::Dead(_) | Standing::Blocking(_) => {}
             Standing::Delayed(due) | Standing::Holding(due) | Standing::Retrying(due) => {
                 self.set_due(due, Due::Delay(at), is_in);
             }
@@ -237,6 +246,11 @@ impl Index {
         let is_its = |due: &Due| matches!(due, Due::Lease(at) | Due::Delay(at) if at.0 == id);
         due.take(MAX_EXPIRED).any(|(_, due)| is_its(due))
             || timers.take(MAX_EXPIRED).any(|(_, due)| is_its(&due))
+    }
+
+    /// How many rows without a key are ready.
+    pub(crate) fn unkeyed_count(&self, id: PartitionId) -> u64 {
+        self.unkeyed_counts.get(&id).copied().unwrap_or_default()
     }
 
     /// The first of the rows without a key that are ready, by priority.

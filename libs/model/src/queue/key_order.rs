@@ -2,8 +2,8 @@
 //! place in it yet.
 //!
 //! Invariants: all of it follows from what is encoded. A key is *open* if its first message could be delivered: it is
-//! due, and none of its messages is leased, or waits to be tried again. So a hot key, or one that waits, costs no search
-//! for the next, however many messages it has.
+//! due, and none of its messages is leased, waits to be tried again, or blocks it as a dead letter. So a hot key, or one
+//! that waits, costs no search for the next, however many messages it has.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,6 +12,7 @@ use std::{
 
 use super::{
     id::{KeyHash, PartitionId, Rank, Sequence},
+    index::count,
     row::MessageAt,
 };
 use crate::collections::{chunked_set::ChunkedSet, sequence_set::SequenceSet};
@@ -24,10 +25,12 @@ type KeyedAt = (PartitionId, KeyHash, Sequence);
 pub(crate) struct KeyOrder {
     /// Rows that have a place in their key's order. One that is not due yet has no rank.
     rows: BTreeMap<KeyedAt, Option<Rank>>,
-    /// Messages that are leased, or wait to be tried again.
+    /// Messages that are leased, wait to be tried again, or block their key.
     busy: BTreeSet<KeyedAt>,
     /// The open keys whose first message has a row.
     open_rows: BTreeSet<(PartitionId, Rank, KeyHash)>,
+    /// How many of these each partition has. Never 0.
+    open_row_counts: BTreeMap<PartitionId, u64>,
     /// Only of partitions that have a plain message with a key.
     backlogs: BTreeMap<PartitionId, Backlog>,
 }
@@ -176,6 +179,9 @@ impl KeyOrder {
         first: Option<(Sequence, Member)>,
         is_open: bool,
     ) {
+        if let Some((_, Member::Row(Some(_)))) = first {
+            count(&mut self.open_row_counts, id, 1, is_open);
+        }
         match (first, self.backlogs.get_mut(&id)) {
             (Some((_, Member::Row(Some(rank)))), _) if is_open => {
                 self.open_rows.insert((id, rank, key))
@@ -213,7 +219,7 @@ impl KeyOrder {
         (found == key).then_some(sequence)
     }
 
-    /// True if a message of the key is leased, or waits to be tried again.
+    /// True if a message of the key is leased, waits to be tried again, or blocks it.
     pub(crate) fn is_busy(&self, id: PartitionId, key: KeyHash) -> bool {
         self.first_busy(id, key).is_some()
     }
@@ -257,6 +263,12 @@ impl KeyOrder {
     /// True if a partition has an open key.
     pub(crate) fn has_open(&self, id: PartitionId) -> bool {
         self.open_plain(id).is_some_and(|open| open.len() > 0) || self.first_open_rank(id).is_some()
+    }
+
+    /// How many open keys a partition has.
+    pub(crate) fn open_count(&self, id: PartitionId) -> u64 {
+        let of_rows = self.open_row_counts.get(&id).copied().unwrap_or_default();
+        of_rows + self.open_plain(id).map_or(0, SequenceSet::len)
     }
 
     /// How many open keys begin with a row, in all partitions.

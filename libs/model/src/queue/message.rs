@@ -88,6 +88,7 @@ impl Queues {
     /// A lifted message is gone for good.
     pub(super) fn drop_lifted(&mut self, lifted: &Lifted, end: End) {
         self.forget_failures(lifted.at);
+        self.forget_delayed_id(lifted.at);
         let partition = self.partition(lifted.at.0);
         let length = u64::from(lifted.row.body.length);
         partition.counts.bytes = partition.counts.bytes.saturating_sub(length);
@@ -156,6 +157,7 @@ impl Queues {
             attempts: row.attempts,
             since: row.since,
             deadline: lease.deadline,
+            attempt_end: self.attempt_end(at),
             origin: row.origin,
             is_first_suspect: self.is_first_suspect(at),
             first_received,
@@ -174,6 +176,7 @@ impl Queues {
             deadline,
         } = lease;
         self.leave_attempt(at);
+        self.forget_lease_start(at);
         if self.failures.oldest.len() > 0 {
             self.failures.oldest.remove(&at);
         }

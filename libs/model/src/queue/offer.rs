@@ -10,8 +10,9 @@ use super::{
     command::{Head, MAX_MESSAGES, Offer, SqsConsumers, SqsMode},
     id::{ConsumerEpoch, OrderingKey, PartitionId, Rank, Sequence},
     partition::{Partition, Round},
+    row::MessageAt,
 };
-use crate::types::id::ShardTime;
+use crate::types::id::{ShardTime, Timestamp};
 
 /// The message that is next.
 struct Pick {
@@ -100,10 +101,10 @@ impl Queues {
         sqs: Option<&SqsConsumers>,
     ) -> BTreeMap<ConsumerEpoch, Vec<Delivery>> {
         let mut given: BTreeMap<ConsumerEpoch, Vec<Delivery>> = BTreeMap::new();
-        if definition.paused {
+        if definition.paused || self.is_outbox_full(id) {
             return given;
         }
-        let deadline = self.entry.at.plus(definition.visibility);
+        let deadline = self.entry.at.plus(definition.first_lease());
         let served = self.partitions.get(&id).map(|core| core.served);
         let served = served.unwrap_or_default();
         let has_room = room.into_iter().filter(|(_, room)| *room > 0);
@@ -130,11 +131,7 @@ impl Queues {
             }
             self.take_turn(id, &pick);
             let receive = sqs.and_then(|sqs| Some((*sqs.modes.get(&consumer)?, sqs.wall)));
-            if let Some((_, wall)) = receive
-                && self.first_received(at).is_none()
-            {
-                self.first_received.insert(at, wall);
-            }
+            self.note_receive(definition, at, receive.map(|(_, wall)| wall));
             let Some(delivery) = self.lease(at, consumer, deadline) else {
                 break;
             };
@@ -154,6 +151,16 @@ impl Queues {
             }
         }
         given
+    }
+
+    /// A message is about to be leased; `wall` is the time, if that is for a client of Amazon SQS.
+    fn note_receive(&mut self, definition: &Definition, at: MessageAt, wall: Option<Timestamp>) {
+        if let Some(wall) = wall.filter(|_| self.first_received(at).is_none()) {
+            self.first_received.insert(at, wall);
+        }
+        if definition.retry.attempt_timeout.is_some() {
+            self.set_lease_start(at, self.entry.at);
+        }
     }
 
     /// The next message of the same key, unless it has to be delivered alone.
@@ -184,11 +191,11 @@ impl Queues {
         }
     }
 
-    /// What the message is that could be delivered next; none if there is none, or the queue is paused.
+    /// What the message is that could be delivered next; none if there is none, or the partition delivers nothing.
     #[must_use]
     pub fn head(&self, id: PartitionId, now: ShardTime) -> Option<Head> {
         let definition = self.definition(id).ok().filter(|it| !it.paused)?;
-        let pick = self.pick(id)?;
+        let pick = self.pick(id).filter(|_| !self.is_outbox_full(id))?;
         let at = (id, pick.sequence);
         Some(if self.is_isolated(at, now) {
             Head::Suspect

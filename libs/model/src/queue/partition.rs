@@ -38,6 +38,8 @@ pub(crate) struct Partition {
     pub(crate) totals: Totals,
     /// Not encoded.
     pub(crate) counts: Counts,
+    /// Of the bodies of its follow-ups. Not encoded.
+    pub(crate) follow_up_bytes: u64,
 }
 
 /// Whose turn it is among the messages of one priority.
@@ -128,6 +130,8 @@ pub struct Counts {
     pub consumers: u64,
     /// Producers that are remembered, and partitions that messages moved from.
     pub producers: u64,
+    /// Follow-ups on their way to their queues. They are no messages of this one, and its limits do not count them.
+    pub follow_ups: u64,
 }
 
 fields!(Counts {
@@ -138,7 +142,8 @@ fields!(Counts {
     moving,
     bytes,
     consumers,
-    producers
+    producers,
+    follow_ups
 });
 
 impl Counts {
@@ -170,7 +175,7 @@ impl Counts {
 
 fields!(Partition {
     last_sequence, last_consumer, last_producer, last_move, ready, bodies, rounds, served, totals;
-    plain_round: PlainRound::default(), tail: SequenceSet::new(), counts: Counts::default()
+    plain_round: PlainRound::default(), tail: SequenceSet::new(), counts: Counts::default(), follow_up_bytes: 0
 } check check_counters);
 
 fn check_counters(partition: &Partition) -> Result<(), DecodeError> {

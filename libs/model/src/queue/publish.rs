@@ -26,7 +26,7 @@ use super::{
 use crate::types::{body::BodyRef, id::Millis};
 
 /// What a command stores messages with.
-struct Storing {
+pub(super) struct Storing {
     id: PartitionId,
     definition: Arc<Definition>,
     /// Plain messages that have their sequences, and no place yet.
@@ -86,7 +86,7 @@ impl Queues {
         }
     }
 
-    fn store_once(
+    pub(super) fn store_once(
         &mut self,
         storing: &mut Storing,
         ordinal: u32,
@@ -202,7 +202,7 @@ impl Queues {
         Ok(self.store_row(storing, row))
     }
 
-    fn body(&self, ordinal: u32, length: u32) -> BodyRef {
+    pub(super) fn body(&self, ordinal: u32, length: u32) -> BodyRef {
         BodyRef {
             index: self.entry.index,
             ordinal,
@@ -297,10 +297,28 @@ impl Queues {
     }
 
     /// The plain messages that have come get their places.
-    fn settle_in(&mut self, storing: &mut Storing) {
+    pub(super) fn settle_in(&mut self, storing: &mut Storing) {
         if let Some(arrival) = storing.arrival.take() {
             self.partition(storing.id).bodies.append(&arrival);
         }
+    }
+
+    /// Begins to store what another partition has numbered.
+    pub(super) fn storing_from(
+        &mut self,
+        id: PartitionId,
+        of: Numberer,
+        confirmed_below: MoveNumber,
+    ) -> Result<Storing, QueueRefusal> {
+        let definition = self.open_definition(id)?;
+        if !self.windows.contains_key(&(id, of)) {
+            self.new_window(id, of, None)?;
+        }
+        if let Some(window) = self.windows.get_mut(&(id, of)) {
+            window.raise(confirmed_below.0);
+        }
+        self.keep_window(id, of);
+        Ok(self.storing(id, definition))
     }
 
     pub(super) fn receive_moved(
@@ -311,16 +329,7 @@ impl Queues {
         messages: Vec<MovedMessage>,
     ) -> Result<QueueReply, QueueRefusal> {
         let first = self.count_bodies(messages.len());
-        let definition = self.open_definition(id)?;
-        let of = Numberer::Source(source);
-        if !self.windows.contains_key(&(id, of)) {
-            self.new_window(id, of, None)?;
-        }
-        if let Some(window) = self.windows.get_mut(&(id, of)) {
-            window.raise(confirmed_below.0);
-        }
-        self.keep_window(id, of);
-        let mut storing = self.storing(id, definition);
+        let mut storing = self.storing_from(id, Numberer::Source(source), confirmed_below)?;
         let bodies = (first..).zip(messages);
         let published = bodies.map(|(ordinal, message)| {
             self.store_moved(&mut storing, ordinal, source, message)
@@ -417,7 +426,7 @@ impl Queues {
         QueueReply::Done
     }
 
-    fn new_window(
+    pub(super) fn new_window(
         &mut self,
         id: PartitionId,
         of: Numberer,
@@ -452,8 +461,8 @@ impl Queues {
     }
 
     /// A producer was heard of, and is remembered for longer.
-    fn keep_window(&mut self, id: PartitionId, of: Numberer) {
-        let until = self.entry.at.plus(PRODUCER_LIFE);
+    pub(super) fn keep_window(&mut self, id: PartitionId, of: Numberer) {
+        let until = self.entry.at.plus(of.life());
         let Some(window) = self.windows.get_mut(&(id, of)) else {
             return;
         };

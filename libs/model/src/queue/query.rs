@@ -9,7 +9,7 @@ use super::{
     failure::ErrorText,
     id::{
         ConsumerEpoch, ConsumerId, DeliveryNumber, MessagePriority, OrderingKey, PartitionId,
-        QueueId, Sequence,
+        QueueId, QueueName, Sequence,
     },
     partition::{Counts, Totals},
 };
@@ -133,6 +133,10 @@ pub struct PartitionView {
     pub last_sequence: Sequence,
     /// When the oldest message that is ready, delayed or leased was published.
     pub oldest: Option<ShardTime>,
+    /// How many messages could be delivered now: the ready ones without a key, and one of each key that is not blocked.
+    pub deliverable: u64,
+    /// The first few of the queues that its follow-ups wait for.
+    pub follow_up_queues: Vec<QueueName>,
 }
 
 /// A message.

@@ -46,6 +46,8 @@ pub(crate) enum Standing {
     Retrying(ShardTime),
     /// It was given up and stays.
     Dead(DeathReason),
+    /// It was given up and stays. It keeps its place, and its key waits.
+    Blocking(DeathReason),
     /// It goes to another queue, and stays until it is there.
     Moving {
         number: MoveNumber,
@@ -59,7 +61,7 @@ impl Standing {
     pub(crate) const fn due_mut(&mut self) -> Option<&mut ShardTime> {
         match self {
             Self::Delayed(due) | Self::Holding(due) | Self::Retrying(due) => Some(due),
-            Self::Ready | Self::Dead(_) | Self::Moving { .. } => None,
+            Self::Ready | Self::Dead(_) | Self::Blocking(_) | Self::Moving { .. } => None,
         }
     }
 }
@@ -99,7 +101,7 @@ impl Row {
             Standing::Ready if is_leased => State::Leased,
             Standing::Ready => State::Ready,
             Standing::Delayed(_) | Standing::Holding(_) | Standing::Retrying(_) => State::Delayed,
-            Standing::Dead(_) => State::Dead,
+            Standing::Dead(_) | Standing::Blocking(_) => State::Dead,
             Standing::Moving { .. } => State::Moving,
         }
     }
@@ -140,4 +142,5 @@ tagged!(Standing, "standing of a message", {
     4 => Dead(reason),
     5 => Moving { number, to, cause },
     6 => Holding(due),
+    7 => Blocking(reason),
 });

@@ -92,7 +92,7 @@ impl PackedRow {
                 to,
                 cause: MoveCause::Dead { reason, attempts },
             } if attempts == row.attempts => Some((StandingTag::Moving(reason), number.0, to)),
-            Standing::Holding(_) | Standing::Moving { .. } => None,
+            Standing::Holding(_) | Standing::Blocking(_) | Standing::Moving { .. } => None,
         };
         let Some((standing, detail, to)) = packed.filter(|_| row.is_small()) else {
             let row = Arc::new(row);

@@ -59,13 +59,14 @@ impl Queues {
                 self.drop_message(at, End::Acked);
             }
             Settlement::Nack { delay } => self.fail(definition, at, delay, 1),
+            Settlement::Backoff => self.retry(definition, at, Millis(0), true, 1),
             Settlement::Reject => {
-                if let Some(lifted) = self.lift_failed(at, 1) {
+                if let Some(lifted) = self.lift_failed(at, 1, definition.has_retry_policy()) {
                     self.die(definition, lifted, DeathReason::Rejected);
                 }
             }
             Settlement::GiveBack => self.give_back(at),
-            Settlement::Extend { by } => self.extend_lease(at, self.entry.at.plus(by)),
+            Settlement::Extend { by } => self.renew(definition, at, by),
         }
     }
 
@@ -77,13 +78,30 @@ impl Queues {
         delay: Millis,
         tries: u32,
     ) {
-        let Some(lifted) = self.lift_failed(at, tries) else {
+        self.retry(definition, at, delay, definition.retry.has_backoff(), tries);
+    }
+
+    /// The same. If it `backs_off`, a backoff stands in for a delay of 0.
+    fn retry(
+        &mut self,
+        definition: &Definition,
+        at: MessageAt,
+        mut delay: Millis,
+        backs_off: bool,
+        tries: u32,
+    ) {
+        let has_policy = backs_off || definition.has_retry_policy();
+        let Some(lifted) = self.lift_failed(at, tries, has_policy) else {
             return;
         };
         let is_deferred = delay.0 == 0 && self.first_received(at).is_some();
-        if lifted.row.attempts >= definition.max_deliveries && !is_deferred {
+        let is_exhausted = lifted.row.attempts >= definition.max_deliveries;
+        if is_exhausted && !is_deferred {
             self.die(definition, lifted, DeathReason::MaxDeliveries);
             return;
+        }
+        if backs_off && delay.0 == 0 && !is_exhausted {
+            delay = definition.retry.backoff(at, lifted.row.attempts);
         }
         let standing = if delay.0 == 0 {
             Standing::Ready
@@ -97,12 +115,15 @@ impl Queues {
         }
     }
 
-    /// Takes a message out whose try has failed; none if it is ready again, for want of a row.
-    fn lift_failed(&mut self, at: MessageAt, tries: u32) -> Option<Lifted> {
+    /// Takes a message out whose try has failed; none if it is ready again, for want of a row. Stored entries that go
+    /// by no retry policy have given fewer rows.
+    fn lift_failed(&mut self, at: MessageAt, tries: u32, has_policy: bool) -> Option<Lifted> {
         self.partition(at.0).totals.failed += 1;
         self.failures.suspects.remove(&at);
-        let has_row = self.rows.contains_key(&at);
-        if !self.admits_failure(at.0.queue, self.rows.len()) && !has_row && !self.must_unblock(at) {
+        let gets_row = self.rows.contains_key(&at)
+            || self.admits_failure(at.0.queue, self.rows.len())
+            || ((has_policy || self.holds_up_others(at)) && self.has_spare_row(at.0));
+        if !gets_row {
             self.give_back(at);
             return None;
         }

@@ -87,6 +87,9 @@ impl Queues {
         self.failures.merge();
         self.first_received.merge();
         self.attempts.merge();
+        self.lease_starts.merge();
+        self.delayed_ids.merge();
+        self.follow_ups.merge();
     }
 
     /// What there is now of all that is written, apart from the queues: its encoding is that of the
@@ -108,6 +111,9 @@ impl Queues {
             failures: self.failures.freeze(),
             first_received: self.first_received.freeze(),
             attempts: self.attempts.freeze(),
+            lease_starts: self.lease_starts.freeze(),
+            delayed_ids: self.delayed_ids.freeze(),
+            follow_ups: self.follow_ups.freeze(),
             ..Self::default()
         }
     }
@@ -320,8 +326,9 @@ impl Queues {
                         return wrong("two producers of one id");
                     }
                 }
-                (Numberer::Source(_), None) => {}
-                (Numberer::Producer(_), None) | (Numberer::Source(_), Some(_)) => {
+                (Numberer::Source(_) | Numberer::Outbox(_) | Numberer::Schedule(_), None) => {}
+                (Numberer::Producer(_), None)
+                | (Numberer::Source(_) | Numberer::Outbox(_) | Numberer::Schedule(_), Some(_)) => {
                     return wrong("a producer without an id, or a source with one");
                 }
             }

@@ -47,10 +47,10 @@ impl Queues {
         id: PartitionId,
         key: &OrderingKey,
     ) {
-        if self.index.keys.is_busy(id, key.hash()) {
-            return;
-        }
-        while let Some(first) = self.index.keys.next((id, Sequence(0)), key.hash()) {
+        // A dead letter may keep its key busy too.
+        while !self.index.keys.is_busy(id, key.hash())
+            && let Some(first) = self.index.keys.next((id, Sequence(0)), key.hash())
+        {
             if !self.give_up_if_exhausted(definition, (id, first)) {
                 break;
             }

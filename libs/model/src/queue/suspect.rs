@@ -74,7 +74,8 @@ impl Queues {
             self.give_back(at);
         }
         let row = self.rows.get(&at);
-        let comes_again = row.is_none_or(|row| row.standing == Standing::Ready);
+        let comes_again =
+            row.is_none_or(|row| matches!(row.standing, Standing::Ready | Standing::Retrying(_)));
         let has_room = self.admits_failure(at.0.queue, self.failures.suspects.len());
         if comes_again && (before.is_some() || has_room) {
             let until = before

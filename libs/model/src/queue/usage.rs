@@ -26,7 +26,7 @@ const ROW_LIMITS_SECTION: u8 = 120;
 pub const MAX_LIMITED_QUEUES: usize = 100_000;
 /// A partition of such a queue leases no message while it has so many leases: a quarter of a MiB, and enough to drain it.
 pub const MAX_LIMITED_LEASES: u64 = 1_024;
-/// With so many rows, it gives none even to a failed message that holds up others of its key. They take half a MiB.
+/// With so many rows, it gives none even to a failed message that holds up others, or goes by a retry policy. They take half a MiB.
 const MAX_LIMITED_ROWS: usize = 1_024;
 
 /// Memory of a row in its chunk, in bytes.
@@ -141,15 +141,17 @@ impl Queues {
         !self.is_limited(queue) && !self.exceeds_shared(present + 1, MAX_ROWS)
     }
 
-    /// True if a failed plain message gets a row although its queue is limited. Without one it could never be given up, and
-    /// the later messages of its key, which may be what fills the node, would wait for ever.
-    pub(super) fn must_unblock(&self, at: MessageAt) -> bool {
-        let next = self
-            .hashes
-            .get(at)
-            .and_then(|key| self.index.keys.next(at, key));
-        let mut rows = self.rows.keys_from((at.0, Sequence(0)));
-        next.is_some() && rows.nth(MAX_LIMITED_ROWS - 1).is_none()
+    /// True if later messages of its key wait for a plain message. They may be what fills the node, and would wait for ever
+    /// if it could not be given up.
+    pub(super) fn holds_up_others(&self, at: MessageAt) -> bool {
+        let key = self.hashes.get(at);
+        key.is_some_and(|key| self.index.keys.next(at, key).is_some())
+    }
+
+    /// True if a partition has so few rows that a failed message may get one although its queue is limited.
+    pub(super) fn has_spare_row(&self, id: PartitionId) -> bool {
+        let mut rows = self.rows.keys_from((id, Sequence(0)));
+        rows.nth(MAX_LIMITED_ROWS - 1).is_none()
     }
 
     /// True if a partition may lease another message.

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use super::{
     Known, QueueAnswer, QueueQuery, Queues,
     id::{ConsumerEpoch, PartitionId, QueueId, Sequence},
+    partition::Partition,
     query::{ConsumerView, MessageState, MessageView, PartitionView, QueueView},
     row::{MessageAt, Standing},
 };
@@ -104,7 +105,20 @@ impl Queues {
             totals: partition.totals,
             last_sequence: partition.last_sequence,
             oldest: self.oldest(id),
+            deliverable: self.deliverable(id, partition),
+            follow_up_queues: self.follow_up_queues(id),
         })
+    }
+
+    fn deliverable(&self, id: PartitionId, partition: &Partition) -> u64 {
+        if !self.definition(id).is_ok_and(|it| !it.paused) || self.is_outbox_full(id) {
+            return 0;
+        }
+        let keys = &self.index.keys;
+        let unkeyed = keys.unkeyed(id).unwrap_or(&partition.ready).len();
+        let known = unkeyed + self.index.unkeyed_count(id) + keys.open_count(id);
+        // The keys of a tail are read only for a consumer, so an autoscaler has to start one.
+        known.max((partition.tail.len() > 0).into())
     }
 
     /// When the oldest message was published that is not dead or moving.
@@ -159,7 +173,7 @@ impl Queues {
             Standing::Delayed(due) | Standing::Holding(due) | Standing::Retrying(due) => {
                 MessageState::Delayed { due }
             }
-            Standing::Dead(reason) => MessageState::Dead { reason },
+            Standing::Dead(reason) | Standing::Blocking(reason) => MessageState::Dead { reason },
             Standing::Moving { to, .. } => MessageState::Moving { to },
         };
         Some(MessageView {
@@ -196,6 +210,7 @@ impl Queues {
     /// partition, not by their place.
     pub fn bodies_after(&self, after: LogIndex) -> impl Iterator<Item = BodyRef> + '_ {
         let rows = self.rows.iter().map(|(_, row)| row.body);
+        let rows = rows.chain(self.follow_ups.values().map(|pending| pending.body));
         let rows = rows.filter(move |body| body.index > after);
         let plain = self.partitions.iter().flat_map(move |(id, core)| {
             let bodies = core.bodies.after(after);
@@ -214,7 +229,7 @@ impl Queues {
     pub fn body_bytes(&self) -> u64 {
         self.partitions
             .iter()
-            .map(|(_, core)| core.counts.bytes)
+            .map(|(_, core)| core.counts.bytes + core.follow_up_bytes)
             .sum()
     }
 
@@ -232,7 +247,8 @@ impl Queues {
             .partitions
             .iter()
             .filter_map(|(_, core)| core.bodies.oldest());
-        rows.chain(plain).min()
+        let follow_ups = self.follow_ups.values().map(|pending| pending.body.index);
+        rows.chain(plain).chain(follow_ups).min()
     }
 }
 

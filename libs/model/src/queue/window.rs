@@ -11,7 +11,10 @@ use super::id::{PartitionId, ProducerEpoch, ProducerId, Sequence};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, tagged},
     collections::sequence_set::SequenceSet,
-    types::id::{Millis, ShardTime},
+    types::{
+        id::{Millis, ShardTime},
+        number::number,
+    },
 };
 
 /// Most numbers that are remembered of a producer in a partition: so many messages without an answer are
@@ -22,10 +25,18 @@ pub const PRODUCER_LIFE: Millis = Millis(3_600_000);
 /// A producer that was silent for so long makes room for another one where there is none left: twice as long as the
 /// client tries a message.
 pub const PRODUCER_SILENCE: Millis = Millis(120_000);
+/// How long an outbox is remembered that sends nothing. It repeats what it has not heard to be stored, also after its shard
+/// or the whole cluster was down for days.
+const OUTBOX_LIFE: Millis = Millis(7 * 86_400_000);
 /// Most producers and sources that a partition remembers.
 pub const MAX_PRODUCERS: u64 = 4_096;
 /// Most message ids that a shard remembers, until its leader logs [`RowLimits`](super::RowLimits).
 pub const MAX_IDS: usize = 1 << 20;
+
+number! {
+    /// Tells a schedule from all others, also from earlier ones of its name. The node that creates it draws it.
+    ScheduleId(u64)
+}
 
 /// Whose numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +44,20 @@ pub(crate) enum Numberer {
     Producer(ProducerEpoch),
     /// Of moves.
     Source(PartitionId),
+    /// Of follow-ups.
+    Outbox(PartitionId),
+    /// Its numbers are times. The last variant, so that these windows are together at the end of a partition's.
+    Schedule(ScheduleId),
+}
+
+impl Numberer {
+    /// How long it is remembered after it was last heard of.
+    pub(crate) const fn life(self) -> Millis {
+        match self {
+            Self::Producer(_) | Self::Source(_) | Self::Schedule(_) => PRODUCER_LIFE,
+            Self::Outbox(_) => OUTBOX_LIFE,
+        }
+    }
 }
 
 /// What is remembered of a producer.
@@ -107,6 +132,8 @@ fn check_stored(window: &Window) -> Result<(), DecodeError> {
 tagged!(Numberer, "numberer", {
     1 => Producer(producer),
     2 => Source(source),
+    3 => Schedule(schedule),
+    4 => Outbox(source),
 });
 
 /// A message id that is remembered until then.

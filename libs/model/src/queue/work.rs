@@ -12,28 +12,21 @@ use super::{
 
 impl Queues {
     /// About how many messages a command handles at most.
+    // A table: rustfmt would give every field a line.
+    #[rustfmt::skip]
     pub(crate) fn work(&self, command: &QueueCommand) -> usize {
         match command {
             QueueCommand::InOrder(inner, _)
             | QueueCommand::WithFormerIds(inner, _)
+            | QueueCommand::Scheduled(inner, ..)
+            | QueueCommand::WithCancelIds(inner, _)
             | QueueCommand::HoldingKeys(inner) => self.work(inner),
-            QueueCommand::Publish {
-                partition,
-                messages,
-                ..
-            } => messages.len().saturating_add(self.excess(*partition)),
-            QueueCommand::ReceiveMoved {
-                partition,
-                messages,
-                ..
-            } => messages.len().saturating_add(self.excess(*partition)),
+            QueueCommand::Publish { partition, messages, .. }
+            | QueueCommand::ReceiveFollowUps { partition, messages, .. } => messages.len().saturating_add(self.excess(*partition)),
+            QueueCommand::ReceiveMoved { partition, messages, .. } => messages.len().saturating_add(self.excess(*partition)),
             QueueCommand::Offer { partition, offers }
-            | QueueCommand::OfferFor {
-                partition, offers, ..
-            }
-            | QueueCommand::OfferWithSqs {
-                partition, offers, ..
-            } => {
+            | QueueCommand::OfferFor { partition, offers, .. }
+            | QueueCommand::OfferWithSqs { partition, offers, .. } => {
                 let credit: u64 = offers.iter().map(|offer| u64::from(offer.credit)).sum();
                 let ready = self.counts_of(*partition).ready;
                 offers.len() + credit.min(ready).min(MAX_MESSAGES as u64) as usize
@@ -43,18 +36,12 @@ impl Queues {
             QueueCommand::SettleBySequence { verdicts, .. } => verdicts.len(),
             QueueCommand::IndexKeys { keys, .. } => keys.len(),
             QueueCommand::ExtendForAttempt { numbers, .. } => numbers.len(),
-            QueueCommand::Attach {
-                partition,
-                consumer,
-                ..
-            } => {
+            QueueCommand::AckWithFollowUps { follow_ups, .. } => follow_ups.len(),
+            QueueCommand::Attach { partition, consumer, .. } => {
                 let known = self.index.consumers.get(&(*partition, *consumer));
                 known.map_or(0, |epoch| self.in_flight(*partition, *epoch))
             }
-            QueueCommand::Detach {
-                partition,
-                consumer,
-            } => self.in_flight(*partition, *consumer),
+            QueueCommand::Detach { partition, consumer } => self.in_flight(*partition, *consumer),
             QueueCommand::RedriveEach { sequences, .. }
             | QueueCommand::MoveEach { sequences, .. }
             | QueueCommand::DropEach { sequences, .. } => sequences.len(),
@@ -70,6 +57,7 @@ impl Queues {
             | QueueCommand::Remove { .. }
             | QueueCommand::OpenProducer { .. }
             | QueueCommand::CloseProducer { .. }
+            | QueueCommand::CancelDelayed { .. }
             | QueueCommand::MarkOldest { .. }
             | QueueCommand::SetKeyWindow(_)
             | QueueCommand::LimitRows(_) => 0,

@@ -3,11 +3,12 @@
 use lockstep_model::{
     Millis, QueueCommand,
     queue::{
-        Definition, KeyWindow,
-        command::{NewMessage, Numbering, Offer},
+        Definition, KeyWindow, RetryPolicy,
+        command::{FollowUp, NewMessage, Numbering, Offer},
         id::{
-            ConsumerEpoch, ConsumerId, MessagePriority, OfferNumber, OrderingKey, PartitionId,
-            PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence, QueueId, Sequence,
+            ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MessagePriority, OfferNumber,
+            OrderingKey, PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence,
+            QueueId, QueueName, Sequence,
         },
     },
 };
@@ -172,6 +173,69 @@ fn messages() {
             credit: 4_000,
         }];
         world.apply(QueueCommand::Offer { partition, offers });
+    });
+    table.finish();
+}
+
+#[test]
+fn retries_and_follow_ups() {
+    let mut table = Table::new();
+    table.check("messages, delayed, to be cancelled", USUAL, |world| {
+        let partition = define(world, 1, 1)[0];
+        for nth in 0..4_000 {
+            let publish = QueueCommand::Publish {
+                partition,
+                producer: None,
+                messages: vec![message(3_600_000)],
+            };
+            let id = MessageId::new(&scattered(nth).to_string()).ok();
+            world.apply(QueueCommand::WithCancelIds(Box::new(publish), vec![id]));
+        }
+    });
+    let lease_all = |world: &mut World| {
+        let partition = define(world, 1, 1)[0];
+        let retry = RetryPolicy {
+            attempt_timeout: Some(Millis(3_600_000)),
+            ..RetryPolicy::default()
+        };
+        world.apply(QueueCommand::Set {
+            queue: partition.queue,
+            revision: 2,
+            definition: Definition {
+                partitions: 1,
+                hosted: [partition.number].into(),
+                retry,
+                ..Definition::default()
+            },
+        });
+        publish(world, partition, 4_000, 0);
+        attach(world, partition, 0);
+        let offers = vec![Offer {
+            consumer: ConsumerEpoch(1),
+            number: OfferNumber(1),
+            credit: 4_000,
+        }];
+        world.apply(QueueCommand::Offer { partition, offers });
+        partition
+    };
+    let ascending = || Band { least: 80, ..USUAL };
+    table.check("messages, leased, with a timeout", ascending(), |world| {
+        lease_all(world);
+    });
+    table.check("follow-ups", ascending(), |world| {
+        let partition = lease_all(world);
+        for number in (1..=4_000).map(DeliveryNumber) {
+            let (to, message) = (QueueName::new("shipments").unwrap(), message(0));
+            world.apply(QueueCommand::AckWithFollowUps {
+                partition,
+                consumer: ConsumerEpoch(1),
+                follow_ups: vec![FollowUp {
+                    number,
+                    to,
+                    message,
+                }],
+            });
+        }
     });
     table.finish();
 }

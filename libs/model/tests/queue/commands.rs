@@ -4,15 +4,15 @@ use lockstep_model::{
     Millis,
     body::Body,
     queue::{
-        Definition, KeyWindow, Overflow, QueueCommand,
+        Definition, KeyWindow, Overflow, QueueCommand, RetryPolicy,
         command::{
-            DeathReason, MoveCause, MovedMessage, NewMessage, Numbering, Offer, Received,
+            DeathReason, FollowUp, MoveCause, MovedMessage, NewMessage, Numbering, Offer, Received,
             Settlement, Verdict,
         },
         id::{
             ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MessagePriority, MoveNumber,
             OfferNumber, OrderingKey, PartitionId, PartitionNumber, ProducerEpoch, ProducerId,
-            ProducerSequence, QueueId, Sequence,
+            ProducerSequence, QueueId, QueueName, Sequence,
         },
     },
 };
@@ -31,6 +31,18 @@ pub(crate) fn partition() -> impl Strategy<Value = PartitionId> {
     })
 }
 
+fn retry_policy() -> impl Strategy<Value = RetryPolicy> {
+    let span = |range: std::ops::Range<u64>| option::of(range.prop_map(Millis));
+    let spans = (span(1..2_000), span(2_000..6_000), span(1_000..12_000));
+    let any = (spans, any::<bool>()).prop_map(|((min, max, timeout), blocks)| RetryPolicy {
+        min_backoff: min,
+        max_backoff: max,
+        attempt_timeout: timeout,
+        dead_letters_block_key: blocks,
+    });
+    prop_oneof![1 => Just(RetryPolicy::default()), 2 => any]
+}
+
 pub(crate) fn definition() -> impl Strategy<Value = Definition> {
     let limits = (
         prop_oneof![Just(1_000_u64), 2..9_u64],
@@ -45,7 +57,7 @@ pub(crate) fn definition() -> impl Strategy<Value = Definition> {
         1..4_u32,
     );
     let times = (1_000..9_000_u64, 0..9_000_u64, 4..9_u32);
-    (limits, modes, times).prop_map(|(limits, modes, times)| {
+    (limits, modes, times, retry_policy()).prop_map(|(limits, modes, times, retry)| {
         let (max_length, max_bytes, drops, max_in_flight) = limits;
         let (single_active, paused, dead_letter, max_deliveries) = modes;
         let (visibility, id_window, max_message_bytes) = times;
@@ -68,6 +80,8 @@ pub(crate) fn definition() -> impl Strategy<Value = Definition> {
             },
             max_message_bytes,
             id_window: Millis(id_window),
+            retry,
+            deletion_protection: paused,
             ..Definition::default()
         }
     })
@@ -152,6 +166,7 @@ fn verdict() -> impl Strategy<Value = Verdict> {
         prop_oneof![Just(0), 1..4_000_u64].prop_map(|delay| Settlement::Nack {
             delay: Millis(delay)
         }),
+        Just(Settlement::Backoff),
         Just(Settlement::Reject),
         Just(Settlement::GiveBack),
         (1_000..9_000_u64).prop_map(|by| Settlement::Extend { by: Millis(by) }),
@@ -182,6 +197,54 @@ fn key_window_command() -> impl Strategy<Value = QueueCommand> {
         1 => (1..12_u32).prop_map(|size| QueueCommand::SetKeyWindow(KeyWindow(size))),
         3 => (partition(), keys).prop_map(|(partition, keys)| QueueCommand::IndexKeys { partition, keys }),
     ]
+}
+
+/// Publishes messages that can be cancelled, or cancels some.
+fn cancel_command() -> impl Strategy<Value = QueueCommand> {
+    let id = || select(vec!["m", "n"]).prop_map(|id| MessageId::new(id).unwrap());
+    let delayed = (message(), 1..9_000_u64).prop_map(|(message, delay)| NewMessage {
+        delay: Millis(delay),
+        id: None,
+        number: None,
+        ..message
+    });
+    let all = vec(
+        (
+            prop_oneof![3 => delayed, 1 => message()],
+            option::weighted(0.8, id()),
+        ),
+        1..4,
+    );
+    let publish = (partition(), all).prop_map(|(partition, all)| {
+        let (messages, ids) = all.into_iter().unzip();
+        let publish = QueueCommand::Publish {
+            partition,
+            producer: None,
+            messages,
+        };
+        QueueCommand::WithCancelIds(Box::new(publish), ids)
+    });
+    let cancel = (partition(), id()).prop_map(|(partition, id)| QueueCommand::CancelDelayed {
+        queue: partition.queue,
+        id,
+    });
+    prop_oneof![publish, cancel]
+}
+
+fn ack_with_follow_ups() -> impl Strategy<Value = QueueCommand> {
+    let one =
+        (1..6_u64, select(vec!["x", "y"]), message()).prop_map(|(number, to, message)| FollowUp {
+            number: DeliveryNumber(number),
+            to: QueueName::new(to).unwrap(),
+            message,
+        });
+    (partition(), epoch(), vec(one, 1..4)).prop_map(|(partition, consumer, follow_ups)| {
+        QueueCommand::AckWithFollowUps {
+            partition,
+            consumer,
+            follow_ups,
+        }
+    })
 }
 
 pub(crate) fn command() -> impl Strategy<Value = QueueCommand> {
@@ -263,6 +326,8 @@ pub(crate) fn command() -> impl Strategy<Value = QueueCommand> {
         }),
         12 => offer,
         12 => settle,
+        3 => ack_with_follow_ups(),
+        4 => cancel_command(),
         6 => Just(QueueCommand::ExpireDue),
         2 => receive,
         2 => (partition(), moves()).prop_map(|(partition, moves)| QueueCommand::ConfirmMoves {

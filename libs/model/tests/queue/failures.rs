@@ -14,9 +14,12 @@ use lockstep_model::{
 
 use crate::rules::{HERE, definition, plain};
 
+mod follow_ups;
 mod for_sqs;
 mod key_window;
 mod plain_keys;
+mod retry_policy;
+mod schedules;
 
 const CONSUMER: ConsumerEpoch = ConsumerEpoch(1);
 const VISIBILITY: Millis = Millis(1_000);
@@ -63,6 +66,9 @@ impl World {
         self.queues.encode_attempts(&mut bytes);
         self.queues.encode_plain_keys(&mut bytes);
         self.queues.encode_tails(&mut bytes);
+        self.queues.encode_lease_starts(&mut bytes);
+        self.queues.encode_delayed_ids(&mut bytes);
+        self.queues.encode_follow_ups(&mut bytes);
         let input = &mut Reader::new(&bytes);
         assert_eq!(QueueCommand::decode_from(input).unwrap(), command);
         self.queues = Queues::decode_from(input).unwrap();
@@ -73,6 +79,9 @@ impl World {
         self.queues.decode_attempts(input).unwrap();
         self.queues.decode_plain_keys(input).unwrap();
         self.queues.decode_tails(input).unwrap();
+        self.queues.decode_lease_starts(input).unwrap();
+        self.queues.decode_delayed_ids(input).unwrap();
+        self.queues.decode_follow_ups(input).unwrap();
         assert_eq!(input.remaining(), 0);
         self.index += 1;
         self.queues.begin(Entry {

@@ -42,6 +42,9 @@ fn encoded(queues: &Queues) -> Vec<u8> {
     queues.encode_into(&mut bytes);
     queues.encode_plain_keys(&mut bytes);
     queues.encode_tails(&mut bytes);
+    queues.encode_lease_starts(&mut bytes);
+    queues.encode_delayed_ids(&mut bytes);
+    queues.encode_follow_ups(&mut bytes);
     bytes
 }
 
@@ -52,6 +55,9 @@ fn restored(bytes: &[u8]) -> Queues {
         .decode_plain_keys(&mut input)
         .expect("and so are its keys");
     queues.decode_tails(&mut input).expect("and its tails");
+    queues.decode_lease_starts(&mut input).unwrap();
+    queues.decode_delayed_ids(&mut input).unwrap();
+    queues.decode_follow_ups(&mut input).unwrap();
     input.finish().expect("nothing follows");
     queues
 }
@@ -86,6 +92,7 @@ fn event(effect: QueueEffect) -> Option<Event> {
         QueueEffect::Available { .. }
         | QueueEffect::AvailableFor { .. }
         | QueueEffect::KeysWanted
+        | QueueEffect::FollowUpsWaiting
         | QueueEffect::NextDue(_) => None,
     }
 }
@@ -117,7 +124,7 @@ fn view(message: &Message) -> MessageView {
                 number,
                 deadline,
             },
-            Stand::Dead(reason) => MessageState::Dead { reason },
+            Stand::Dead(reason) | Stand::Blocking(reason) => MessageState::Dead { reason },
             Stand::Moving(_, to, _) => MessageState::Moving { to },
         },
     }
@@ -223,6 +230,8 @@ impl Run {
         let mut bodies: Vec<_> = parts
             .flat_map(|p| p.messages.iter().map(|m| m.body))
             .collect();
+        let follow_ups = self.naive.parts.values().flat_map(|p| &p.follow_ups);
+        bodies.extend(follow_ups.map(|(_, pending)| pending.body));
         alive.sort();
         bodies.sort();
         prop_assert_eq!(alive, bodies);
@@ -250,12 +259,26 @@ impl Run {
             totals,
             last_sequence,
             oldest,
+            deliverable,
+            follow_up_queues,
         } = view;
         let none = crate::naive::Part::default();
         let part = self.naive.parts.get(partition).unwrap_or(&none);
         prop_assert_eq!(totals, &part.totals);
         prop_assert_eq!(last_sequence.0, part.last);
+        let is_paused = self.naive.queues[&partition.queue].1.paused;
+        prop_assert_eq!(*deliverable, if is_paused { 0 } else { part.deliverable() });
+        let mut follow_ups = part.follow_ups.clone();
+        follow_ups.sort_by_key(|(_, pending)| pending.to.clone());
+        let found = follow_up_queues
+            .iter()
+            .flat_map(|to| self.other.follow_ups(*partition, to));
+        let found: Vec<_> = found
+            .map(|(number, pending)| (number, pending.clone()))
+            .collect();
+        prop_assert_eq!(found, follow_ups);
         let mut expected = Counts {
+            follow_ups: part.follow_ups.len() as u64,
             consumers: part.consumers.len() as u64,
             producers: counts.producers,
             ..Counts::default()
@@ -267,11 +290,14 @@ impl Run {
                 Stand::Ready => &mut expected.ready,
                 Stand::Later(_) | Stand::Again(_) => &mut expected.delayed,
                 Stand::Leased(..) => &mut expected.leased,
-                Stand::Dead(_) => &mut expected.dead,
+                Stand::Dead(_) | Stand::Blocking(_) => &mut expected.dead,
                 Stand::Moving(..) => &mut expected.moving,
             };
             *count += 1;
-            if !matches!(message.stand, Stand::Dead(_) | Stand::Moving(..)) {
+            if !matches!(
+                message.stand,
+                Stand::Dead(_) | Stand::Blocking(_) | Stand::Moving(..)
+            ) {
                 since.push((message.sequence, message.since));
             }
         }

@@ -10,8 +10,9 @@ use lockstep_model::{
     body::{Body, BodyRef},
     queue::{
         CONSUMER_LIFE, Definition, Delivery, KeyDemand, KeyWindow, MoveOrder, Offered, Origin,
-        Overflow, PRODUCER_LIFE, Published, QueueCommand, QueueRefusal, QueueReply, Totals,
-        command::{DeathReason, MAX_EXPIRED, MoveCause, NewMessage, Settlement, Verdict},
+        Overflow, PRODUCER_LIFE, PendingFollowUp, Published, QueueCommand, QueueRefusal,
+        QueueReply, Totals,
+        command::{DeathReason, FollowUp, MAX_EXPIRED, MoveCause, NewMessage, Settlement, Verdict},
         id::{
             ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MessagePriority, MoveNumber,
             OfferNumber, OrderingKey, PartitionId, ProducerEpoch, ProducerId, QueueId, Sequence,
@@ -26,6 +27,8 @@ pub(crate) enum Stand {
     Again(ShardTime),
     Leased(ConsumerEpoch, DeliveryNumber, ShardTime),
     Dead(DeathReason),
+    /// Dead, and its key waits.
+    Blocking(DeathReason),
     Moving(MoveNumber, QueueId, MoveCause),
 }
 
@@ -44,12 +47,31 @@ pub(crate) struct Message {
     is_plain_keyed: bool,
     /// True while it waits for its key to be indexed.
     is_in_tail: bool,
+    /// From when its present attempt counts.
+    began: Option<ShardTime>,
+    /// By which it can be cancelled, while it is for later.
+    cancel_id: Option<MessageId>,
 }
 
 impl Message {
     /// A key is the same with and without its text.
     fn hashed_key(&self) -> Option<OrderingKey> {
         self.key.as_ref().map(OrderingKey::hashed)
+    }
+
+    fn attempt_end(&self, definition: &Definition) -> Option<ShardTime> {
+        Some(self.began?.plus(definition.retry.attempt_timeout?))
+    }
+
+    /// Its lease lasts for so long from now on, unless its attempt ends before.
+    fn renew(&mut self, definition: &Definition, now: ShardTime, by: Millis) {
+        if definition.retry.attempt_timeout.is_some() {
+            self.began.get_or_insert(now);
+        }
+        let end = self.attempt_end(definition).unwrap_or(ShardTime(u64::MAX));
+        if let Stand::Leased(.., deadline) = &mut self.stand {
+            *deadline = now.plus(by).min(end);
+        }
     }
 }
 
@@ -73,6 +95,7 @@ struct Producer {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Part {
     pub(crate) messages: Vec<Message>,
+    pub(crate) follow_ups: Vec<(MoveNumber, PendingFollowUp)>,
     pub(crate) consumers: Vec<Consumer>,
     producers: Vec<Producer>,
     ids: Vec<(MessageId, ShardTime)>,
@@ -183,13 +206,25 @@ impl Part {
         for key in keys.into_iter().map(Some) {
             let indexed = || self.messages.iter().filter(|m| !m.is_in_tail);
             let of_key = || indexed().filter(|m| m.hashed_key() == key);
-            let blocks = |m: &Message| matches!(m.stand, Stand::Leased(..) | Stand::Again(_));
+            let blocks = |m: &Message| {
+                matches!(
+                    m.stand,
+                    Stand::Leased(..) | Stand::Again(_) | Stand::Blocking(_)
+                )
+            };
             if !of_key().any(blocks) {
                 let ready = of_key().filter(|m| m.stand == Stand::Ready);
                 firsts.extend(ready.min_by_key(|m| m.sequence));
             }
         }
         firsts
+    }
+
+    /// How many messages consumers could get now. Behind keys that are not known, there may be one.
+    pub(crate) fn deliverable(&self) -> u64 {
+        let is_free = |m: &&Message| m.key.is_none() && m.stand == Stand::Ready;
+        let count = self.firsts().len() + self.messages.iter().filter(is_free).count();
+        count.max(self.first_in_tail().iter().count()) as u64
     }
 
     fn plain_firsts(&self) -> BTreeSet<Sequence> {
@@ -324,8 +359,17 @@ impl Naive {
                 }
                 Ok(QueueReply::Done)
             }
+            QueueCommand::WithCancelIds(publish, ids) => self.with_cancel_ids(&publish, ids),
+            QueueCommand::CancelDelayed { queue, id } => self.cancel(queue, &id),
+            QueueCommand::AckWithFollowUps {
+                partition,
+                consumer,
+                follow_ups,
+            } => self.ack_with_follow_ups(partition, consumer, follow_ups),
             QueueCommand::InOrder(..)
+            | QueueCommand::ReceiveFollowUps { .. }
             | QueueCommand::WithFormerIds(..)
+            | QueueCommand::Scheduled(..)
             | QueueCommand::HoldingKeys(_) => {
                 panic!("histories have none: see the rules")
             }
@@ -358,7 +402,7 @@ impl Naive {
                 partition,
                 consumer,
                 received,
-            } => self.open(partition).map(|_| {
+            } => self.open(partition).map(|definition| {
                 let now = self.now;
                 let part = self.parts.entry(partition).or_default();
                 let known = part.consumers.iter().find(|c| c.id == consumer);
@@ -382,10 +426,18 @@ impl Naive {
                 let last = received
                     .filter(|r| r.consumer == epoch)
                     .map_or(0, |r| r.last.0);
+                for message in &mut part.messages {
+                    if matches!(message.stand, Stand::Leased(by, number, _) if by == epoch && number.0 > last)
+                        && definition.retry.attempt_timeout.is_some()
+                    {
+                        message.began = None;
+                        message.renew(&definition, now, definition.visibility);
+                    }
+                }
                 let mut again: Vec<Delivery> = part
                     .messages
                     .iter()
-                    .filter_map(delivery)
+                    .filter_map(|message| delivery(message, &definition))
                     .filter(|(by, d)| *by == epoch && d.number.0 > last)
                     .map(|(_, d)| d)
                     .collect();
@@ -504,6 +556,8 @@ impl Naive {
                             stand: Stand::Ready,
                             is_plain_keyed: false,
                             is_in_tail: false,
+                            began: None,
+                            cancel_id: None,
                         };
                         answers.push(match self.append(partition, &definition, moved) {
                             Ok(sequence) => {
@@ -520,6 +574,8 @@ impl Naive {
             QueueCommand::ConfirmMoves { partition, moves } => self.open(partition).map(|_| {
                 let mut count = 0;
                 if let Some(part) = self.parts.get_mut(&partition) {
+                    let waiting = part.follow_ups.len();
+                    part.follow_ups.retain(|(number, _)| !moves.contains(number));
                     for number in moves {
                         let before = part.messages.len();
                         part.messages
@@ -527,6 +583,7 @@ impl Naive {
                         count += (before - part.messages.len()) as u32;
                     }
                     part.totals.moved += u64::from(count);
+                    count += (waiting - part.follow_ups.len()) as u32;
                 }
                 QueueReply::Handled { count, more: false }
             }),
@@ -560,7 +617,7 @@ impl Naive {
                     m.sequence >= below
                         || matches!(
                             m.stand,
-                            Stand::Leased(..) | Stand::Dead(_) | Stand::Moving(..)
+                            Stand::Leased(..) | Stand::Dead(_) | Stand::Blocking(_) | Stand::Moving(..)
                         )
                 });
                 let count = before - part.messages.len();
@@ -570,6 +627,74 @@ impl Naive {
                 QueueReply::Handled { count, more: false }
             }),
         }
+    }
+
+    fn with_cancel_ids(&mut self, publish: &QueueCommand, ids: Vec<Option<MessageId>>) -> Result_ {
+        let reply = self.apply(publish)?;
+        let (QueueCommand::Publish { partition, .. }, QueueReply::Published(all)) =
+            (publish, &reply)
+        else {
+            panic!("histories wrap only a publish");
+        };
+        let part = self.parts.get_mut(partition).expect("it was just used");
+        for (published, id) in all.iter().zip(ids) {
+            let is_it = |m: &&mut Message| *published == Published::Stored(m.sequence);
+            if let Some(message) = part.messages.iter_mut().find(is_it) {
+                message.cancel_id = id;
+            }
+        }
+        Ok(reply)
+    }
+
+    fn cancel(&mut self, queue: QueueId, id: &MessageId) -> Result_ {
+        self.open(PartitionId {
+            queue,
+            ..PartitionId::default()
+        })?;
+        let mut count = 0;
+        for (_, part) in self.parts.iter_mut().filter(|(of, _)| of.queue == queue) {
+            let is_it = |m: &mut Message| {
+                matches!(m.stand, Stand::Later(_)) && m.cancel_id.as_ref() == Some(id)
+            };
+            let cancelled = part.messages.extract_if(.., is_it).count();
+            part.totals.purged += cancelled as u64;
+            count += cancelled as u32;
+        }
+        Ok(QueueReply::Handled { count, more: false })
+    }
+
+    fn ack_with_follow_ups(
+        &mut self,
+        id: PartitionId,
+        consumer: ConsumerEpoch,
+        all: Vec<FollowUp>,
+    ) -> Result_ {
+        let first = self.ordinal;
+        self.ordinal += all.len() as u32;
+        let verdicts = all.iter().map(|one| Verdict {
+            from: one.number,
+            to: one.number,
+            settlement: Settlement::Ack,
+        });
+        let reply = self.apply(&QueueCommand::Settle {
+            partition: id,
+            consumer,
+            verdicts: verdicts.collect(),
+        })?;
+        let QueueReply::Settled(counts) = &reply else {
+            panic!("another reply");
+        };
+        for ((one, ordinal), count) in all.into_iter().zip(first..).zip(counts) {
+            let body = self.body(ordinal, one.message.body);
+            let part = self.parts.get_mut(&id).expect("its consumer is there");
+            if *count == 1 {
+                part.last_move += 1;
+                let FollowUp { to, message, .. } = one;
+                let pending = PendingFollowUp { to, message, body };
+                part.follow_ups.push((MoveNumber(part.last_move), pending));
+            }
+        }
+        Ok(reply)
     }
 
     fn open(&self, id: PartitionId) -> Result<Definition, QueueRefusal> {
@@ -667,6 +792,8 @@ impl Naive {
             },
             is_plain_keyed: false,
             is_in_tail: false,
+            began: None,
+            cancel_id: None,
         };
         let sequence = self.append(id, definition, new)?;
         let part = self.parts.get_mut(&id).expect("it was just used");
@@ -783,8 +910,9 @@ impl Naive {
             part.served = to;
             part.totals.delivered += 1;
             let message = part.get(sequence);
-            message.stand = Stand::Leased(to, number, now.plus(definition.visibility));
-            let (_, delivery) = delivery(message).expect("it is leased");
+            (message.stand, message.began) = (Stand::Leased(to, number, now), None);
+            message.renew(definition, now, definition.visibility);
+            let (_, delivery) = delivery(message, definition).expect("it is leased");
             given.entry(to).or_default().push(delivery);
         }
         for (offer, counted) in offers.iter().zip(&mut counted) {
@@ -827,7 +955,10 @@ impl Naive {
                     part.take(*sequence);
                     part.totals.acked += 1;
                 }
-                Settlement::Nack { delay } => self.fail(id, Some(definition), *sequence, delay),
+                Settlement::Nack { delay } => {
+                    self.fail(id, Some(definition), *sequence, Some(delay))
+                }
+                Settlement::Backoff => self.fail(id, Some(definition), *sequence, None),
                 Settlement::Reject => {
                     part.get(*sequence).attempts += 1;
                     part.get(*sequence).is_plain_keyed = false;
@@ -835,23 +966,19 @@ impl Naive {
                     self.die(id, definition, *sequence, DeathReason::Rejected);
                 }
                 Settlement::GiveBack => part.give_back(*sequence),
-                Settlement::Extend { by } => {
-                    let message = part.get(*sequence);
-                    if let Stand::Leased(.., deadline) = &mut message.stand {
-                        *deadline = now.plus(by);
-                    }
-                }
+                Settlement::Extend { by } => part.get(*sequence).renew(definition, now, by),
             }
         }
         meant.len() as u32
     }
 
+    /// Without a delay, it backs off in any queue.
     fn fail(
         &mut self,
         id: PartitionId,
         definition: Option<&Definition>,
         sequence: Sequence,
-        delay: Millis,
+        delay: Option<Millis>,
     ) {
         let now = self.now;
         let part = self.parts.get_mut(&id).expect("it is there");
@@ -864,6 +991,12 @@ impl Naive {
         let message = part.get(sequence);
         message.attempts += 1;
         message.is_plain_keyed = false;
+        let policy = definition.retry;
+        let delay = delay.filter(|delay| {
+            delay.0 > 0 || (policy.min_backoff, policy.max_backoff) == (None, None)
+        });
+        // The formula has tests of its own.
+        let delay = delay.unwrap_or_else(|| policy.backoff((id, sequence), message.attempts));
         if message.attempts >= definition.max_deliveries {
             self.die(id, definition, sequence, DeathReason::MaxDeliveries);
         } else if delay == Millis(0) {
@@ -885,7 +1018,13 @@ impl Naive {
             Some(to) => self.go(id, at, to, MoveCause::Dead { reason, attempts }),
             None => {
                 let part = self.parts.get_mut(&id).expect("it is there");
-                part.get(at).stand = Stand::Dead(why);
+                let message = part.get(at);
+                message.stand = if definition.retry.dead_letters_block_key && message.key.is_some()
+                {
+                    Stand::Blocking(why)
+                } else {
+                    Stand::Dead(why)
+                };
             }
         }
     }
@@ -902,7 +1041,7 @@ impl Naive {
     fn redrive(&mut self, id: PartitionId, below: Sequence) -> QueueReply {
         let part = self.parts.entry(id).or_default();
         let again = |m: &&Message| {
-            let is_its = matches!(m.stand, Stand::Dead(_));
+            let is_its = matches!(m.stand, Stand::Dead(_) | Stand::Blocking(_));
             let came = m.stand == Stand::Ready && m.origin.is_some();
             m.sequence < below && (is_its || came)
         };
@@ -920,11 +1059,13 @@ impl Naive {
             }
             let part = self.parts.get_mut(&id).expect("it is there");
             let mut message = part.take(message.sequence);
-            part.last += 1;
-            message.sequence = Sequence(part.last);
+            if matches!(message.stand, Stand::Dead(_)) {
+                part.last += 1;
+                message.sequence = Sequence(part.last);
+                message.is_in_tail = message.key.is_some() && part.first_in_tail().is_some();
+            }
             message.attempts = 0;
             message.expires = None;
-            message.is_in_tail = message.key.is_some() && part.first_in_tail().is_some();
             message.stand = Stand::Ready;
             part.messages.push(message);
         }
@@ -945,7 +1086,7 @@ impl Naive {
                     match message.stand {
                         Stand::Leased(.., deadline) => due.push((deadline, 1, *id, at)),
                         Stand::Later(until) | Stand::Again(until) => due.push((until, 2, *id, at)),
-                        Stand::Ready | Stand::Dead(_) | Stand::Moving(..) => {}
+                        Stand::Ready | Stand::Dead(_) | Stand::Blocking(_) | Stand::Moving(..) => {}
                     }
                     let waits = matches!(
                         message.stand,
@@ -988,7 +1129,7 @@ impl Naive {
                 let Stand::Leased(consumer, number, _) = part.get(sequence).stand else {
                     panic!("it was leased");
                 };
-                self.fail(id, definition.as_ref(), sequence, Millis(0));
+                self.fail(id, definition.as_ref(), sequence, Some(Millis(0)));
                 self.events.push(Event::Lapsed(id, consumer, number));
             }
             2 => {
@@ -1014,7 +1155,7 @@ impl Naive {
 }
 
 /// What a consumer is sent of a message, if one has it.
-fn delivery(message: &Message) -> Option<(ConsumerEpoch, Delivery)> {
+fn delivery(message: &Message, definition: &Definition) -> Option<(ConsumerEpoch, Delivery)> {
     let Stand::Leased(consumer, number, deadline) = message.stand else {
         return None;
     };
@@ -1027,6 +1168,7 @@ fn delivery(message: &Message) -> Option<(ConsumerEpoch, Delivery)> {
         attempts: message.attempts,
         since: message.since,
         deadline,
+        attempt_end: message.attempt_end(definition),
         origin: message.origin,
         is_first_suspect: false,
         first_received: None,

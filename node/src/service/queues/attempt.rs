@@ -112,6 +112,8 @@ async fn deliver(
         attempts: view.attempts,
         age_ms: now.since(view.since).0,
         lease_ms: deadline.since(now).0,
+        // Clients of Amazon SQS are not told.
+        attempt_ms: 0,
         origin: view.origin.map(|it| content::origin(moved_from(&it), body)),
     };
     Ok(Some(Delivered {

@@ -1,5 +1,5 @@
 //! What the leader of a shard does for its queues without being asked: ends what is due, reads the keys of long
-//! backlogs, and brings messages that were given up to where they belong.
+//! backlogs, and brings dead letters and follow-ups to where they belong.
 //!
 //! Invariant: a new leader ends no lease before consumers have had time to find it.
 
@@ -12,7 +12,7 @@ use lockstep_model::{Machine, QueueCommand, ShardTime};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{absent::Absent, key_reader, moves::Moves, partition::head_of};
+use super::{absent::Absent, key_reader, moves::Moves, outbox, partition::head_of};
 use crate::{auth::Authorizer, cluster::router::Router, replica::Replica};
 
 /// How often is looked for what is due.
@@ -36,6 +36,7 @@ pub async fn run(
         tokio::join!(
             look_after(&replica, &router),
             read_keys(&replica, &router),
+            outbox::run(&replica, &router),
             move_messages(&replica, &router, &authorizer)
         )
     };

@@ -481,6 +481,7 @@ impl Consumer {
             attempts: delivery.attempts,
             age_ms: delivery.age_ms,
             lease_ms: delivery.lease_ms,
+            attempt_ms: delivery.attempt_ms,
             origin,
         };
         Some(Delivered {

@@ -8,7 +8,7 @@ use lockstep_model::{
     meta::QueueRecord,
     page::MAX_PAGE,
     queue::{
-        Definition, ErrorText, Labels, Overflow,
+        Definition, ErrorText, Labels, Overflow, RetryPolicy,
         command::{MAX_SPAN, NewMessage, Settlement},
         definition::{
             DEFAULT_ID_WINDOW, DEFAULT_MESSAGE_BYTES, MAX_BYTES, MAX_ID_WINDOW, MAX_IN_FLIGHT,
@@ -132,21 +132,72 @@ fn optional_settings(settings: &pb::QueueSettings) -> Result<Definition, Fault> 
         return Err(Fault::invalid("settings.retention_ms", words));
     }
     let labels = Labels::new(settings.labels.clone().unwrap_or_default().pairs);
+    let labels = labels.map_err(|error| Fault::invalid("settings.labels", error.to_string()))?;
+    let retry = retry_policy(settings)?;
+    let has_other_queue =
+        !settings.dead_letter_queue.is_empty() || labels.detached_dead_letter().is_some();
+    if retry.dead_letters_block_key && has_other_queue {
+        let words = "does not go with a dead-letter queue, because only a dead letter that stays can hold back its key: turn one of the two off";
+        return Err(Fault::invalid("settings.dead_letters_block_key", words));
+    }
     Ok(Definition {
+        retry,
+        deletion_protection: settings.deletion_protection.unwrap_or_default(),
         retention: (retention > 0).then_some(Millis(retention)),
         count_timeouts: settings.count_timeouts.unwrap_or_default(),
-        labels: labels.map_err(|error| Fault::invalid("settings.labels", error.to_string()))?,
+        labels,
         ..Definition::default()
+    })
+}
+
+fn retry_policy(settings: &pb::QueueSettings) -> Result<RetryPolicy, Fault> {
+    let span = |name: &str, value: Option<u64>, min: u64| match value.unwrap_or_default() {
+        0 => Ok(None),
+        value if (min..=MAX_SPAN.0).contains(&value) => Ok(Some(Millis(value))),
+        _ => {
+            let words = format!("must be {min} to {} ms, or 0 for none", MAX_SPAN.0);
+            Err(Fault::invalid(format!("settings.{name}"), words))
+        }
+    };
+    let min_backoff = span("min_backoff_ms", settings.min_backoff_ms, 1)?;
+    let max_backoff = span("max_backoff_ms", settings.max_backoff_ms, 1)?;
+    if let Some((min, _)) = min_backoff.zip(max_backoff).filter(|(min, max)| min > max) {
+        let words = format!("must be at least min_backoff_ms, which is {}", min.0);
+        return Err(Fault::invalid("settings.max_backoff_ms", words));
+    }
+    let timeout = settings.attempt_timeout_ms;
+    Ok(RetryPolicy {
+        min_backoff,
+        max_backoff,
+        attempt_timeout: span("attempt_timeout_ms", timeout, MIN_VISIBILITY.0)?,
+        dead_letters_block_key: settings.dead_letters_block_key.unwrap_or_default(),
     })
 }
 
 /// Fills in what is unset from the queue as it is: a client that does not know a setting must not reset it.
 pub fn keep_unset(settings: &mut pb::QueueSettings, present: &Definition) {
-    let retention = present.retention.map(|retention| retention.0);
-    settings.retention_ms = settings.retention_ms.or(retention);
-    settings
-        .count_timeouts
-        .get_or_insert(present.count_timeouts);
+    let retry = &present.retry;
+    for (setting, span) in [
+        (&mut settings.retention_ms, present.retention),
+        (&mut settings.min_backoff_ms, retry.min_backoff),
+        (&mut settings.max_backoff_ms, retry.max_backoff),
+        (&mut settings.attempt_timeout_ms, retry.attempt_timeout),
+    ] {
+        *setting = setting.or(span.map(|span| span.0));
+    }
+    for (setting, is_on) in [
+        (&mut settings.count_timeouts, present.count_timeouts),
+        (
+            &mut settings.dead_letters_block_key,
+            retry.dead_letters_block_key,
+        ),
+        (
+            &mut settings.deletion_protection,
+            present.deletion_protection,
+        ),
+    ] {
+        setting.get_or_insert(is_on);
+    }
     settings.labels = settings.labels.take().or_else(|| labels(&present.labels));
 }
 
@@ -236,6 +287,11 @@ pub fn queue(record: &QueueRecord, dead_letter: Option<QueueName>) -> pb::Queue 
         retention_ms: definition.retention.map(|retention| retention.0),
         count_timeouts: definition.count_timeouts.then_some(true),
         labels: labels(&definition.labels),
+        min_backoff_ms: definition.retry.min_backoff.map(|span| span.0),
+        max_backoff_ms: definition.retry.max_backoff.map(|span| span.0),
+        attempt_timeout_ms: definition.retry.attempt_timeout.map(|span| span.0),
+        dead_letters_block_key: definition.retry.dead_letters_block_key.then_some(true),
+        deletion_protection: definition.deletion_protection.then_some(true),
     };
     pb::Queue {
         name: record.name.as_str().to_owned(),
@@ -289,31 +345,39 @@ pub fn message(at: usize, message: &pb::Message, body: Body) -> Result<NewMessag
 /// If nothing is said, or it is outside its bounds.
 pub fn settlement(
     at: usize,
-    verdict: Option<pb::settlement::Verdict>,
+    verdict: Option<&pb::settlement::Verdict>,
     visibility: Millis,
 ) -> Result<(Settlement, Option<ErrorText>), Fault> {
     use pb::settlement::Verdict;
     let field = |name: &str| format!("settlements[{at}].{name}");
-    let error = match &verdict {
+    let error = match verdict {
         Some(Verdict::Nack(pb::Nack { error, .. }) | Verdict::Reject(pb::Reject { error })) => {
             ErrorText::truncated(error)
         }
-        Some(Verdict::Ack(_) | Verdict::GiveBack(_) | Verdict::Extend(_)) | None => None,
+        Some(
+            Verdict::Ack(_) | Verdict::FollowUp(_) | Verdict::GiveBack(_) | Verdict::Extend(_),
+        )
+        | None => None,
     };
     let settlement = match verdict {
-        Some(Verdict::Ack(pb::Ack {})) => Settlement::Ack,
-        Some(Verdict::Nack(pb::Nack { delay_ms, .. })) => Settlement::Nack {
-            delay: span(|| field("nack.delay_ms"), delay_ms)?,
+        Some(Verdict::Ack(_) | Verdict::FollowUp(_)) => Settlement::Ack,
+        Some(Verdict::Nack(nack)) if nack.backoff && nack.delay_ms > 0 => {
+            let words = "does not go with delay_ms: leave one out";
+            return Err(Fault::invalid(field("nack.backoff"), words));
+        }
+        Some(Verdict::Nack(nack)) if nack.backoff => Settlement::Backoff,
+        Some(Verdict::Nack(nack)) => Settlement::Nack {
+            delay: span(|| field("nack.delay_ms"), nack.delay_ms)?,
         },
         Some(Verdict::Reject(_)) => Settlement::Reject,
         Some(Verdict::GiveBack(pb::GiveBack {})) => Settlement::GiveBack,
         Some(Verdict::Extend(pb::Extend { by_ms })) => {
             let (min, max) = (MIN_VISIBILITY.0, MAX_VISIBILITY.0);
-            let by = setting(&field("extend.by_ms"), by_ms, visibility.0, min, max)?;
+            let by = setting(&field("extend.by_ms"), *by_ms, visibility.0, min, max)?;
             Settlement::Extend { by: Millis(by) }
         }
         None => {
-            let words = "must be one of ack, nack, reject, give_back, extend";
+            let words = "must be one of ack, nack, reject, give_back, extend, follow_up";
             return Err(Fault::invalid(field("verdict"), words));
         }
     };
@@ -357,6 +421,8 @@ pub fn partition(view: &PartitionView, shard: u32, age: Millis) -> pb::Partition
         consumers: counts.consumers,
         oldest_age_ms: age.0,
         dead_letters_received: 0,
+        deliverable: view.deliverable,
+        follow_ups: counts.follow_ups,
         totals: Some(pb::PartitionTotals {
             published: totals.published,
             acknowledged: totals.acked,

@@ -79,7 +79,7 @@ async fn delete_empty(
         Ok(0) => Ok(()),
         Ok(messages) => {
             let words = format!(
-                "queue {name} holds {messages} messages, including dead letters and messages in flight: empty it first"
+                "queue {name} holds {messages} messages, including dead letters, follow-ups and messages in flight: empty it first"
             );
             let fault = Fault::failed(Reason::QueueNotEmpty, words);
             Err(fault.with("queue", name).with("messages", messages))

@@ -4,10 +4,7 @@
 //! it comes twice; a queue that takes no more holds up no message for another one, and is tried again less and less
 //! often, because each try writes the messages to its log.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, time::Instant};
 
 use bytes::Bytes;
 use lockstep_model::{
@@ -23,7 +20,11 @@ use lockstep_model::{
     },
 };
 
-use super::{content, dead_letter_maker, definitions, sqs};
+use super::{
+    content, dead_letter_maker, definitions,
+    rests::{LONGEST_REST, Rests},
+    sqs,
+};
 use crate::{
     auth::Authorizer, cluster::router::Router, error::fault::Fault, process::clock,
     replica::Replica, service::queues::propagate, storage::LastEntry,
@@ -35,17 +36,13 @@ const MAX_LOOKED_AT: usize = 4_096;
 const MAX_MOVES: usize = 256;
 /// Bytes of these messages in one command, unless one alone is larger.
 const MAX_MOVE_BYTES: usize = 1 << 20;
-/// How long a queue is left alone after it has refused a message for the first time. Doubles each time.
-const FIRST_REST: Duration = Duration::from_secs(1);
-/// And at most: then there is room again soon enough for whoever made it.
-const LONGEST_REST: Duration = Duration::from_secs(30);
 
 /// What the leader of a shard has found out about moves. It is only about when to try: forgetting it is safe.
 #[derive(Debug, Default)]
 pub struct Moves {
     /// The messages at the front whose queues are left alone, if they are many.
     passed: Option<Passed>,
-    rests: Rests,
+    rests: Rests<QueueId>,
 }
 
 /// Messages that are not looked at again for a while.
@@ -53,16 +50,6 @@ pub struct Moves {
 struct Passed {
     since: Instant,
     last: (PartitionId, MoveNumber),
-}
-
-/// Queues that refused messages.
-#[derive(Debug, Default)]
-struct Rests(HashMap<QueueId, Rest>);
-
-#[derive(Clone, Copy, Debug)]
-struct Rest {
-    until: Instant,
-    length: Duration,
 }
 
 /// Messages on their way to one partition.
@@ -89,23 +76,6 @@ enum Outcome {
     Suspended(Vec<MoveNumber>),
 }
 
-impl Rests {
-    fn is_resting(&self, queue: QueueId, now: Instant) -> bool {
-        self.0.get(&queue).is_some_and(|rest| now < rest.until)
-    }
-
-    fn refused(&mut self, queue: QueueId, now: Instant) {
-        let before = self.0.get(&queue).map(|rest| rest.length * 2);
-        let length = before.map_or(FIRST_REST, |length| length.min(LONGEST_REST));
-        let until = now + length;
-        self.0.insert(queue, Rest { until, length });
-    }
-
-    fn took(&mut self, queue: QueueId) {
-        self.0.remove(&queue);
-    }
-}
-
 impl Moves {
     /// Does one round.
     pub async fn carry_out(&mut self, replica: &Replica, router: &Router, authorizer: &Authorizer) {
@@ -129,7 +99,7 @@ impl Moves {
                     if is_refusing {
                         self.rests.refused(to, Instant::now());
                     } else {
-                        self.rests.took(to);
+                        self.rests.took(&to);
                     }
                     if moves.is_empty() {
                         continue;
@@ -171,7 +141,7 @@ impl Moves {
         for order in shard.pending_moves(after).take(MAX_LOOKED_AT) {
             count += 1;
             last = Some((order.source, order.number));
-            if self.rests.is_resting(order.to, now) {
+            if self.rests.is_resting(&order.to, now) {
                 continue;
             }
             let group = groups.entry((order.source, order.to)).or_default();
@@ -419,30 +389,5 @@ async fn load(
         bodies,
         moves,
         is_short,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_queue_that_refuses_is_tried_less_and_less_often_until_it_takes_something() {
-        let (full, other) = (QueueId(1), QueueId(2));
-        let mut rests = Rests::default();
-        let mut now = Instant::now();
-        let mut lengths = Vec::new();
-        for _ in 0..7 {
-            rests.refused(full, now);
-            assert!(rests.is_resting(full, now) && !rests.is_resting(other, now));
-            let rest = rests.0[&full];
-            lengths.push(rest.length.as_secs());
-            now = rest.until;
-            assert!(!rests.is_resting(full, now));
-        }
-        assert_eq!(lengths, [1, 2, 4, 8, 16, 30, 30]);
-        rests.took(full);
-        rests.refused(full, now);
-        assert_eq!(rests.0[&full].length, FIRST_REST);
     }
 }

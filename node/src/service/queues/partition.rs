@@ -393,6 +393,9 @@ impl Session<'_> {
             attempts: delivery.attempts,
             age_ms: now.since(delivery.since).0,
             lease_ms: delivery.deadline.since(now).0,
+            attempt_ms: delivery
+                .attempt_end
+                .map_or(0, |end| end.since(now).0.max(1)),
             origin: delivery.origin.map(|origin| moved_from(&origin)),
             is_first_suspect: delivery.is_first_suspect,
             first_received_ms: delivery.first_received.map(|time| time.0),
@@ -526,6 +529,7 @@ mod tests {
             attempts: 0,
             since: ShardTime(1),
             deadline: ShardTime(2),
+            attempt_end: None,
             origin: None,
             is_first_suspect: false,
             first_received: None,

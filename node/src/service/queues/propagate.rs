@@ -132,14 +132,15 @@ pub async fn conclude(router: &Router, record: &QueueRecord) -> Result<u64, Faul
     counted
 }
 
-/// How many messages a closed queue has, dead ones among them. No more come: each shard is told first that it is closed.
+/// How many messages a closed queue has, with dead ones and follow-ups. No more come: each shard is told first that it is closed.
 async fn count(router: &Router, record: &QueueRecord) -> Result<u64, Fault> {
     let hosts = hosts(record, router.directory().settings.queue_shards());
     let counts = hosts.into_keys().map(|shard| async move {
         tell_shard(router, record, shard).await?;
         let view = definitions::view(router, record.queue, shard).await?;
         let partitions = view.into_iter().flat_map(|view| view.partitions);
-        Ok::<_, Fault>(partitions.map(|part| part.counts.length()).sum::<u64>())
+        let counts = partitions.map(|part| part.counts.length() + part.counts.follow_ups);
+        Ok::<_, Fault>(counts.sum::<u64>())
     });
     let mut sum = 0;
     for count in join_all(counts).await {

@@ -5,7 +5,9 @@
 
 mod fan_out;
 mod pipeline;
+mod prepare;
 mod results;
+mod room;
 mod window;
 
 use std::{
@@ -41,8 +43,9 @@ use self::{
     pipeline::LastNumbers,
     results::{Results, refused, told},
 };
+pub(super) use self::{prepare::prepare, room::reserve};
 use super::{
-    content, convert,
+    cancel, content, convert,
     definitions::{Definitions, Queue, is_gone, look_up},
     sqs,
 };
@@ -93,6 +96,8 @@ struct Incoming {
     message: NewMessage,
     /// The id under which an earlier cluster version stored it, if that is another.
     former_id: Option<MessageId>,
+    /// Its id as it was given, if it is delayed.
+    cancel_id: Option<MessageId>,
     body: Bytes,
     /// Bytes of its data, without the envelope.
     length: u32,
@@ -429,7 +434,8 @@ impl Publisher {
                 command = QueueCommand::WithFormerIds(Box::new(command), ids.collect());
             }
             if group.iter().any(|one| one.message.delay.0 > 0) {
-                command = sqs::hold_groups(command, &queue.record);
+                let ids = group.iter().map(|one| one.cancel_id.clone());
+                command = cancel::with_ids(sqs::hold_groups(command, &queue.record), ids.collect());
             }
             let bodies = group.iter().map(|one| one.body.clone()).collect();
             let name = Some(queue.record.name.clone());
@@ -505,6 +511,7 @@ fn read(
         }
         all.push(Incoming {
             place,
+            cancel_id: message.id.clone().filter(|_| message.delay.0 > 0),
             message,
             former_id: None,
             body: bytes,

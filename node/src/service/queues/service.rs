@@ -6,7 +6,7 @@ mod define;
 mod publish_stream;
 mod receive;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::join_all;
 use lockstep_model::{
@@ -29,14 +29,13 @@ use super::{
     census, convert, dead_letter_counts, dead_letter_maker,
     dead_letters::{self, Action},
     definitions::{self, Definitions, Queue, view},
-    deletion, listing,
+    deletion, follow_up, listing,
     locate::locate,
     peek::{Peek, merged},
     publish::Publisher,
     receipt::is_any_later,
     receive::Receivers,
-    settle::settle,
-    sqs, stream, topics,
+    settle, sqs, stream, topics,
 };
 use crate::{
     auth::{Authorizer, Call},
@@ -232,14 +231,15 @@ impl QueueServer {
             let router = &router;
             async move { Ok::<_, Fault>((shard, view(router, id, shard).await?)) }
         });
-        let mut partitions = Vec::new();
+        let (mut partitions, mut awaited) = (Vec::new(), BTreeSet::new());
         for seen in join_all(views).await {
             let (shard, view) = seen?;
             let Some(view) = view else { continue };
             let now = view.now;
-            let of_shard = view.partitions.iter();
-            partitions
-                .extend(of_shard.map(|part| convert::partition(part, shard.0, age(part, now))));
+            for part in view.partitions {
+                partitions.push(convert::partition(&part, shard.0, age(&part, now)));
+                awaited.extend(part.follow_up_queues);
+            }
         }
         partitions.sort_by_key(|part| part.partition);
         let target = wire
@@ -251,6 +251,7 @@ impl QueueServer {
         let mut found = pb::GetQueueResponse {
             queue: Some(wire),
             partitions,
+            follow_up_queues: awaited.iter().map(|it| it.as_str().to_owned()).collect(),
             suspended_dead_letter_maker: maker.map(|maker| maker.name),
             ..Default::default()
         };
@@ -371,13 +372,15 @@ impl QueueServer {
         let client = self.entry.connected().client(call.caller());
         let stop = (stop, self.entry.drain().clone());
         let buffers = self.entry.memory().buffers();
-        let answers = stream::serve(router, buffers, (access, client), queues, request, stop);
+        let observer = self.entry.observer(&access);
+        let caller = (access, client, observer);
+        let answers = stream::serve(router, buffers, caller, queues, request, stop);
         Ok(answers)
     }
 
     pub(super) async fn settle(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::SettleRequest,
     ) -> Result<pb::SettleResponse, Fault> {
         let count = request.settlements.len();
@@ -393,8 +396,9 @@ impl QueueServer {
             queue = later;
         }
         let visibility = queue.record.definition.visibility;
-        let all = stream::settlements(request.settlements, visibility)?;
-        let results = stream::results(settle(&router, &queue, &all).await);
+        let mut all = settle::settlements(request.settlements, visibility)?;
+        let caller = (&*self.queues, call.access());
+        let results = settle::results(follow_up::settle(&router, caller, &queue, &mut all).await);
         Ok(pb::SettleResponse { results })
     }
 

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use lockstep_model::{
-    QueueCommand, QueueReply,
+    Millis, QueueCommand, QueueReply,
     queue::{
         ErrorText,
         command::{DeliveryError, MAX_VERDICTS, MessageVerdict, Settlement, Verdict},
         id::{ConsumerEpoch, PartitionId, Sequence},
     },
 };
+use lockstep_proto::queue::v1 as pb;
 
-use super::{definitions::Queue, receipt::Receipt};
+use super::{convert, definitions::Queue, publish::failure, receipt::Receipt};
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
@@ -38,6 +39,8 @@ pub struct Said {
     pub settlement: Settlement,
     /// Why it failed.
     pub error: Option<ErrorText>,
+    /// What its acknowledgement publishes. Only [`super::follow_up`] takes it.
+    pub follow_up: Option<Box<pb::FollowUp>>,
 }
 
 impl Said {
@@ -49,6 +52,7 @@ impl Said {
             sequence: None,
             settlement: Settlement::GiveBack,
             error: None,
+            follow_up: None,
         }
     }
 }
@@ -67,17 +71,30 @@ pub async fn settle(router: &Router, queue: &Queue, all: &[Said]) -> Settled {
     let mut results = vec![Ok(()); all.len()];
     for (piece, settled) in join_all(settling).await {
         for (nth, (place, ..)) in piece.iter().enumerate() {
-            let result = match &settled {
-                Ok(counts) if counts.get(nth).is_some_and(|count| *count > 0) => Ok(()),
-                Ok(_) => Err(lost()),
-                Err(fault) => Err(fault.clone()),
-            };
             if let Some(slot) = results.get_mut(*place) {
-                *slot = result;
+                *slot = result(&settled, nth);
             }
         }
     }
     results
+}
+
+/// What a command's answer says of one of its settlements.
+pub(super) fn result(counts: &Result<Vec<u32>, Fault>, nth: usize) -> Result<(), Fault> {
+    match counts {
+        Ok(counts) if counts.get(nth).is_some_and(|count| *count > 0) => Ok(()),
+        Ok(_) => Err(lost()),
+        Err(fault) => Err(fault.clone()),
+    }
+}
+
+/// Checks that the partition of a receipt belongs to this queue.
+pub(super) fn check_queue(partition: PartitionId, queue: &Queue) -> Result<(), Fault> {
+    if partition.queue == queue.record.queue {
+        return Ok(());
+    }
+    let words = "the receipt is of another queue, or of one of this name that was deleted";
+    Err(Fault::invalid("receipt", words))
 }
 
 async fn settle_part(
@@ -88,10 +105,7 @@ async fn settle_part(
     let Some(first) = part.first().map(|(_, said)| said.receipt) else {
         return Ok(Vec::new());
     };
-    if first.partition.queue != queue.record.queue {
-        let words = "the receipt is of another queue, or of one of this name that was deleted";
-        return Err(Fault::invalid("receipt", words));
-    }
+    check_queue(first.partition, queue)?;
     let command = by_sequence(first.partition, part).unwrap_or_else(|| by_lease(first, part));
     let reply = propagate::command(router, queue, first.partition.number, command).await?;
     let QueueReply::Settled(counts) = queue_reply(reply)? else {
@@ -148,4 +162,38 @@ fn lost() -> Fault {
     let words =
         "the lease is over, or the delivery was settled before: the message may be delivered again";
     Fault::new(tonic::Code::FailedPrecondition, Reason::LeaseLost, words)
+}
+
+/// Reads what becomes of deliveries; `visibility` is the queue's.
+///
+/// # Errors
+/// If one is malformed.
+pub fn settlements(all: Vec<pb::Settlement>, visibility: Millis) -> Result<Vec<Said>, Fault> {
+    let all = all.into_iter().enumerate().map(|(at, one)| {
+        let (receipt, sequence) =
+            Receipt::decode_extended(format_args!("settlements[{at}].receipt"), &one.receipt)?;
+        let (settlement, error) = convert::settlement(at, one.verdict.as_ref(), visibility)?;
+        let follow_up = if let Some(pb::settlement::Verdict::FollowUp(it)) = one.verdict {
+            Some(Box::new(it))
+        } else {
+            None
+        };
+        Ok(Said {
+            receipt,
+            sequence,
+            settlement,
+            error,
+            follow_up,
+        })
+    });
+    all.collect()
+}
+
+/// The answers to settlements.
+#[must_use]
+pub fn results(settled: Settled) -> Vec<pb::SettleResult> {
+    let results = settled.into_iter().map(|result| pb::SettleResult {
+        failure: result.err().map(failure),
+    });
+    results.collect()
 }

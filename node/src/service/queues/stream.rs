@@ -16,6 +16,7 @@ use futures::{
 };
 use lockstep_model::queue::{command::Settlement, id::ConsumerId};
 use lockstep_proto::queue::v1::{self as pb, consume_request::Request, consume_response::Response};
+use prost::Message as _;
 use tokio::{
     sync::mpsc,
     time::{Instant, MissedTickBehavior, interval, timeout},
@@ -27,21 +28,22 @@ use super::{
     consumer::{Consumer, Delivered, News, ResumeState},
     convert,
     definitions::{Definitions, Queue, is_gone},
-    publish::failure,
+    follow_up, publish,
     receipt::{Receipt, is_any_later},
-    settle::{Said, Settled, settle},
+    settle::{Said, Settled, results, settle, settlements},
 };
 use crate::{
-    auth::{Access, Right, Verb},
+    auth::{Access, Charge, Right, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
     process::{
-        memory::{Buffers, Outbox, Permit, PermitKind},
+        memory::{BufferCharge, Buffers, Outbox, Permit, PermitKind},
         repoll::Repoll,
     },
     service::{
         connected::{Client, Listed},
         drain::{Drain, stopping},
+        recorder::{observer::Observer, subject::Subject},
     },
 };
 
@@ -93,7 +95,7 @@ struct Patience<'a> {
 pub fn serve(
     router: Arc<Router>,
     buffers: Buffers,
-    (access, client): (Access, Client),
+    (access, client, observer): (Access, Client, Observer),
     queues: Arc<Definitions>,
     mut requests: Streaming<pb::ConsumeRequest>,
     (stop, drain): (CancellationToken, Drain),
@@ -112,10 +114,11 @@ pub fn serve(
                 access: &access,
                 answers: outbox.sender(),
                 client: &client,
+                observer: &observer,
                 listed: list(&client, &consumer),
                 can_return,
                 heard: Instant::now(),
-                lease: Duration::from_millis(consumer.queue.record.definition.visibility.0),
+                lease: Duration::from_millis(consumer.queue.record.definition.first_lease().0),
                 consumer,
                 settling: FuturesUnordered::new(),
             };
@@ -231,11 +234,12 @@ fn credit(field: &str, credit: u32) -> Result<u32, Fault> {
 struct Session<'a> {
     router: &'a Arc<Router>,
     buffers: &'a Buffers,
-    queues: &'a Definitions,
+    queues: &'a Arc<Definitions>,
     access: &'a Access,
     answers: &'a Answer,
     consumer: Consumer,
     client: &'a Client,
+    observer: &'a Observer,
     listed: Listed,
     can_return: bool,
     /// When the client last said something.
@@ -378,13 +382,18 @@ impl Session<'_> {
     }
 
     /// There is nothing more to come. But if the queue was gone before any partition served the consumer, this node knew
-    /// only an old one: the consumer turns to the one that has the name now.
+    /// only an old one: the consumer turns to the one that has the name now. It also turns to a restored one.
     async fn turn(&mut self, fault: Fault) -> Result<(), Fault> {
-        if !is_gone(&fault) || self.consumer.was_served() {
+        if !is_gone(&fault) {
             return Err(fault);
         }
         let queue = self.queues.successor(self.router, &self.consumer.queue);
-        let queue = queue.await?.ok_or(fault)?;
+        let Some(queue) = queue.await? else {
+            return Err(fault);
+        };
+        if self.consumer.was_served() && !super::restored::is_restored(self.router, &queue).await? {
+            return Err(fault);
+        }
         self.consumer = self.consumer.turn_to(self.router, self.buffers, queue);
         self.listed = list(self.client, &self.consumer);
         answer(self.answers, self.patience(), self.opened()).await?;
@@ -398,26 +407,7 @@ impl Session<'_> {
                 self.consumer.resize(credit("credit", to.credit)?);
                 self.listed.set_prefetch(to.credit);
             }
-            Some(Request::Settle(request)) => {
-                // A settlement may ask for no answer, and only answers make the stream check its right.
-                let name = self.consumer.queue.record.name.as_str();
-                self.access.may(Verb::Consume, [name])?;
-                let visibility = self.consumer.queue.record.definition.visibility;
-                let all = settlements(request.settlements, visibility)?;
-                // The client has room from now on: the credit for it reaches the partition with the settlement,
-                // and brings the next messages by the same log entry.
-                let finished = all.iter().filter(|said| finishes(said.settlement));
-                self.consumer.settled(finished.map(|said| &said.receipt));
-                let (router, queue) = (Arc::clone(self.router), Arc::clone(&self.consumer.queue));
-                self.settling.push(Box::pin(async move {
-                    let results = settle(&router, &queue, &all).await;
-                    Done {
-                        request: request.request_id,
-                        all,
-                        results,
-                    }
-                }));
-            }
+            Some(Request::Settle(request)) => self.settle(request)?,
             Some(Request::Open(_)) | None => {
                 return Err(Fault::invalid(
                     "request",
@@ -426,6 +416,51 @@ impl Session<'_> {
             }
         }
         Ok(())
+    }
+
+    fn settle(&mut self, request: pb::SettleDeliveries) -> Result<(), Fault> {
+        // A settlement may ask for no answer, and only answers make the stream check its right.
+        let name = self.consumer.queue.record.name.as_str();
+        self.access.may(Verb::Consume, [name])?;
+        let subject = Subject::messages(name, request.settlements.len());
+        let timing = self.observer.begin("Settle", &subject);
+        let visibility = self.consumer.queue.record.definition.visibility;
+        let mut all = settlements(request.settlements, visibility)?;
+        let charges = self.charge_follow_ups(&all);
+        // The client has room from now on: the credit for it reaches the partition with the settlement,
+        // and brings the next messages by the same log entry.
+        let finished = all.iter().filter(|said| finishes(said.settlement));
+        self.consumer.settled(finished.map(|said| &said.receipt));
+        let (router, queue) = (Arc::clone(self.router), Arc::clone(&self.consumer.queue));
+        let (queues, access) = (Arc::clone(self.queues), self.access.clone());
+        self.settling.push(Box::pin(async move {
+            let _timing = timing;
+            let results = match charges {
+                Ok(_held) => follow_up::settle(&router, (&queues, &access), &queue, &mut all).await,
+                Err(fault) => all.drain(..).map(|_| Err(fault.clone())).collect(),
+            };
+            Done {
+                request: request.request_id,
+                all,
+                results,
+            }
+        }));
+        Ok(())
+    }
+
+    /// Counts follow-ups against the caller's limits and the node's pool. A request that is alone always finds room there.
+    fn charge_follow_ups(
+        &self,
+        all: &[Said],
+    ) -> Result<(Option<Charge>, Option<BufferCharge>), Fault> {
+        let follow_ups = all.iter().filter_map(|said| said.follow_up.as_ref());
+        let bytes: usize = follow_ups.map(|it| it.encoded_len()).sum();
+        if bytes == 0 {
+            return Ok((None, None));
+        }
+        let charge = self.access.charge_bytes(bytes)?;
+        let room = publish::reserve(self.buffers, bytes, self.settling.is_empty())?;
+        Ok((charge, room))
     }
 
     async fn settled(&mut self, done: Done) -> Result<(), Fault> {
@@ -449,9 +484,11 @@ impl Session<'_> {
 /// True if the consumer does not have the message any more.
 const fn finishes(settlement: Settlement) -> bool {
     match settlement {
-        Settlement::Ack | Settlement::Nack { .. } | Settlement::Reject | Settlement::GiveBack => {
-            true
-        }
+        Settlement::Ack
+        | Settlement::Nack { .. }
+        | Settlement::Backoff
+        | Settlement::Reject
+        | Settlement::GiveBack => true,
         Settlement::Extend { .. } => false,
     }
 }
@@ -474,37 +511,6 @@ async fn answer(answers: &Answer, patience: Patience<'_>, response: Response) ->
         wait = RECHECK_UNREAD;
     }
     Ok(())
-}
-
-/// Reads what becomes of deliveries.
-///
-/// # Errors
-/// If one is malformed.
-pub fn settlements(
-    all: Vec<pb::Settlement>,
-    visibility: lockstep_model::Millis,
-) -> Result<Vec<Said>, Fault> {
-    let all = all.into_iter().enumerate().map(|(at, one)| {
-        let (receipt, sequence) =
-            Receipt::decode_extended(format_args!("settlements[{at}].receipt"), &one.receipt)?;
-        let (settlement, error) = convert::settlement(at, one.verdict, visibility)?;
-        Ok(Said {
-            receipt,
-            sequence,
-            settlement,
-            error,
-        })
-    });
-    all.collect()
-}
-
-/// The answers to settlements.
-#[must_use]
-pub fn results(settled: Settled) -> Vec<pb::SettleResult> {
-    let results = settled.into_iter().map(|result| pb::SettleResult {
-        failure: result.err().map(failure),
-    });
-    results.collect()
 }
 
 #[cfg(test)]

@@ -44,6 +44,21 @@ pub(super) struct Ack {
 pub(super) fn acks_in(commands: &[Command]) -> Vec<Ack> {
     let mut acks = Vec::new();
     for (command, said) in commands.iter().enumerate() {
+        if let Command::Queue(QueueCommand::AckWithFollowUps {
+            partition,
+            consumer,
+            follow_ups,
+        }) = said
+        {
+            acks.extend(follow_ups.iter().enumerate().map(|(verdict, one)| Ack {
+                command,
+                verdict,
+                verdicts: follow_ups.len(),
+                partition: *partition,
+                consumer: *consumer,
+                number: one.number,
+            }));
+        }
         let Command::Queue(
             QueueCommand::Settle {
                 partition,

@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use lockstep_model::queue::definition::{MAX_RETENTION, UNLIMITED_DELIVERIES};
 
-use super::labels;
+use super::{
+    labels,
+    retry::{self, RetryPolicy},
+};
 use crate::{
     controllers::{
         cluster::validate::{
@@ -73,6 +76,10 @@ pub struct Definition {
     pub counts_timeouts: bool,
     /// All its labels, those with SQS's attributes too.
     pub labels: BTreeMap<String, String>,
+    /// What becomes of attempts that fail or hang.
+    pub retry: RetryPolicy,
+    /// It cannot be deleted.
+    pub is_protected: bool,
 }
 
 impl plan::Definition for Definition {
@@ -85,6 +92,17 @@ impl plan::Definition for Definition {
                 "the queue has {partitions} partitions, which are fixed: remove spec.partitions, or create an object for another queue"
             )
         })
+    }
+
+    fn is_protected(&self) -> bool {
+        self.is_protected
+    }
+
+    fn unprotected(&self) -> Self {
+        Self {
+            is_protected: false,
+            ..self.clone()
+        }
     }
 }
 
@@ -164,8 +182,8 @@ fn amounts(queue: &SyncQueue, defaults: &QueueService, found: Option<&Definition
 
 /// Fills a spec in from its cluster's defaults, and checks it.
 ///
-/// A queue that was `found` keeps its partitions, whatever the default has become. It also keeps its retention, labels
-/// and counting of timeouts unless the spec has them: a manifest that adopts a queue need not repeat them.
+/// A queue that was `found` keeps its partitions, whatever the default has become. It also keeps its retention, labels,
+/// retry policy, protection and counting of timeouts unless the spec has them: a manifest that adopts a queue need not repeat them.
 ///
 /// # Errors
 /// With everything that is wrong.
@@ -179,9 +197,11 @@ pub fn define(
     let partitions = amounts.partitions;
     let present = found.map(|found| found.labels.clone());
     let labels = labels::merge(spec, present.unwrap_or_default());
+    let retry = retry::merge(spec, found.map(|found| found.retry).unwrap_or_default());
     let problems: Vec<Problem> = checks(queue, &amounts)
         .into_iter()
         .chain(labels::checks(spec, &labels, is_fifo(queue), partitions))
+        .chain(retry::checks(spec, &retry))
         .filter(|(_, is_good, _)| !is_good)
         .map(|(field, _, remedy)| Problem {
             field,
@@ -192,6 +212,7 @@ pub fn define(
         return Err(problems);
     }
     let counts_timeouts = found.is_some_and(|found| found.counts_timeouts);
+    let is_protected = found.is_some_and(|found| found.is_protected);
     Ok(Definition {
         partitions,
         visibility: amounts.visibility,
@@ -219,6 +240,8 @@ pub fn define(
         retention: amounts.retention,
         counts_timeouts: spec.dead_letter.count_timeouts.unwrap_or(counts_timeouts),
         labels,
+        retry,
+        is_protected: spec.deletion_protection.unwrap_or(is_protected),
     })
 }
 
@@ -334,6 +357,8 @@ mod tests {
             retention: Duration::ZERO,
             counts_timeouts: false,
             labels: BTreeMap::new(),
+            retry: RetryPolicy::default(),
+            is_protected: false,
         };
         assert_eq!(define(&queue), Ok(expected));
     }
@@ -363,7 +388,8 @@ mod tests {
     #[test]
     fn retention_labels_and_attributes_stay_until_the_spec_has_them() {
         let spec = json!({
-            "queueName": "a.fifo", "retention": "1h", "deadLetter": {"countTimeouts": true}, "labels": {"a": "b"},
+            "queueName": "a.fifo", "retention": "1h", "labels": {"a": "b"}, "deletionProtection": true,
+            "deadLetter": {"countTimeouts": true, "blockKey": true}, "retry": {"minBackoff": "5s", "attemptTimeout": "1m"},
             "sqs": {"delaySeconds": 5, "deduplicationScope": "queue", "allowedSourceQueues": ["b.fifo"]},
         });
         let found = define(&queue(&spec)).unwrap();
@@ -373,7 +399,10 @@ mod tests {
             json!(redefine(&found, &json!({"labels": {}})).labels),
             json!({"sqs.DelaySeconds": "5", "sqs.DeduplicationScope": "queue", "sqs.RedriveAllowPolicy": policy}),
         );
-        let reset = json!({"retention": "0s", "deadLetter": {"countTimeouts": false}, "sqs": {}});
+        let reset = json!({
+            "retention": "0s", "deadLetter": {"countTimeouts": false, "blockKey": false}, "sqs": {}, "retry": {},
+            "deletionProtection": false,
+        });
         let bare = define(&queue(&json!({"partitions": 1, "labels": {"a": "b"}})));
         assert_eq!(Ok(redefine(&found, &reset)), bare);
     }
@@ -405,6 +434,22 @@ mod tests {
             (json!({"limits": {"bytes": "much"}}), "spec.limits.bytes"),
             (json!({"retention": "8761h"}), "spec.retention"),
             (json!({"retention": "long"}), "spec.retention"),
+            (
+                json!({"retry": {"minBackoff": "8761h"}}),
+                "spec.retry.minBackoff",
+            ),
+            (
+                json!({"retry": {"minBackoff": "2s", "maxBackoff": "1s"}}),
+                "spec.retry.maxBackoff",
+            ),
+            (
+                json!({"retry": {"attemptTimeout": "999ms"}}),
+                "spec.retry.attemptTimeout",
+            ),
+            (
+                json!({"deadLetter": {"blockKey": true, "queueName": "dead"}}),
+                "spec.deadLetter.blockKey",
+            ),
             (
                 json!({"deadLetter": {"maxDeliveries": 2, "unlimitedDeliveries": true}}),
                 "spec.deadLetter.unlimitedDeliveries",

@@ -11,7 +11,7 @@ use lockstep_proto::queue::v1::{
 };
 use tonic::Status;
 
-use super::definition::Definition;
+use super::{definition::Definition, retry::RetryPolicy};
 use crate::{
     controllers::external::{
         ExternalClient, Member, if_found,
@@ -96,7 +96,7 @@ fn resource(answer: GetQueueResponse, this: &str) -> Option<Resource<Definition>
     })
 }
 
-/// Messages of a partition, dead ones among them.
+/// Messages of a partition, with dead ones and follow-ups.
 fn contents(partition: &PartitionInfo) -> u64 {
     let PartitionInfo {
         ready,
@@ -104,9 +104,10 @@ fn contents(partition: &PartitionInfo) -> u64 {
         in_flight,
         dead,
         moving,
+        follow_ups,
         ..
     } = partition;
-    let all = [*ready, *delayed, *in_flight, *dead, *moving].into_iter();
+    let all = [*ready, *delayed, *in_flight, *dead, *moving, *follow_ups].into_iter();
     all.fold(0, u64::saturating_add)
 }
 
@@ -128,6 +129,8 @@ pub(crate) fn settings(definition: &Definition) -> QueueSettings {
         retention,
         counts_timeouts,
         labels,
+        retry,
+        is_protected,
     } = definition;
     let millis = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let overflow = if *drops_oldest {
@@ -152,6 +155,11 @@ pub(crate) fn settings(definition: &Definition) -> QueueSettings {
         max_in_flight: *max_in_flight,
         retention_ms: Some(millis(retention)),
         count_timeouts: Some(*counts_timeouts),
+        min_backoff_ms: Some(millis(&retry.min_backoff)),
+        max_backoff_ms: Some(millis(&retry.max_backoff)),
+        attempt_timeout_ms: Some(millis(&retry.attempt_timeout)),
+        dead_letters_block_key: Some(retry.blocks_key),
+        deletion_protection: Some(*is_protected),
         labels: Some(Labels {
             pairs: labels.clone().into_iter().collect(),
         }),
@@ -176,6 +184,13 @@ pub(crate) fn definition(settings: QueueSettings) -> Definition {
         requires_encryption: settings.require_encryption,
         retention: Duration::from_millis(settings.retention_ms.unwrap_or(0)),
         counts_timeouts: settings.count_timeouts.unwrap_or(false),
+        retry: RetryPolicy {
+            min_backoff: Duration::from_millis(settings.min_backoff_ms.unwrap_or(0)),
+            max_backoff: Duration::from_millis(settings.max_backoff_ms.unwrap_or(0)),
+            attempt_timeout: Duration::from_millis(settings.attempt_timeout_ms.unwrap_or(0)),
+            blocks_key: settings.dead_letters_block_key.unwrap_or(false),
+        },
+        is_protected: settings.deletion_protection.unwrap_or(false),
         labels: settings
             .labels
             .into_iter()

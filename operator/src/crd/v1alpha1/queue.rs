@@ -98,6 +98,10 @@ pub struct SyncQueueSpec {
     /// share the rest. `SingleConsumer`: each partition has one consumer at a time, and keeps its order.
     #[serde(default)]
     pub ordering: Ordering,
+    /// When a failed message comes again, and how long an attempt may take. Without this field, the queue keeps what it
+    /// has; `{}` resets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
     /// What becomes of messages that nobody can handle.
     #[serde(default)]
     pub dead_letter: DeadLetter,
@@ -121,6 +125,10 @@ pub struct SyncQueueSpec {
     /// The attributes that only SQS clients obey. Without this field, the queue keeps what it has; `{}` resets them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sqs: Option<SqsAttributes>,
+    /// While `true`, the cluster refuses to delete the queue, whatever `deletionPolicy` says. `false` in a new queue.
+    /// Without this field, the queue keeps what it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_protection: Option<bool>,
     /// What becomes of the queue when this object is deleted: `Retain` (default) keeps it and its messages, for a new
     /// object of the same name; `Delete` deletes both; `DeleteIfEmpty` waits until it holds no message. Where the
     /// cluster or its namespace goes, nothing is waited for.
@@ -136,6 +144,26 @@ pub enum Ordering {
     Keyed,
     /// Each partition.
     SingleConsumer,
+}
+
+/// When a failed message comes again, and how long an attempt may take.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Retry {
+    /// The delay after the first failed attempt, such as `5s`: up to `8760h`. It doubles with each attempt. Default: none,
+    /// and workers begin with `1s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
+    pub min_backoff: Option<String>,
+    /// The longest such delay, such as `1h`: `minBackoff` to `8760h`. Default: `1m`, or `minBackoff` if that is longer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
+    pub max_backoff: Option<String>,
+    /// An attempt fails after this long, however often its consumer extends the lease, such as `5m`: `1s` to `8760h`.
+    /// Default: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
+    pub attempt_timeout: Option<String>,
 }
 
 /// What becomes of messages that nobody can handle.
@@ -154,6 +182,10 @@ pub struct DeadLetter {
     /// in a new queue. Without this field, the queue keeps what it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_timeouts: Option<bool>,
+    /// A dead letter holds back the other messages of its key, until it is redriven or deleted. Not with `queueName`.
+    /// `false` in a new queue. Without this field, the queue keeps what it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub block_key: Option<bool>,
     /// The queue of the same cluster that it then goes to. Default: it stays, as a dead one, until it is purged or
     /// tried anew.
     #[serde(default, skip_serializing_if = "Option::is_none")]

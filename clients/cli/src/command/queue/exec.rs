@@ -33,7 +33,7 @@ pub(super) async fn run(command: String, queue: String, delivery: Delivery) -> H
     let ended = tokio::select! {
         ended = running.end() => ended,
         () = lost => {
-            return Handled::Failed(format!("{what}: the lease was lost, and the command was ended"));
+            return Handled::Failed(format!("{what}: the attempt timed out or the lease was lost, and the command was ended"));
         }
     };
     let error = match ended {
@@ -42,8 +42,7 @@ pub(super) async fn run(command: String, queue: String, delivery: Delivery) -> H
         Err(error) => format!("the command failed ({error})"),
     };
     let words = format!("{what}: {error}");
-    let delay = delivery.retry_delay();
-    match delivery.nack_with_error(delay, error).await {
+    match delivery.nack_with_backoff(error).await {
         Ok(()) => Handled::Failed(words),
         Err(error) => Handled::Failed(format!("{words}; {error}")),
     }

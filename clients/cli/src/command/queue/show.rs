@@ -73,6 +73,7 @@ pub(super) async fn list(
                 "OLDEST",
                 "CONSUMERS",
                 "STATE",
+                "DELIVERABLE",
             ];
             let mut table = Table::new(head);
             for queue in &found {
@@ -104,7 +105,7 @@ pub(super) async fn describe(client: &Client, name: &str, output: &Output) -> Re
     }
 }
 
-fn cells(found: &QueueDescription) -> [Cell; 8] {
+fn cells(found: &QueueDescription) -> [Cell; 9] {
     let info = &found.info;
     let depth = info.depth();
     [
@@ -116,6 +117,7 @@ fn cells(found: &QueueDescription) -> [Cell; 8] {
         oldest(depth.oldest).into(),
         depth.consumers.into(),
         state(&info.queue).into(),
+        found.deliverable.into(),
     ]
 }
 
@@ -151,17 +153,43 @@ fn deliveries(most: u32) -> String {
 
 /// Only those that are set: most queues have none.
 fn extra_rows(extra: &ExtraSettings) -> Vec<(String, String)> {
-    let retention = extra
-        .retention
-        .map(|span| ("retention".to_owned(), show(span)));
-    let counts = extra
-        .count_timeouts
-        .then(|| ("count timeouts".to_owned(), "true".to_owned()));
+    let spans = [
+        ("retention", extra.retention),
+        ("min backoff", extra.min_backoff),
+        ("max backoff", extra.max_backoff),
+        ("attempt timeout", extra.attempt_timeout),
+    ];
+    let spans = spans.into_iter();
+    let spans = spans.filter_map(|(name, span)| Some((name.to_owned(), show(span?))));
+    let switches = [
+        ("count timeouts", extra.count_timeouts),
+        ("dead letters block key", extra.dead_letters_block_key),
+        ("deletion protection", extra.deletion_protection),
+    ];
+    let switches = switches.into_iter().filter(|(_, is_on)| *is_on);
+    let switches = switches.map(|(name, _)| (name.to_owned(), "true".to_owned()));
     let labels = extra
         .labels
         .iter()
         .map(|(key, value)| (format!("label {}", printable(key)), printable(value)));
-    retention.into_iter().chain(counts).chain(labels).collect()
+    spans.chain(switches).chain(labels).collect()
+}
+
+/// What waits although it is due, if anything does.
+fn held_up(found: &QueueDescription) -> String {
+    let (ready, deliverable) = (found.info.depth().ready, found.deliverable);
+    let mut text = String::new();
+    if deliverable < ready {
+        text += &format!("\n{deliverable} of {ready} ready messages can be delivered now");
+    }
+    if found.follow_ups > 0 {
+        let queues = printable(&found.follow_up_queues.join(", "));
+        text += &format!(
+            "\nfollow-ups on their way to {queues}: {}",
+            found.follow_ups
+        );
+    }
+    text
 }
 
 fn in_words(found: &QueueDescription, topics: &[String], colour: bool) -> String {
@@ -217,6 +245,7 @@ fn in_words(found: &QueueDescription, topics: &[String], colour: bool) -> String
     if let Some(words) = elsewhere(found, "peek --dead") {
         text += &format!("\n{}", printable(&words));
     }
+    text += &held_up(found);
     text += "\n\n";
     text += &table.render(colour);
     text += "\n";

@@ -7,6 +7,7 @@ use std::time::Duration;
 use lockstep_proto::queue::v1::{self as wire, settlement};
 use tokio::sync::{oneshot, watch};
 
+use super::attempt::Attempt;
 use crate::{
     error::{Reason, ServerError},
     lease_time::LeaseTime,
@@ -14,11 +15,14 @@ use crate::{
 };
 
 /// What becomes of a message.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(in crate::queues) enum Verdict {
     Ack,
-    /// With the error text, as the next; empty for none.
+    /// An acknowledgement that publishes this.
+    FollowUp(Box<wire::FollowUp>),
+    /// With the error text, as the next two; empty for none.
     Nack(Duration, String),
+    Backoff(String),
     Reject(String),
     GiveBack,
 }
@@ -43,6 +47,8 @@ impl Lease {
 pub(super) struct Held {
     /// Then the lease is over, unless it is extended.
     pub(super) until: LeaseTime,
+    /// None if its queue has no attempt timeout.
+    pub(super) attempt: Option<Attempt>,
     pub(super) state: State,
 }
 
@@ -63,6 +69,24 @@ pub(super) enum State {
 }
 
 impl Held {
+    /// It is said what becomes of it. With an attempt timeout, that is repeated until `patience` at least: the lease may be
+    /// about to end, but a shard that has lost its leader meanwhile keeps it a little longer.
+    pub(super) fn conclude(
+        &mut self,
+        verdict: Verdict,
+        told: Option<oneshot::Sender<Result<(), SettleError>>>,
+        patience: LeaseTime,
+    ) {
+        if self.attempt.is_some() {
+            self.until = self.until.max(patience);
+        }
+        self.state = State::Settled {
+            verdict,
+            told,
+            in_doubt: false,
+        };
+    }
+
     /// The lease is over.
     pub(super) fn end(self) {
         match self.state {
@@ -78,9 +102,16 @@ impl Verdict {
     pub(super) fn to_wire(&self) -> settlement::Verdict {
         match self {
             Self::Ack => settlement::Verdict::Ack(wire::Ack {}),
+            Self::FollowUp(it) => settlement::Verdict::FollowUp(wire::FollowUp::clone(it)),
             Self::Nack(delay, error) => settlement::Verdict::Nack(wire::Nack {
                 delay_ms: to_millis(*delay),
                 error: error.clone(),
+                backoff: false,
+            }),
+            Self::Backoff(error) => settlement::Verdict::Nack(wire::Nack {
+                delay_ms: 0,
+                error: error.clone(),
+                backoff: true,
             }),
             Self::Reject(error) => settlement::Verdict::Reject(wire::Reject {
                 error: error.clone(),

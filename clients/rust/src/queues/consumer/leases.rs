@@ -14,9 +14,13 @@ use lockstep_proto::queue::v1::{
     self as wire, ConsumeRequest, ConsumeResponse, OpenConsumer, SetCredit, SettleDeliveries,
     Settlement, consume_request::Request, consume_response::Response, settlement,
 };
+use prost::Message as _;
 use tokio::sync::{oneshot, watch};
 
-use super::held::{Held, Lease, State, Verdict, answer, outcome};
+use super::{
+    attempt::Attempt,
+    held::{Held, Lease, State, Verdict, answer, outcome},
+};
 use crate::{
     error::{Reason, ServerError},
     lease_time::LeaseTime,
@@ -25,6 +29,8 @@ use crate::{
 
 /// Most messages that are settled together.
 const MAX_SETTLEMENTS: usize = 1_000;
+/// A request takes no more of them from so many bytes on. With the largest follow-up, it stays below the 2 MiB that nodes read.
+const ENOUGH_BYTES: usize = 512 << 10;
 /// Most requests to settle that have no answer yet: while they are under way the next one fills.
 const MAX_UNDER_WAY: usize = 4;
 /// A lease is extended once this part of it is over, so that another node can be asked before it ends.
@@ -58,6 +64,8 @@ struct UnderWay {
 
 /// See the module.
 pub(super) struct Leases {
+    concurrency: u32,
+    /// 0 while the program takes no messages.
     credit: u32,
     /// The credit that the node knows of.
     told_credit: u32,
@@ -78,6 +86,7 @@ pub(super) struct Leases {
 impl Leases {
     pub(super) fn new(credit: u32) -> Self {
         Self {
+            concurrency: credit,
             credit,
             told_credit: credit,
             visibility: Duration::ZERO,
@@ -152,6 +161,23 @@ impl Leases {
         Vec::new()
     }
 
+    /// The program takes a message that has an attempt timeout. False if it is too late: the message is given back then, and
+    /// comes again with its whole time.
+    pub(super) fn begin(&mut self, receipt: &Bytes, now: LeaseTime) -> bool {
+        if !self.stopped {
+            self.credit = self.concurrency;
+        }
+        let attempt = self
+            .held
+            .get_mut(receipt)
+            .and_then(|it| it.attempt.as_mut());
+        let has_begun = attempt.is_some_and(|attempt| attempt.begin(now));
+        if !has_begun {
+            self.settle(receipt, Verdict::GiveBack, None, now);
+        }
+        has_begun
+    }
+
     /// Says what becomes of a message; nothing happens if it was settled before.
     pub(super) fn settle(
         &mut self,
@@ -167,15 +193,32 @@ impl Leases {
         let Some(held) = held else {
             return answer(told, Err(SettleError::LeaseLost));
         };
-        held.state = State::Settled {
-            verdict,
-            told,
-            in_doubt: false,
-        };
+        held.conclude(verdict, told, now + self.visibility);
         self.unsent.push_back(Notice {
             receipt: receipt.clone(),
             what: What::Settle,
         });
+    }
+
+    /// Settles the messages whose attempts are over. Their programs see that the leases are lost.
+    fn end_attempts(&mut self, now: LeaseTime) {
+        for (receipt, held) in &mut self.held {
+            if let Some(attempt) = held.attempt.filter(|it| it.end <= now.min(held.until))
+                && let State::Handled { lease, .. } = &held.state
+            {
+                lease.send_replace(Lease::Lost);
+                let verdict = attempt.verdict();
+                // Otherwise what nobody takes would pile up here.
+                if verdict == Verdict::GiveBack {
+                    self.credit = 0;
+                }
+                held.conclude(verdict, None, now + self.visibility);
+                self.unsent.push_back(Notice {
+                    receipt: receipt.clone(),
+                    what: What::Settle,
+                });
+            }
+        }
     }
 
     /// True if [`Self::next`] has something to say.
@@ -196,12 +239,14 @@ impl Leases {
             return Some(request(Request::Credit(SetCredit { credit })));
         }
         let mut notices = Vec::new();
-        let mut settlements = Vec::new();
+        let (mut settlements, mut bytes) = (Vec::new(), 0);
         while settlements.len() < MAX_SETTLEMENTS
+            && bytes < ENOUGH_BYTES
             && let Some(notice) = self.unsent.pop_front()
         {
             // It may be lost or settled by now.
             if let Some(settlement) = self.settlement(&notice) {
+                bytes += settlement.encoded_len();
                 settlements.push(settlement);
                 notices.push(notice);
             }
@@ -227,6 +272,7 @@ impl Leases {
     pub(super) fn tick(&mut self, now: LeaseTime) -> Option<LeaseTime> {
         if self.next_due.is_some_and(|due| due <= now) {
             self.next_due = None;
+            self.end_attempts(now);
             for (_, held) in self.held.extract_if(|_, held| held.until <= now) {
                 held.end();
             }
@@ -244,6 +290,8 @@ impl Leases {
                     State::Handled { extend, .. } => extend.unwrap_or(held.until),
                     State::Settled { .. } => held.until,
                 };
+                let end = held.attempt.map(|it| it.end).filter(|end| now < *end);
+                let due = end.map_or(due, |end| end.min(due));
                 next = Some(next.map_or(due, |next| next.min(due)));
             }
             self.next_due = next;
@@ -282,7 +330,13 @@ impl Leases {
             extend: Some(extend),
             lease,
         };
-        self.held.insert(receipt.clone(), Held { until, state });
+        let attempt = Attempt::new(now, millis(delivery.attempt_ms));
+        let held = Held {
+            until,
+            attempt,
+            state,
+        };
+        self.held.insert(receipt.clone(), held);
         self.due(extend);
         if is_damaged(&delivery) {
             tracing::warn!(
@@ -326,14 +380,17 @@ impl Leases {
 
     /// The cluster counts the lease from when it heard of it, which was after that was sent.
     fn extended(&mut self, receipt: &Bytes, sent: LeaseTime) {
-        let new_end = sent + self.visibility;
-        let next = sent + self.visibility / EXTENDED_AFTER;
-        if let Some(Held { until, state }) = self.held.get_mut(receipt)
-            && let State::Handled { extend, lease } = state
+        if let Some(held) = self.held.get_mut(receipt)
+            && let State::Handled { extend, lease } = &mut held.state
         {
-            *until = new_end;
+            held.until = sent + self.visibility;
+            let (mut length, mut end) = (self.visibility, held.until);
+            if let Some(attempt) = held.attempt {
+                (length, end) = (length.min(attempt.length), end.min(attempt.end));
+            }
+            let next = sent + length / EXTENDED_AFTER;
             *extend = Some(next);
-            lease.send_replace(Lease::Until(new_end));
+            lease.send_replace(Lease::Until(end));
             self.due(next);
         }
     }

@@ -224,7 +224,8 @@ impl Task {
                 origin: delivery.origin.map(origin),
             };
             let shared = Arc::clone(&self.shared);
-            let delivery = Delivery::new(received, error, delivery.receipt, lease, shared);
+            let (receipt, has_timeout) = (delivery.receipt, delivery.attempt_ms > 0);
+            let delivery = Delivery::new(received, error, receipt, lease, has_timeout, shared);
             // Where nobody takes it, it is dropped, and so given back.
             let _given_back = self.deliveries.try_send(Ok(delivery));
         }

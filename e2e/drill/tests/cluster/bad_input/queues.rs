@@ -129,7 +129,8 @@ fn open(queue: &str, credit: u32) -> Option<Request> {
 
 async fn names(endpoint: &str, client: &mut Client, findings: &mut Findings) -> anyhow::Result<()> {
     /// A name is field 1 of their requests, and all that they need.
-    const BY_NAME: [&str; 10] = [
+    const BY_NAME: [&str; 11] = [
+        "/CancelDelayed",
         "/UpdateQueue",
         "/DeleteQueue",
         "/GetQueue",
@@ -167,7 +168,16 @@ async fn names(endpoint: &str, client: &mut Client, findings: &mut Findings) -> 
 }
 
 async fn definitions(client: &mut Client, findings: &mut Findings) {
-    let cases: [Spoil<pb::QueueSettings>; 10] = [
+    let cases: [Spoil<pb::QueueSettings>; 13] = [
+        ("an endless backoff", |of| {
+            of.min_backoff_ms = Some(u64::MAX)
+        }),
+        ("a backoff that shrinks", |of| {
+            (of.min_backoff_ms, of.max_backoff_ms) = (Some(2), Some(1));
+        }),
+        ("an attempt of 999 ms", |of| {
+            of.attempt_timeout_ms = Some(999)
+        }),
         ("1,025 partitions", |of| of.partitions = 1_025),
         ("a lease of 999 ms", |of| of.visibility_ms = 999),
         ("an endless lease", |of| of.visibility_ms = u64::MAX),
@@ -297,7 +307,18 @@ async fn receipts(client: &mut Client, findings: &mut Findings) -> anyhow::Resul
         ..pb::Nack::default()
     }));
     let extend = Some(Verdict::Extend(pb::Extend { by_ms: 999 }));
+    let twice = Some(Verdict::Nack(pb::Nack {
+        delay_ms: 1,
+        backoff: true,
+        ..pb::Nack::default()
+    }));
+    let late = Some(Verdict::FollowUp(pb::FollowUp {
+        queue: "q".to_owned(),
+        message: Some(sized(1)),
+    }));
     for (what, queue, receipt, verdict, expected) in [
+        ("a delay and a backoff", "leases", &receipt, twice, INVALID),
+        ("a late follow-up", "leases", &expired, late, LEASE_LOST),
         ("an expired receipt", "leases", &expired, ACK, LEASE_LOST),
         ("another queue's receipt", "q", &receipt, ACK, INVALID),
         ("no receipt", "leases", &Bytes::new(), ACK, INVALID),

@@ -3,7 +3,7 @@
 //! Invariant: a tag keeps its meaning for ever.
 
 use super::{
-    DeathReason, DeliveryError, Head, MAX_MESSAGES, MAX_OFFERS, MAX_SPAN, MAX_VERDICTS,
+    DeathReason, DeliveryError, FollowUp, Head, MAX_MESSAGES, MAX_OFFERS, MAX_SPAN, MAX_VERDICTS,
     MessageVerdict, MoveCause, MovedMessage, NewMessage, Numbering, Offer, QueueCommand, Received,
     Settlement, SqsConsumers, SqsMode, Verdict,
 };
@@ -64,6 +64,16 @@ tagged!(QueueCommand, "queue command", {
     },
     104 => IndexKeys { partition, keys: count_within("number of keys", 1..=MAX_MESSAGES) },
     105 => SetKeyWindow(size),
+    106 => WithCancelIds(command: decode_not_cancellable, ids: count_within("number of ids", 1..=MAX_MESSAGES)),
+    107 => CancelDelayed { queue, id },
+    108 => AckWithFollowUps { partition, consumer, follow_ups: count_within("number of follow-ups", 1..=MAX_VERDICTS) },
+    109 => ReceiveFollowUps {
+        partition,
+        source,
+        confirmed_below,
+        messages: count_within("number of messages", 1..=MAX_MESSAGES),
+    },
+    150 => Scheduled(command: decode_publish, schedule, time),
 });
 
 fields!(SqsConsumers {
@@ -79,17 +89,34 @@ tagged!(SqsMode, "mode of an SQS consumer", {
 const IN_ORDER: u8 = 25;
 const WITH_FORMER_IDS: u8 = 100;
 const HOLDING_KEYS: u8 = 102;
+const WITH_CANCEL_IDS: u8 = 106;
 
 fn decode_unnested(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
-    decode_except(&[IN_ORDER, WITH_FORMER_IDS, HOLDING_KEYS], input)
+    decode_except(
+        &[IN_ORDER, WITH_FORMER_IDS, HOLDING_KEYS, WITH_CANCEL_IDS],
+        input,
+    )
 }
 
 fn decode_without_ids(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
-    decode_except(&[WITH_FORMER_IDS, HOLDING_KEYS], input)
+    decode_except(&[WITH_FORMER_IDS, HOLDING_KEYS, WITH_CANCEL_IDS], input)
 }
 
 fn decode_not_holding(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
-    decode_except(&[HOLDING_KEYS], input)
+    decode_except(&[HOLDING_KEYS, WITH_CANCEL_IDS], input)
+}
+
+fn decode_publish(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
+    const PUBLISH: u8 = 3;
+    if input.clone().byte()? != PUBLISH {
+        let what = "a scheduled command that publishes nothing";
+        return Err(DecodeError::Inconsistent { what });
+    }
+    Decode::decode_from(input).map(Box::new)
+}
+
+fn decode_not_cancellable(input: &mut Reader<'_>) -> Result<Box<QueueCommand>, DecodeError> {
+    decode_except(&[WITH_CANCEL_IDS], input)
 }
 
 /// Any command but these, so that damaged input cannot nest commands without end.
@@ -109,6 +136,11 @@ fields!(Numbering {
 });
 fields!(Received { consumer, last });
 fields!(DeliveryError { number, text });
+fields!(FollowUp {
+    number,
+    to,
+    message
+});
 fields!(MessageVerdict {
     sequence,
     consumer,
@@ -153,6 +185,7 @@ tagged!(Settlement, "settlement", {
     3 => Reject,
     4 => GiveBack,
     5 => Extend { by: decode_visibility },
+    6 => Backoff,
 });
 
 tagged!(DeathReason, "reason of a death", {

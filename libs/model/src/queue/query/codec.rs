@@ -42,7 +42,9 @@ fields!(PartitionView {
     counts,
     totals,
     last_sequence,
-    oldest
+    oldest,
+    deliverable,
+    follow_up_queues
 });
 fields!(MessageView {
     sequence,

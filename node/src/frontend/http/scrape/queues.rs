@@ -76,6 +76,8 @@ pub(super) struct Queues {
     /// Those that have names in the series.
     names: Arc<Mutex<BTreeMap<QueueId, String>>>,
     messages: Family<Standing, Gauge<u64, AtomicU64>>,
+    deliverable: Family<Place, Gauge<u64, AtomicU64>>,
+    follow_ups: Family<Place, Gauge<u64, AtomicU64>>,
     bytes: Family<Place, Gauge<u64, AtomicU64>>,
     oldest: Family<Place, Gauge<f64, AtomicU64>>,
     consumers: Family<Place, Gauge<u64, AtomicU64>>,
@@ -106,11 +108,25 @@ impl Queues {
             Unit::Seconds,
             self.oldest.clone(),
         );
-        registry.register(
-            "queue_consumers",
-            "Consumers that the partitions know",
-            self.consumers.clone(),
-        );
+        for (name, help, gauge) in [
+            (
+                "queue_consumers",
+                "Consumers that the partitions know",
+                &self.consumers,
+            ),
+            (
+                "queue_deliverable_messages",
+                "Ready messages that consumers could get now",
+                &self.deliverable,
+            ),
+            (
+                "queue_follow_ups",
+                "Follow-ups that have not arrived in their queues",
+                &self.follow_ups,
+            ),
+        ] {
+            registry.register(name, help, gauge.clone());
+        }
         for (name, help, counter) in [
             ("queue_published", "Messages stored", &self.published),
             (
@@ -202,6 +218,8 @@ impl Queues {
     /// What is not led here any more has no series.
     fn clear(&self) {
         self.messages.clear();
+        self.deliverable.clear();
+        self.follow_ups.clear();
         self.bytes.clear();
         self.oldest.clear();
         self.consumers.clear();
@@ -234,8 +252,14 @@ impl Queues {
             };
             self.messages.get_or_create(&standing).inc_by(count);
         }
-        self.bytes.get_or_create(place).inc_by(counts.bytes);
-        self.consumers.get_or_create(place).inc_by(counts.consumers);
+        for (gauge, count) in [
+            (&self.bytes, counts.bytes),
+            (&self.consumers, counts.consumers),
+            (&self.deliverable, partition.deliverable),
+            (&self.follow_ups, counts.follow_ups),
+        ] {
+            gauge.get_or_create(place).inc_by(count);
+        }
         for (counter, count) in [
             (&self.published, totals.published),
             (&self.acknowledged, totals.acked),

@@ -226,3 +226,39 @@ fn a_stopped_consumer_is_done_once_nothing_is_left() {
     fixture.answer(1, &[""]);
     assert!(fixture.leases.is_done());
 }
+
+#[test]
+fn an_attempt_that_times_out_fails_only_a_message_that_was_taken_in_time() {
+    let mut fixture = Fixture::new();
+    let receipt = |name: &'static str| Bytes::from_static(name.as_bytes());
+    let deliveries = ["hangs", "late", "untaken"].map(|name| wire::Delivery {
+        receipt: receipt(name),
+        lease_ms: 20_000,
+        attempt_ms: 20_000,
+        ..wire::Delivery::default()
+    });
+    let deliveries = deliveries.into();
+    let arrivals = fixture.receive(Response::Deliveries(Deliveries { deliveries }));
+    let (leases, began) = (&mut fixture.leases, fixture.now);
+    let at = |seconds| began + Duration::from_secs(seconds);
+    assert!(leases.begin(&receipt("hangs"), at(2)));
+    assert!(!leases.begin(&receipt("late"), at(3)));
+    assert_eq!(leases.tick(at(18)), Some(at(19)));
+    leases.tick(at(19));
+    assert_eq!(*arrivals[0].lease.borrow(), Lease::Lost);
+    let credit = |credit| Some(request(Request::Credit(SetCredit { credit })));
+    assert_eq!(leases.next(at(19)), credit(0), "nobody takes messages");
+
+    // The shard may be without a leader just then.
+    leases.tick(at(25));
+    let Some(Request::Settle(mut said)) = leases.next(at(25)).and_then(|it| it.request) else {
+        panic!("nothing is settled");
+    };
+    said.settlements.sort_by_key(|it| it.receipt.clone());
+    let said: Vec<_> = said.settlements.into_iter().map(|it| it.verdict).collect();
+    let timed_out = Verdict::Backoff("the attempt timed out".to_owned());
+    let expected = [timed_out, Verdict::GiveBack, Verdict::GiveBack];
+    assert_eq!(said, expected.map(|it| Some(it.to_wire())));
+    assert!(!leases.begin(&receipt("untaken"), at(25)));
+    assert_eq!(leases.next(at(25)), credit(10));
+}
