@@ -25,6 +25,7 @@ mod register;
 pub(crate) mod reply;
 pub mod requests;
 mod restore;
+pub mod schedules;
 
 use std::collections::BTreeMap;
 
@@ -49,13 +50,14 @@ use notifications::{NotificationChange, Notifications};
 use queues::QueueTable;
 use quotas::{QuotaChange, Quotas};
 use requests::{KeptAnswer, RequestId, Requests};
+use schedules::{ScheduleChange, Schedules};
 
 use crate::{
     cache::id::NamespaceId,
     codec::{DecodeError, check_bounds},
     meta::{
         accounts::{AccountChange, Accounts},
-        backup::{BackupId, Progress, RestoreCommand, ShardSummary},
+        backup::{BackupId, Progress, Resource, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },
     queue::id::QueueId,
@@ -108,6 +110,8 @@ struct Founded {
     notifications: Notifications,
     requests: Requests,
     certificates: Certificates,
+    schedules: Schedules,
+    partial: restore::PartialRestores,
 }
 
 impl Meta {
@@ -155,18 +159,27 @@ impl Meta {
         self.founded.as_ref().map(|founded| &founded.machines)
     }
 
-    /// The name of a queue that exists.
+    /// The name of a queue that exists, or is being restored.
     #[must_use]
     pub fn queue_name(&self, queue: QueueId) -> Option<&Name> {
-        let record = self.founded.as_ref()?.queues.by_id(queue)?;
-        Some(&record.name)
+        let founded = self.founded.as_ref()?;
+        let name = founded.queues.by_id(queue).map(|it| &it.name);
+        name.or_else(|| founded.partial.name_of(Resource::Queue(queue)))
     }
 
-    /// The name of a namespace that exists.
+    /// The name of a namespace that exists, or is being restored.
     #[must_use]
     pub fn namespace_name(&self, namespace: NamespaceId) -> Option<&Name> {
-        let record = self.founded.as_ref()?.namespaces.by_id(namespace)?;
-        Some(&record.name)
+        let founded = self.founded.as_ref()?;
+        let name = founded.namespaces.by_id(namespace).map(|it| &it.name);
+        name.or_else(|| founded.partial.name_of(Resource::Namespace(namespace)))
+    }
+
+    /// The schedules; none before the founding, and while a restore is being imported.
+    #[must_use]
+    pub fn schedules(&self) -> Option<&Schedules> {
+        let shown = self.founded.as_ref().filter(|it| !it.is_importing());
+        shown.map(|founded| &founded.schedules)
     }
 
     /// Applies a command, unless a restore is in its way.
@@ -226,6 +239,7 @@ impl Meta {
             MetaCommand::ReportCertificate(report) => self.report_certificate(&report),
             MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
             MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
+            MetaCommand::Schedules(change) => self.change(|it| it.change_schedules(*change)),
             MetaCommand::MoveTasks(change) => self.change(|it| Ok(it.change_move_tasks(change))),
             MetaCommand::SetQuota(change) => self.change(|founded| founded.set_quota(change)),
             MetaCommand::SetNotifications(new) => self.change(|it| it.set_notifications(&new)),
@@ -405,6 +419,8 @@ impl Founded {
             notifications: Notifications::default(),
             requests: Requests::default(),
             certificates: Certificates::default(),
+            schedules: Schedules::default(),
+            partial: restore::PartialRestores::default(),
         };
         founded.check()?;
         Ok(founded)
@@ -419,6 +435,16 @@ impl Founded {
         let exists = |name: &_| self.queues.by_name(name).is_some();
         let applied = self.topics.apply(change, exists);
         applied.map_err(MetaRefusal::Topics)?;
+        Ok(Reply::Done)
+    }
+
+    fn change_schedules(&mut self, change: ScheduleChange) -> Result<Reply, Refusal> {
+        if self.version < ClusterVersion::V6 {
+            let what = "before cluster version 6, there is no place for a schedule".to_owned();
+            return Err(Refusal::Malformed { what });
+        }
+        let applied = self.schedules.apply(change);
+        applied.map_err(MetaRefusal::Schedules)?;
         Ok(Reply::Done)
     }
 

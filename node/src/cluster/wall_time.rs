@@ -1,14 +1,16 @@
-//! The Unix time by the nodes' wall clocks together, for backups and restores.
+//! The Unix time by the nodes' wall clocks together, for backups, restores and calendars.
 //!
-//! Invariant: among three or more clocks, no single one decides it. It is read once, and then runs on the monotonic
-//! clock, so a later step of this node's wall clock does not move it.
+//! Invariant: among three or more clocks, no single one decides it. Once it is read, it runs on the monotonic clock, so a
+//! later step of this node's wall clock does not move it.
 
 use std::{
     collections::BTreeMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use lockstep_model::{Millis, NodeId, ShardId, Timestamp};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::{
@@ -28,6 +30,8 @@ const BACKOFF: Duration = Duration::from_millis(200);
 const TOLERANCE: Millis = Millis(1_000);
 /// So many clocks outvote a wrong one, however many nodes are silent.
 const ENOUGH: usize = 3;
+/// For how long calendars go by one reading: as long as the shards' clocks do.
+const FRESH: Duration = Duration::from_secs(5);
 
 /// Which of the two middle clocks counts, if their number is even. Data lives longer by the later one at a backup, and by
 /// the earlier one at a restore.
@@ -88,6 +92,36 @@ impl WallTime {
     pub fn now(&self) -> Timestamp {
         let passed = BootTime::now().millis().saturating_sub(self.at.millis());
         self.read.plus(Millis(passed))
+    }
+}
+
+/// The time by which calendars are evaluated. It follows the wall clocks, and reads them only while it is in use.
+#[derive(Clone, Debug, Default)]
+pub struct CalendarClock(Arc<Mutex<Option<WallTime>>>);
+
+impl CalendarClock {
+    /// The time. Of two clocks that disagree, neither moves it beyond the other; at first, the earlier one counts.
+    ///
+    /// # Errors
+    /// If too few nodes answer.
+    pub async fn now(&self, router: &Router) -> Result<Timestamp, Fault> {
+        let known = *self.0.lock();
+        if let Some(fresh) = known.filter(|known| known.at.elapsed() < FRESH) {
+            return Ok(fresh.now());
+        }
+        let others = other_nodes(router);
+        let nodes = others.len() + 1;
+        let enough = ENOUGH.min(nodes / 2 + 1);
+        let clocks = Box::pin(read_all(router, &others, enough)).await;
+        let (answers, at) = (clocks.count(), BootTime::now());
+        let Some((earlier, later)) = clocks.medians(at.millis()).filter(|_| answers >= enough)
+        else {
+            let words = format!("only {answers} of {nodes} nodes tell their time: try again");
+            return Err(Fault::unavailable(Reason::NoLeader, words));
+        };
+        let read = known.map_or(earlier, |known| known.now().max(earlier).min(later));
+        *self.0.lock() = Some(WallTime { read, at });
+        Ok(read)
     }
 }
 

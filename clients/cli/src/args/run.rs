@@ -64,11 +64,17 @@ pub(crate) struct JobSchedule {
     /// The name of the job and of its lock, 1 to 512 bytes
     pub(crate) name: String,
     /// The length of a period, 100ms to 366d
-    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
-    pub(crate) every: Duration,
+    #[arg(long, value_name = "SPAN", value_parser = span::parse, required_unless_present = "cron")]
+    pub(crate) every: Option<Duration>,
     /// Shift the periods: with `--every 1d`, `--offset 3h` is 03:00 UTC
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = span::parse_or_zero)]
     pub(crate) offset: Duration,
+    /// Instead of --every: a period starts at each time of this expression, such as '0 2 * * MON-FRI'
+    #[arg(long, value_name = "EXPRESSION", conflicts_with_all = ["every", "offset"])]
+    pub(crate) cron: Option<String>,
+    /// The time zone of --cron, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE", conflicts_with = "every")]
+    pub(crate) time_zone: Option<String>,
     /// How many missed periods are still run, oldest first
     #[arg(long, value_name = "N", default_value_t = lockstep_client::Job::DEFAULT_CATCH_UP)]
     pub(crate) catch_up: u32,
@@ -79,6 +85,9 @@ pub(crate) struct JobSchedule {
 pub(crate) struct JobOptions {
     #[command(flatten)]
     pub(crate) schedule: JobSchedule,
+    /// If the job is new, wait for the next period [default: run the current one at once]
+    #[arg(long)]
+    pub(crate) start_with_next: bool,
     /// Exit when no period is due, or a run has failed: for cron
     #[arg(long)]
     pub(crate) once: bool,

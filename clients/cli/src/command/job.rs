@@ -4,7 +4,7 @@
 
 mod list;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lockstep_client::{
     AcquireError, Client, Job, JobRun, LockRecord, Session, SessionOptions, SessionState,
@@ -53,7 +53,8 @@ async fn skip(
 ) -> Result<(), Failure> {
     let before = job_record(client, &schedule.name).await?;
     check_schedule(&before, schedule)?;
-    let Some(run) = job(session, schedule).due().await? else {
+    // A job that waits for its first period must go on waiting.
+    let Some(run) = job(session, schedule).start_with_next(true).due().await? else {
         return Err(Failure::Other("no period is due".to_owned()));
     };
     // It has waited for a run that was under way.
@@ -78,22 +79,37 @@ fn unix_ms(at: SystemTime) -> u128 {
 
 /// Completing a period of another schedule would stop the job until that period ends.
 fn check_schedule(record: &LockRecord, schedule: &JobSchedule) -> Result<(), Failure> {
-    let (Some(every), Some(begun)) = (record.every, record.begun) else {
+    let (Some(every), Some(start)) = (record.every, record.begun.or(record.due)) else {
         let words = "the nodes do not report the job's schedule: upgrade them first";
         return Err(Failure::Other(words.to_owned()));
     };
-    let start = begun.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let every = every.as_millis();
-    let offset = start.as_millis() % every.max(1);
-    if (every, offset) == (schedule.every.as_millis(), schedule.offset.as_millis()) {
+    let last = match record.cron.as_deref().zip(record.time_zone.as_deref()) {
+        Some((cron, zone)) => cron_options(cron, zone),
+        None => period_options(every, unix_ms(start) % every.as_millis().max(1)),
+    };
+    let given = match &schedule.cron {
+        Some(cron) => cron_options(cron, schedule.time_zone.as_deref().unwrap_or("UTC")),
+        None => period_options(
+            schedule.every.unwrap_or_default(),
+            schedule.offset.as_millis(),
+        ),
+    };
+    if given == last {
         return Ok(());
     }
     Err(Failure::Other(format!(
-        "job {:?} last ran with `--every {} --offset {}`: give that schedule",
-        record.name,
-        exact_span(every),
-        exact_span(offset)
+        "job {:?} last ran with `{last}`: give that schedule",
+        record.name
     )))
+}
+
+fn cron_options(cron: &str, time_zone: &str) -> String {
+    format!("--cron '{cron}' --time-zone {time_zone}")
+}
+
+fn period_options(every: Duration, offset_ms: u128) -> String {
+    let (every, offset) = (exact_span(every.as_millis()), exact_span(offset_ms));
+    format!("--every {every} --offset {offset}")
 }
 
 /// Milliseconds in the largest unit that loses nothing.
@@ -122,6 +138,7 @@ async fn job_record(client: &Client, name: &str) -> Result<LockRecord, Failure> 
 #[derive(Default)]
 struct Attempts {
     period: Option<SystemTime>,
+    length: Option<Duration>,
     count: u32,
 }
 
@@ -139,7 +156,8 @@ async fn run(client: &Client, options: &JobOptions, output: &Output) -> Result<u
             Err(failure) => return Err(failure),
         };
         output.hint(format_args!("{cause}; trying again"));
-        let pause = Job::retry_pause(options.schedule.every, attempts.count);
+        let length = attempts.length.or(options.schedule.every);
+        let pause = Job::retry_pause(length.unwrap_or(Duration::MAX), attempts.count);
         interruptible(sleep(pause), &mut signals).await?;
     }
 }
@@ -191,6 +209,7 @@ async fn run_periods(
             attempts.count = 0;
         }
         attempts.count = attempts.count.saturating_add(1);
+        attempts.length = Some(period.length);
         if period.skipped > 0 {
             output.hint(format_args!(
                 "skipping {} periods that are too old for --catch-up",
@@ -221,14 +240,17 @@ async fn run_periods(
 }
 
 fn job(session: &Session, schedule: &JobSchedule) -> Job {
-    session
-        .job(&schedule.name, schedule.every)
-        .offset(schedule.offset)
+    let job = match &schedule.cron {
+        Some(cron) => session.cron_job(&schedule.name, cron),
+        None => session.job(&schedule.name, schedule.every.unwrap_or_default()),
+    };
+    job.offset(schedule.offset)
+        .time_zone(schedule.time_zone.clone().unwrap_or_default())
         .catch_up(schedule.catch_up)
 }
 
 async fn next_run(session: &Session, options: &JobOptions) -> Result<Option<JobRun>, Failure> {
-    let mut job = job(session, &options.schedule);
+    let mut job = job(session, &options.schedule).start_with_next(options.start_with_next);
     if let Some(limit) = options.supervised.max_hold {
         job = job.max_hold(limit);
     }

@@ -50,8 +50,12 @@ const CLOCK_SLACK: Duration = Duration::from_secs(2);
 pub struct Job {
     source: SessionSource,
     name: String,
+    /// Zero with a cron expression.
     every: Duration,
     offset: Duration,
+    cron: Option<String>,
+    time_zone: String,
+    start_with_next: bool,
     catch_up: u32,
     max_hold: Option<Duration>,
 }
@@ -62,6 +66,8 @@ pub struct Job {
 pub struct Period {
     /// When it began.
     pub start: SystemTime,
+    /// How long it is until the next one begins.
+    pub length: Duration,
     /// How many periods before it were too old to be caught up on.
     pub skipped: u64,
     /// The run's fencing token.
@@ -72,6 +78,12 @@ impl Client {
     /// A job with periods of this length, 100 ms to 366 days, in the session of [`Self::lock`]; see [`Job`].
     pub fn job(&self, name: impl Into<String>, every: Duration) -> Job {
         Job::new(SessionSource::Default(self.clone()), name.into(), every)
+    }
+
+    /// A job whose periods last from one time of a cron expression to the next: five fields, such as
+    /// `0 2 * * MON-FRI`, or six with the seconds first. The cluster evaluates it, in [`Job::time_zone`].
+    pub fn cron_job(&self, name: impl Into<String>, cron: impl Into<String>) -> Job {
+        self.job(name, Duration::ZERO).with_cron(cron.into())
     }
 }
 
@@ -84,6 +96,11 @@ impl Session {
             every,
         )
     }
+
+    /// As [`Client::cron_job`], but it fails once this session is lost.
+    pub fn cron_job(&self, name: impl Into<String>, cron: impl Into<String>) -> Job {
+        self.job(name, Duration::ZERO).with_cron(cron.into())
+    }
 }
 
 impl Job {
@@ -92,7 +109,7 @@ impl Job {
     /// How long a replica pauses after a first failed run, unless a period is shorter.
     pub const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-    /// The pause after so many failed runs of one period. It doubles, up to five minutes or the period `every`.
+    /// The pause after so many failed runs of one period. It doubles, up to five minutes or that period's length `every`.
     #[must_use]
     pub fn retry_pause(every: Duration, failures: u32) -> Duration {
         let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
@@ -106,8 +123,30 @@ impl Job {
             name,
             every,
             offset: Duration::ZERO,
+            cron: None,
+            time_zone: String::new(),
+            start_with_next: false,
             catch_up: Self::DEFAULT_CATCH_UP,
             max_hold: None,
+        }
+    }
+
+    fn with_cron(self, cron: String) -> Self {
+        let cron = Some(cron);
+        Self { cron, ..self }
+    }
+
+    /// The time zone of the cron expression, such as `Europe/Berlin`. Default: UTC.
+    pub fn time_zone(self, time_zone: impl Into<String>) -> Self {
+        let time_zone = time_zone.into();
+        Self { time_zone, ..self }
+    }
+
+    /// Whether a new job waits for the next period. By default it runs the current one at once.
+    pub fn start_with_next(self, start_with_next: bool) -> Self {
+        Self {
+            start_with_next,
+            ..self
         }
     }
 
@@ -116,7 +155,7 @@ impl Job {
         Self { offset, ..self }
     }
 
-    /// How many periods before the current one are still run, oldest first.
+    /// How many periods before the current one are still run, oldest first. At most 1,000 with a cron expression.
     pub fn catch_up(self, catch_up: u32) -> Self {
         Self { catch_up, ..self }
     }
@@ -159,7 +198,7 @@ impl Job {
         let mut failed = None;
         loop {
             let run = self.next().await?;
-            let start = run.start_ms;
+            let (start, length) = (run.start_ms, run.length);
             let work = handler(run.period());
             let work = async { work.await.map_err(|error| error.to_string()) };
             let worked = run
@@ -181,7 +220,7 @@ impl Job {
                 } else {
                     1
                 };
-                sleep(Self::retry_pause(self.every, failures)).await;
+                sleep(Self::retry_pause(length, failures)).await;
             }
         }
     }
@@ -232,9 +271,10 @@ impl Job {
     /// A run, or the time until the next one.
     async fn begin(&self) -> Result<ControlFlow<JobRun, Duration>, AcquireError> {
         let (period_ms, offset_ms) = (to_millis(self.every), to_millis(self.offset));
-        if !PERIOD_RANGE.contains(&Millis(period_ms)) || offset_ms >= period_ms {
+        let is_periodic = PERIOD_RANGE.contains(&Millis(period_ms)) && offset_ms < period_ms;
+        if !is_periodic && self.cron.as_ref().is_none_or(String::is_empty) {
             return Err(invalid(
-                "a job's period must be 100 ms to 366 days, and its offset less than that",
+                "a job needs a cron expression, or a period of 100 ms to 366 days and an offset less than that",
             ));
         }
         let terms = Terms {
@@ -253,13 +293,16 @@ impl Job {
             period_ms,
             offset_ms,
             catch_up: self.catch_up,
+            cron: self.cron.clone().unwrap_or_default(),
+            time_zone: self.time_zone.clone(),
+            start_with_next: self.start_with_next,
         };
         let next = hold.call(LockServiceClient::begin_run, request).await?;
         if next.wait_ms > 0 {
             // If this fails, the lock is lost, or its release goes on in the background.
             let _ = hold.release().await;
             let wait = millis(next.wait_ms);
-            if wait > self.every + CLOCK_SLACK {
+            if is_periodic && wait > self.every + CLOCK_SLACK {
                 // It has a target of its own, which `lockstepctl` shows.
                 tracing::warn!(
                     target: "lockstep_client::schedule",
@@ -280,6 +323,7 @@ impl Job {
         Ok(ControlFlow::Break(JobRun {
             hold,
             start_ms: next.start_ms,
+            length: millis(next.period_ms).max(self.every),
             skipped: next.skipped,
         }))
     }
@@ -290,6 +334,7 @@ impl Job {
 pub struct JobRun {
     hold: ActiveHold,
     start_ms: u64,
+    length: Duration,
     skipped: u64,
 }
 
@@ -310,6 +355,7 @@ impl JobRun {
     pub fn period(&self) -> Period {
         Period {
             start: UNIX_EPOCH + millis(self.start_ms),
+            length: self.length,
             skipped: self.skipped,
             token: self.token(),
         }

@@ -20,8 +20,14 @@ pub struct LockRecord {
     pub completed: Option<SystemTime>,
     /// The length of the period that a job began last. None for a semaphore.
     pub every: Option<Duration>,
-    /// The start of the latest period that a job has begun. None like [`Self::every`].
+    /// The start of the latest period that a job has begun, if there is one.
     pub begun: Option<SystemTime>,
+    /// The start of a job's oldest period that is not completed. None for a semaphore.
+    pub due: Option<SystemTime>,
+    /// The cron expression of the period that a job began last, if it had one.
+    pub cron: Option<String>,
+    /// The time zone of that expression.
+    pub time_zone: Option<String>,
 }
 
 impl Client {
@@ -63,7 +69,10 @@ impl Client {
             size: (record.size > 0).then_some(record.size),
             completed: (record.completed_ms > 0).then(|| UNIX_EPOCH + millis(record.completed_ms)),
             every: (record.period_ms > 0).then(|| millis(record.period_ms)),
-            begun: (record.period_ms > 0).then(|| UNIX_EPOCH + millis(record.begun_ms)),
+            begun: (record.begun_ms > 0).then(|| UNIX_EPOCH + millis(record.begun_ms)),
+            due: (record.due_ms > 0).then(|| UNIX_EPOCH + millis(record.due_ms)),
+            cron: Some(record.cron).filter(|cron| !cron.is_empty()),
+            time_zone: Some(record.time_zone).filter(|zone| !zone.is_empty()),
         });
         Ok(Page {
             items: records.collect(),
@@ -71,7 +80,7 @@ impl Client {
         })
     }
 
-    /// Deletes a record, if there is one. A job then starts anew with the current period.
+    /// Deletes a record, if there is one. A job then starts anew.
     ///
     /// # Errors
     /// If the name is held, or the cluster does not answer.

@@ -53,6 +53,7 @@ impl Job {
             period_ms: PERIOD_MS,
             offset_ms: 0,
             catch_up: CATCH_UP,
+            ..pb::BeginRunRequest::default()
         };
         let confirmed = self.completions().confirmed;
         let run = session.locks.begin_run(request).await?.into_inner();

@@ -7,7 +7,7 @@ mod codec;
 
 use std::ops::RangeInclusive;
 
-use super::{deadlock::Edge, mode::Mode, reply::Refusal, schedule::Schedule};
+use super::{deadlock::Edge, mode::Mode, reply::Refusal, schedule::Timing};
 use crate::types::{
     id::{FencingToken, LockName, Millis, Owner, Serial, SessionId, Timestamp, WaitEpoch},
     properties::properties,
@@ -145,7 +145,7 @@ pub enum LockCommand {
         /// The exclusive hold of the job's lock.
         hold: HoldRef,
         /// When the job is due.
-        schedule: Schedule,
+        schedule: Timing,
     },
     /// Records that a period of a job is done.
     CompleteRun {

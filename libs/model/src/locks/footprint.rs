@@ -199,9 +199,9 @@ impl Locks {
             let bytes = entry::<WaitKey, WaitingRequest>() + wait.memory();
             Some((wait.goal.lock()?, bytes))
         });
-        let records = self.records.iter().map(|(name, _)| {
+        let records = self.records.iter().map(|(name, record)| {
             let bytes = entry::<LockName, LockRecord>() + small_text(name.as_str());
-            (name, bytes)
+            (name, bytes + record.memory())
         });
         locks.chain(waits).chain(records)
     }
@@ -218,7 +218,8 @@ impl Locks {
         });
         let holdings = self.holdings.values().map(of_holdings);
         let waits = self.waits.values().map(WaitingRequest::memory);
-        let records = self.records.iter().map(|it| small_text(it.0.as_str()));
+        let records = self.records.iter();
+        let records = records.map(|(name, record)| small_text(name.as_str()) + record.memory());
         self.allocated = Tally(locks.chain(holdings).chain(waits).chain(records).sum());
     }
 

@@ -30,7 +30,7 @@ impl Locks {
         name: &LockName,
         record: LockRecord,
     ) -> Result<(), Refusal> {
-        let present = match (self.records.get(name), record) {
+        let present = match (self.records.get(name), &record) {
             (Some(LockRecord::Job(_)), LockRecord::Semaphore { .. }) => Usage::Lock,
             (Some(LockRecord::Semaphore { size }), LockRecord::Job(_)) => {
                 Usage::Semaphore { of: *size }
@@ -48,9 +48,11 @@ impl Locks {
     }
 
     fn insert_record(&mut self, name: &LockName, record: LockRecord) {
-        if !self.records.contains_key(name) {
-            self.allocated.add(small_text(name.as_str()));
+        match self.records.get(name) {
+            Some(present) => self.allocated.subtract(present.memory()),
+            None => self.allocated.add(small_text(name.as_str())),
         }
+        self.allocated.add(record.memory());
         self.records.insert(name.clone(), record);
     }
 
@@ -60,8 +62,9 @@ impl Locks {
             let name = name.to_string();
             return Err(LockRefusal::Unavailable { name }.into());
         }
-        if self.records.remove(name).is_some() {
-            self.allocated.subtract(small_text(name.as_str()));
+        if let Some(record) = self.records.remove(name) {
+            self.allocated
+                .subtract(small_text(name.as_str()) + record.memory());
         }
         Ok(Reply::Done)
     }
@@ -72,11 +75,16 @@ impl Locks {
         after: Option<&LockName>,
         limit: u32,
     ) -> Page<(LockName, LockRecord)> {
-        let records = self
-            .records
-            .range_from(after.map_or(Bound::Unbounded, Bound::Excluded));
-        let records = records.filter(|(name, _)| name.as_str().starts_with(prefix));
-        Page::of(records.map(|(name, record)| (name.clone(), *record)), limit)
+        let least = LockName::new(prefix).ok();
+        let from = match (after, &least) {
+            (Some(after), _) if after.as_str() >= prefix => Bound::Excluded(after),
+            (_, Some(least)) => Bound::Included(least),
+            (_, None) => Bound::Unbounded,
+        };
+        let records = self.records.range_from(from);
+        let records = records.skip_while(|(name, _)| name.as_str() < prefix);
+        let records = records.take_while(|(name, _)| name.as_str().starts_with(prefix));
+        Page::of(records.map(|(name, it)| (name.clone(), it.clone())), limit)
     }
 
     /// Loads records of a backup. Clients may take locks during a restore, so a name may be in use already.
@@ -89,7 +97,7 @@ impl Locks {
             if self.records.contains_key(&name) {
                 continue;
             }
-            self.insert_record(&name, record);
+            self.insert_record(&name, record.clone());
             if let LockRecord::Semaphore { size } = record {
                 self.apply_size(kernel, &name, size);
             }
@@ -100,7 +108,7 @@ impl Locks {
     pub(crate) fn encode_records(&self, out: &mut dyn Sink) {
         let records = self.records.iter();
         let records: BTreeMap<_, _> = records
-            .map(|(name, record)| (name.clone(), *record))
+            .map(|(name, record)| (name.clone(), record.clone()))
             .collect();
         sections::encode(SECTION, &records, out);
     }

@@ -4,7 +4,11 @@ use super::{
     Meta, MetaAnswer, MetaQuery, Names, certificates::Fingerprint, notifications::Notifications,
     quotas::Quotas,
 };
-use crate::{cache::id::NamespaceId, queue::id::QueueId};
+use crate::{
+    cache::id::NamespaceId,
+    queue::id::QueueId,
+    types::{name::Name, page::Page},
+};
 
 impl Meta {
     pub(crate) fn answer(&self, query: &MetaQuery) -> MetaAnswer {
@@ -24,6 +28,8 @@ impl Meta {
                 let page = shown.map(|it| it.topics.page(after.as_ref(), *limit));
                 MetaAnswer::Topics(page.unwrap_or_default())
             }
+            MetaQuery::Schedule { name } => self.schedule(name),
+            MetaQuery::Schedules { after, limit } => self.schedule_page(after.as_ref(), *limit),
             MetaQuery::Queue { name } => {
                 MetaAnswer::Queue(queues.and_then(|queues| queues.by_name(name)).cloned())
             }
@@ -73,6 +79,16 @@ impl Meta {
                 MetaAnswer::Names(self.names(queues, namespaces))
             }
         }
+    }
+
+    fn schedule(&self, name: &Name) -> MetaAnswer {
+        let record = self.schedules().and_then(|all| all.get(name));
+        MetaAnswer::Schedules(Page::of(record.cloned(), 1))
+    }
+
+    fn schedule_page(&self, after: Option<&Name>, limit: u32) -> MetaAnswer {
+        let page = self.schedules().map(|all| all.page(after, limit));
+        MetaAnswer::Schedules(page.unwrap_or_default())
     }
 
     fn removed_node(&self, fingerprint: Fingerprint) -> MetaAnswer {

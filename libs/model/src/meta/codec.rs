@@ -24,6 +24,8 @@ const QUOTAS_SECTION: u8 = 60;
 const NOTIFICATIONS_SECTION: u8 = 65;
 const REQUESTS_SECTION: u8 = 70;
 const CERTIFICATES_SECTION: u8 = 75;
+const PARTIAL_RESTORES_SECTION: u8 = 76;
+const SCHEDULES_SECTION: u8 = 80;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -84,6 +86,8 @@ impl Encode for Founded {
         sections::encode(NOTIFICATIONS_SECTION, &self.notifications, out);
         sections::encode(REQUESTS_SECTION, &self.requests, out);
         sections::encode(CERTIFICATES_SECTION, &self.certificates, out);
+        sections::encode(PARTIAL_RESTORES_SECTION, &self.partial, out);
+        sections::encode(SCHEDULES_SECTION, &self.schedules, out);
     }
 }
 
@@ -114,6 +118,8 @@ impl Founded {
             notifications: sections::decode(NOTIFICATIONS_SECTION, input)?,
             requests: sections::decode(REQUESTS_SECTION, input)?,
             certificates: sections::decode(CERTIFICATES_SECTION, input)?,
+            partial: sections::decode(PARTIAL_RESTORES_SECTION, input)?,
+            schedules: sections::decode(SCHEDULES_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

@@ -19,6 +19,7 @@ use crate::{
         notifications::NotificationChange,
         quotas::QuotaChange,
         requests::{KeptAnswer, MAX_ANSWER_BYTES, RequestId},
+        schedules::ScheduleChange,
     },
     queue::{
         Definition,
@@ -116,6 +117,8 @@ pub enum MetaCommand {
     Accounts(AccountChange),
     /// Changes topics or their subscriptions.
     Topics(TopicChange),
+    /// Changes a schedule, or records its progress.
+    Schedules(Box<ScheduleChange>),
     /// Starts, cancels or ends a move task.
     MoveTasks(MoveTaskChange),
     /// Sets or deletes a tenant's quota. It must work on a full cluster, so it never counts as growth.
@@ -229,6 +232,7 @@ properties!(MetaCommand, {
     ReportCertificate(_)               => false, true,      None, WEIGHT;
     Accounts(_)                        => false, true,      None, WEIGHT;
     Topics(change)                     => change.grows(), true,      None, WEIGHT;
+    Schedules(change)                  => change.grows(), true,      None, change.weight();
     MoveTasks(_)                       => false, true,      None, WEIGHT;
     SetQuota(_)                        => false, true,      None, DEFINITION_WEIGHT;
     SetNotifications(_)                => false, true,      None, DEFINITION_WEIGHT;

@@ -11,6 +11,7 @@ use super::{
     queues::{QueueRecord, Untold},
     quotas::Quotas,
     record::{Lifecycle, NodeRecord, Placement, Settings},
+    schedules::ScheduleRecord,
 };
 use crate::{
     cache::id::{NamespaceId, NamespaceName},
@@ -46,6 +47,18 @@ pub enum MetaQuery {
     },
     /// A page of topics, by name.
     Topics {
+        /// Only those after this name.
+        after: Option<Name>,
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
+        limit: u32,
+    },
+    /// One schedule: a page with it, or an empty one.
+    Schedule {
+        /// Its name.
+        name: Name,
+    },
+    /// A page of schedules, by name.
+    Schedules {
         /// Only those after this name.
         after: Option<Name>,
         /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
@@ -140,6 +153,8 @@ pub enum MetaAnswer {
     Topic(Option<Topic>),
     /// A page of topics.
     Topics(Page<Topic>),
+    /// A page of schedules.
+    Schedules(Page<ScheduleRecord>),
     /// One queue, if there is such a one.
     Queue(Option<QueueRecord>),
     /// A page of queues.
@@ -235,6 +250,8 @@ tagged!(MetaQuery, "meta query", {
     },
     165 => Notifications,
     175 => RemovedNode { fingerprint },
+    180 => Schedule { name },
+    181 => Schedules { after, limit: decode_limit },
 });
 
 impl Encode for MetaAnswer {
@@ -260,6 +277,7 @@ impl Encode for MetaAnswer {
             Self::RemovedNode(node) => put(out, 175, &[node]),
             Self::Topic(topic) => put(out, 100, &[topic]),
             Self::Topics(page) => put(out, 101, &[page]),
+            Self::Schedules(page) => put(out, 180, &[page]),
         }
     }
 }
@@ -284,6 +302,7 @@ impl Decode for MetaAnswer {
             141 => Self::Names(Decode::decode_from(input)?),
             165 => Self::Notifications(Decode::decode_from(input)?),
             175 => Self::RemovedNode(Decode::decode_from(input)?),
+            180 => Self::Schedules(Decode::decode_from(input)?),
             10 => {
                 let version = Decode::decode_from(input)?;
                 let Tables(view) = Decode::decode_from(input)?;

@@ -5,7 +5,10 @@
 use crate::{
     cache::id::{NamespaceId, NamespaceName},
     codec::{Decode, DecodeError, Encode, Reader, tagged},
-    meta::{accounts::AccountRefusal, quotas::QuotaRefusal, requests::KeptAnswer},
+    meta::{
+        accounts::AccountRefusal, quotas::QuotaRefusal, requests::KeptAnswer,
+        schedules::ScheduleRefusal,
+    },
     queue::id::{QueueId, QueueName},
     topic::TopicRefusal,
     types::id::{NodeId, ShardId},
@@ -81,6 +84,9 @@ pub enum MetaRefusal {
     /// Topics were not changed.
     #[error(transparent)]
     Topics(TopicRefusal),
+    /// Schedules were not changed.
+    #[error(transparent)]
+    Schedules(ScheduleRefusal),
     /// A quota was not changed.
     #[error(transparent)]
     Quotas(QuotaRefusal),
@@ -203,6 +209,14 @@ pub enum MetaRefusal {
         /// The other.
         of: QueueName,
     },
+    /// The queue is protected from deletion.
+    #[error(
+        "queue {name} is protected from deletion: turn that off first, with `lockstepctl queue update --deletion-protection=false` or in its manifest"
+    )]
+    QueueProtected {
+        /// Its name.
+        name: QueueName,
+    },
     /// The namespace to be changed does not exist.
     #[error("there is no namespace {name}: create it first")]
     NoSuchNamespace {
@@ -231,7 +245,7 @@ pub enum MetaRefusal {
     },
     /// A backup cannot be restored into a cluster that was used.
     #[error(
-        "the cluster is in use, with queues, namespaces, topics, users or roles: restore into a new cluster"
+        "the cluster is in use, with queues, namespaces, topics, schedules, users or roles: restore into a new cluster"
     )]
     NotEmpty,
     /// A backup cannot replace what applications have written.
@@ -251,6 +265,14 @@ pub enum MetaRefusal {
         name: NamespaceName,
         /// By what.
         by: String,
+    },
+    /// The namespace has deletion protection.
+    #[error(
+        "namespace {name} is protected from deletion: turn that off first, as with `lockstepctl cache ns update --deletion-protection=false`"
+    )]
+    NamespaceProtected {
+        /// Its name.
+        name: NamespaceName,
     },
     /// This is a late copy of a request.
     #[error("request {serial} was answered or given up already: use a new serial for each request")]
@@ -293,10 +315,13 @@ tagged!(MetaRefusal, "meta refusal", {
     22 => NamespaceLeaving { name },
     23 => Accounts(refusal),
     24 => NodeNotPrepared { node },
+    31 => QueueProtected { name },
     40 => NotEmpty,
     41 => RestoreUnfinished,
     100 => Topics(refusal),
     130 => HoldsData,
     140 => Quotas(refusal),
     170 => RequestOver { serial },
+    180 => Schedules(refusal),
+    211 => NamespaceProtected { name },
 });

@@ -3,10 +3,11 @@
 use lockstep_model::{
     FencingToken, LockCommand, LockName, LockReply, Millis, Mode, Outcome, Owner, Priority, Reply,
     Serial, SessionCommand, SessionId, ShardId, Timestamp, TouchNumber, Value,
+    calendar::Calendar,
     id::{MAX_LOCK_NAME_BYTES, MAX_OWNER_BYTES},
     locks::{
         command::{HoldRef, LockSpec},
-        schedule::Schedule,
+        schedule::{CalendarPeriod, Schedule, Timing},
     },
     request::{AckedRanges, RequestId, SerialRange, Wait},
     session::{EndReason, Labels, MAX_LABEL_KEY_BYTES, MAX_LABEL_VALUE_BYTES, MAX_LABELS, Touch},
@@ -362,18 +363,29 @@ fn records_and_limits() {
             }
         });
     }
-    table.check("jobs", USUAL, |world| {
-        let schedule = Schedule {
-            period: Millis(60_000),
-            offset: Millis(0),
-            catch_up: 0,
-        };
-        for (nth, hold) in (0..).zip(PLAIN.hold_all(world, scattered)) {
-            let HoldRef { name, token, .. } = hold.clone();
-            world.apply(LockCommand::BeginRun { hold, schedule });
-            release(world, request(nth % 10, COUNT + nth), name, token);
-        }
+    let every = Timing::Every(Schedule {
+        period: Millis(60_000),
+        offset: Millis(0),
+        catch_up: 0,
     });
+    let by_calendar = Timing::Calendar(Box::new(CalendarPeriod {
+        calendar: Calendar {
+            cron: "0 2 * * MON-FRI".to_owned(),
+            time_zone: "Europe/Berlin".to_owned(),
+        },
+        start: Timestamp(1),
+        length: Millis(60_000),
+        skipped: 0,
+    }));
+    for (shape, timing) in [("jobs", every), ("jobs with calendars", by_calendar)] {
+        table.check(shape, USUAL, |world| {
+            for (nth, hold) in (0..).zip(PLAIN.hold_all(world, scattered)) {
+                let (HoldRef { name, token, .. }, schedule) = (hold.clone(), timing.clone());
+                world.apply(LockCommand::BeginRun { hold, schedule });
+                release(world, request(nth % 10, COUNT + nth), name, token);
+            }
+        });
+    }
     table.check("locks with time limits", USUAL, |world| {
         for hold in PLAIN.hold_all(world, scattered) {
             let max_hold = Millis(60_000);

@@ -3,9 +3,10 @@
 use lockstep_model::{
     ClockCommand, Command, FencingToken, LockCommand, LockRefusal, LockReply, Machine, Millis,
     Refusal, Reply, SessionId, ShardTime, Timestamp,
+    calendar::Calendar,
     locks::{
         command::{HoldRef, LimitId},
-        schedule::Schedule,
+        schedule::{CalendarPeriod, Schedule, Timing},
     },
 };
 
@@ -45,8 +46,8 @@ fn apply(world: &mut World, command: LockCommand) -> Reply {
     reply
 }
 
-fn begin(world: &mut World, hold: &HoldRef, schedule: Schedule) -> Reply {
-    let hold = hold.clone();
+fn begin(world: &mut World, hold: &HoldRef, timing: impl Into<Timing>) -> Reply {
+    let (hold, schedule) = (hold.clone(), timing.into());
     apply(world, LockCommand::BeginRun { hold, schedule })
 }
 
@@ -109,6 +110,60 @@ fn periods_are_due_in_order_and_never_again() {
     world.apply(open(B));
     let hold = take(world, B);
     assert_eq!(begin(world, &hold, SCHEDULE), next(19_250, 0, 0));
+}
+
+#[test]
+fn a_job_that_starts_with_the_next_period_misses_none_from_then_on() {
+    let world = &mut World::new();
+    let hold = take(world, A);
+    let slower = Schedule {
+        period: Millis(9_000),
+        ..SCHEDULE
+    };
+    set_time(world, 10_000);
+    let from_next = Timing::FromNext;
+    assert_eq!(
+        begin(world, &hold, from_next(slower)),
+        next(18_250, 8_250, 0)
+    );
+    // Until then its timing can be corrected.
+    assert_eq!(
+        begin(world, &hold, from_next(SCHEDULE)),
+        next(10_250, 250, 0)
+    );
+    assert!(matches!(complete(world, &hold, 9_250), Reply::Refused(_)));
+    set_time(world, 11_300);
+    assert_eq!(begin(world, &hold, from_next(SCHEDULE)), next(10_250, 0, 0));
+}
+
+#[test]
+fn a_period_of_a_calendar_is_neither_early_nor_repeated() {
+    let world = &mut World::new();
+    let hold = take(world, A);
+    let period = |start| {
+        Timing::Calendar(Box::new(CalendarPeriod {
+            calendar: Calendar {
+                cron: "not evaluated".to_owned(),
+                time_zone: "nor this".to_owned(),
+            },
+            start: Timestamp(start),
+            length: Millis(3_000),
+            skipped: 4,
+        }))
+    };
+    set_time(world, 10_000);
+    assert_eq!(begin(world, &hold, period(11_000)), next(11_000, 1_000, 4));
+    assert!(matches!(complete(world, &hold, 11_000), Reply::Refused(_)));
+    set_time(world, 20_000);
+    assert_eq!(begin(world, &hold, period(11_000)), next(11_000, 0, 4));
+    assert_eq!(complete(world, &hold, 11_000), Reply::Done);
+    assert_eq!(begin(world, &hold, period(11_000)), next(14_000, 1, 0));
+    // Periods of one length go on where it has ended.
+    let patient = Schedule {
+        catch_up: 9,
+        ..SCHEDULE
+    };
+    assert_eq!(begin(world, &hold, patient), next(14_250, 0, 0));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use lockstep_model::{
         command::{HoldRef, MAX_HOLD_RANGE},
         mode::MAX_PERMITS,
         record::LockRecord,
-        schedule::{PERIOD_RANGE, Schedule},
+        schedule::{JobProgress, PERIOD_RANGE, Schedule, Timing},
     },
     page::Page,
 };
@@ -19,6 +19,7 @@ use lockstep_proto::lock::v1 as pb;
 
 use super::{
     convert,
+    periods::{self, Wanted},
     service::{LockServer, page_start},
     stream::session_id,
 };
@@ -26,10 +27,10 @@ use crate::{
     auth::Call,
     cluster::{
         fan_out::everywhere,
-        router::{Router, unexpected},
+        router::{RouteError, Router, unexpected},
     },
     error::fault::Fault,
-    service::readable,
+    service::{calendar, readable},
 };
 
 impl LockServer {
@@ -56,14 +57,15 @@ impl LockServer {
         self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
         let hold = hold_ref(request.session_id, &request.name, request.token)?;
-        let period = millis("period_ms", request.period_ms, PERIOD_RANGE)?;
-        let offsets = Millis(0)..=Millis(period.0 - 1);
-        let schedule = Schedule {
-            period,
-            offset: millis("offset_ms", request.offset_ms, offsets)?,
-            catch_up: request.catch_up,
-        };
         let name = hold.name.clone();
+        let schedule = match request.cron.is_empty() {
+            true => periodic(&request)?,
+            false => Box::pin(self.by_calendar(&name, request)).await?,
+        };
+        let period = match &schedule {
+            Timing::Every(fixed) | Timing::FromNext(fixed) => fixed.period,
+            Timing::Calendar(period) => period.length,
+        };
         let reply = self
             .commit(&name, LockCommand::BeginRun { hold, schedule })
             .await?;
@@ -79,7 +81,28 @@ impl LockServer {
             start_ms: start.0,
             wait_ms: wait.0,
             skipped,
+            period_ms: period.0,
         })
+    }
+
+    async fn by_calendar(
+        &self,
+        name: &LockName,
+        request: pb::BeginRunRequest,
+    ) -> Result<Timing, Fault> {
+        if request.period_ms > 0 || request.offset_ms > 0 {
+            let words = "replaces period_ms and offset_ms: give only one of the two";
+            return Err(Fault::invalid("cron", words));
+        }
+        let wanted = Wanted {
+            calendar: calendar::calendar(request.cron, request.time_zone),
+            catch_up: calendar::check_catch_up(request.catch_up)?,
+            start_with_next: request.start_with_next,
+        };
+        let router = self.router()?;
+        let job = progress(&router, name).await?;
+        let period = periods::next(wanted, job.as_ref(), self.clock.now(&router).await?)?;
+        Ok(Timing::Calendar(Box::new(period)))
     }
 
     pub(super) async fn complete_run(
@@ -161,6 +184,40 @@ impl LockServer {
     }
 }
 
+fn periodic(request: &pb::BeginRunRequest) -> Result<Timing, Fault> {
+    if !request.time_zone.is_empty() {
+        return Err(Fault::invalid("time_zone", "needs a cron expression"));
+    }
+    let period = millis("period_ms", request.period_ms, PERIOD_RANGE)?;
+    let offsets = Millis(0)..=Millis(period.0 - 1);
+    let schedule = Schedule {
+        period,
+        offset: millis("offset_ms", request.offset_ms, offsets)?,
+        catch_up: request.catch_up,
+    };
+    Ok(match request.start_with_next {
+        true => Timing::FromNext(schedule),
+        false => Timing::Every(schedule),
+    })
+}
+
+async fn progress(router: &Router, name: &LockName) -> Result<Option<JobProgress>, Fault> {
+    let query = Query::Lock(LockQuery::Records {
+        prefix: name.to_string(),
+        after: None,
+        limit: 1,
+    });
+    let shard = router.directory().shard_of_lock(name);
+    let Answer::Lock(LockAnswer::Records(mut page)) = router.query(shard, query).await? else {
+        let what = "it gave another answer to a question about jobs".to_owned();
+        return Err(RouteError::Incompatible { what }.into());
+    };
+    Ok(match page.rows.pop().filter(|(found, _)| found == name) {
+        Some((_, LockRecord::Job(job))) => Some(job),
+        Some((_, LockRecord::Semaphore { .. })) | None => None,
+    })
+}
+
 async fn fetch_records(
     router: &Arc<Router>,
     prefix: &str,
@@ -214,6 +271,8 @@ fn to_wire((name, record): &(LockName, LockRecord)) -> pb::LockRecord {
             period_ms: job.length.0,
             begun_ms: job.begun.0,
             due_ms: job.completed_end.0,
+            cron: job.calendar.iter().map(|it| &*it.cron).collect(),
+            time_zone: job.calendar.iter().map(|it| &*it.time_zone).collect(),
         },
         LockRecord::Semaphore { size } => pb::LockRecord {
             name,

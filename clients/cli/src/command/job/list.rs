@@ -34,6 +34,9 @@ pub(super) async fn list(
                 json!({
                     "name": job.name,
                     "every_ms": job.every.map(|every| every.as_millis()),
+                    "cron": job.cron,
+                    "time_zone": job.time_zone,
+                    "due_ms": job.due.map(unix_ms),
                     "begun_ms": job.begun.map(unix_ms),
                     "completed_ms": job.completed.map(unix_ms),
                 })
@@ -44,6 +47,10 @@ pub(super) async fn list(
             let mut table = Table::new(["NAME", "EVERY", "LAST COMPLETED PERIOD"]);
             for job in &jobs {
                 let every = job.every.map(|every| exact_span(every.as_millis()));
+                let calendar = job.cron.as_ref().zip(job.time_zone.as_ref());
+                let every = calendar
+                    .map(|(cron, zone)| format!("{cron} ({zone})"))
+                    .or(every);
                 table.row([
                     job.name.as_str().into(),
                     every.as_deref().unwrap_or("-").into(),

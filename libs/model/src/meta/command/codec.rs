@@ -47,7 +47,12 @@ tagged!(MetaCommand, "meta command", {
     171 => ForRequest { id, command: decode_step },
     172 => FinishRequest { id, answer },
     175 => ReportCertificate(report),
+    180 => Schedules(change: decode_boxed),
 });
+
+fn decode_boxed<T: Decode>(input: &mut Reader<'_>) -> Result<Box<T>, DecodeError> {
+    T::decode_from(input).map(Box::new)
+}
 
 /// Any other command, so that damaged input cannot nest them without end.
 fn decode_step(input: &mut Reader<'_>) -> Result<Box<MetaCommand>, DecodeError> {

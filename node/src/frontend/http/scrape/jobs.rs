@@ -180,6 +180,7 @@ mod tests {
             length: Millis(1_000),
             completed: Some(Timestamp(5_000)),
             completed_end: Timestamp(6_000),
+            calendar: None,
         };
         let at = |now| {
             let standing = Standing::of(&job, Timestamp(now));
