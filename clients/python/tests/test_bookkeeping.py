@@ -113,7 +113,9 @@ async def test_a_request_holds_a_mebibyte() -> None:
 async def test_a_consumer_that_comes_back_names_what_it_holds() -> None:
     leases = Leases(patience=10)
     link: Any = SimpleNamespace(send=lambda _: None, expect_answer=lambda _: None)
-    taken = [leases.take(queue.Delivery(receipt=receipt, lease_ms=30_000)) for receipt in (b"1", b"2")]
+    taken = [
+        leases.take(queue.Delivery(receipt=receipt, lease_ms=30_000), leases.end_attempt) for receipt in (b"1", b"2")
+    ]
     assert None not in taken
     # Else the node would send as many more.
     assert leases.begin(link) == {"received": [b"2"], "held": [b"1", b"2"]}

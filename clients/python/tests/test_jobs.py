@@ -145,8 +145,17 @@ async def test_a_wrong_job_is_refused(client: aio.Client, name: str) -> None:
     for wrong in ({"every": 0}, {"every": "1h"}, {"offset": 60}, {"catch_up": -1}, {"max_hold": 0}):
         with pytest.raises(lockstep.InvalidArgumentError, match=next(iter(wrong))):
             client.job(name, **{"every": 60} | wrong)
-    with pytest.raises(lockstep.RefusedError, match="INVALID_ARGUMENT"):
-        await client.job("", every=60).next()
+    for wrong in (
+        {},
+        {"every": 60, "cron": "@daily"},
+        {"every": 60, "time_zone": "UTC"},
+        {"cron": "@daily", "offset": 1},
+    ):
+        with pytest.raises(lockstep.InvalidArgumentError, match="either every"):
+            client.job(name, **wrong)
+    for job in (client.job("", every=60), client.job(name, cron="at noon")):
+        with pytest.raises(lockstep.RefusedError, match="INVALID_ARGUMENT"):
+            await job.next()
     with pytest.raises(TypeError, match="handler"):
         await client.job(name, every=60).run(lambda _: None)
 
@@ -158,6 +167,13 @@ async def test_the_pause_doubles_while_one_period_fails(client: aio.Client, name
     assert [job._pause_after(run) for _ in range(8)] == [5, 10, 20, 40, 80, 160, 300, 300]
     run.start += TENTH
     assert job._pause_after(run) == 5
+
+
+async def test_the_pause_after_a_failure_is_at_most_a_period_of_the_calendar(client: aio.Client, name: str) -> None:
+    job = client.job(name, cron="*/2 * * * * *")
+    run = await job.next()
+    await run.release()
+    assert (run.length, job._pause_after(run)) == (2, 2)
 
 
 def test_an_operator_sees_a_due_period_and_skips_it(node: Cluster, name: str) -> None:

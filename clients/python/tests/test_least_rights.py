@@ -1,5 +1,6 @@
 """What a user with rights to a few names sees of lists and dead letters."""
 
+import contextlib
 from collections.abc import Iterator
 
 import pytest
@@ -53,3 +54,25 @@ def test_moved_dead_letters_are_counted_at_both_ends(admin: lockstep.Client, nam
     until("it has moved", lambda: queue.describe().totals.moved)
     counts = [(it.dead_letters, it.in_dead_letter_queue, it.depth.ready) for it in (queue.describe(), dead.describe())]
     assert counts == [(0, 1, 0), (1, None, 2)]
+
+
+def test_each_narrow_right_is_enough_for_its_calls(deployment: Deployment, admin: lockstep.Client, name: str) -> None:
+    admin.queue(name).create()
+    admin.topic(name).create()
+    admin.topic(name).subscribe(name)
+    users = [deployment.user(f"only-{verb}", f"queue {verb} {name}") for verb in ("publish", "consume", "redrive")]
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(connect(deployment, user)) for user in users]
+        publisher, worker, support = (client.queue(name) for client in clients)
+        with publisher.producer() as producer, clients[0].topic(name).producer() as to_topic:
+            producer.publish(lockstep.Message("later", id="later", delay=600))
+            to_topic.publish("job")
+        assert publisher.cancel_delayed("later")
+        with worker.consumer() as consumer:
+            consumer.receive().reject()
+            assert [letter.message.data for letter in support.dead_letters()] == [b"job"]
+            assert support.redrive().messages == 1
+            with pytest.raises(lockstep.RefusedError, match="PERMISSION_DENIED"), consumer.receive() as delivery:
+                delivery.set_follow_up(name, "not allowed")
+            consumer.receive().ack()
+        assert [queue.depth() for queue in (publisher, worker, support)] == [lockstep.Depth(0, 0, 0, 0)] * 3

@@ -104,7 +104,9 @@ async def test_a_message_that_only_some_subscriptions_took_is_in_doubt(client: a
 
 async def test_an_acknowledgement_without_an_answer_is_in_doubt_when_its_consumer_is_refused() -> None:
     leases = Leases(patience=10)
-    sent, unsent = (leases.take(wire.Delivery(receipt=receipt, lease_ms=30_000)) for receipt in (b"1", b"2"))
+    sent, unsent = (
+        leases.take(wire.Delivery(receipt=receipt, lease_ms=30_000), leases.end_attempt) for receipt in (b"1", b"2")
+    )
     leases.begin(Mock())
     first = leases.settle(sent, ack=wire.Ack())
     leases.end()

@@ -47,6 +47,7 @@ def test_a_queue_is_changed_listed_peeked_and_purged(cluster: Cluster, name: str
 async def test_retention_and_labels_outlast_other_changes(client: aio.Client, name: str) -> None:
     queue = client.queue(name)
     wanted = {"retention": 600, "count_timeouts": True, "labels": {"team": "shop"}, "max_deliveries": aio.UNLIMITED}
+    wanted |= {"min_backoff": 2, "max_backoff": 3, "attempt_timeout": 60, "dead_letters_block_key": True}
     await queue.create(**wanted)
     await queue.create(max_deliveries=aio.UNLIMITED)
     settings = (await queue.update(max_length=5)).settings
@@ -76,7 +77,7 @@ def test_messages_are_taken_and_acknowledged_in_batches(cluster: Cluster, name: 
                 ]
                 consumer.ack_many(batch)
             (last,) = consumer.receive_many(4)
-            assert (last.data, last.age > 0, last.retry_delay) == (b"10", True, 1)
+            assert (last.data, last.age > 0) == (b"10", True)
             (seen,) = queue.consumers()
             assert (seen.in_flight, seen.address.partition(":")[0], seen.polls) == (1, "127.0.0.1", False)
             last.ack()
@@ -88,3 +89,15 @@ async def test_a_call_that_an_older_node_lacks_says_what_to_do(client: aio.Clien
     newer = Method("/lockstep.queue.v1.QueueService/Newer", QUEUES.Purge.request, QUEUES.Purge.response)
     with pytest.raises(RefusedError, match=r"older release.*upgrade the cluster \(UNIMPLEMENTED\)"):
         await client._nodes.call(newer, newer.request())
+
+
+async def test_protection_from_deletion_lasts_until_it_is_turned_off(client: aio.Client, name: str) -> None:
+    queue, cache = client.queue(name), client.cache(name)
+    for kept, delete in ((queue, queue.delete), (cache, cache.delete_namespace)):
+        await kept.create(deletion_protection=True)
+        await kept.create()
+        assert (await kept.update(max_bytes=1 << 20)).settings["deletion_protection"]
+        with pytest.raises(RefusedError, match="DELETION_PROTECTED"):
+            await delete(force=True)
+        await kept.update(deletion_protection=False)
+        await delete()

@@ -1,5 +1,7 @@
 """Several keys of the cache at once."""
 
+import asyncio
+
 import pytest
 
 from lockstep import RefusedError, aio
@@ -24,3 +26,22 @@ async def test_a_transaction_takes_effect_whole_or_not_at_all(client: aio.Client
     with pytest.raises(RefusedError, match="NOT_A_NUMBER"):
         await seats.transact(aio.Transaction().delete("free").increment("seat"))
     assert (await seats.get("free")).value == b"1"
+
+
+async def test_a_stale_fence_refuses_only_its_own_writes(client: aio.Client, name: str) -> None:
+    cache = client.cache(name)
+    await cache.create(one_shard=True)
+    async with client.lock(name) as first:
+        assert await cache.transact(aio.Transaction().fence(first).put("a", "first"))
+    with pytest.raises(RefusedError, match="STALE_TOKEN"):
+        await cache.transact(aio.Transaction().fence(first).delete("a"))
+    with pytest.raises(TypeError, match="fence must be a lock"):
+        await cache.delete("a", fence=first.token)
+    async with client.lock(name) as second:
+        # Enough rounds for them to share the messages of a stream.
+        for count in range(1, 11):
+            fences = {"stale": first, "held": aio.Fence(name, second.token), "none": None}
+            writes = (cache.increment(key, fence=fence) for key, fence in fences.items())
+            stale, *others = await asyncio.gather(*writes, return_exceptions=True)
+            assert (stale.reason, others) == ("STALE_TOKEN", [count, count])
+    assert ((await cache.get("a")).value, await cache.get("stale")) == (b"first", None)

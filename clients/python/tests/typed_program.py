@@ -150,3 +150,11 @@ def durations(queue: lockstep.Queue, cache: lockstep.Cache, hour: timedelta) -> 
     queue.update(**queue.update(visibility=hour).settings)
     cache.update(**cache.update(default_ttl=hour).settings)
     queue.update(visibility="1h")  # type: ignore[arg-type]
+
+
+def fences(client: lockstep.Client, cache: lockstep.Cache, lock: aio.Lock) -> None:
+    with client.job("report", cron="@daily", time_zone="Europe/Berlin").next() as run:
+        cache.put("a", "b", fence=run)
+    cache.delete("a", fence=lockstep.Fence("report", 7))
+    cache.transact(lockstep.Transaction().fence(lock).delete("a"))
+    cache.increment("a", fence=lock.token)  # type: ignore[arg-type]

@@ -4,6 +4,7 @@ from lockstep.admin import Admin, ClusterStatus, HealthProblem, Identity, NodeSt
 from lockstep.cache import Cache, Entry, Version, Written
 from lockstep.caches.collection import CollectionPage, Element
 from lockstep.caches.entry import CacheActivity, CacheLine, KeyInfo, Row
+from lockstep.caches.fence import Fence
 from lockstep.caches.namespace import NamespaceDefinition, NamespaceInfo, NamespaceSettings, RedisSettings, RedisStatus
 from lockstep.caches.near import NearCacheStats
 from lockstep.caches.transaction import Transacted, Transaction
@@ -34,6 +35,7 @@ from lockstep.queues.message import Message
 from lockstep.queues.outbox import Published
 from lockstep.queues.producer import Producer
 from lockstep.queues.queue import Depth, Queue
+from lockstep.queues.schedule import Schedule, ScheduleInfo
 from lockstep.queues.topic import Topic, TopicInfo
 
 __all__ = [
@@ -55,6 +57,7 @@ __all__ = [
     "Depth",
     "Element",
     "Entry",
+    "Fence",
     "HealthProblem",
     "Hold",
     "Holder",
@@ -88,6 +91,8 @@ __all__ = [
     "Redriven",
     "Row",
     "Run",
+    "Schedule",
+    "ScheduleInfo",
     "Session",
     "SessionInfo",
     "ShardStatus",

@@ -38,6 +38,7 @@ __all__ = [
     "Producer",
     "Queue",
     "Run",
+    "Schedule",
     "Session",
     "Topic",
     "Watch",
@@ -111,11 +112,6 @@ class Delivery(Leased[aio.Delivery]):
         return self.inner.age
 
     @property
-    def retry_delay(self) -> float:
-        """The default delay of `nack`, in seconds."""
-        return self.inner.retry_delay
-
-    @property
     def origin(self) -> aio.Origin | None:
         """In a dead-letter queue: where it was given up, and why."""
         return self.inner.origin
@@ -124,6 +120,10 @@ class Delivery(Leased[aio.Delivery]):
     def is_leased(self) -> bool:
         """False if another consumer may have the message by now."""
         return self.inner.is_leased
+
+    def set_follow_up(self, queue_name: str, message: aio.Message | bytes | str) -> None:
+        """Have the acknowledgement publish a message to a queue, exactly once; see `lockstep.aio.Delivery`."""
+        self.inner.set_follow_up(queue_name, message)
 
     def __enter__(self) -> Self:
         """Handle it in a block. It must still be leased, and guard no block of another thread."""
@@ -188,6 +188,7 @@ class Queue(Face[aio.Queue]):
     consumers = blocking(aio.Queue.consumers)
     peek = blocking(aio.Queue.peek)
     purge = blocking(aio.Queue.purge)
+    cancel_delayed = blocking(aio.Queue.cancel_delayed)
     depth = blocking(aio.Queue.depth)
     dead_letters = blocking(aio.Queue.dead_letters)
     redrive = blocking(aio.Queue.redrive)
@@ -214,7 +215,7 @@ class Queue(Face[aio.Queue]):
         """Run `handler` on each message, in `concurrency` threads, until SIGTERM or SIGINT; or until `stop` is set.
 
         A message is acknowledged when its handler returns, unless that has settled it. After an exception it is logged,
-        and tried again later.
+        and tried again after the queue's backoff. So it is at the queue's `attempt_timeout`, but its handler runs on.
 
         When it stops, what was not begun is given back and running handlers are awaited. A second signal does not wait.
         One signal stops all workers of the process, provided that one runs in the main thread; otherwise pass `stop`.
@@ -243,6 +244,21 @@ class Topic(Face[aio.Topic]):
     def producer(self) -> Producer:
         """Send messages to all its subscriptions."""
         return Producer(wait_for(self.inner.producer()))
+
+
+class Schedule(Face[aio.Schedule]):
+    """One schedule; see `lockstep.aio.Schedule`."""
+
+    put = blocking(aio.Schedule.put)
+    describe = blocking(aio.Schedule.describe)
+    pause = blocking(aio.Schedule.pause)
+    resume = blocking(aio.Schedule.resume)
+    delete = blocking(aio.Schedule.delete)
+
+    @property
+    def name(self) -> str:
+        """Its name."""
+        return self.inner.name
 
 
 class Cache(Face[aio.Cache]):
@@ -397,6 +413,7 @@ class Client(Closable[aio.Client]):
     resize_semaphore = blocking(aio.Client.resize_semaphore)
     get_lock = blocking(aio.Client.get_lock)
     list_topics = blocking(aio.Client.list_topics)
+    list_schedules = blocking(aio.Client.list_schedules)
     list_locks = blocking(aio.Client.list_locks)
     get_session = blocking(aio.Client.get_session)
     list_sessions = blocking(aio.Client.list_sessions)
@@ -411,13 +428,27 @@ class Client(Closable[aio.Client]):
         self,
         name: str,
         *,
-        every: float | timedelta,
+        every: float | timedelta | None = None,
         offset: float | timedelta = 0,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        start_with_next: bool = False,
         catch_up: int = 100,
         max_hold: float | timedelta | None = None,
     ) -> Job:
         """A job that runs once for each period, across all processes; see `lockstep.aio.Client.job`."""
-        return Job(self.inner.job(name, every=every, offset=offset, catch_up=catch_up, max_hold=max_hold))
+        return Job(
+            self.inner.job(
+                name,
+                every=every,
+                offset=offset,
+                cron=cron,
+                time_zone=time_zone,
+                start_with_next=start_with_next,
+                catch_up=catch_up,
+                max_hold=max_hold,
+            )
+        )
 
     def session(
         self, *, ttl: float | timedelta = 10, labels: Mapping[str, str] | None = None, priority: int = 0
@@ -446,6 +477,10 @@ class Client(Closable[aio.Client]):
     def topic(self, name: str) -> Topic:
         """A topic, whose messages go to all queues that subscribe to it."""
         return Topic(self.inner.topic(name))
+
+    def schedule(self, name: str) -> Schedule:
+        """A schedule, whose message the cluster publishes at the times of a cron expression."""
+        return Schedule(self.inner.schedule(name))
 
     def cache(self, namespace: str) -> Cache:
         """The keys of a namespace of the cache."""

@@ -183,6 +183,11 @@ class Run(_Held[aio.Run]):
         return self.inner.start
 
     @property
+    def length(self) -> float:
+        """Of the period, in seconds."""
+        return self.inner.length
+
+    @property
     def skipped(self) -> int:
         """How many periods before it were never completed, and were too old for `catch_up`."""
         return self.inner.skipped

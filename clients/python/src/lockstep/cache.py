@@ -16,6 +16,7 @@ from lockstep.caches.caller import Caller
 from lockstep.caches.collection import CollectionPage
 from lockstep.caches.copies import Copy
 from lockstep.caches.entry import Entry, KeyInfo, Row, Version, Written, entry_of, version_of
+from lockstep.caches.fence import HasToken, fence_of
 from lockstep.caches.load import Load, Loads
 from lockstep.caches.namespace import (
     NamespaceDefinition,
@@ -52,6 +53,8 @@ class Cache:
     `ttl` is how long a value lives from now on, in seconds. Without it an existing value keeps its TTL, and a new one
     gets the namespace's default; `float("inf")` is for ever. `ttl_if_new` applies only if the key has no value.
     `clear_ttl` drops the old TTL: the value gets the namespace's default, or none. A write takes one of the three.
+
+    A write with a lock as its `fence` is refused with `STALE_TOKEN` once that lock is no longer held.
     """
 
     def __init__(self, caller: Caller, namespace: str, loads: Loads, users: weakref.WeakSet[Any]) -> None:
@@ -77,6 +80,7 @@ class Cache:
         require_encryption: bool = False,
         one_shard: bool = False,
         spread: bool = False,
+        deletion_protection: bool | None = None,
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
@@ -97,6 +101,9 @@ class Cache:
             one_shard=one_shard,
             spread=spread,
         )
+        # Left out, it matches whatever an existing namespace has.
+        if deletion_protection is not None:
+            wanted["deletion_protection"] = deletion_protection
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=apply(wanted, cache.NamespaceSettings()))
         await self._caller.nodes.call(CACHE.CreateNamespace, request)
 
@@ -132,7 +139,10 @@ class Cache:
         return NamespaceDefinition.from_wire(changed)
 
     async def delete_namespace(self, *, force: bool = False) -> None:
-        """Delete the namespace with all its keys; with `force`, even if something else manages it."""
+        """Delete the namespace with all its keys, unless it has `deletion_protection`.
+
+        With `force`, even if something else manages it.
+        """
         manager = (await self._describe()).namespace.manager if force else ""
         request, nodes = cache.DeleteNamespaceRequest(name=self.namespace, manager=manager), self._caller.nodes
         if not await nodes.delete(CACHE.DeleteNamespace, request, limit=max(_DELETING, nodes.request_timeout)):
@@ -338,6 +348,7 @@ class Cache:
         if_present: bool = False,
         if_version: Version | None = None,
         if_value: bytes | str | None = None,
+        fence: HasToken | None = None,
     ) -> Written:
         """Give a key a value, if the condition holds; at most one of them."""
         request = cache.PutRequest(
@@ -346,18 +357,25 @@ class Cache:
             value=_bytes(value),
             lifetime=lifetime_of(ttl, ttl_if_new, clear_ttl=clear_ttl),
             condition=condition_of(absent=if_absent, present=if_present, version=if_version, value=if_value),
+            fence=None if fence is None else fence_of(fence),
         )
         written = await self._caller.write(CACHE.Put, request)
         return Written(written.written, version_of(written))
 
     async def delete(
-        self, key: bytes | str, *, if_version: Version | None = None, if_value: bytes | str | None = None
+        self,
+        key: bytes | str,
+        *,
+        if_version: Version | None = None,
+        if_value: bytes | str | None = None,
+        fence: HasToken | None = None,
     ) -> Written:
         """Delete a key, if the condition holds."""
         request = cache.DeleteRequest(
             namespace=self.namespace,
             key=_bytes(key),
             condition=condition_of(version=if_version, value=if_value),
+            fence=None if fence is None else fence_of(fence),
         )
         deleted = await self._caller.write(CACHE.Delete, request)
         return Written(deleted.deleted, version_of(deleted))
@@ -370,6 +388,7 @@ class Cache:
         ttl: float | timedelta | None = None,
         ttl_if_new: float | timedelta | None = None,
         clear_ttl: bool = False,
+        fence: HasToken | None = None,
     ) -> int:
         """Add to a key that has a number in decimal digits, or none; return the sum.
 
@@ -377,7 +396,13 @@ class Cache:
         """
         by = integer("by", by, -(1 << 63), (1 << 63) - 1)
         lifetime = lifetime_of(ttl, ttl_if_new, clear_ttl=clear_ttl)
-        request = cache.IncrementRequest(namespace=self.namespace, key=_bytes(key), by=by, lifetime=lifetime)
+        request = cache.IncrementRequest(
+            namespace=self.namespace,
+            key=_bytes(key),
+            by=by,
+            lifetime=lifetime,
+            fence=None if fence is None else fence_of(fence),
+        )
         return int((await self._caller.write(CACHE.Increment, request)).value)
 
     async def touch(self, key: bytes | str, ttl: float | timedelta | None) -> Written:

@@ -26,14 +26,14 @@ from lockstep.connection.call import CallOptions
 from lockstep.connection.channels import Channels
 from lockstep.connection.credentials import Credentials
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import CACHE, LOCKS, QUEUES, SESSIONS, lock, sessions
+from lockstep.connection.wire import CACHE, LOCKS, QUEUES, SCHEDULES, SESSIONS, lock, sessions
 from lockstep.errors import InvalidArgumentError
 from lockstep.events import Position
 from lockstep.locks.acquire import Session
 from lockstep.locks.default_session import DefaultSession
 from lockstep.locks.election import Candidate, Leader, Observer
 from lockstep.locks.hold import Hold
-from lockstep.locks.job import Job
+from lockstep.locks.job import Job, periods_of
 from lockstep.locks.lock import Lock
 from lockstep.locks.request import Request
 from lockstep.locks.session import SessionCore
@@ -43,6 +43,7 @@ from lockstep.opening import Opening
 from lockstep.paging import Page, paged
 from lockstep.queues.info import QueueDefinition
 from lockstep.queues.queue import Queue
+from lockstep.queues.schedule import Schedule, ScheduleInfo
 from lockstep.queues.topic import Topic, TopicInfo, list_topics
 
 __all__ = ["Client", "connect"]
@@ -160,17 +161,27 @@ class Client:
         self,
         name: str,
         *,
-        every: float | timedelta,
+        every: float | timedelta | None = None,
         offset: float | timedelta = 0,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        start_with_next: bool = False,
         catch_up: int = 100,
         max_hold: float | timedelta | None = None,
     ) -> Job:
         """A job that runs once for each period, across all processes that use its name.
 
-        Periods start `offset` seconds after the multiples of `every` seconds since 1970, UTC. Up to `catch_up` periods
-        that were missed are still run, oldest first. After `max_hold` seconds a run is given to another process.
+        Periods start `offset` seconds after the multiples of `every` seconds since 1970, UTC; or at the times of a
+        `cron` expression in a `time_zone` such as "Europe/Berlin", by default UTC. A new job runs the current period at
+        once, unless it is to `start_with_next`.
+
+        Up to `catch_up` periods that were missed are still run, oldest first. After `max_hold` seconds a run is given
+        to another process.
         """
-        return Job(self._default_session, name, every=every, offset=offset, catch_up=catch_up, max_hold=max_hold)
+        periods = periods_of(every, offset, cron, time_zone)
+        return Job(
+            self._default_session, name, periods, start_with_next=start_with_next, catch_up=catch_up, max_hold=max_hold
+        )
 
     def session(
         self, *, ttl: float | timedelta = 10, labels: Mapping[str, str] | None = None, priority: int = 0
@@ -200,6 +211,20 @@ class Client:
     ) -> Page[TopicInfo]:
         """Topics and their subscriptions, by name; at most 1,000 a page."""
         return await list_topics(self._nodes, page_size, page_token, readable_only=readable_only)
+
+    def schedule(self, name: str) -> Schedule:
+        """A schedule, whose message the cluster publishes at the times of a cron expression."""
+        return Schedule(self._nodes, name)
+
+    @paged
+    async def list_schedules(
+        self, *, page_size: int = 100, page_token: str = "", readable_only: bool = False
+    ) -> Page[ScheduleInfo]:
+        """Schedules by name, without their messages; at most 1,000 a page."""
+        method = SCHEDULES.ListSchedules
+        request = method.request(page_size=page_size, page_token=page_token, readable_only=readable_only)
+        found = await self._nodes.call(method, request)
+        return Page(list(map(ScheduleInfo.from_wire, found.schedules)), found.next_page_token)
 
     def cache(self, namespace: str) -> Cache:
         """The keys of a namespace of the cache."""

@@ -12,7 +12,7 @@ from typing import Any
 lazy from opentelemetry import context, trace
 lazy from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-__all__ = ["Processing", "end", "process", "send", "traceparent"]
+__all__ = ["Processing", "end", "hand_on", "process", "send", "traceparent"]
 
 _TRACEPARENT = "traceparent"
 
@@ -41,6 +41,12 @@ def send(destination: str, message: Any) -> trace.Span | None:
     if _TRACEPARENT not in message.headers and (own := _context_of(span)):
         message.headers[_TRACEPARENT] = own
     return span
+
+
+def hand_on(message: Any) -> None:
+    """Name the current span in the header of a message that the cluster publishes, unless that is set."""
+    if _TRACEPARENT not in message.headers and (current := traceparent()):
+        message.headers[_TRACEPARENT] = current
 
 
 def process(queue: str, headers: Mapping[str, str]) -> Processing | None:

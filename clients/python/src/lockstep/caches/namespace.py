@@ -47,6 +47,7 @@ class _WithoutDurations(TypedDict, total=False):
     require_encryption: bool
     one_shard: bool
     spread: bool
+    deletion_protection: bool
     redis: RedisSettings | None
 
 
@@ -85,7 +86,7 @@ def apply(changes: Mapping[str, Any], settings: Any) -> Any:
                 settings.eviction = choice(name, value, _EVICTIONS)
             case "near_cache":
                 settings.no_near_cache = not flag(name, value)
-            case "require_encryption" | "one_shard" | "spread":
+            case "require_encryption" | "one_shard" | "spread" | "deletion_protection":
                 setattr(settings, name, flag(name, value))
             case "redis":
                 settings.ClearField("redis")
@@ -125,6 +126,7 @@ class NamespaceDefinition:
             require_encryption=of.require_encryption,
             one_shard=of.one_shard,
             spread=of.spread,
+            deletion_protection=of.deletion_protection,
             redis=RedisSettings(url=of.redis.url, authorities=of.redis.authorities) if of.HasField("redis") else None,
         )
         return cls(namespace.name, settings, namespace.revision, namespace.manager)

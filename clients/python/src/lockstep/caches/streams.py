@@ -243,10 +243,13 @@ class _Stream:
             if pending.method.only_reads:
                 add(key=pending.request.key).get.SetInParent()
                 continue
-            # A write's request has the fields of its kind of operation, beside these three.
+            # A write's request has the fields of its kind of operation, beside these four.
             fields = {field.name: value for field, value in pending.request.ListFields() if field.name != "namespace"}
             operation = add(
-                key=fields.pop("key", b""), identity=fields.pop("identity"), **{_KINDS[pending.method.path]: fields}
+                key=fields.pop("key", b""),
+                identity=fields.pop("identity"),
+                fence=fields.pop("fence", None),
+                **{_KINDS[pending.method.path]: fields},
             )
             operation.identity.patience_ms = max(1, round((pending.began + self._limit - now) * 1000))
         self._sent[request_id] = dict(enumerate(batch))

@@ -10,6 +10,7 @@ from typing import Any, NoReturn, Self
 
 from lockstep.arguments import WrongTypeError, as_bytes, integer
 from lockstep.caches.entry import Entry, Version, Written, entry_of, version_of
+from lockstep.caches.fence import HasToken, fence_of
 from lockstep.caches.options import condition_of, lifetime_of
 from lockstep.connection import clock
 from lockstep.connection.nodes import Nodes
@@ -29,6 +30,12 @@ class Transaction:
         """Begin without steps."""
         self._conditions: list[Any] = []
         self._operations: list[Any] = []
+        self._fence: Any = None
+
+    def fence(self, lock: HasToken) -> Self:
+        """Have it refused with `STALE_TOKEN` unless this lock is still held. Another call replaces the fence."""
+        self._fence = fence_of(lock)
+        return self
 
     def if_absent(self, key: bytes | str) -> Self:
         """Only if the key has no value."""
@@ -87,7 +94,9 @@ class Transaction:
 
     def to_wire(self, namespace: str) -> Any:
         """The `TransactRequest`."""
-        return cache.TransactRequest(namespace=namespace, conditions=self._conditions, operations=self._operations)
+        return cache.TransactRequest(
+            namespace=namespace, conditions=self._conditions, operations=self._operations, fence=self._fence
+        )
 
     def _only_if(self, key: bytes | str, condition: Any) -> Self:
         self._conditions.append(cache.KeyCondition(key=as_bytes("a key", key), condition=condition))

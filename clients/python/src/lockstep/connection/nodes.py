@@ -173,7 +173,12 @@ class Nodes:
         try:
             await self.call(method, request, limit=limit, on_doubt=is_lost.set)
         except RefusedError as error:
-            is_gone = error.reason in ("QUEUE_NOT_FOUND", "TOPIC_NOT_FOUND", "NAMESPACE_NOT_FOUND")
+            is_gone = error.reason in (
+                "QUEUE_NOT_FOUND",
+                "TOPIC_NOT_FOUND",
+                "SCHEDULE_NOT_FOUND",
+                "NAMESPACE_NOT_FOUND",
+            )
             if is_gone and is_lost.is_set() and isinstance(error, UnknownOutcomeError):
                 return False
             raise

@@ -18,6 +18,7 @@ __all__ = [
     "CLUSTER",
     "LOCKS",
     "QUEUES",
+    "SCHEDULES",
     "SESSIONS",
     "TOPICS",
     "Method",
@@ -49,7 +50,7 @@ class Method:
 _READS = ("Get", "Inspect", "KeepAlive", "List", "Locate", "Peek", "Scan", "Validate", "WhoAmI")
 _ADMINISTRATIVE = re.compile(
     "(Activate|Add|Create|Declare|Delete|Drain|Put|Remove|Replace|Resize|Revoke|Update).+"
-    "|(Purge|Redrive).*|Subscribe|Unsubscribe"
+    "|(Purge|Redrive).*|(Pause|Resume)Schedule|Subscribe|Unsubscribe"
 )
 _SERVICES_WITH_STEPS = ("ClusterService", "QueueService", "TopicService")
 
@@ -95,5 +96,6 @@ CACHE = _service("lockstep.cache.v1.CacheService")
 CLUSTER = _service("lockstep.cluster.v1.ClusterService")
 LOCKS = _service("lockstep.lock.v1.LockService")
 QUEUES = _service("lockstep.queue.v1.QueueService")
+SCHEDULES = _service("lockstep.queue.v1.ScheduleService")
 SESSIONS = _service("lockstep.session.v1.SessionService")
 TOPICS = _service("lockstep.queue.v1.TopicService")

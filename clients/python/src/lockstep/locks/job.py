@@ -7,11 +7,12 @@ period that was completed is never run again, and one that was not is.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from lockstep.arguments import integer, millis
+from lockstep.arguments import flag, integer, millis, text
 from lockstep.connection import backoff, clock
 from lockstep.connection.wire import LOCKS
 from lockstep.errors import (
@@ -31,7 +32,7 @@ from lockstep.locks.request import Request
 from lockstep.opening import Opening
 from lockstep.signals import on_shutdown
 
-__all__ = ["Job", "Run", "log_failure"]
+__all__ = ["Job", "Run", "log_failure", "periods_of"]
 
 _log = logging.getLogger("lockstep")
 
@@ -58,6 +59,8 @@ class Run(Hold):
         self._may_be_completed = False
         self.start: datetime = _EPOCH + timedelta(milliseconds=begun.start_ms)
         """When the period began, by the cluster's clock."""
+        self.length: float = begun.period_ms / 1000
+        """Of the period, in seconds."""
         self.skipped: int = begun.skipped
         """How many periods before it were never completed, and were too old for `catch_up`."""
         self.is_completed: bool = False
@@ -105,22 +108,18 @@ class Job:
         self,
         session: DefaultSession,
         name: str,
+        periods: Mapping[str, Any],
         *,
-        every: float | timedelta,
-        offset: float | timedelta,
+        start_with_next: bool,
         catch_up: int,
         max_hold: float | timedelta | None,
     ) -> None:
         """Nothing happens before a run is asked for."""
-        period_ms, offset_ms = span_millis("every", every), millis("offset", offset)
-        if offset_ms >= period_ms:
-            raise InvalidArgumentError(f"offset must be less than every ({every}), not {offset}")
         catch_up = integer("catch_up", catch_up, 0, 2**32 - 1)
         self.name = name
         self._session = session
         self._request = Request.locks([name], max_hold)
-        self._schedule = {"period_ms": period_ms, "offset_ms": offset_ms, "catch_up": catch_up}
-        self._longest_pause = min(period_ms / 1000, _LONGEST_RETRY_PAUSE)
+        self._schedule = {**periods, "catch_up": catch_up, "start_with_next": flag("start_with_next", start_with_next)}
         self._failed: tuple[datetime, float] | None = None
         """The period that has failed last, and the pause after that."""
 
@@ -164,7 +163,7 @@ class Job:
         if last is None or last.is_completed:
             return 0
         pause = 2 * self._failed[1] if self._failed and self._failed[0] == last.start else _RETRY_PAUSE
-        self._failed = (last.start, min(pause, self._longest_pause))
+        self._failed = (last.start, min(pause, last.length, _LONGEST_RETRY_PAUSE))
         return self._failed[1]
 
     async def _next_unless(
@@ -220,7 +219,7 @@ class Job:
             Hold(session, grants).release_soon()
             raise
         run, due = Run(grants, begun), clock.now() + begun.wait_ms / 1000
-        if begun.wait_ms > self._schedule["period_ms"] + _CLOCK_SLACK_MS:
+        if begun.wait_ms > self._schedule.get("period_ms", math.inf) + _CLOCK_SLACK_MS:
             _log.warning(
                 "job %r is not due for %d s, which is more than a period: its schedule has changed, or a clock was "
                 "wrong. `lockstepctl lock forget` starts it anew",
@@ -234,6 +233,21 @@ class Job:
         if run.skipped:
             _log.warning("job %r skips %d periods that are too old for catch_up", self.name, run.skipped)
         return run
+
+
+def periods_of(
+    every: float | timedelta | None, offset: float | timedelta, cron: str | None, time_zone: str | None
+) -> dict[str, Any]:
+    """Check when a job's periods start, and return that as fields of a `BeginRunRequest`."""
+    offset_ms = millis("offset", offset)
+    if cron is not None and every is None and not offset_ms:
+        return {"cron": text("cron", cron), "time_zone": "" if time_zone is None else text("time_zone", time_zone)}
+    if every is None or cron is not None or time_zone is not None:
+        raise InvalidArgumentError("a job takes either every and offset, or cron and time_zone")
+    period_ms = span_millis("every", every)
+    if offset_ms >= period_ms:
+        raise InvalidArgumentError(f"offset must be less than every ({every}), not {offset}")
+    return {"period_ms": period_ms, "offset_ms": offset_ms}
 
 
 def log_failure(run: Run, error: Exception) -> None:

@@ -21,7 +21,7 @@ from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
 from lockstep.errors import RefusedError
 from lockstep.queues.delivery import FAILURES, Delivery, error_text
-from lockstep.queues.leases import Leases
+from lockstep.queues.leases import Lease, Leases
 
 __all__ = ["MAX_CONCURRENCY", "Consumer", "Subscription"]
 
@@ -114,7 +114,8 @@ class Subscription:
         """How the cluster knows this consumer on whatever node."""
         self._concurrency = concurrency
         self._credit = 1
-        """How many messages it takes at a time; 0 once it stops."""
+        """How many messages it takes at a time."""
+        self._is_stopped = False
         self._waiting = 0
         self._is_draining = False
         self._nodes = nodes
@@ -132,8 +133,9 @@ class Subscription:
         try:
             self._grow()
             while (delivery := await self._arrived.get()) is not None:
-                if delivery.is_leased:
-                    return delivery.hand_out()
+                if self._leases.begin_attempt(delivery._lease):
+                    return delivery
+                self._grow()
         finally:
             self._waiting -= wanted
         self._arrived.put_nowait(None)  # for whoever else waits, and for the next call
@@ -175,15 +177,23 @@ class Subscription:
 
     def abandon(self) -> None:
         """Leave once the messages that were handed out are settled."""
-        if (self._credit > 0 or self._is_draining) and not self._serving.done():
+        if (not self._is_stopped or self._is_draining) and not self._serving.done():
             self._stop()
             self._leaving = asyncio.create_task(self._leave(None))
 
     def _grow(self) -> None:
         """Raise the credit to what the program wants now. Large ones grow by an eighth, to get there soon."""
         wanted = self._leases.unsettled - self._arrived.qsize() + self._waiting
-        if 0 < self._credit < min(wanted, self._concurrency):
+        if not self._is_stopped and self._credit < min(wanted, self._concurrency):
             self._set_credit(min(max(wanted, self._credit * 9 // 8), self._concurrency))
+
+    def _time_out(self, lease: Lease) -> None:
+        """End an attempt. No other message takes its place until the program asks: its thread may hang for ever."""
+        if lease.is_handed_out:
+            _log.warning("a message of queue %r has reached the attempt timeout: this try has failed", self._queue)
+        self._set_credit(max(0, self._credit - 1))
+        self._leases.end_attempt(lease)
+        self._grow()
 
     def _set_credit(self, credit: int) -> None:
         self._credit = credit
@@ -192,6 +202,7 @@ class Subscription:
 
     def _stop(self) -> None:
         """Take no more messages, and drop those that nobody has taken, which gives them back."""
+        self._is_stopped = True
         self._set_credit(0)
         while not self._arrived.empty():
             self._arrived.get_nowait()
@@ -229,7 +240,7 @@ class Subscription:
         finally:
             self._link = None
             self._leases.end()
-        return self._credit == 0
+        return self._is_stopped
 
     def _receive(self, answer: Any) -> None:
         match answer.WhichOneof("response"):
@@ -244,14 +255,14 @@ class Subscription:
                 self._leases.lost(answer.lost.receipts)
 
     def _take(self, delivery: Any) -> None:
-        lease = self._leases.take(delivery)
+        lease = self._leases.take(delivery, self._time_out)
         if lease is None:
             return
         message = delivery.message
         if message.HasField("checksum") and zlib.crc32(message.data) != message.checksum:
             _log.warning("message %s/%s came damaged: it is delivered again", delivery.partition, delivery.sequence)
             self._leases.settle(lease, nack=queue.Nack())
-        elif self._credit == 0:
+        elif self._is_stopped:
             self._leases.give_back(lease)
         else:
             self._arrived.put_nowait(Delivery(self._leases, lease, delivery, self._queue))

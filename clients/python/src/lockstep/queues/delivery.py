@@ -13,21 +13,18 @@ from types import TracebackType
 from typing import Any, Self
 
 from lockstep import traces
-from lockstep.arguments import millis
+from lockstep.arguments import millis, text
 from lockstep.blocks import Blocks
 from lockstep.connection.wire import queue
 from lockstep.errors import LeaseLostError, UnknownOutcomeError
 from lockstep.queues.dead_letter import Origin
 from lockstep.queues.leases import Lease, Leases
-from lockstep.queues.message import MAX_SPAN, Message
+from lockstep.queues.message import MAX_SPAN, Message, to_wire
 
 __all__ = ["FAILURES", "Delivery", "error_text"]
 
 _log = logging.getLogger("lockstep")
 
-# The delay after the first failed try, in seconds; it doubles with each. With the longest one, 16 tries, the default of
-# a queue, take about ten minutes.
-_FIRST_DELAY, _LONGEST_DELAY = 1.0, 60.0
 # How much of an error text a message keeps.
 _MAX_ERROR_BYTES = 1_024
 # What fails a try. Cancellation and Ctrl-C come from outside, and say nothing of the message.
@@ -35,7 +32,7 @@ FAILURES = (Exception, SystemExit)
 
 
 class Delivery:
-    """A message, and the lease on it, which is extended for as long as this object lives.
+    """A message, and the lease on it, which is extended while this object lives, up to the queue's `attempt_timeout`.
 
     A block `async with delivery` acknowledges it, or has it tried again after an exception. The block is cancelled if
     the lease is lost, and ends with `LeaseLostError`.
@@ -49,6 +46,7 @@ class Delivery:
         self._loop = asyncio.get_running_loop()
         self._blocks: Blocks
         self._allow_block()
+        self._follow_up: Any = None
         self._span: traces.Processing | None = None
         self._span_depth = 0
         """The open blocks and handlers, which share one span."""
@@ -73,34 +71,38 @@ class Delivery:
         """False if another consumer may have the message by now."""
         return self._lease.is_held
 
-    @property
-    def retry_delay(self) -> float:
-        """The default delay of `nack`, in seconds."""
-        return min(_FIRST_DELAY * (1 << min(self.attempts, 10)), _LONGEST_DELAY)
+    def set_follow_up(self, queue_name: str, message: Message | bytes | str) -> None:
+        """Have the acknowledgement publish a message to a queue: exactly once, however often this one is delivered.
+
+        Nothing is published unless the try succeeds, and a second call replaces the first. It needs the right to
+        publish to that queue. If the cluster refuses the follow-up, the try fails with that error.
+        """
+        if self._lease.verdict is not None:
+            raise LeaseLostError("the lease of the message was over, or it was settled before", reason="LEASE_LOST")
+        follow_up = queue.FollowUp(queue=text("queue_name", queue_name), message=to_wire(message))
+        traces.hand_on(follow_up.message)
+        self._follow_up = follow_up
 
     async def ack(self) -> None:
-        """The message is done. Return once a majority has that on disk."""
-        await self._leases.settle(self._lease, ack=queue.Ack())
+        """The message is done. Return once a majority has that on disk, together with its follow-up."""
+        verdict = {"ack": queue.Ack()} if self._follow_up is None else {"follow_up": self._follow_up}
+        await self._leases.settle(self._lease, **verdict)
 
     async def nack(self, delay: float | timedelta | None = None, *, error: str | BaseException = "") -> None:
         """The try failed: the message is delivered again after `delay` seconds, or given up if it was tried too often.
 
-        The default delay grows with each try: 1 s, 2 s, 4 s and so on, at most a minute. The message keeps the first
-        1,024 bytes of `error`, also as a dead letter.
+        Without a delay, it waits for the queue's backoff: by default 1 s, 2 s, 4 s and so on, at most a minute. 0 is at
+        once, unless the queue sets a backoff.
+
+        The message keeps the first 1,024 bytes of `error`, also as a dead letter.
         """
-        if delay is None:
-            delay = self.retry_delay
-        nack = queue.Nack(delay_ms=millis("delay", delay, MAX_SPAN), error=error_text(error))
+        delay_ms = 0 if delay is None else millis("delay", delay, MAX_SPAN)
+        nack = queue.Nack(delay_ms=delay_ms, backoff=delay is None, error=error_text(error))
         await self._leases.settle(self._lease, nack=nack)
 
     async def reject(self, *, error: str | BaseException = "") -> None:
         """No try can succeed: the message is given up at once, and keeps `error` as with `nack`."""
         await self._leases.settle(self._lease, reject=queue.Reject(error=error_text(error)))
-
-    def hand_out(self) -> Self:
-        """Note that the program sees it from now on."""
-        self._lease.is_handed_out = True
-        return self
 
     async def __aenter__(self) -> Self:
         """Handle it in a block."""
@@ -178,5 +180,5 @@ class Delivery:
 
 def error_text(error: str | BaseException) -> str:
     """As much of an error as a message keeps. File names that are not UTF-8 must not make the settlement fail."""
-    text = "".join(traceback.format_exception_only(error)).strip() if isinstance(error, BaseException) else str(error)
-    return text.encode(errors="backslashreplace")[:_MAX_ERROR_BYTES].decode(errors="ignore")
+    words = "".join(traceback.format_exception_only(error)).strip() if isinstance(error, BaseException) else str(error)
+    return words.encode(errors="backslashreplace")[:_MAX_ERROR_BYTES].decode(errors="ignore")

@@ -32,8 +32,15 @@ UNLIMITED = (1 << 32) - 1
 """As `max_deliveries`: without a limit."""
 
 _OVERFLOWS = {"reject": "OVERFLOW_REJECT", "drop-oldest": "OVERFLOW_DROP_OLDEST"}
-_SPANS = ("visibility", "id_window", "retention")
-_FLAGS = ("single_active_consumer", "paused", "require_encryption", "count_timeouts")
+_SPANS = ("visibility", "id_window", "retention", "min_backoff", "max_backoff", "attempt_timeout")
+_FLAGS = (
+    "single_active_consumer",
+    "paused",
+    "require_encryption",
+    "count_timeouts",
+    "dead_letters_block_key",
+    "deletion_protection",
+)
 # With their bits.
 _COUNTS = {
     "partitions": 32,
@@ -59,6 +66,8 @@ class _WithoutDurations(TypedDict, total=False):
     max_in_flight: int
     require_encryption: bool
     count_timeouts: bool
+    dead_letters_block_key: bool
+    deletion_protection: bool
     labels: Mapping[str, str]
 
 
@@ -68,6 +77,9 @@ class QueueSettings(_WithoutDurations, total=False):
     visibility: float
     id_window: float
     retention: float
+    min_backoff: float
+    max_backoff: float
+    attempt_timeout: float
 
 
 class QueueOptions(_WithoutDurations, total=False):
@@ -76,6 +88,9 @@ class QueueOptions(_WithoutDurations, total=False):
     visibility: float | timedelta
     id_window: float | timedelta
     retention: float | timedelta
+    min_backoff: float | timedelta
+    max_backoff: float | timedelta
+    attempt_timeout: float | timedelta
 
 
 def apply(changes: Mapping[str, Any], settings: Any) -> Any:
@@ -126,7 +141,7 @@ class Depth:
     """How many messages a queue has, by what becomes of them. Only these counts are compared."""
 
     ready: int
-    """To be delivered now."""
+    """Due, also those that wait for another message of their key."""
     delayed: int
     in_flight: int
     """With consumers."""
@@ -142,12 +157,16 @@ class Depth:
     """Age of the oldest message that is ready, delayed or in flight, in seconds; 0 if there is none."""
     dead_letters_received: int = field(default=0, compare=False)
     """Those of `ready` and `delayed` that another queue has given up. Only `describe` counts them."""
+    deliverable: int = field(default=0, compare=False)
+    """Those of `ready` that consumers could get now. Scale workers by this and `in_flight`."""
+    follow_ups: int = field(default=0, compare=False)
+    """Follow-ups that have not arrived in their queues yet."""
 
     @classmethod
     def of(cls, partitions: Iterable[Any]) -> Self:
         """What some `PartitionInfo`s hold together."""
         parts = list(partitions)
-        names = ("ready", "delayed", "in_flight", "dead", "moving", "bytes", "dead_letters_received")
+        names = [count.name for count in fields(cls) if count.name not in ("consumers", "oldest")]
         return cls(
             **{name: sum(getattr(part, name) for part in parts) for name in names},
             consumers=max((part.consumers for part in parts), default=0),
@@ -200,6 +219,8 @@ class QueueInfo:
     """How many of its messages wait in its dead-letter queue; None if it has none, or the number is unknown."""
     suspended_dead_letter_maker: str | None = None
     """Set while its dead letters stay here: the user who set its dead-letter queue, and has lost the right."""
+    follow_up_queues: list[str] = field(default_factory=list)
+    """The queues that its follow-ups wait for."""
 
     @property
     def dead_letters(self) -> int:
@@ -213,7 +234,8 @@ class QueueInfo:
         partitions = [PartitionInfo(part.partition, part.shard, Depth.of([part]), Totals.of([part])) for part in parts]
         moved = found.in_dead_letter_queue if found.HasField("in_dead_letter_queue") else None
         maker = found.suspended_dead_letter_maker or None
-        return cls(QueueDefinition.from_wire(found.queue), Depth.of(parts), Totals.of(parts), partitions, moved, maker)
+        definition, awaited = QueueDefinition.from_wire(found.queue), list(found.follow_up_queues)
+        return cls(definition, Depth.of(parts), Totals.of(parts), partitions, moved, maker, awaited)
 
 
 @dataclass(frozen=True)

@@ -1,10 +1,12 @@
 """The messages of a consumer, and what the cluster is still to be told of them.
 
 Invariants: a message is handed out once, however often it is sent; its lease counts as held only until the time that
-the cluster has confirmed; what was said of a message is repeated until it is answered or the lease is over.
+the cluster has confirmed; what was said of a message is repeated until it is answered or the lease is over; an
+attempt that times out counts as failed only if the program has had the message for most of its time.
 """
 
 import asyncio
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -18,6 +20,8 @@ __all__ = ["Lease", "Leases"]
 
 # Most messages that are settled together.
 _MAX_SETTLEMENTS = 1_000
+# A request takes no more from so many bytes on. With the largest follow-up, it stays below the 2 MiB that nodes read.
+_ENOUGH_BYTES = 512 << 10
 # Most requests to settle without an answer: while they are under way the next one fills.
 _MAX_UNDER_WAY = 4
 # A lease is extended once this part of it is over, so that another node can be asked before it ends.
@@ -26,6 +30,9 @@ _EXTENDED_AFTER = 1 / 3
 _PAUSE = 0.1
 # Without a word from a node for so long the consumer moves to another one: this one may be cut off from the others.
 _QUIET = 60.0
+# This part of an attempt may pass before its message is handed out. As much is left at its end for the verdict's way,
+# but at most so many seconds.
+_SLACK, _MAX_MARGIN = 0.1, 1.0
 
 
 @dataclass(eq=False)
@@ -46,11 +53,20 @@ class Lease:
     timer: asyncio.TimerHandle | None = None
     block: asyncio.Timeout | None = None
     """What is ended when the lease is lost."""
+    begin_by: float = math.inf
+    """Later, too little of its queue's attempt timeout is left to hand it out."""
+    attempt_ends: float = math.inf
+    attempt_timer: asyncio.TimerHandle | None = None
 
     @property
     def is_held(self) -> bool:
         """False if another consumer may have the message."""
-        return clock.now() < self.until
+        return clock.now() < min(self.until, self.attempt_ends)
+
+    def end_block(self) -> None:
+        """Cancel the block that handles the message, if there is one."""
+        if self.block is not None and not self.block.expired():
+            self.block.reschedule(0)
 
 
 class Leases:
@@ -103,8 +119,8 @@ class Leases:
             else:
                 self._link.expect_answer(self._patience, waited=clock.now() - sent)
 
-    def take(self, delivery: Any) -> Lease | None:
-        """A message came. None if it did before."""
+    def take(self, delivery: Any, on_timeout: Callable[[Lease], None]) -> Lease | None:
+        """A message came. None if it did before. `on_timeout` is called if its attempt ends before it is settled."""
         self._last_receipts[delivery.partition] = delivery.receipt
         if delivery.receipt in self._held:
             return None
@@ -114,6 +130,10 @@ class Leases:
         self.unsettled += 1
         self.is_empty.clear()
         self._then(lease, length * _EXTENDED_AFTER, self._extend)
+        if attempt := delivery.attempt_ms / 1000:
+            left = attempt - min(attempt * _SLACK, _MAX_MARGIN)
+            lease.begin_by, lease.attempt_ends = clock.now() + attempt * _SLACK, clock.now() + left
+            lease.attempt_timer = asyncio.get_running_loop().call_later(left, on_timeout, lease)
         return lease
 
     def settle(self, lease: Lease, **verdict: Any) -> asyncio.Future[None]:
@@ -122,12 +142,23 @@ class Leases:
         if lease.verdict is not None or lease.receipt not in self._held or not lease.is_held:
             told.set_exception(LeaseLostError("the lease of the message was over, or it was settled before"))
             return told
-        lease.verdict = queue.Settlement(receipt=lease.receipt, **verdict)
         lease.told = told
-        self.unsettled -= 1
-        self._then(lease, lease.until - clock.now(), self._lose)
-        self._say(lease)
+        self._decide(lease, verdict)
         return told
+
+    def begin_attempt(self, lease: Lease) -> bool:
+        """Hand a message out. False if it is too late for that: it then comes again, with its whole time."""
+        if clock.now() > lease.begin_by:
+            self.give_back(lease)
+        lease.is_handed_out = lease.verdict is None and lease.is_held
+        return lease.is_handed_out
+
+    def end_attempt(self, lease: Lease) -> None:
+        """The cluster is about to end a lease, but cannot tell a handler that hangs from a message that only waits."""
+        lease.attempt_ends = 0.0
+        lease.end_block()
+        failed = queue.Nack(backoff=True, error="the attempt timed out")
+        self._decide(lease, {"nack": failed} if lease.is_handed_out else {"give_back": queue.GiveBack()})
 
     def give_back(self, lease: Lease) -> None:
         """Have a message delivered again at once, unless it was settled. That counts as no try."""
@@ -154,6 +185,17 @@ class Leases:
         self._take_back()
         for lease in self:
             self._lose(lease, in_doubt(error) if lease.in_doubt else error)
+
+    def _decide(self, lease: Lease, verdict: dict[str, Any]) -> None:
+        lease.verdict = queue.Settlement(receipt=lease.receipt, **verdict)
+        self.unsettled -= 1
+        patience = lease.until - clock.now()
+        if lease.attempt_timer is not None:
+            lease.attempt_timer.cancel()
+            # The lease may be about to end, but a shard that has lost its leader meanwhile keeps it a little longer.
+            patience = max(patience, self._visibility)
+        self._then(lease, patience, self._lose)
+        self._say(lease)
 
     def _take_back(self) -> None:
         """Count what has no answer as unsaid, although the cluster may have heard it."""
@@ -190,14 +232,14 @@ class Leases:
     def _lose(self, lease: Lease, error: LockstepError | None = None) -> None:
         """A lease is over."""
         lease.until = 0.0
-        if lease.block is not None and not lease.block.expired():
-            lease.block.reschedule(0)
+        lease.end_block()
         words = "no node confirmed it before the lease was over: the message may be delivered again"
         self._conclude(lease, error or UnknownOutcomeError(words))
 
     def _conclude(self, lease: Lease, error: LockstepError | None) -> None:
-        if lease.timer is not None:
-            lease.timer.cancel()
+        for timer in (lease.timer, lease.attempt_timer):
+            if timer is not None:
+                timer.cancel()
         if self._held.pop(lease.receipt, None) is not None and lease.verdict is None:
             self.unsettled -= 1
         self._unsaid.pop(lease.receipt, None)
@@ -212,7 +254,7 @@ class Leases:
             lease.told.exception()  # whoever does not wait need not know
 
     def _then(self, lease: Lease, pause: float, action: Callable[[Lease], None]) -> None:
-        """Set the one timer of a lease."""
+        """Set the timer of a lease, in place of the last one."""
         if lease.timer is not None:
             lease.timer.cancel()
         lease.timer = asyncio.get_running_loop().call_later(max(0.0, pause), action, lease)
@@ -226,11 +268,13 @@ class Leases:
     def _tell(self) -> None:
         """Send what there is to say, in few requests."""
         while self._link is not None and self._unsaid and len(self._under_way) < _MAX_UNDER_WAY:
-            said = [(lease, lease.verdict) for lease in list(self._unsaid.values())[:_MAX_SETTLEMENTS]]
-            settlements = []
-            for lease, verdict in said:
+            said, settlements, size = [], [], 0
+            for lease in list(self._unsaid.values())[:_MAX_SETTLEMENTS]:
                 del self._unsaid[lease.receipt]
-                settlements.append(verdict or queue.Settlement(receipt=lease.receipt, extend=queue.Extend()))
+                said.append((lease, lease.verdict))
+                settlements.append(lease.verdict or queue.Settlement(receipt=lease.receipt, extend=queue.Extend()))
+                if (size := size + settlements[-1].ByteSize()) >= _ENOUGH_BYTES:
+                    break
             self._last_request += 1
             self._under_way[self._last_request] = (clock.now(), said)
             settle = queue.SettleDeliveries(request_id=self._last_request, settlements=settlements)

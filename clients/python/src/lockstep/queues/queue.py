@@ -13,7 +13,7 @@ from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any, Literal, Unpack
 
-from lockstep.arguments import integer
+from lockstep.arguments import integer, text
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, Method, queue
 from lockstep.errors import InvalidArgumentError
@@ -72,6 +72,11 @@ class Queue:
         retention: float | timedelta | None = None,
         count_timeouts: bool | None = None,
         labels: Mapping[str, str] | None = None,
+        min_backoff: float | timedelta | None = None,
+        max_backoff: float | timedelta | None = None,
+        attempt_timeout: float | timedelta | None = None,
+        dead_letters_block_key: bool | None = None,
+        deletion_protection: bool | None = None,
     ) -> None:
         """Create the queue. It is no error if it exists with the same settings. 0 stands for a default.
 
@@ -94,7 +99,16 @@ class Queue:
             require_encryption=require_encryption,
         )
         # Left out, these match whatever an existing queue has.
-        optional = {"retention": retention, "count_timeouts": count_timeouts, "labels": labels}
+        optional = {
+            "retention": retention,
+            "count_timeouts": count_timeouts,
+            "labels": labels,
+            "min_backoff": min_backoff,
+            "max_backoff": max_backoff,
+            "attempt_timeout": attempt_timeout,
+            "dead_letters_block_key": dead_letters_block_key,
+            "deletion_protection": deletion_protection,
+        }
         given = {**wanted, **{name: value for name, value in optional.items() if value is not None}}
         request = queue.CreateQueueRequest(name=self.name, settings=apply(given, queue.QueueSettings()))
         await self._nodes.call(QUEUES.CreateQueue, request)
@@ -141,7 +155,7 @@ class Queue:
         """Delete the queue with all its messages.
 
         With `force`, even if something else manages it. With `if_empty`, only if it holds no message, dead ones and
-        those with consumers among them.
+        those with consumers among them. A queue with `deletion_protection` is refused in any case.
         """
         manager = (await self._describe()).queue.manager if force else ""
         request = queue.DeleteQueueRequest(name=self.name, manager=manager, if_empty=if_empty)
@@ -166,6 +180,15 @@ class Queue:
         """Drop all messages that wait, with `in_flight` those with consumers too; return how many. Dead ones stay."""
         request = queue.PurgeRequest(queue=self.name, in_flight=in_flight)
         return int((await self._call_in_bulk(QUEUES.Purge, request)).messages)
+
+    async def cancel_delayed(self, message_id: str) -> bool:
+        """Drop the delayed messages that have this id, which can then be published again. Needs the right to publish.
+
+        False if there is none: it was due before, or was cancelled already, perhaps by a try whose answer was lost.
+        """
+        request = queue.CancelDelayedRequest(queue=self.name, id=text("message_id", message_id))
+        # Of two attempts at a time, the one that finds nothing might answer first.
+        return bool((await self._nodes.call(QUEUES.CancelDelayed, request, patience=math.inf)).cancelled)
 
     async def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
         """The first messages that were given up, here or in another queue, by partition. They stay where they are."""
@@ -225,7 +248,7 @@ class Queue:
         """Run `handler` on each message, `concurrency` at a time, until SIGTERM or SIGINT; or until `stop` is set.
 
         A message is acknowledged when its handler returns, unless that has settled it. After an exception it is logged,
-        and tried again later. A handler whose lease is lost is cancelled.
+        and tried again after the queue's backoff. A handler is cancelled if its lease is lost or its try times out.
 
         When it stops, what was not begun is given back and running handlers are awaited. A second signal does not wait.
         If this call is cancelled, so are the handlers, and their messages are given back.
