@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 from datetime import timedelta
 from itertools import pairwise
 from typing import Any
@@ -18,6 +19,7 @@ class Operations(TopicOperations):
         self.scope = scope
         self.producer = producer
         self.queue = client.queue(scope)
+        self.schedule = client.schedule(scope)
         self.cache = client.cache(scope)
         self.made: dict[str, Any] = {}
 
@@ -61,8 +63,8 @@ class Operations(TopicOperations):
     async def resize(self, name: str, size: int) -> None:
         await self.client.resize_semaphore(name, size)
 
-    async def due(self, label: str, every_ms: int, **options: Any) -> bool:
-        self.made[label] = await self.client.job(every=every_ms / 1000, **options).due()
+    async def due(self, label: str, every_ms: int | None = None, **options: Any) -> bool:
+        self.made[label] = await self.client.job(every=every_ms and every_ms / 1000, **options).due()
         return self.made[label] is not None
 
     async def next_run(self, label: str, every_ms: int, **options: Any) -> None:
@@ -95,8 +97,8 @@ class Operations(TopicOperations):
     async def release(self, hold: aio.Hold) -> None:
         await hold.release()
 
-    async def is_held(self, hold: aio.Hold) -> bool:
-        return hold.is_held
+    async def is_held(self, hold: aio.Hold | aio.Delivery) -> bool:
+        return hold.is_leased if isinstance(hold, aio.Delivery) else hold.is_held
 
     async def validate(self, hold: aio.Hold) -> bool:
         return await self.client.validate(hold.name, hold.token)
@@ -162,8 +164,54 @@ class Operations(TopicOperations):
         depth = await self.queue.depth()
         return {name: getattr(depth, name) for name in ("ready", "delayed", "in_flight", "dead")}
 
-    async def create_namespace(self) -> None:
-        await self.cache.create()
+    async def deliverable(self) -> int:
+        return (await self.queue.depth()).deliverable
+
+    async def follow_up(self, delivery: aio.Delivery, name: str, value: str) -> None:
+        delivery.set_follow_up(name, value)
+
+    async def work(self, size: int, delay_ms: int) -> bool:
+        tries, stop = [], asyncio.Event()
+
+        async def handle(_: aio.Delivery) -> None:
+            tries.append(time.monotonic())
+            if len(tries) <= size:
+                raise OSError("not yet")
+            stop.set()
+
+        await self.queue.work(handle, stop=stop)
+        return tries[-1] - tries[0] >= delay_ms / 1000
+
+    async def redrive(self) -> None:
+        await self.queue.redrive()
+
+    async def cancel_delayed(self, **message: str) -> bool:
+        return await self.queue.cancel_delayed(message["id"])
+
+    async def delete_queue(self) -> None:
+        await self.queue.delete()
+
+    async def put_schedule(self, value: str, **options: Any) -> None:
+        await self.schedule.put(value, queue=self.scope, **options)
+
+    async def get_schedule(self) -> dict[str, Any]:
+        found = await self.schedule.describe()
+        return {"cron": found.cron, "time_zone": found.time_zone, "paused": found.is_paused}
+
+    async def pause_schedule(self) -> None:
+        await self.schedule.pause()
+
+    async def resume_schedule(self) -> None:
+        await self.schedule.resume()
+
+    async def delete_schedule(self) -> None:
+        await self.schedule.delete()
+
+    async def create_namespace(self, **settings: Any) -> None:
+        await self.cache.create(**settings)
+
+    async def delete_namespace(self) -> None:
+        await self.cache.delete_namespace()
 
     async def get(self, key: str, label: str = "") -> str | None:
         entry = self.made[label] = await self.cache.get(key)
@@ -176,8 +224,8 @@ class Operations(TopicOperations):
         version = if_version and self.made[if_version].version
         return bool(await self.cache.put(ttl=ttl_ms and ttl_ms / 1000, if_version=version, **options))
 
-    async def delete(self, key: str) -> bool:
-        return bool(await self.cache.delete(key))
+    async def delete(self, key: str, **options: Any) -> bool:
+        return bool(await self.cache.delete(key, **options))
 
-    async def increment(self, key: str, by: int, ttl_if_new_ms: int | None = None) -> int:
-        return await self.cache.increment(key, by, ttl_if_new=ttl_if_new_ms and ttl_if_new_ms / 1000)
+    async def increment(self, key: str, by: int, ttl_if_new_ms: int | None = None, **options: Any) -> int:
+        return await self.cache.increment(key, by, ttl_if_new=ttl_if_new_ms and ttl_if_new_ms / 1000, **options)

@@ -22,6 +22,9 @@ assert CASES, "no cases were found"
 REQUEST_LIMIT, STEP_LIMIT = 20, 45
 POLL = 0.02
 NO_ARGUMENTS = {"do", "as", "on", "expect", "error", "until", "times", "task"}
+SPANS = {"wait_ms": "timeout"} | {
+    f"{option}_ms": option for option in ("max_hold", "min_backoff", "max_backoff", "attempt_timeout")
+}
 
 Step = dict[str, Any]
 
@@ -81,10 +84,11 @@ class Run:
             arguments["label"] = step["as"]
         if "name" in step:
             arguments["name"] = f"{self.operations.scope}/{step['name']}"
-        if "wait_ms" in step:
-            arguments["timeout"] = arguments.pop("wait_ms") / 1000
-        if "max_hold_ms" in step:
-            arguments["max_hold"] = arguments.pop("max_hold_ms") / 1000
+        for span, option in SPANS.items():
+            if span in step:
+                arguments[option] = arguments.pop(span) / 1000
+        if "fence" in step:
+            arguments["fence"] = made[step["fence"]]
         try:
             for _ in range(step.get("times", 1)):
                 result = await getattr(self.operations, step["do"])(*subject, **arguments)

@@ -50,11 +50,17 @@ pub(crate) async fn lock(mut request: LockRequest, step: &Step) -> Result<Made> 
 }
 
 async fn begin_run(case: &Case, step: &Step) -> Result<Value> {
-    let job = case.client.job(
-        case.lock_name(&step.name),
-        Duration::from_millis(step.every_ms),
-    );
-    let mut job = job.catch_up(step.catch_up.unwrap_or(Job::DEFAULT_CATCH_UP));
+    let name = case.lock_name(&step.name);
+    let mut job = match &step.cron {
+        Some(cron) => case.client.cron_job(name, cron),
+        None => case.client.job(name, Duration::from_millis(step.every_ms)),
+    };
+    if let Some(zone) = &step.time_zone {
+        job = job.time_zone(zone);
+    }
+    job = job
+        .start_with_next(step.start_with_next)
+        .catch_up(step.catch_up.unwrap_or(Job::DEFAULT_CATCH_UP));
     if let Some(limit) = step.max_hold_ms {
         job = job.max_hold(Duration::from_millis(limit));
     }

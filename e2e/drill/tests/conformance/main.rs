@@ -5,7 +5,9 @@
 mod case;
 mod client_locks;
 mod operations;
+mod queues;
 mod reason;
+mod schedules;
 mod step;
 mod topics;
 

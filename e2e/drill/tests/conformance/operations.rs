@@ -6,15 +6,13 @@ use std::{mem, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use lockstep_client::{
-    Message, Mode, NamespaceSettings, Priority, QueueSettings, Release, Session, SessionOptions,
-    Target, WatchEvent,
+    Mode, NamespaceOptions, Priority, Release, Session, SessionOptions, Target, WatchEvent,
 };
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
 
 use crate::{
     case::{Case, Made},
-    client_locks,
+    client_locks, queues, schedules,
     step::Step,
     topics,
 };
@@ -22,13 +20,13 @@ use crate::{
 pub(crate) async fn carry_out(case: &Case, step: &Step) -> Result<Value> {
     if step.on.is_empty() {
         return match step.operation.as_str() {
-            "create_queue" | "publish" | "consumer" | "depth" => on_queue(case, step).await,
-            "publish_all" | "publish_and_close" => on_producer(case, step).await,
+            other if queues::OPERATIONS.contains(&other) => queues::carry_out(case, step).await,
+            other if other.ends_with("_schedule") => schedules::carry_out(case, step).await,
             other if client_locks::OPERATIONS.contains(&other) => {
                 client_locks::carry_out(case, step).await
             }
             other if topics::OPERATIONS.contains(&other) => topics::carry_out(case, step).await,
-            "create_namespace" | "get" | "put" | "delete" | "increment" => {
+            "create_namespace" | "delete_namespace" | "get" | "put" | "delete" | "increment" => {
                 on_cache(case, step).await
             }
             _ => on_client(case, step).await,
@@ -114,6 +112,10 @@ async fn on_made(case: &Case, step: &Step, made: &mut Made) -> Result<Value> {
         ("renew", Made::Lock(guard)) => guard.renew().await?,
         ("is_held", Made::Lock(guard)) => return Ok(guard.is_held().into()),
         ("is_held", Made::Run(run)) => return Ok(run.is_held().into()),
+        ("is_held", Made::Delivery(delivery)) => return Ok(delivery.is_leased().into()),
+        ("follow_up", Made::Delivery(delivery)) => {
+            delivery.set_follow_up(case.lock_name(&step.name), step.value.clone())?;
+        }
         ("end_session_of", Made::Lock(guard)) => {
             case.client
                 .close_session(guard.session_id(), Release::Now)
@@ -166,77 +168,21 @@ async fn end(operation: &str, made: &mut Made) -> Result<()> {
     Ok(())
 }
 
-async fn on_queue(case: &Case, step: &Step) -> Result<Value> {
-    let queues = case.client.queues();
-    match step.operation.as_str() {
-        "create_queue" => {
-            let mut settings = QueueSettings::default();
-            settings.max_deliveries = step.max_deliveries.unwrap_or(settings.max_deliveries);
-            settings.partitions = 1;
-            settings.max_bytes = (step.max_bytes > 0).then_some(step.max_bytes);
-            settings.single_active_consumer = step.single_active;
-            queues.create(&case.scope, &settings).await?;
-        }
-        "publish" => {
-            let message = Message::new(step.value.clone())
-                .with_key(&step.key)
-                .with_id(&step.id)
-                .with_priority(step.priority)
-                .with_delay(Duration::from_millis(step.delay_ms));
-            case.producer.publish(message).await?;
-        }
-        "consumer" => {
-            let consumer = queues.consumer(&case.scope, step.size);
-            case.keep(&step.label, Made::Consumer(consumer));
-        }
-        "depth" => {
-            let depth = queues.get(&case.scope).await?.depth();
-            return Ok(json!({
-                "ready": depth.ready,
-                "delayed": depth.delayed,
-                "in_flight": depth.in_flight,
-                "dead": depth.dead,
-            }));
-        }
-        other => bail!("a queue cannot {other}"),
-    }
-    Ok(Value::Null)
-}
-
-async fn on_producer(case: &Case, step: &Step) -> Result<Value> {
-    if step.operation == "publish_all" {
-        let mut sent = Vec::new();
-        for value in &step.values {
-            let message = Message::new(value.clone()).with_key(&step.key);
-            sent.push(case.producer.send(message).await?);
-        }
-        for confirmation in sent {
-            confirmation.await?;
-        }
-        return Ok(Value::Null);
-    }
-    let mut all = JoinSet::new();
-    for _ in 0..step.size {
-        let producer = case.client.queues().producer(&case.scope);
-        let value = step.value.clone();
-        all.spawn(async move {
-            let published = producer.publish(value).await;
-            producer.close().await;
-            published
-        });
-    }
-    for published in all.join_all().await {
-        published?;
-    }
-    Ok(Value::Null)
-}
-
 async fn on_cache(case: &Case, step: &Step) -> Result<Value> {
     let (cache, key) = (case.client.cache(case.scope.as_str()), &step.key);
+    let fence = match &step.fence {
+        Some(label) => Some(case.find(label)?.grant().context("no hold")?),
+        None => None,
+    };
+    let namespaces = case.client.namespaces();
     Ok(match step.operation.as_str() {
         "create_namespace" => {
-            let (namespaces, settings) = (case.client.namespaces(), NamespaceSettings::default());
-            namespaces.create(&case.scope, &settings).await?;
+            let options = NamespaceOptions::new().deletion_protection(step.deletion_protection);
+            namespaces.create_with(&case.scope, &options).await?;
+            Value::Null
+        }
+        "delete_namespace" => {
+            namespaces.delete(&case.scope).await?;
             Value::Null
         }
         "get" => cache.get(key).await?.map_or(Value::Null, |entry| {
@@ -264,13 +210,28 @@ async fn on_cache(case: &Case, step: &Step) -> Result<Value> {
                 };
                 put = put.if_version(version);
             }
+            if let Some((lock, token)) = fence {
+                put = put.fence(lock, token);
+            }
             put.await?.is_written().into()
         }
-        "delete" => cache.delete(key).await?.is_written().into(),
-        "increment" => match step.ttl_if_new() {
-            Some(ttl) => cache.increment(key, step.by).ttl_if_new(ttl).await?.into(),
-            None => cache.increment(key, step.by).await?.into(),
-        },
+        "delete" => {
+            let mut delete = cache.delete(key);
+            if let Some((lock, token)) = fence {
+                delete = delete.fence(lock, token);
+            }
+            delete.await?.is_written().into()
+        }
+        "increment" => {
+            let mut increment = cache.increment(key, step.by);
+            if let Some(ttl) = step.ttl_if_new() {
+                increment = increment.ttl_if_new(ttl);
+            }
+            if let Some((lock, token)) = fence {
+                increment = increment.fence(lock, token);
+            }
+            increment.await?.into()
+        }
         other => bail!("the cache cannot {other}"),
     })
 }

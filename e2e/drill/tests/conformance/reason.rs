@@ -2,11 +2,16 @@
 //!
 //! Invariant: an error that no case expects has no name, and fails its step.
 
-use lockstep_client::{AcquireError, CacheError, PublishError, ReleaseError, UpgradeError};
+use lockstep_client::{
+    AcquireError, CacheError, PublishError, ReleaseError, RequestError, UpgradeError,
+};
 
 pub(crate) fn of(error: &anyhow::Error) -> Option<&str> {
     if let Some(ReleaseError::StaleToken { .. }) = error.downcast_ref() {
         return Some("STALE_TOKEN");
+    }
+    if let Some(RequestError::Refused(refusal)) = error.downcast_ref() {
+        return Some(refusal.reason.as_str());
     }
     match (error.downcast_ref(), error.downcast_ref()) {
         (Some(AcquireError::Unavailable { .. }), _)
