@@ -13,6 +13,7 @@ mod locks;
 mod namespaces;
 mod producer;
 mod queues;
+mod schedules;
 mod topics;
 mod transaction;
 mod watch;
@@ -86,6 +87,12 @@ fn of_queues(operation: &str) -> Option<Operation> {
         "client.queueDepth" => queues::depth,
         "client.purgeQueue" => queues::purge,
         "client.redriveQueue" => queues::redrive,
+        "client.cancelDelayed" => queues::cancel_delayed,
+        "client.putSchedule" => schedules::put,
+        "client.getSchedule" => schedules::get,
+        "client.pauseSchedule" => schedules::pause,
+        "client.resumeSchedule" => schedules::resume,
+        "client.deleteSchedule" => schedules::delete,
         "client.createTopic" => topics::create,
         "client.deleteTopic" => topics::delete,
         "client.subscribe" => topics::subscribe,
@@ -99,8 +106,10 @@ fn of_queues(operation: &str) -> Option<Operation> {
         "client.consumer" => consumer::open,
         "consumer.receive" => consumer::receive,
         "consumer.close" => consumer::close,
+        "consumer.closed" => consumer::closed,
         "delivery.isLeased" => consumer::is_leased,
         "delivery.lost" => consumer::lost,
+        "delivery.setFollowUp" => consumer::set_follow_up,
         "delivery.ack" => consumer::ack,
         "delivery.nack" => consumer::nack,
         "delivery.reject" => consumer::reject,

@@ -17,7 +17,7 @@ pub type Fields = Vec<(Cow<'static, str>, Value)>;
 /// An argument or a result.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value {
-    /// Nothing. An argument with this value counts as left out, unless it is the condition of a write.
+    /// Nothing. An argument with this value counts as left out, unless it is the condition or the fence of a write.
     #[default]
     Null,
     /// True or false.

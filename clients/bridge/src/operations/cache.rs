@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use lockstep_client::{Cache, CacheEntry, CacheVersion, Client, Written};
+use lockstep_client::{
+    Cache, CacheEntry, CacheVersion, Client, Delete, FencingToken, Increment, Put, Written,
+};
 
 use crate::{
     Error, Value,
@@ -72,6 +74,20 @@ impl TtlRule {
     }
 }
 
+/// Passes `fence` to a write, if it is there: the `name` and the `token` of a hold.
+pub(super) fn fenced<W>(
+    arguments: &mut Arguments,
+    write: W,
+    fence: impl FnOnce(W, String, FencingToken) -> W,
+) -> Result<W, Error> {
+    let Some(mut hold) = arguments.unless_absent::<Arguments>("fence")? else {
+        return Ok(write);
+    };
+    let (name, token) = (hold.required("name")?, hold.required("token")?);
+    hold.finish()?;
+    Ok(fence(write, name, token))
+}
+
 fn at_most_one<T>(
     given: impl IntoIterator<Item = Option<T>>,
     names: &str,
@@ -119,7 +135,7 @@ pub(super) fn get_many(call: &mut Call) -> Started {
     run(async move { Ok(Value::from_iter(cache.get_many(keys).await?)) })
 }
 
-/// `key`, `value`, a [`Condition`]`?` and a [`TtlRule`]`?`.
+/// `key`, `value`, a [`Condition`]`?`, a [`TtlRule`]`?` and `fence?`.
 pub(super) fn put(call: &mut Call) -> Started {
     let (cache, key) = (call.this::<Cache>()?, call.required::<Bytes>("key")?);
     let put = cache.put(key, call.required::<Bytes>("value")?);
@@ -131,6 +147,7 @@ pub(super) fn put(call: &mut Call) -> Started {
         Some(Condition::Value(value)) => put.if_value(value),
     };
     let put = with_ttl!(put, TtlRule::read(call)?);
+    let put = fenced(call, put, Put::fence)?;
     run(async move { Ok(put.await?) })
 }
 
@@ -144,7 +161,7 @@ pub(super) fn put_many(call: &mut Call) -> Started {
     run(async move { Ok(cache.put_many(keys.into_iter().zip(values)).await?) })
 }
 
-/// `key`, and `ifVersion?` or `ifValue?`.
+/// `key`, `ifVersion?` or `ifValue?`, and `fence?`.
 pub(super) fn delete(call: &mut Call) -> Started {
     let delete = call.this::<Cache>()?.delete(call.required::<Bytes>("key")?);
     let delete = match Condition::read(call)? {
@@ -155,14 +172,16 @@ pub(super) fn delete(call: &mut Call) -> Started {
             return Err(Error::invalid("a delete takes only ifVersion or ifValue"));
         }
     };
+    let delete = fenced(call, delete, Delete::fence)?;
     run(async move { Ok(delete.await?) })
 }
 
-/// `key`, `by?`, which is 1 by default, and a [`TtlRule`]`?`. Gives the sum.
+/// `key`, `by?`, which is 1 by default, a [`TtlRule`]`?` and `fence?`. Gives the sum.
 pub(super) fn increment(call: &mut Call) -> Started {
     let (cache, key) = (call.this::<Cache>()?, call.required::<Bytes>("key")?);
     let increment = cache.increment(key, call.optional("by")?.unwrap_or(1));
     let increment = with_ttl!(increment, TtlRule::read(call)?);
+    let increment = fenced(call, increment, Increment::fence)?;
     run(async move { Ok(Value::Long(increment.await?)) })
 }
 

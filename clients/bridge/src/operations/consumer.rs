@@ -1,5 +1,6 @@
 //! Taking messages, and settling them. A host's worker repeats, `concurrency` times at once: `consumer.receive`, the
-//! handler, then `delivery.ack`; or after a failure `delivery.nack` with the delivery's `retryDelay`.
+//! handler, then `delivery.ack`; or after a failure `delivery.nack` without a delay. It receives only when a handler is
+//! free, because a received message fails at its queue's attempt timeout.
 //!
 //! Invariant: a delivery that is freed unsettled is given back, and that counts as no try.
 
@@ -8,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 use lockstep_client::{Client, SettleError};
 use tokio::{sync::Mutex, time::timeout};
 
+use super::producer;
 use crate::{
     Error, Value,
     arguments::Limit,
@@ -47,7 +49,7 @@ pub(super) fn open(call: &mut Call) -> Started {
 }
 
 /// `timeout?`. Gives null when that is over. Otherwise makes a delivery, and gives `{data, key, id, priority, headers,
-/// contentType, partition, sequence, attempts, age, retryDelay, origin}`. In a dead-letter queue `origin` is
+/// contentType, partition, sequence, attempts, age, hasAttemptTimeout, origin}`. In a dead-letter queue `origin` is
 /// `{queue, reason, attempts, error}`, and else null.
 pub(super) fn receive(call: &mut Call) -> Started {
     let (consumer, handle) = (call.this::<Consumer>()?, call.target);
@@ -95,7 +97,7 @@ fn describe(delivery: &lockstep_client::Delivery) -> Value {
         "sequence": delivery.sequence,
         "attempts": delivery.attempts,
         "age": delivery.age,
-        "retryDelay": delivery.retry_delay(),
+        "hasAttemptTimeout": delivery.has_attempt_timeout(),
         "origin": origin,
     }
 }
@@ -119,6 +121,15 @@ pub(super) fn close(call: &mut Call) -> Started {
     })
 }
 
+/// Waits until it is closed or freed.
+pub(super) fn closed(call: &mut Call) -> Started {
+    let consumer = call.this::<Consumer>()?;
+    run(async move {
+        consumer.while_open(std::future::pending::<()>()).await;
+        Ok(())
+    })
+}
+
 /// Gives, without waiting, false if it is settled or another consumer may have it.
 pub(super) fn is_leased(call: &mut Call) -> Started {
     let delivery = call.this::<Delivery>();
@@ -137,16 +148,30 @@ pub(super) fn lost(call: &mut Call) -> Started {
     })
 }
 
+/// `queue`, and a [`producer::message`]. Has `delivery.ack` publish that, and does not wait.
+pub(super) fn set_follow_up(call: &mut Call) -> Started {
+    let (delivery, queue) = (call.this::<Delivery>()?, call.required::<String>("queue")?);
+    let message = producer::message(call)?;
+    run(async move {
+        let unsettled = delivery.lock();
+        let unsettled = unsettled.as_ref();
+        let unsettled = unsettled.ok_or_else(|| Error::closed(Delivery::NAME))?;
+        Ok(unsettled.set_follow_up(queue, message)?)
+    })
+}
+
 /// The message is done.
 pub(super) fn ack(call: &mut Call) -> Started {
     settle(call, lockstep_client::Delivery::ack)
 }
 
-/// `delay?`, `error?`. The try has failed.
+/// `delay?`, `error?`. The try has failed. Without a delay, the next one follows the queue's backoff.
 pub(super) fn nack(call: &mut Call) -> Started {
-    let delay = call.optional("delay")?.unwrap_or_default();
     let error: String = call.optional("error")?.unwrap_or_default();
-    settle(call, move |it| it.nack_with_error(delay, error))
+    match call.optional("delay")? {
+        Some(delay) => settle(call, move |it| it.nack_with_error(delay, error)),
+        None => settle(call, |it| it.nack_with_backoff(error)),
+    }
 }
 
 /// `error?`. No try can succeed: the message becomes a dead letter.

@@ -1,6 +1,7 @@
 //! Something that is held: a lock, permits, the lead, or the run of a job.
 //!
-//! The call that makes one gives `{name, token, session, shared}`, and a run also `start`, in Unix time, and `skipped`.
+//! The call that makes one gives `{name, token, session, shared}`, and a run also `start`, in Unix time, `length` and
+//! `skipped`.
 //!
 //! Invariant: `hold.isHeld` and `hold.lost` tell of a loss before anybody else can get what was held.
 
@@ -40,7 +41,7 @@ impl Guard {
             let period = run.period();
             return map! {
                 "name": name, "token": token, "session": session, "shared": false,
-                "start": period.start, "skipped": period.skipped,
+                "start": period.start, "length": period.length, "skipped": period.skipped,
             };
         }
         let shared = matches!(self, Self::Lock(lock) if lock.mode() == Mode::Shared);

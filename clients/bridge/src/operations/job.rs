@@ -11,13 +11,23 @@ use super::{
     hold::{self, Guard},
     locks::{Source, ask},
 };
-use crate::call::{Call, Named, Reply, Started, run};
+use crate::{
+    Error,
+    call::{Call, Named, Reply, Started, run},
+};
 
 struct Job {
     job: lockstep_client::Job,
-    every: Duration,
-    /// The start of the latest run's period, and how often that period has failed here.
-    latest: Mutex<(SystemTime, u32)>,
+    latest: Mutex<Latest>,
+}
+
+/// The period of the latest run.
+#[derive(Default)]
+struct Latest {
+    start: Option<SystemTime>,
+    length: Duration,
+    /// How often it has failed here.
+    failures: u32,
 }
 
 impl Named for Job {
@@ -26,25 +36,31 @@ impl Named for Job {
 
 impl Job {
     fn begin(&self, run: lockstep_client::JobRun) -> Reply {
-        let (mut latest, start) = (self.latest.lock(), run.period().start);
-        if latest.0 != start {
-            *latest = (start, 0);
+        let (mut latest, period) = (self.latest.lock(), run.period());
+        if latest.start.replace(period.start) != Some(period.start) {
+            latest.failures = 0;
         }
+        latest.length = period.length;
         hold::keep(Guard::Run(run))
     }
 }
 
-/// `name`, `every`, `offset?`, `catchUp?`, `maxHold?`. Makes a job, without waiting.
+/// `name`, `every` with `offset?` or `cron` with `timeZone?`, `startWithNext?`, `catchUp?`, `maxHold?`. Makes a job, without
+/// waiting.
 pub(super) fn open(call: &mut Call) -> Started {
     let (source, name) = (Source::of(call)?, call.required::<String>("name")?);
-    let every = call.required("every")?;
-    let job = call.apply("offset", ask!(source, job(name, every)), |it, by| {
-        it.offset(by)
-    })?;
+    let job = match (call.optional("every")?, call.optional::<String>("cron")?) {
+        (Some(every), None) => ask!(source, job(name, every)),
+        (None, Some(cron)) => ask!(source, cron_job(name, cron)),
+        _ => return Err(Error::invalid("give either every or cron")),
+    };
+    let job = call.apply("offset", job, lockstep_client::Job::offset)?;
+    let job = call.apply("timeZone", job, |it, zone: String| it.time_zone(zone))?;
+    let job = job.start_with_next(call.flag("startWithNext")?);
     let job = call.apply("catchUp", job, |it, periods| it.catch_up(periods))?;
     let job = call.apply("maxHold", job, |it, limit| it.max_hold(limit))?;
-    let latest = Mutex::new((SystemTime::UNIX_EPOCH, 0));
-    run(async move { Ok(Reply::object(Job { job, every, latest }, ())) })
+    let latest = Mutex::default();
+    run(async move { Ok(Reply::object(Job { job, latest }, ())) })
 }
 
 /// Waits until this replica gets a period, through outages too. Makes a hold.
@@ -66,12 +82,11 @@ pub(super) fn due(call: &mut Call) -> Started {
 pub(super) fn failed(call: &mut Call) -> Started {
     let job = call.this::<Job>()?;
     run(async move {
-        let failures = {
+        let pause = {
             let mut latest = job.latest.lock();
-            latest.1 = latest.1.saturating_add(1);
-            latest.1
+            latest.failures = latest.failures.saturating_add(1);
+            lockstep_client::Job::retry_pause(latest.length, latest.failures)
         };
-        let pause = lockstep_client::Job::retry_pause(job.every, failures);
         job.while_open(tokio::time::sleep(pause)).await;
         Ok(())
     })

@@ -1,8 +1,8 @@
 //! Defining the namespaces of the cache. Each operation takes the namespace's `name`.
 //!
 //! Settings are `writePolicy` (`back`, `through`, or `back-local` with `writeDelay`), `defaultTtl`, `maxValueBytes`,
-//! `maxBytes`, `eviction` (`none` or `lru`), `nearCache`, `requireEncryption`, `oneShard` and `spread`. Infinity removes a
-//! limit.
+//! `maxBytes`, `eviction` (`none` or `lru`), `nearCache`, `requireEncryption`, `oneShard`, `spread` and
+//! `deletionProtection`. Infinity removes a limit.
 //!
 //! Invariant: a setting that is left out has its default in a new namespace, and stays as it is in an update.
 
@@ -35,6 +35,11 @@ fn settings(call: &mut Call) -> Result<NamespaceOptions, Error> {
     )?;
     it = call.apply("oneShard", it, NamespaceOptions::one_shard)?;
     it = call.apply("spread", it, NamespaceOptions::spread)?;
+    it = call.apply(
+        "deletionProtection",
+        it,
+        NamespaceOptions::deletion_protection,
+    )?;
     if let Some(eviction) = call.choice(
         "eviction",
         &[("none", Eviction::None), ("lru", Eviction::Lru)],

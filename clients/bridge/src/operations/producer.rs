@@ -6,6 +6,8 @@ use lockstep_client::{Client, Message, Published};
 use tokio::sync::Mutex;
 
 use crate::{
+    Error,
+    arguments::Arguments,
     call::{Call, Named, Reply, Started, run},
     value::map,
 };
@@ -30,20 +32,24 @@ pub(super) fn open(call: &mut Call) -> Started {
     })
 }
 
-/// `data`, `key?`, `id?`, `priority?`, `delay?`, `ttl?`, `headers?`, `contentType?`. Waits until the message is stored,
-/// and gives `{duplicate, partition, sequence}`. The host puts its span into the header `traceparent`.
+/// `data`, `key?`, `id?`, `priority?`, `delay?`, `ttl?`, `headers?`, `contentType?`.
+pub(super) fn message(fields: &mut Arguments) -> Result<Message, Error> {
+    Ok(Message {
+        data: fields.required("data")?,
+        key: fields.optional("key")?.unwrap_or_default(),
+        priority: fields.optional("priority")?.unwrap_or_default(),
+        delay: fields.optional("delay")?.unwrap_or_default(),
+        ttl: fields.optional("ttl")?,
+        id: fields.optional("id")?.unwrap_or_default(),
+        headers: fields.optional("headers")?.unwrap_or_default(),
+        content_type: fields.optional("contentType")?.unwrap_or_default(),
+    })
+}
+
+/// A [`message`]. Waits until it is stored, and gives `{duplicate, partition, sequence}`. The host puts its span into the
+/// header `traceparent`.
 pub(super) fn publish(call: &mut Call) -> Started {
-    let producer = call.this::<Producer>()?;
-    let message = Message {
-        data: call.required("data")?,
-        key: call.optional("key")?.unwrap_or_default(),
-        priority: call.optional("priority")?.unwrap_or_default(),
-        delay: call.optional("delay")?.unwrap_or_default(),
-        ttl: call.optional("ttl")?,
-        id: call.optional("id")?.unwrap_or_default(),
-        headers: call.optional("headers")?.unwrap_or_default(),
-        content_type: call.optional("contentType")?.unwrap_or_default(),
-    };
+    let (producer, message) = (call.this::<Producer>()?, message(call)?);
     run(async move {
         let confirmation = producer.lock().await.send(message).await?;
         Ok(match confirmation.await? {

@@ -2,11 +2,12 @@
 //!
 //! Settings are `partitions`, `visibility`, `maxDeliveries`, `deadLetterQueue` (empty for none), `singleActiveConsumer`,
 //! `paused`, `requireEncryption`, `maxLength`, `maxBytes`, `overflow` (`reject` or `drop-oldest`), `maxMessageBytes`,
-//! `idWindow`, `maxInFlight`, `retention`, `countTimeouts` and `labels`. Infinity removes a limit.
+//! `idWindow`, `maxInFlight`, `retention`, `countTimeouts`, `minBackoff` and `maxBackoff` (0 for none), `attemptTimeout`,
+//! `deadLettersBlockKey`, `deletionProtection` and `labels`. Infinity removes a limit.
 //!
 //! Invariant: a setting that is left out has its default in a new queue, and stays as it is in an update.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use lockstep_client::{Client, Overflow, QueueOptions, Queues};
 
@@ -45,10 +46,21 @@ fn settings(call: &mut Call) -> Result<QueueOptions, Error> {
     it = call.apply("maxMessageBytes", it, QueueOptions::max_message_bytes)?;
     it = call.apply("idWindow", it, QueueOptions::id_window)?;
     it = call.apply("maxInFlight", it, QueueOptions::max_in_flight)?;
-    it = call.apply("retention", it, |it, Limit::<std::time::Duration>(most)| {
+    it = call.apply("retention", it, |it, Limit::<Duration>(most)| {
         it.retention(most)
     })?;
     it = call.apply("countTimeouts", it, QueueOptions::count_timeouts)?;
+    it = call.apply("minBackoff", it, |it, by: Duration| it.min_backoff(by))?;
+    it = call.apply("maxBackoff", it, |it, by: Duration| it.max_backoff(by))?;
+    it = call.apply("attemptTimeout", it, |it, Limit::<Duration>(most)| {
+        it.attempt_timeout(most)
+    })?;
+    it = call.apply(
+        "deadLettersBlockKey",
+        it,
+        QueueOptions::dead_letters_block_key,
+    )?;
+    it = call.apply("deletionProtection", it, QueueOptions::deletion_protection)?;
     let overflows = [
         ("reject", Overflow::Reject),
         ("drop-oldest", Overflow::DropOldest),
@@ -92,13 +104,15 @@ pub(super) fn delete(call: &mut Call) -> Started {
     })
 }
 
-/// Gives `{ready, delayed, inFlight, dead, bytes, consumers, oldest}`.
+/// Gives `{ready, deliverable, delayed, inFlight, dead, bytes, consumers, oldest}`.
 pub(super) fn depth(call: &mut Call) -> Started {
     let (queues, name) = named(call)?;
     run(async move {
-        let depth = queues.get(&name).await?.depth();
+        let queue = queues.describe(&name).await?;
+        let depth = queue.info.depth();
         Ok(map! {
             "ready": depth.ready,
+            "deliverable": queue.deliverable,
             "delayed": depth.delayed,
             "inFlight": depth.in_flight,
             "dead": depth.dead,
@@ -119,4 +133,10 @@ pub(super) fn purge(call: &mut Call) -> Started {
 pub(super) fn redrive(call: &mut Call) -> Started {
     let (queues, name) = named(call)?;
     run(async move { Ok(queues.redrive(&name).await?) })
+}
+
+/// `id`. Drops the delayed messages that have it, and gives whether there was one.
+pub(super) fn cancel_delayed(call: &mut Call) -> Started {
+    let ((queues, name), id) = (named(call)?, call.required::<String>("id")?);
+    run(async move { Ok(queues.cancel_delayed(&name, &id).await?) })
 }

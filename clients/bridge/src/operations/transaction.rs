@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use lockstep_client::{Cache, OperationResult, Transacted, Transaction};
 
-use super::cache::{Condition, TtlRule};
+use super::cache::{Condition, TtlRule, fenced};
 use crate::{
     Error, Value,
     arguments::{Arguments, Limit},
@@ -17,11 +17,13 @@ use crate::{
 
 /// `conditions?`, each a `key` with a [`Condition`], and `operations`, each an `operation` with a `key`: `get`, `put`
 /// with `value`, `delete`, `increment` with `by?`, or `touch` with `ttl`. Puts and increments take `ttl?` or `ttlIfNew?`.
+/// `fence?` is for the whole.
 ///
 /// Gives `{committed, results, failed}`: the results are those of the single operations, and `failed` has the indexes of
 /// the conditions that did not hold.
 pub(super) fn commit(call: &mut Call) -> Started {
-    let mut transaction = call.this::<Cache>()?.transaction();
+    let transaction = call.this::<Cache>()?.transaction();
+    let mut transaction = fenced(call, transaction, Transaction::fence)?;
     let conditions: Vec<Arguments> = call.optional("conditions")?.unwrap_or_default();
     for mut step in conditions {
         transaction = condition(transaction, &mut step)?;
