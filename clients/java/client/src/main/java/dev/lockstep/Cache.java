@@ -114,12 +114,12 @@ public final class Cache {
         return put(key, value, PLAIN);
     }
 
-    /** Writes a value, with a TTL or on a condition. */
+    /** Writes a value, with a TTL, a condition or a fence. */
     public WriteResult put(String key, byte[] value, WriteOptions options) {
         return WriteResult.read(call("cache.put", key).with("value", value).with(options).execute());
     }
 
-    /** Writes text as UTF-8, with a TTL or on a condition. */
+    /** Writes text as UTF-8, with a TTL, a condition or a fence. */
     public WriteResult put(String key, String value, WriteOptions options) {
         return WriteResult.read(call("cache.put", key).with("value", value).with(options).execute());
     }
@@ -140,7 +140,7 @@ public final class Cache {
         return delete(key, PLAIN);
     }
 
-    /** Deletes a key if it has a certain version or value, and returns whether it did. */
+    /** Deletes a key if it has a certain version or value, or under a fence, and returns whether it did. */
     public boolean delete(String key, WriteOptions condition) {
         return WriteResult.read(call("cache.delete", key).with(condition).execute()).written();
     }
@@ -155,14 +155,14 @@ public final class Cache {
         return increment(key, by, PLAIN);
     }
 
-    /** As {@link #increment(String, long)}, with a TTL. */
-    public long increment(String key, long by, WriteOptions ttl) {
-        return (Long) call("cache.increment", key).with("by", by).with(ttl).execute();
+    /** As {@link #increment(String, long)}, with a TTL or a fence. */
+    public long increment(String key, long by, WriteOptions options) {
+        return (Long) call("cache.increment", key).with("by", by).with(options).execute();
     }
 
     /** Adds to a number without blocking. */
-    public CompletableFuture<Long> incrementAsync(String key, long by, WriteOptions ttl) {
-        return call("cache.increment", key).with("by", by).with(ttl).async(Long.class::cast);
+    public CompletableFuture<Long> incrementAsync(String key, long by, WriteOptions options) {
+        return call("cache.increment", key).with("by", by).with(options).async(Long.class::cast);
     }
 
     /** Sets a key's TTL, which may be {@link #FOREVER}. False if it has no value. */

@@ -36,14 +36,18 @@ record ConsumerLoop(String queue, MessageConsumer consumer, Handler<Delivery> ha
             if (!delivery.isLeased()) {
                 throw new LeaseLostException("the lease was over before the handler began");
             }
-            handler.handle(delivery);
+            if (delivery.hasAttemptTimeout()) {
+                Interrupter.run(handler, delivery);
+            } else {
+                handler.handle(delivery);
+            }
             return delivery.ackCall();
         } catch (Throwable e) {
             failure = e;
             String what = describe(delivery) + " failed in try " + (delivery.attempts() + 1);
             Bridge.LOG.log(System.Logger.Level.ERROR, what, e);
             // Through bytes, so that a message with half of a surrogate pair cannot fail the verdict.
-            return delivery.nackCall(delivery.retryDelay(), new String(e.toString().getBytes(UTF_8), UTF_8));
+            return delivery.nackCall(null, new String(e.toString().getBytes(UTF_8), UTF_8));
         } finally {
             span.end(failure);
             // An interrupt was meant for this message, not for the next.

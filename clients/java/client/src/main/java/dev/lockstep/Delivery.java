@@ -89,9 +89,8 @@ public final class Delivery implements AutoCloseable {
                 it.text("queue"), it.text("reason"), it.count("attempts"), Objects.toString(it.text("error"), "")));
     }
 
-    /** The delay that a worker gives it after a failure. It grows with each try. */
-    public Duration retryDelay() {
-        return message.duration("retryDelay").orElse(Duration.ZERO);
+    boolean hasAttemptTimeout() {
+        return message.flag("hasAttemptTimeout");
     }
 
     /** False once it is settled, or another consumer may have it. */
@@ -99,9 +98,21 @@ public final class Delivery implements AutoCloseable {
         return handle.test("delivery.isLeased");
     }
 
-    /** Completes with the cause when the lease is lost. Settling or closing the delivery cancels it. */
+    /**
+     * Completes with the cause when the lease is lost, as it is at the queue's {@link QueueSettings#attemptTimeout}.
+     * Settling or closing the delivery cancels it.
+     */
     public CompletableFuture<LockstepException> lost() {
         return signal.listen();
+    }
+
+    /**
+     * Has the acknowledgement publish a message to a queue in the same step, and so exactly once. Nothing is published
+     * unless this try succeeds. A second call replaces the first.
+     */
+    public void setFollowUp(String queue, Message followUp) {
+        Message traced = followUp.inTrace(handle.bridge.tracing.traceparent());
+        handle.call("delivery.setFollowUp").with("queue", queue).with(traced).join();
     }
 
     /** The message is done. */
@@ -114,7 +125,12 @@ public final class Delivery implements AutoCloseable {
         return signal.beginEnd() ? signal.endLater(ackCall()) : CompletableFuture.failedFuture(settledBefore());
     }
 
-    /** This try has failed. The message comes again after the delay. The error, or null, is noted with it. */
+    /** This try has failed. The message comes again after the queue's backoff, and keeps the error, if any. */
+    public void nack(String error) {
+        nack(null, error);
+    }
+
+    /** As {@link #nack(String)}, but after this delay. With zero, a backoff that the queue sets still applies. */
     public void nack(Duration delay, String error) {
         settle(nackCall(delay, error));
     }

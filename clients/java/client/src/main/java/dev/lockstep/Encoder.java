@@ -5,6 +5,8 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Map;
@@ -80,6 +82,8 @@ final class Encoder {
             value(span.getSeconds() >= UNLIMITED_SECONDS ? Double.POSITIVE_INFINITY : millis);
         } else if (value instanceof Path path) {
             value(path.toString());
+        } else if (value instanceof ZoneId zone) {
+            value(zone.equals(ZoneOffset.UTC) ? "UTC" : zone.getId());
         } else if (value instanceof Collection<?> collection) {
             Object[] items = collection.toArray();
             output.put(LIST).putInt(items.length);

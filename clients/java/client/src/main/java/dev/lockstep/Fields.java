@@ -58,8 +58,8 @@ final class Fields {
         return Optional.ofNullable((Long) get(name)).map(Duration::ofMillis);
     }
 
-    Instant instant(String name) {
-        return Instant.EPOCH.plus(duration(name).orElse(Duration.ZERO));
+    Optional<Instant> instant(String name) {
+        return duration(name).map(Instant.EPOCH::plus);
     }
 
     <T> List<T> each(String name, Function<Fields, T> read) {

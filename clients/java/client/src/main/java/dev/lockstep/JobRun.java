@@ -1,5 +1,6 @@
 package dev.lockstep;
 
+import java.time.Duration;
 import java.time.Instant;
 
 /** The right to run one period of a job. If it is closed without {@link #complete}, the period stays due. */
@@ -10,7 +11,12 @@ public final class JobRun extends Hold {
 
     /** When the period starts. A period can be run twice, so use this as an idempotency key. */
     public Instant start() {
-        return grant().instant("start");
+        return grant().instant("start").orElseThrow();
+    }
+
+    /** The time from its start to that of the next period. */
+    public Duration length() {
+        return grant().duration("length").orElseThrow();
     }
 
     /** How many earlier periods were skipped, because they were beyond {@link JobOptions#catchUp}. */

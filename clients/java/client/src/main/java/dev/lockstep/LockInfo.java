@@ -7,7 +7,8 @@ import java.util.List;
 public record LockInfo(String name, int holderCount, int waiterCount, List<Holder> holders) {
     static LockInfo read(Fields it) {
         List<Holder> holders = it.each("holders", holder -> new Holder(holder.text("session"), holder.text("owner"),
-                holder.number("token"), holder.flag("shared"), holder.instant("since"), holder.text("value")));
+                holder.number("token"), holder.flag("shared"), holder.instant("since").orElse(Instant.EPOCH),
+                holder.text("value")));
         return new LockInfo(it.text("name"), it.count("holderCount"), it.count("waiterCount"), holders);
     }
 

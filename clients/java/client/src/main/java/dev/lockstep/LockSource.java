@@ -110,8 +110,22 @@ public abstract class LockSource {
 
     /** Names a job that runs once for each period, however many replicas ask for it. */
     public Job job(String name, Duration every, JobOptions options) {
+        return openJob(name, "every", every, options);
+    }
+
+    /** Names a job whose periods begin at the times of a cron expression, such as {@code 0 2 * * MON-FRI}, in UTC. */
+    public Job cronJob(String name, String cron) {
+        return cronJob(name, cron, new JobOptions());
+    }
+
+    /** Names a job whose periods begin at the times of a cron expression, in {@link JobOptions#timeZone}. */
+    public Job cronJob(String name, String cron, JobOptions options) {
+        return openJob(name, "cron", cron, options);
+    }
+
+    private Job openJob(String name, String kind, Object periods, JobOptions options) {
         return new Job(name, () -> {
-            Call call = handle.call("source.job").with("name", name).with("every", every).with(options);
+            Call call = handle.call("source.job").with("name", name).with(kind, periods).with(options);
             call.join();
             return call.made();
         });

@@ -110,6 +110,11 @@ public final class LockstepClient extends LockSource implements AutoCloseable {
         return new Topic(handle, name);
     }
 
+    /** Names a schedule, which need not exist yet. */
+    public Schedule schedule(String name) {
+        return new Schedule(handle, name);
+    }
+
     /** Names a namespace of the cache, which need not exist yet. */
     public Cache cache(String namespace) {
         if (namespace == null || caches.size() >= MAX_SHARED_CACHES && !caches.containsKey(namespace)) {

@@ -6,6 +6,8 @@ import java.util.Map;
 
 /** A message to send. Each method returns a changed copy. */
 public final class Message extends Options {
+    private static final String TRACEPARENT = "traceparent";
+
     private Message(Map<String, Object> fields) {
         super(fields);
     }
@@ -15,7 +17,7 @@ public final class Message extends Options {
         return new Message(with("key", key));
     }
 
-    /** A message with the id of a recent one is not stored again. */
+    /** A message with the id of a recent one is not stored again. A delayed one can be cancelled by it. */
     public Message id(String id) {
         return new Message(with("id", id));
     }
@@ -55,7 +57,9 @@ public final class Message extends Options {
         return new Message(Collections.singletonMap("data", text));
     }
 
-    boolean hasHeader(String name) {
-        return fields.get("headers") instanceof Map<?, ?> headers && headers.containsKey(name);
+    /** With the header of a span, unless that is null or the message names one. */
+    Message inTrace(String traceparent) {
+        boolean hasOne = fields.get("headers") instanceof Map<?, ?> headers && headers.containsKey(TRACEPARENT);
+        return traceparent == null || hasOne ? this : header(TRACEPARENT, traceparent);
     }
 }

@@ -5,8 +5,6 @@ import java.util.concurrent.CompletableFuture;
 
 /** Sends messages to a queue or a topic. One thread's messages with the same key are stored in their order. */
 public final class MessageProducer implements AutoCloseable {
-    private static final String TRACEPARENT = "traceparent";
-
     private final Handle handle;
     private final String destination;
     private final Cleaner.Cleanable cleanable;
@@ -50,9 +48,7 @@ public final class MessageProducer implements AutoCloseable {
     }
 
     private Call call(Message message, Tracing.Activity span) {
-        String traceparent = span.traceparent();
-        boolean addsHeader = traceparent != null && !message.hasHeader(TRACEPARENT);
-        return handle.call("producer.publish").with(addsHeader ? message.header(TRACEPARENT, traceparent) : message);
+        return handle.call("producer.publish").with(message.inTrace(span.traceparent()));
     }
 
     /** Waits until every earlier message is stored or has failed. Its future tells which. */

@@ -65,6 +65,11 @@ public final class MessageQueue {
         return (Long) call("client.redriveQueue").execute();
     }
 
+    /** Drops the delayed messages that have this {@link Message#id}. False if there is none, or it was due before. */
+    public boolean cancelDelayed(String id) {
+        return (Boolean) call("client.cancelDelayed").with("id", id).execute();
+    }
+
     /** Makes a producer. Keep it, and share it among threads. */
     public MessageProducer producer() {
         return new MessageProducer(call("client.producer"), name);
@@ -82,8 +87,9 @@ public final class MessageQueue {
 
     /**
      * Starts so many threads that call the handler for each message. A message is acknowledged when its handler
-     * returns. If the handler throws, that is logged, and the message is tried again after a growing delay. The threads
-     * keep the JVM running until the worker or the client is closed.
+     * returns. If the handler throws, that is logged, and the message is tried again after the queue's backoff. If
+     * the queue has an {@link QueueSettings#attemptTimeout}, a handler is interrupted then, or when its lease is lost.
+     * The threads keep the JVM running until the worker or the client is closed.
      */
     public Worker work(int concurrency, Handler<Delivery> handler) {
         return work(concurrency, null, handler);

@@ -44,6 +44,11 @@ public final class NamespaceSettings extends Options {
         return new NamespaceSettings(with("requireEncryption", isRequired));
     }
 
+    /** Whether the cluster refuses to delete the namespace. */
+    public NamespaceSettings deletionProtection(boolean isProtected) {
+        return new NamespaceSettings(with("deletionProtection", isProtected));
+    }
+
     /** Keeps all keys in one shard, as transactions need. */
     public NamespaceSettings oneShard() {
         return new NamespaceSettings(with("oneShard", true));

@@ -89,6 +89,31 @@ public final class QueueSettings extends Options {
         return new QueueSettings(with("countTimeouts", counts));
     }
 
+    /** The delay after the first failed try, which doubles with each. Zero takes the setting back. */
+    public QueueSettings minBackoff(Duration delay) {
+        return new QueueSettings(with("minBackoff", delay));
+    }
+
+    /** The longest such delay. Zero takes the setting back. */
+    public QueueSettings maxBackoff(Duration delay) {
+        return new QueueSettings(with("maxBackoff", delay));
+    }
+
+    /** A try fails after this time at the latest. {@code ChronoUnit.FOREVER.getDuration()} is no limit. */
+    public QueueSettings attemptTimeout(Duration limit) {
+        return new QueueSettings(with("attemptTimeout", limit));
+    }
+
+    /** Whether a dead letter holds back its key until it is redriven or deleted. */
+    public QueueSettings deadLettersBlockKey(boolean blocks) {
+        return new QueueSettings(with("deadLettersBlockKey", blocks));
+    }
+
+    /** Whether the cluster refuses to delete the queue. */
+    public QueueSettings deletionProtection(boolean isProtected) {
+        return new QueueSettings(with("deletionProtection", isProtected));
+    }
+
     /** Adds a note of your own. */
     public QueueSettings label(String name, String value) {
         return new QueueSettings(withPair("labels", name, value));

@@ -18,6 +18,7 @@ public final class Transaction {
     private final Handle cache;
     private final List<Map<String, Object>> conditions = new ArrayList<>();
     private final List<Map<String, Object>> operations = new ArrayList<>();
+    private WriteOptions fence = PLAIN;
 
     Transaction(Handle cache) {
         this.cache = cache;
@@ -41,6 +42,17 @@ public final class Transaction {
     /** Requires that a key has this value. */
     public Transaction ifValue(String key, byte[] value) {
         return condition(key, PLAIN.ifValue(value));
+    }
+
+    /** As {@link WriteOptions#fence(Hold)}, for the whole transaction. A second call replaces the first. */
+    public Transaction fence(Hold hold) {
+        return fence(hold.name(), hold.token());
+    }
+
+    /** As {@link #fence(Hold)}, for a grant that may be another process's. */
+    public Transaction fence(String lock, long token) {
+        fence = PLAIN.fence(lock, token);
+        return this;
     }
 
     /** Reads a key: see {@link Result#entry}. */
@@ -94,7 +106,7 @@ public final class Transaction {
     }
 
     private Call call() {
-        return cache.call("cache.transact").with("conditions", conditions).with("operations", operations);
+        return cache.call("cache.transact").with("conditions", conditions).with("operations", operations).with(fence);
     }
 
     private Transaction condition(String key, WriteOptions condition) {

@@ -4,7 +4,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
 
-/** At most one condition and one rule for the TTL of a write. Each method returns a changed copy. */
+/** At most one condition, one rule for the TTL and one fence of a write. Each method returns a changed copy. */
 public final class WriteOptions extends Options {
     /** The defaults. */
     public WriteOptions() {
@@ -28,6 +28,16 @@ public final class WriteOptions extends Options {
     /** The value gets the namespace's default TTL, or none. */
     public WriteOptions clearTtl() {
         return new WriteOptions(with("clearTtl", true));
+    }
+
+    /** Once this grant is no longer held, the write throws {@link RefusedException} for {@code STALE_TOKEN}. */
+    public WriteOptions fence(Hold hold) {
+        return fence(hold.name(), hold.token());
+    }
+
+    /** As {@link #fence(Hold)}, for a grant that may be another process's. */
+    public WriteOptions fence(String lock, long token) {
+        return new WriteOptions(with("fence", Map.of("name", lock, "token", token)));
     }
 
     /** Only if the key has no value. */

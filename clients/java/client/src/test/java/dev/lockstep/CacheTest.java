@@ -87,6 +87,18 @@ class CacheTest {
     }
 
     @Test
+    void aFencedTransactionNeedsItsLock(LockstepClient client) throws Exception {
+        Cache cache = client.cache("fenced").declare();
+        Transaction counting = cache.transaction().increment("sum", 1);
+        try (HeldLock lock = client.lock("fenced")) {
+            counting.fence(lock).commit();
+        }
+        assertThatThrownBy(counting::commit).isInstanceOfSatisfying(
+                RefusedException.class, e -> assertThat(e.reason()).isEqualTo("STALE_TOKEN"));
+        assertThat(cache.get("sum").map(CacheEntry::text)).contains("1");
+    }
+
+    @Test
     void keysKeepEveryCharacterThroughWatchesAndPages(LockstepClient client) throws Exception {
         Cache cache = client.cache("pages").declare();
         // JNI's own strings would change the null character and the one beyond 16 bits.

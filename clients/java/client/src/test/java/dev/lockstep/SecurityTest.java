@@ -1,5 +1,6 @@
 package dev.lockstep;
 
+import static dev.lockstep.testing.Waiting.result;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -7,6 +8,8 @@ import dev.lockstep.testing.Cluster;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import org.junit.jupiter.api.Test;
 import tools.jackson.databind.JsonNode;
 
@@ -14,7 +17,8 @@ import tools.jackson.databind.JsonNode;
 class SecurityTest {
     @Test
     void aUserHasItsRightsAndNoOthers() throws Exception {
-        try (Cluster cluster = new Cluster("deployment.py", "shop=lock use orders/*")) {
+        try (Cluster cluster = new Cluster("deployment.py", "shop=lock use orders/*", "maker=queue use orders",
+                "web=queue publish orders", "worker=queue consume orders")) {
             JsonNode user = cluster.description().get("users").get("shop");
             Path tokenFile = Path.of(user.get("LOCKSTEP_TOKEN_FILE").asString());
             ClientOptions tls = new ClientOptions().endpoints(user.get("LOCKSTEP_ENDPOINTS").asString())
@@ -32,6 +36,23 @@ class SecurityTest {
                     RefusedException.class, e -> assertThat(e.reason()).isEqualTo("UNAUTHENTICATED"));
             assertThatThrownBy(() -> ping(tls.authority(Path.of("missing.crt"))))
                     .isInstanceOf(InvalidArgumentException.class).hasMessageContaining("missing.crt");
+            publishAndConsumeWithNoOtherRight(tls, cluster.description().get("users"));
+        }
+    }
+
+    private static void publishAndConsumeWithNoOtherRight(ClientOptions tls, JsonNode users) throws Exception {
+        Function<String, LockstepClient> connect = name ->
+                LockstepClient.connect(tls.tokenFile(Path.of(users.get(name).get("LOCKSTEP_TOKEN_FILE").asString())));
+        try (var maker = connect.apply("maker"); var web = connect.apply("web"); var worker = connect.apply("worker")) {
+            MessageQueue orders = maker.queue("orders").declare();
+            web.queue("orders").producer().publish("one");
+            CompletableFuture<String> handled = new CompletableFuture<>();
+            try (Worker _ = worker.queue("orders").work(1, delivery -> handled.complete(delivery.text()))) {
+                assertThat(result(handled)).isEqualTo("one");
+            }
+            assertThat(orders.depth().bytes()).isZero();
+            assertThatThrownBy(() -> web.queue("orders").consumer().receive()).isInstanceOfSatisfying(
+                    RefusedException.class, e -> assertThat(e.reason()).isEqualTo("PERMISSION_DENIED"));
         }
     }
 

@@ -16,13 +16,16 @@ import io.opentelemetry.sdk.testing.exporter.InMemorySpanExporter;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
 import io.opentelemetry.sdk.trace.data.SpanData;
 import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -77,6 +80,24 @@ class WorkerTest {
             letter.close();
             until(true, lost::isCancelled);
             until(1L, () -> dead.depth().ready());
+        }
+    }
+
+    @Test
+    void aHandlerThatHangsIsInterruptedAndPublishesNoFollowUp(LockstepClient client) throws Exception {
+        MessageQueue next = client.queue("hanging-next").declare(new QueueSettings().partitions(1));
+        MessageQueue queue = client.queue("hanging").declare(new QueueSettings().partitions(1).maxDeliveries(1)
+                .attemptTimeout(Duration.ofSeconds(3)));
+        Stream.of("hangs", "works").map(text -> Message.of(text).key("k")).forEach(queue.producer()::publish);
+        try (Worker _ = queue.work(1, delivery -> {
+            delivery.setFollowUp(next.name(), Message.of("after " + delivery.text()));
+            // It returns after the interrupt, as if it had succeeded.
+            while (delivery.text().equals("hangs") && !Thread.currentThread().isInterrupted()) {
+                LockSupport.park();
+            }
+        }); MessageConsumer consumer = next.consumer()) {
+            assertThat(result(consumer.receiveAsync()).text()).isEqualTo("after works");
+            assertThat(queue.depth().dead()).isOne();
         }
     }
 

@@ -4,6 +4,7 @@ import static dev.lockstep.conformance.Step.act;
 import static dev.lockstep.testing.Waiting.background;
 
 import dev.lockstep.DeadlockException;
+import dev.lockstep.Delivery;
 import dev.lockstep.HeldLock;
 import dev.lockstep.Hold;
 import dev.lockstep.Job;
@@ -48,7 +49,8 @@ record LockSteps(LockstepClient client) {
             case "downgrade" -> act(step.on(HeldLock.class)::downgrade);
             case "renew" -> act(step.on(HeldLock.class)::renew);
             case "release" -> act(step.on(Hold.class)::close);
-            case "is_held" -> step.on(Hold.class).isHeld();
+            case "is_held" -> step.on(Object.class) instanceof Delivery it
+                    ? it.isLeased() : step.on(Hold.class).isHeld();
             case "validate" -> client.validate(step.on(Hold.class).name(), step.on(Hold.class).token());
             case "end_session_of" -> act(() -> client.closeSessionNow(
                     client.getLock(step.on(Hold.class).name()).holders().getFirst().sessionId()));
@@ -96,9 +98,11 @@ record LockSteps(LockstepClient client) {
     }
 
     private Job job(Step step, String name) {
-        JobOptions options = new JobOptions().maxHold(step.millis("max_hold_ms"));
-        return client.job(name, step.millis("every_ms"),
-                step.json().has("catch_up") ? options.catchUp(step.number("catch_up")) : options);
+        JobOptions it = new JobOptions().maxHold(step.millis("max_hold_ms")).timeZone(step.timeZone());
+        it = step.json().has("catch_up") ? it.catchUp(step.number("catch_up")) : it;
+        it = step.flag("start_with_next") ? it.startWithNext() : it;
+        return step.json().has("cron")
+                ? client.cronJob(name, step.text("cron"), it) : client.job(name, step.millis("every_ms"), it);
     }
 
     private int countVictims(Step step) throws Exception {

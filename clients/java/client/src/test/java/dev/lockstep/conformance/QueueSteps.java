@@ -12,27 +12,34 @@ import dev.lockstep.MessageQueue;
 import dev.lockstep.Published;
 import dev.lockstep.QueueDepth;
 import dev.lockstep.QueueSettings;
+import dev.lockstep.Schedule;
+import dev.lockstep.ScheduleInfo;
+import dev.lockstep.ScheduleSpec;
 import dev.lockstep.Topic;
+import dev.lockstep.Worker;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
-/** The operations on queues and topics. */
+/** The operations on queues, topics and schedules. */
 final class QueueSteps {
     private final LockstepClient client;
     private final MessageQueue queue;
     private final Topic topic;
+    private final Schedule schedule;
     private final MessageProducer producer;
 
     QueueSteps(LockstepClient client, String scope) {
         this.client = client;
         queue = client.queue(scope);
         topic = client.topic(scope);
+        schedule = client.schedule(scope);
         producer = queue.producer();
     }
 
@@ -61,6 +68,13 @@ final class QueueSteps {
                 yield Map.of("ready", it.ready(), "delayed", it.delayed(),
                         "in_flight", it.inFlight(), "dead", it.dead());
             }
+            case "deliverable" -> queue.depth().deliverable();
+            case "redrive" -> act(queue::redrive);
+            case "cancel_delayed" -> queue.cancelDelayed(step.text("id"));
+            case "delete_queue" -> act(queue::delete);
+            case "follow_up" ->
+                act(() -> step.on(Delivery.class).setFollowUp(step.name(), Message.of(step.text("value"))));
+            case "work" -> work(step);
             case "create_topic" -> act(topic::create);
             case "delete_topic" -> act(topic::delete);
             case "create_subscriber" -> act(() -> client.queue(step.name()).create(settings(step)));
@@ -76,12 +90,46 @@ final class QueueSteps {
             }
             case "subscriber_depth" -> client.queue(step.name()).depth().ready();
             case "drain_subscriber" -> drain(step);
+            default -> onSchedule(step);
+        };
+    }
+
+    private Object onSchedule(Step step) throws Exception {
+        return switch (step.operation()) {
+            case "put_schedule" -> act(() -> schedule.put(ScheduleSpec
+                    .toQueue(queue.name(), step.text("cron"), Message.of(step.text("value")))
+                    .timeZone(step.timeZone())));
+            case "get_schedule" -> {
+                ScheduleInfo it = schedule.get();
+                yield Map.of("cron", it.cron(), "time_zone", it.timeZone(), "paused", it.paused());
+            }
+            case "pause_schedule" -> act(schedule::pause);
+            case "resume_schedule" -> act(schedule::resume);
+            case "delete_schedule" -> act(schedule::delete);
             default -> Step.UNKNOWN;
         };
     }
 
+    private boolean work(Step step) throws Exception {
+        List<Long> tries = new ArrayList<>();
+        CompletableFuture<Duration> taken = new CompletableFuture<>();
+        try (Worker _ = queue.work(1, delivery -> {
+            tries.add(System.nanoTime());
+            if (tries.size() <= step.number("size")) {
+                throw new IllegalStateException("as the case wants");
+            }
+            taken.complete(Duration.ofNanos(tries.getLast() - tries.getFirst()));
+        })) {
+            return taken.get().compareTo(step.millis("delay_ms")) >= 0;
+        }
+    }
+
     private static QueueSettings settings(Step step) {
-        QueueSettings it = new QueueSettings().partitions(1).singleActiveConsumer(step.flag("single_active"));
+        QueueSettings it = new QueueSettings().partitions(1).singleActiveConsumer(step.flag("single_active"))
+                .minBackoff(step.millis("min_backoff_ms")).maxBackoff(step.millis("max_backoff_ms"))
+                .attemptTimeout(step.millis("attempt_timeout_ms"))
+                .deadLettersBlockKey(step.flag("dead_letters_block_key"))
+                .deletionProtection(step.flag("deletion_protection"));
         it = step.json().has("max_bytes") ? it.maxBytes(step.number("max_bytes")) : it;
         return step.json().has("max_deliveries") ? it.maxDeliveries(step.number("max_deliveries")) : it;
     }

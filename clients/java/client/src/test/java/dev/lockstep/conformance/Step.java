@@ -1,6 +1,7 @@
 package dev.lockstep.conformance;
 
 import java.time.Duration;
+import java.time.ZoneId;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -34,6 +35,10 @@ record Step(JsonNode json, String scope, Map<String, Object> made) {
 
     Duration millis(String field) {
         return json.has(field) ? Duration.ofMillis(json.get(field).asLong()) : null;
+    }
+
+    ZoneId timeZone() {
+        return json.has("time_zone") ? ZoneId.of(text("time_zone")) : null;
     }
 
     Map<String, String> headers() {
