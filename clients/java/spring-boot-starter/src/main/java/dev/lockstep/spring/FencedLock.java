@@ -24,6 +24,11 @@ public final class FencedLock implements Lock {
         this.held = held;
     }
 
+    /** Its name in the cluster, which a fenced write takes together with the token. */
+    public String name() {
+        return name;
+    }
+
     /** The fencing token of this thread's grant. Send it with each write. */
     public long token() {
         return entries().grant.token();

@@ -3,14 +3,14 @@ package dev.lockstep.spring;
 import dev.lockstep.Delivery;
 import dev.lockstep.Handler;
 import dev.lockstep.LockstepClient;
-import dev.lockstep.Worker;
+import dev.lockstep.spring.Listener.Endpoint;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ThreadFactory;
 import java.util.function.Function;
@@ -35,9 +35,8 @@ final class ListenerContainer implements SmartInitializingSingleton, SmartLifecy
     private final ConfigurableListableBeanFactory beans;
     /** Null for platform threads. */
     private final ThreadFactory threads;
-    private final List<Listener> listeners = new ArrayList<>();
-    private final List<Worker> workers = new CopyOnWriteArrayList<>();
-    private final Map<String, String> failures = new ConcurrentHashMap<>();
+    private final List<Endpoint> endpoints = new ArrayList<>();
+    private final List<Listener> running = new CopyOnWriteArrayList<>();
 
     ListenerContainer(LockstepClient client, ConfigurableListableBeanFactory beans, ThreadFactory threads) {
         this.client = client;
@@ -53,8 +52,9 @@ final class ListenerContainer implements SmartInitializingSingleton, SmartLifecy
             Class<?> type =
                     ScopedProxyUtils.isScopedTarget(name) ? null : AutoProxyUtils.determineTargetClass(beans, name);
             if (type != null && AnnotationUtils.isCandidateClass(type, LockstepListener.class)) {
-                MethodIntrospector.selectMethods(type, lookup).forEach((method, settings) -> listeners.add(new Listener(
-                        beans.resolveEmbeddedValue(settings.queue()), settings, handler(beans.getBean(name), method))));
+                MethodIntrospector.selectMethods(type, lookup).forEach((method, settings) -> endpoints.add(new Endpoint(
+                        client.queue(beans.resolveEmbeddedValue(settings.queue())), settings,
+                        handler(beans.getBean(name), method))));
             }
         }
     }
@@ -82,18 +82,9 @@ final class ListenerContainer implements SmartInitializingSingleton, SmartLifecy
 
     @Override
     public void start() {
-        failures.clear();
         // All first, so that no handler runs in an application that fails to start.
-        listeners.stream().filter(it -> it.settings().declare()).forEach(it -> client.queue(it.queue()).declare());
-        for (Listener it : listeners) {
-            Worker worker = client.queue(it.queue()).work(it.settings().concurrency(), threads, it.handler());
-            workers.add(worker);
-            worker.stopped().whenComplete((nothing, error) -> {
-                if (error != null) {
-                    failures.put(it.queue(), error.getCause().toString());
-                }
-            });
-        }
+        endpoints.forEach(Endpoint::declareIfAsked);
+        endpoints.forEach(it -> running.add(Listener.start(it, threads)));
     }
 
     @Override
@@ -107,20 +98,20 @@ final class ListenerContainer implements SmartInitializingSingleton, SmartLifecy
     }
 
     private CompletableFuture<Void> stopAll() {
-        CompletableFuture<?>[] stopped = workers.stream().map(Worker::stop).toArray(CompletableFuture<?>[]::new);
-        workers.clear();
-        return CompletableFuture.allOf(stopped).exceptionally(logged -> null);
+        CompletableFuture<?>[] stopped = running.stream().map(Listener::stop).toArray(CompletableFuture<?>[]::new);
+        running.clear();
+        return CompletableFuture.allOf(stopped);
     }
 
     @Override
     public boolean isRunning() {
-        return !workers.isEmpty();
+        return !running.isEmpty();
     }
 
-    /** The queues whose listeners the cluster has refused, and why. */
-    Map<String, String> failures() {
-        return Map.copyOf(failures);
+    /** The queues whose listeners the cluster refuses, and why. */
+    Map<String, String> refusals() {
+        Map<String, String> refusals = new HashMap<>();
+        running.forEach(it -> refusals.computeIfAbsent(it.queue(), queue -> it.refusal()));
+        return refusals;
     }
-
-    private record Listener(String queue, LockstepListener settings, Handler<Delivery> handler) {}
 }

@@ -5,7 +5,7 @@ import java.util.Map;
 import org.springframework.boot.health.contributor.AbstractHealthIndicator;
 import org.springframework.boot.health.contributor.Health;
 
-/** Up while a majority of the nodes answers and accepts the client, and no listener was stopped by a refusal. */
+/** Up while a majority of the nodes answers and accepts the client, and the cluster refuses no listener. */
 final class LockstepHealthIndicator extends AbstractHealthIndicator {
     private final LockstepClient client;
     private final ListenerContainer listeners;
@@ -19,11 +19,11 @@ final class LockstepHealthIndicator extends AbstractHealthIndicator {
     @Override
     protected void doHealthCheck(Health.Builder health) {
         client.ping();
-        Map<String, String> failures = listeners.failures();
-        if (failures.isEmpty()) {
+        Map<String, String> refusals = listeners.refusals();
+        if (refusals.isEmpty()) {
             health.up();
         } else {
-            health.down().withDetail("stoppedListeners", failures);
+            health.down().withDetail("refusedListeners", refusals);
         }
     }
 }

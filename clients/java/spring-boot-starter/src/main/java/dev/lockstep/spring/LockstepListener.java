@@ -12,7 +12,8 @@ import java.lang.annotation.Target;
  * {@code byte[]}, and it returns nothing.
  *
  * <p>A message is acknowledged when the method returns, and tried again later if it throws. When the application
- * stops, running calls get {@code spring.lifecycle.timeout-per-shutdown-phase} to finish.
+ * stops, running calls get {@code spring.lifecycle.timeout-per-shutdown-phase} to finish. While the cluster refuses
+ * the listener, as for a missing queue or right, it tries again every five seconds.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -24,6 +25,6 @@ public @interface LockstepListener {
     /** How many calls run at a time. */
     int concurrency() default 1;
 
-    /** Whether to create the queue with the default settings, unless it exists. */
-    boolean declare() default true;
+    /** Whether to create the queue with the default settings, unless it exists. That needs {@code queue use}. */
+    boolean declare() default false;
 }

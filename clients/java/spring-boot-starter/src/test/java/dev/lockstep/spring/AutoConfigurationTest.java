@@ -53,14 +53,24 @@ class AutoConfigurationTest {
     }
 
     @Test
-    void healthFollowsTheListenersAndTheCluster(DevNode node) {
-        runner(node).withPropertyValues("shop.queue=orders").withBean(Shipping.class).run(context -> {
+    void aRefusedListenerTriesAgainAndHealthFollowsItAndTheCluster(DevNode node) {
+        Shipping shipping = new Shipping();
+        shipping.finish.countDown();
+        runner(node).withPropertyValues("shop.queue=orders").withBean(Shipping.class, () -> shipping).run(context -> {
             HealthIndicator health = context.getBean(HealthIndicator.class);
-            assertThat(health.health().getStatus()).isEqualTo(Status.UP);
+            await().forever().until(() -> health.health().getStatus().equals(Status.DOWN));
+            assertThat(health.health().getDetails().get("refusedListeners")).asString().contains("orders=");
+
+            node.client().queue("orders").declare().producer().publish("order 1");
+            await().forever().until(() -> shipping.begun.equals(List.of("order 1")));
+            await().forever().until(() -> health.health().getStatus().equals(Status.UP));
+
+            // The application stops while the listener waits for its next try.
             node.client().queue("orders").delete();
-            await().forever().until(() -> health.health().getDetails().containsKey("stoppedListeners"));
-            assertThat(health.health().getStatus()).isEqualTo(Status.DOWN);
+            await().forever().until(() -> health.health().getStatus().equals(Status.DOWN));
         });
+        runner(node).withBean(Declaring.class)
+                .run(context -> assertThat(node.client().queue("declared").depth().ready()).isZero());
         runner(node).run(context -> {
             node.close();
             assertThat(context.getBean(HealthIndicator.class).health().getStatus()).isEqualTo(Status.DOWN);
@@ -86,6 +96,11 @@ class AutoConfigurationTest {
             begun.add(order);
             finish.await();
         }
+    }
+
+    static class Declaring {
+        @LockstepListener(queue = "declared", declare = true)
+        void ship(byte[] order) {}
     }
 
     static class ReturnsEarly {
