@@ -56,7 +56,13 @@ export class Decoder {
 
   #map(): Record<string, unknown> {
     const map: Record<string, unknown> = {};
-    for (let left = this.#count(); left > 0; left--) map[this.#name()] = this.value();
+    for (let left = this.#count(); left > 0; left--) {
+      const name = this.#name();
+      const value = this.value();
+      // An assignment to this name would try to set the prototype. A header may have it.
+      if (name !== '__proto__') map[name] = value;
+      else Object.defineProperty(map, name, { value, enumerable: true, writable: true, configurable: true });
+    }
     return map;
   }
 
