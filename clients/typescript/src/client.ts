@@ -9,6 +9,7 @@ import { type CampaignOptions, Session, type SessionOptions } from './locks/sess
 import { LockSource } from './locks/source.ts';
 import type { Abortable } from './options.ts';
 import { Queue } from './queues/queue.ts';
+import { Schedule } from './queues/schedule.ts';
 import { Topic } from './queues/topic.ts';
 import { currentTraceparent } from './trace.ts';
 import { Watch } from './watch.ts';
@@ -55,6 +56,10 @@ export class Client extends LockSource implements AsyncDisposable {
 
   topic(name: string): Topic {
     return new Topic(this.handle, name);
+  }
+
+  schedule(name: string): Schedule {
+    return new Schedule(this.handle, name);
   }
 
   cache(name: string, options?: CacheOptions): Cache {

@@ -15,12 +15,15 @@ export type { LockOptions, Locks, LockSource, RequestOptions, SemaphoreOptions }
 
 export type { Consumer, ConsumerOptions, ReceiveOptions } from './queues/consumer.ts';
 export type { Delivery, NackOptions, Origin, RejectOptions } from './queues/delivery.ts';
+export type { MessageOptions } from './queues/message.ts';
 export type { Producer, Published, PublishOptions } from './queues/producer.ts';
 export type { Depth, Queue, QueueSettings, WorkOptions } from './queues/queue.ts';
+export type { Schedule, ScheduleInfo, ScheduleSpec } from './queues/schedule.ts';
 export type { SubscribeOptions, Subscription, Topic } from './queues/topic.ts';
 export type { Handler } from './queues/worker.ts';
 
 export type { Cache, CacheOptions, NamespaceSettings, NearCacheStats, PrefixOptions } from './cache/cache.ts';
 export type * from './cache/entry.ts';
+export type { Fenced } from './cache/fence.ts';
 export type { Loader, LoadOptions } from './cache/load.ts';
 export type * from './cache/transaction.ts';

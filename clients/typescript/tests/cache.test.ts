@@ -90,6 +90,16 @@ test('a transaction gives each result, or the conditions that failed', async () 
   assert.deepEqual(await cache.transact(transaction), { committed: false, results: [], failed: [1] });
 });
 
+test('a fenced transaction needs its lock', async () => {
+  const cache = await declared('fenced');
+  const lock = await client.lock('fenced');
+  const transaction = { fence: lock, operations: [{ operation: 'increment', key: 'sum' }] } as const;
+  await cache.transact(transaction);
+  await lock.release();
+  await assert.rejects(cache.transact(transaction), { name: 'RefusedError', reason: 'STALE_TOKEN' });
+  assert.equal(String((await cache.get('sum'))?.value), '1');
+});
+
 test('a scan goes through all pages, and a watch reports what follows', async () => {
   const cache = await declared('scans');
   const keys = Array.from({ length: 2_100 }, (_, number) => `in/${number}`);

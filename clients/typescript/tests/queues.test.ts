@@ -25,13 +25,14 @@ async function counts(queue: Queue): Promise<Record<string, number>> {
 test('a message arrives as it was when it was published', async () => {
   const queue = await filled('whole', []);
   const bytes = Uint8Array.of(9, 0, 255, 9);
-  const options = { id: 'first', priority: 3, headers: { région: 'süd', 7: '' }, contentType: 'image/png' };
+  const headers = { région: 'süd', 7: '', ['__proto__']: 'kept' };
+  const options = { id: 'first', priority: 3, headers, contentType: 'image/png' };
   const published = queue.producer().publish(bytes.subarray(1, 3), { ...options, key: 'k' });
   bytes.fill(1);
   await using consumer = queue.consumer();
   const delivery = await consumer.receive();
   const { duplicate, ...place } = await published;
-  const content = { data: Buffer.of(0, 255), key: 'k', attempts: 0, retryDelay: 1_000, origin: null };
+  const content = { data: Buffer.of(0, 255), key: 'k', attempts: 0, origin: null };
   assert.deepEqual({ ...delivery, age: 0, duplicate }, { ...options, ...place, ...content, age: 0, duplicate: false });
 });
 
@@ -104,6 +105,53 @@ test("a worker retries after an error, respects a handler's verdict, and ends wi
     client.queue('missing').work(() => undefined),
     { name: 'RefusedError', reason: 'QUEUE_NOT_FOUND' },
   );
+});
+
+test('a handler is told of its attempt timeout, and no message fails while it waits for a handler', async (context) => {
+  context.mock.method(process, 'emitWarning', () => undefined);
+  const queue = await filled('hanging', ['hangs', 'waits'], { attemptTimeout: 2_000, maxDeliveries: 1 });
+  const next = await filled('after-hanging', []);
+  const [stop, gate, told] = [new AbortController(), Promise.withResolvers<void>(), Promise.withResolvers<unknown>()];
+  const handler = async (delivery: Delivery): Promise<void> => {
+    delivery.setFollowUp(next.name, `after ${delivery.data.toString()}`, { key: 'k' });
+    if (delivery.data.toString() !== 'hangs') return;
+    told.resolve(await reasonOf(delivery.signal));
+    await gate.promise;
+  };
+  const working = queue.work(handler, { concurrency: 1, signal: stop.signal });
+  try {
+    assert.ok((await told.promise) instanceof LeaseLostError);
+    // The second message is fetched ahead, and given back when its own time is over.
+    await until(async () => (await queue.depth()).oldest > 4_000, true);
+    await until(() => counts(queue), { ready: 1, dead: 1 });
+    gate.resolve();
+    await using consumer = next.consumer();
+    const { data, key } = await consumer.receive();
+    assert.deepEqual([data.toString(), key], ['after waits', 'k']);
+  } finally {
+    stop.abort();
+    gate.resolve();
+    await working;
+  }
+});
+
+test('a schedule publishes its message to a topic, and tells how far it has come', async () => {
+  const queue = await filled('ticks', []);
+  const [topic, schedule] = [client.topic('clock'), client.schedule('tick')];
+  await topic.create();
+  await topic.subscribe(queue.name);
+  const spec = { cron: '* * * * * *', topic: topic.name, message: { data: 'tick', headers: { mine: 'yes' } } };
+  await assert.rejects(schedule.put({ ...spec, timeZone: 'Nowhere' }), { name: 'InvalidArgumentError' });
+  await schedule.put(spec);
+  await using consumer = queue.consumer({ concurrency: 1 });
+  const { 'lockstep-scheduled-ms': time, ...headers } = (await consumer.receive()).headers;
+  assert.deepEqual(headers, { mine: 'yes', 'lockstep-schedule': 'tick' });
+  await until(async () => (await schedule.get()).last !== null, true);
+  const { next, last, ...rest } = await schedule.get();
+  await schedule.delete();
+  assert.ok(last && next && last.getTime() >= Number(time) && next > last);
+  const place = { cron: spec.cron, timeZone: 'UTC', queue: null, topic: 'clock' };
+  assert.deepEqual(rest, { ...place, paused: false, skipped: 0, error: null });
 });
 
 test('a delivery that leaves its block unsettled is tried again', async () => {

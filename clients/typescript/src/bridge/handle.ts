@@ -36,8 +36,8 @@ export class Handle {
   }
 
   /** For an operation that does not wait. */
-  callNow<T>(operation: string): T {
-    return this.connection.callNow(this.#request(this.connection.nextId(), operation, NO_ARGUMENTS)) as T;
+  callNow<T>(operation: string, args: object = NO_ARGUMENTS, options?: object): T {
+    return this.connection.callNow(this.#request(this.connection.nextId(), operation, args, options)) as T;
   }
 
   /** For an operation that makes an object without waiting. */

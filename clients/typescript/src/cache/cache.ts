@@ -6,6 +6,7 @@ import { InvalidArgumentError } from '../errors.ts';
 import type { Abortable, Data } from '../options.ts';
 import { Watch } from '../watch.ts';
 import type { Condition, Entry, KeyEvent, Row, TtlRule, Written } from './entry.ts';
+import { type Fenced, withPlainFence } from './fence.ts';
 import { getOrLoad, type Loader, type LoadOptions } from './load.ts';
 import type { Operation, Transacted, Transaction } from './transaction.ts';
 
@@ -27,6 +28,7 @@ export interface NamespaceSettings extends Abortable {
   requireEncryption?: boolean;
   oneShard?: boolean;
   spread?: boolean;
+  deletionProtection?: boolean;
 }
 
 export interface PrefixOptions extends Abortable {
@@ -85,8 +87,8 @@ export class Cache {
     return this.#handle.call('cache.getMany', { keys }, options);
   }
 
-  put(key: Data, value: Data, options?: Abortable & Condition & TtlRule): Promise<Written> {
-    return this.#handle.call('cache.put', { key, value }, options);
+  put(key: Data, value: Data, options?: Abortable & Fenced & Condition & TtlRule): Promise<Written> {
+    return this.#handle.call('cache.put', { key, value }, withPlainFence(options));
   }
 
   /** Writes each pair of a key and a value by itself. Pass a `Map`, or `Object.entries` of an object. */
@@ -99,13 +101,13 @@ export class Cache {
     await this.#handle.call('cache.putMany', args, options);
   }
 
-  delete(key: Data, options?: Abortable & Pick<Condition, 'ifVersion' | 'ifValue'>): Promise<Written> {
-    return this.#handle.call('cache.delete', { key }, options);
+  delete(key: Data, options?: Abortable & Fenced & Pick<Condition, 'ifVersion' | 'ifValue'>): Promise<Written> {
+    return this.#handle.call('cache.delete', { key }, withPlainFence(options));
   }
 
   /** Adds `by`, which is 1 by default, and gives the sum. A missing key counts as 0. */
-  increment(key: Data, options?: Abortable & TtlRule & { by?: number | bigint }): Promise<bigint> {
-    return this.#handle.call('cache.increment', { key }, options);
+  increment(key: Data, options?: Abortable & Fenced & TtlRule & { by?: number | bigint }): Promise<bigint> {
+    return this.#handle.call('cache.increment', { key }, withPlainFence(options));
   }
 
   /** Sets the key's TTL, in milliseconds. `Infinity` means that it never expires. */
@@ -117,7 +119,7 @@ export class Cache {
     transaction: Transaction<Operations>,
     options?: Abortable,
   ): Promise<Transacted<Operations>> {
-    return this.#handle.call('cache.transact', { ...transaction }, options);
+    return this.#handle.call('cache.transact', withPlainFence({ ...transaction }), options);
   }
 
   /** Gives the key's value. If there is none, one caller among all processes runs its loader, and the others wait. */

@@ -2,6 +2,7 @@
 
 import type { Data } from '../options.ts';
 import type { Condition, Entry, TtlRule, Written } from './entry.ts';
+import type { Fenced } from './fence.ts';
 
 type Ttl = Omit<TtlRule, 'clearTtl'>;
 
@@ -11,7 +12,7 @@ export type Operation =
   | ({ operation: 'increment'; key: Data; by?: number | bigint } & Ttl)
   | { operation: 'touch'; key: Data; ttl: number };
 
-export interface Transaction<Operations extends readonly Operation[] = readonly Operation[]> {
+export interface Transaction<Operations extends readonly Operation[] = readonly Operation[]> extends Fenced {
   conditions?: readonly ({ key: Data } & Condition)[];
   operations: Operations;
 }

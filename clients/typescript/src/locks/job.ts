@@ -11,19 +11,34 @@ import { untilStopped } from '../shutdown.ts';
 import { Caller } from './caller.ts';
 import { type Grant, Hold } from './hold.ts';
 
-export interface JobOptions {
+interface Interval {
   /** The length of a period, in milliseconds. Periods are counted from the Unix epoch. */
   every: number;
   /** How much later than that each period starts, in milliseconds. */
   offset?: number;
+  cron?: undefined;
+}
+
+interface Calendar {
+  /** When periods begin: the five fields of cron, such as `0 2 * * MON-FRI`, or six with the seconds first. */
+  cron: string;
+  /** A name such as `Europe/Berlin`. The default is `UTC`. */
+  timeZone?: string;
+  every?: undefined;
+}
+
+export type JobOptions = (Interval | Calendar) & {
+  /** A new job waits for the next period, instead of running the current one at once. */
+  startWithNext?: boolean;
   /** How many missed periods are still run, oldest first. */
   catchUp?: number;
   /** Takes a run that hangs away after so many milliseconds. */
   maxHold?: number;
-}
+};
 
 interface RunGrant extends Grant {
   start: number;
+  length: number;
   skipped: number;
 }
 
@@ -31,12 +46,15 @@ interface RunGrant extends Grant {
 export class JobRun extends Hold {
   /** When its period began. */
   readonly start: Date;
+  /** Milliseconds from then until the next period. */
+  readonly length: number;
   /** How many periods before this one were never run. */
   readonly skipped: number;
 
   constructor(handle: Handle, grant: RunGrant) {
     super(handle, grant);
     this.start = new Date(grant.start);
+    this.length = grant.length;
     this.skipped = grant.skipped;
   }
 

@@ -53,6 +53,11 @@ export class Consumer implements AsyncIterable<Delivery>, AsyncDisposable {
     return this.#handle.close('consumer.close', options);
   }
 
+  /** Resolves once it receives no more, and keeps the process alive until then. */
+  stopped(): Promise<void> {
+    return this.#handle.close('consumer.closed');
+  }
+
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

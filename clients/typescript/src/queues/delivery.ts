@@ -7,7 +7,9 @@ import type { Handle } from '../bridge/handle.ts';
 import { Lease } from '../bridge/lease.ts';
 import { InvalidArgumentError } from '../errors.ts';
 import { warn } from '../log.ts';
-import type { Abortable } from '../options.ts';
+import type { Abortable, Data } from '../options.ts';
+import { currentTraceparent } from '../trace.ts';
+import { inTrace, type MessageOptions } from './message.ts';
 
 /** Why a dead letter is one. */
 export interface Origin {
@@ -30,7 +32,6 @@ export type Received = Pick<
   | 'sequence'
   | 'attempts'
   | 'age'
-  | 'retryDelay'
   | 'origin'
 >;
 
@@ -40,7 +41,7 @@ export interface RejectOptions extends Abortable {
 }
 
 export interface NackOptions extends RejectOptions {
-  /** Milliseconds until the next try. The default is 0. */
+  /** Milliseconds until the next try. The default is the queue's backoff, which also replaces 0 if the queue sets it. */
   delay?: number;
 }
 
@@ -57,8 +58,6 @@ export class Delivery implements AsyncDisposable {
   readonly attempts: number;
   /** Milliseconds from its publication to this delivery. */
   readonly age: number;
-  /** A good `delay` if this try fails: it doubles from a second to a minute. */
-  readonly retryDelay: number;
   /** Null, except in a dead-letter queue. */
   readonly origin: Origin | null;
   readonly #handle: Handle;
@@ -76,7 +75,6 @@ export class Delivery implements AsyncDisposable {
     this.sequence = message.sequence;
     this.attempts = message.attempts;
     this.age = message.age;
-    this.retryDelay = message.retryDelay;
     this.origin = message.origin;
     this.#handle = handle.whenCollected(giveBack);
     this.#lease = new Lease(handle, 'delivery');
@@ -92,9 +90,17 @@ export class Delivery implements AsyncDisposable {
     return this.#isSettled;
   }
 
-  /** Aborts when the lease is lost, or the message is settled. */
+  /** Aborts when the lease is lost, as it is at the queue's `attemptTimeout`, or the message is settled. */
   get signal(): AbortSignal {
     return this.#lease.signal();
+  }
+
+  /**
+   * Has the acknowledgement publish a message to a queue in the same step, and so exactly once. Nothing is published
+   * unless this try succeeds. A second call replaces the first.
+   */
+  setFollowUp(queue: string, data: Data, options?: MessageOptions): void {
+    this.#handle.callNow('delivery.setFollowUp', { queue, data }, inTrace(currentTraceparent(), options));
   }
 
   /** The message is done. Resolves once the cluster has confirmed that. */
@@ -121,7 +127,7 @@ export class Delivery implements AsyncDisposable {
 
   /** A block cannot tell this method whether it has succeeded. So an unsettled message is tried again. */
   async [Symbol.asyncDispose](): Promise<void> {
-    if (this.isLeased) await this.nack({ delay: this.retryDelay, error: 'its block ended without an ack' });
+    if (this.isLeased) await this.nack({ error: 'its block ended without an ack' });
     else this.#handle.free();
   }
 

@@ -2,25 +2,12 @@
 //
 // Invariant: messages are sent in the order of their calls, whether or not the program awaits each.
 
-import { isPlain } from '../bridge/encoder.ts';
-import { checked, type Handle } from '../bridge/handle.ts';
+import type { Handle } from '../bridge/handle.ts';
 import type { Abortable, Data } from '../options.ts';
 import { traceSend } from '../trace.ts';
+import { inTrace, type MessageOptions } from './message.ts';
 
-export interface PublishOptions extends Abortable {
-  /** Messages of one key are delivered in order, one at a time. */
-  key?: string;
-  /** A queue stores a message with this id only once within its `idWindow`. */
-  id?: string;
-  /** From 0 to 9. Higher ones are delivered first. */
-  priority?: number;
-  /** Milliseconds until it is delivered. */
-  delay?: number;
-  /** Milliseconds after which it is no longer delivered. */
-  ttl?: number;
-  headers?: Record<string, string>;
-  contentType?: string;
-}
+export interface PublishOptions extends MessageOptions, Abortable {}
 
 /** Where a message is stored. A duplicate of an earlier `id` has no place, and both numbers are 0. */
 export interface Published {
@@ -43,7 +30,7 @@ export class Producer implements AsyncDisposable {
   /** Resolves once the message is stored. */
   publish(data: Data, options?: PublishOptions): Promise<Published> {
     return traceSend(this.#name, (traceparent) =>
-      this.#handle.call('producer.publish', { data }, traceparent ? withTraceparent(traceparent, options) : options),
+      this.#handle.call('producer.publish', { data }, inTrace(traceparent, options)),
     );
   }
 
@@ -65,10 +52,4 @@ export class Producer implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-}
-
-function withTraceparent(traceparent: string, options: PublishOptions = {}): PublishOptions {
-  const { headers = {} } = checked(options);
-  // Anything but a plain object goes on as it is, to be refused.
-  return isPlain(headers) ? { ...options, headers: { traceparent, ...headers } } : options;
 }

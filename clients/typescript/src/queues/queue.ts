@@ -29,11 +29,19 @@ export interface QueueSettings extends Abortable {
   maxInFlight?: number;
   retention?: number;
   countTimeouts?: boolean;
+  /** 0 takes the setting back, as for `maxBackoff`. */
+  minBackoff?: number;
+  maxBackoff?: number;
+  attemptTimeout?: number;
+  deadLettersBlockKey?: boolean;
+  deletionProtection?: boolean;
   labels?: Record<string, string>;
 }
 
 export interface Depth {
   ready: number;
+  /** Those of the ready messages that consumers could get now. Scale workers by this. */
+  deliverable: number;
   delayed: number;
   inFlight: number;
   dead: number;
@@ -92,6 +100,11 @@ export class Queue {
     return this.#call('client.redriveQueue', options);
   }
 
+  /** Drops the delayed messages that have this id. False if there is none, or it was due before. */
+  cancelDelayed(id: string, options?: Abortable): Promise<boolean> {
+    return this.#client.call('client.cancelDelayed', { name: this.name, id }, options);
+  }
+
   producer(): Producer {
     return new Producer(this.#client, this.name, false);
   }
@@ -103,7 +116,8 @@ export class Queue {
 
   /**
    * Calls `handler` for each message, and acknowledges the message when it returns. If it throws, that is logged, and
-   * the message is tried again later. Resolves after the running handlers, once it is stopped or its client is closed.
+   * the message is tried again after the queue's backoff. Resolves after the running handlers, once it is stopped or its
+   * client is closed.
    */
   async work(handler: Handler, options: WorkOptions = {}): Promise<void> {
     checkCallback(handler);

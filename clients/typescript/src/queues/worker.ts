@@ -28,12 +28,13 @@ export class Worker {
     let drained: Promise<void> | undefined;
     const drain = (): void => void (drained ??= consumer.close({ drain: true }));
     stop.addEventListener('abort', drain);
+    // Keeps the process alive while all handlers are busy, and no receive is pending.
+    const stopped = consumer.stopped();
     try {
       while (!stop.aborted) {
-        // Also while all handlers are busy: a pending receive keeps the process alive.
-        const delivery = await consumer.receive();
+        // Only for a free handler: a received message that waited for one would fail at its attempt timeout.
         while (this.#running >= concurrency) await this.#oneHasFinished();
-        // That wait can outlast the lease, or the worker.
+        const delivery = await consumer.receive();
         if (stop.aborted || !delivery.isLeased) delivery.giveBack();
         else void this.#process(delivery);
       }
@@ -43,7 +44,7 @@ export class Worker {
       stop.removeEventListener('abort', drain);
       drain();
       while (this.#running > 0) await this.#oneHasFinished();
-      await drained;
+      await Promise.all([drained, stopped]);
     }
   }
 
@@ -69,7 +70,7 @@ export class Worker {
     } catch (error) {
       warn(`${this.#describe(delivery)} failed in try ${delivery.attempts + 1}`, error);
       const text = (error instanceof Error ? String(error) : inspect(error)).toWellFormed();
-      if (!delivery.isSettled) await delivery.nack({ delay: delivery.retryDelay, error: text });
+      if (!delivery.isSettled) await delivery.nack({ error: text });
       return;
     }
     if (!delivery.isSettled) await delivery.ack();

@@ -1,6 +1,6 @@
 // The conformance suite's operations on locks.
 
-import { DeadlockError } from '../../src/index.ts';
+import { DeadlockError, type Delivery } from '../../src/index.ts';
 import type { Hold, Job, JobRun, Leader, Leadership, Lock, LockEvent, Session, Watch } from '../../src/index.ts';
 import { barrier } from '../harness/waits.ts';
 import type { Operations, Scope, Step } from './step.ts';
@@ -9,8 +9,10 @@ function terms({ wait_ms: timeout, shared, owner, max_hold_ms: maxHold }: Step, 
   return { timeout, shared, owner, maxHold, signal };
 }
 
-function job(scope: Scope, name: string, { every_ms: every, catch_up: catchUp, max_hold_ms: maxHold }: Step): Job {
-  return scope.client.job(scope.prefixed(name), { every, catchUp, maxHold });
+function job(scope: Scope, name: string, step: Step): Job {
+  const periods = step.cron ? { cron: step.cron, timeZone: step.time_zone } : { every: step.every_ms };
+  const { catch_up: catchUp, max_hold_ms: maxHold, start_with_next: startWithNext } = step;
+  return scope.client.job(scope.prefixed(name), { ...periods, catchUp, maxHold, startWithNext });
 }
 
 async function victimsOfOppositeOrder(scope: Scope, step: Step): Promise<number> {
@@ -69,7 +71,10 @@ export const locks: Operations = {
   downgrade: (scope, { on }) => scope.get<Lock>(on).downgrade(),
   renew: (scope, { on }) => scope.get<Lock>(on).renew(),
   release: (scope, { on }) => scope.get<Hold>(on).release(),
-  is_held: (scope, { on }) => scope.get<Hold>(on).isHeld,
+  is_held(scope, { on }) {
+    const held = scope.get<Hold | Delivery>(on);
+    return 'isLeased' in held ? held.isLeased : held.isHeld;
+  },
   validate: (scope, { on }) => scope.client.validate(scope.get<Hold>(on).name, scope.get<Hold>(on).token),
   tokens_grow(scope, { names }) {
     const tokens = names.map((name) => scope.get<Hold>(name).token);

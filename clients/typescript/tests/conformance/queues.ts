@@ -1,15 +1,38 @@
-// The conformance suite's operations on queues and topics.
+// The conformance suite's operations on queues, topics and schedules.
 
-import type { Consumer, Delivery, Producer, Queue, Topic } from '../../src/index.ts';
+import type { Consumer, Delivery, Producer, Queue, Schedule, Topic } from '../../src/index.ts';
 import type { Operations, Scope, Step } from './step.ts';
 
 const queue = (scope: Scope): Queue => scope.client.queue(scope.name);
 const topic = (scope: Scope): Topic => scope.client.topic(scope.name);
+const schedule = (scope: Scope): Schedule => scope.client.schedule(scope.name);
 const subscriber = (scope: Scope, { name }: Step): Queue => scope.client.queue(scope.prefixed(name));
 const producer = (scope: Scope): Producer => scope.shared('the producer', () => queue(scope).producer());
 
-function create(queue: Queue, { max_bytes: maxBytes, max_deliveries: maxDeliveries, single_active }: Step) {
-  return queue.create({ partitions: 1, maxBytes, maxDeliveries, singleActiveConsumer: single_active });
+function create(queue: Queue, step: Step): Promise<void> {
+  return queue.create({
+    partitions: 1,
+    maxBytes: step.max_bytes,
+    maxDeliveries: step.max_deliveries,
+    singleActiveConsumer: step.single_active,
+    minBackoff: step.min_backoff_ms,
+    maxBackoff: step.max_backoff_ms,
+    attemptTimeout: step.attempt_timeout_ms,
+    deadLettersBlockKey: step.dead_letters_block_key,
+    deletionProtection: step.deletion_protection,
+  });
+}
+
+async function work(scope: Scope, { size, delay_ms: least = 0 }: Step, signal: AbortSignal): Promise<boolean> {
+  const stop = new AbortController();
+  const tries: number[] = [];
+  const handler = (): void => {
+    if (tries.push(performance.now()) <= size) throw new Error('as the case wants');
+    stop.abort();
+  };
+  await queue(scope).work(handler, { concurrency: 1, signal: AbortSignal.any([signal, stop.signal]) });
+  signal.throwIfAborted();
+  return Math.max(...tries) - Math.min(...tries) >= least;
 }
 
 async function publish(producer: Producer, step: Step, signal: AbortSignal): Promise<void> {
@@ -40,8 +63,25 @@ export const queues: Operations = {
     return { value: delivery.data.toString(), attempts: delivery.attempts };
   },
   ack: (scope, { on }) => scope.get<Delivery>(on).ack(),
-  nack: (scope, { on }) => scope.get<Delivery>(on).nack(),
+  nack: (scope, { on }) => scope.get<Delivery>(on).nack({ delay: 0 }),
   reject: (scope, { on }) => scope.get<Delivery>(on).reject(),
+  follow_up: (scope, { on, name, value }) => scope.get<Delivery>(on).setFollowUp(scope.prefixed(name), value),
+  work,
+  deliverable: async (scope) => (await queue(scope).depth()).deliverable,
+  redrive: async (scope) => void (await queue(scope).redrive()),
+  cancel_delayed: (scope, { id = '' }) => queue(scope).cancelDelayed(id),
+  delete_queue: (scope) => queue(scope).delete(),
+
+  put_schedule(scope, { cron, time_zone: timeZone, value }) {
+    return schedule(scope).put({ cron, timeZone, queue: scope.name, message: { data: value } });
+  },
+  async get_schedule(scope) {
+    const { cron, timeZone, paused } = await schedule(scope).get();
+    return { cron, time_zone: timeZone, paused };
+  },
+  pause_schedule: (scope) => schedule(scope).pause(),
+  resume_schedule: (scope) => schedule(scope).resume(),
+  delete_schedule: (scope) => schedule(scope).delete(),
 
   create_topic: (scope) => topic(scope).create(),
   delete_topic: (scope) => topic(scope).delete(),
