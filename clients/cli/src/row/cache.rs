@@ -188,7 +188,6 @@ impl NamespaceExtras {
 
 /// Settings of a namespace.
 #[derive(Debug, Serialize)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a setting")]
 pub(crate) struct Settings {
     pub(crate) write_policy: &'static str,
     /// Null unless writes are acknowledged before they are committed.

@@ -96,14 +96,12 @@ impl CacheServer {
             return Err(Fault::invalid("manager", words));
         }
         let context = self.entry.context()?;
-        let redis = settings
-            .as_ref()
-            .and_then(|settings| settings.redis.clone());
-        let eviction = settings.as_ref().map_or(0, |settings| settings.eviction);
-        let has_value_limit = settings.as_ref().is_some_and(|it| it.max_value_bytes > 0);
-        let protection = settings.as_ref().and_then(|it| it.deletion_protection);
-        let placement = Placement::of(settings.as_ref())?;
-        let mut definition = convert::definition(settings, self.write_policy)?;
+        let settings = settings.unwrap_or_default();
+        let (redis, eviction) = (settings.redis.clone(), settings.eviction);
+        let has_value_limit = settings.max_value_bytes > 0;
+        let protection = settings.deletion_protection;
+        let placement = Placement::of(Some(&settings))?;
+        let mut definition = convert::definition(Some(settings), self.write_policy)?;
         if !has_value_limit && is_redis_database(name.as_str()) {
             definition.max_value_bytes = lockstep_model::cache::id::MAX_VALUE_BYTES as u32;
         }
@@ -136,11 +134,8 @@ impl CacheServer {
             definition: definition.clone(),
             expected,
         };
-        let (namespace, revision) = changed(
-            context
-                .command(ShardId::META, change.command(command))
-                .await?,
-        )?;
+        let reply = context.command(ShardId::META, change.command(command));
+        let (namespace, revision) = changed(reply.await?)?;
         let record = NamespaceRecord {
             namespace,
             name,

@@ -198,10 +198,8 @@ pub fn define(
             "does not go with spec.backing or WriteBackLocal",
         ),
     ];
-    let problems = problems(checks);
-    if !problems.is_empty() {
-        return Err(problems);
-    }
+    require(checks)?;
+    let was_protected = found.is_some_and(|found| found.is_protected);
     Ok(Definition {
         policy: Policy::new(policy.unwrap_or_default(), spec.write_back_delay_ms.into()),
         ttl,
@@ -212,18 +210,19 @@ pub fn define(
         requires_encryption: spec.require_encryption.unwrap_or(false),
         has_one_shard,
         is_spread: found.map_or(spec.one_shard == Some(false), |found| found.is_spread),
-        is_protected: (spec.deletion_protection).unwrap_or(found.is_some_and(|it| it.is_protected)),
+        is_protected: spec.deletion_protection.unwrap_or(was_protected),
         // Filled in from its Secret.
         redis: spec.backing.as_ref().map(|_| Redis::default()),
     })
 }
 
-/// The checks that failed. Each is a field, whether it is good, and what to do if not.
-fn problems<const N: usize>(checks: [(&'static str, bool, &str); N]) -> Vec<Problem> {
+/// Fails with the checks that do. Each is a field, whether it is good, and what to do if not.
+fn require<const N: usize>(checks: [(&'static str, bool, &str); N]) -> Result<(), Vec<Problem>> {
     let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
     let wrong = wrong.map(|(field, _, remedy)| Problem {
         field,
         remedy: remedy.to_owned(),
     });
-    wrong.collect()
+    let wrong: Vec<_> = wrong.collect();
+    if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }

@@ -183,7 +183,7 @@ impl Namespaces {
                 && !has_identity
                 && (found.spread || !options.spread)
                 && options.eviction.is_none_or(|it| it == found.eviction)
-                && (options.deletion_protection).is_none_or(|it| it == found.deletion_protection)
+                && options.deletion_protection != Some(!found.deletion_protection)
             {
                 return Ok(namespace);
             }
