@@ -25,7 +25,8 @@ SECRET = "hunter2"
 @pytest.fixture(scope="module")
 def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
     """Four nodes, so that each lacks some shards. Every request counts as slow."""
-    cluster = Deployment(tmp_path_factory.mktemp("diagnostics"), {"SHARDS": "4", "SLOW_REQUEST_MS": "0"}, 4)
+    settings = {"SHARDS": "4", "REPLICATION_FACTOR": "3", "SLOW_REQUEST_MS": "0"}
+    cluster = Deployment(tmp_path_factory.mktemp("diagnostics"), settings, 4)
     yield cluster
     cluster.stop()
 
@@ -61,7 +62,8 @@ def test_each_tenant_finds_its_own_causes_from_any_node(secure: Deployment) -> N
         ctl(secure, user, "queue", "declare", queue)
         ctl(secure, user, "queue", "publish", queue, lines=f"{SECRET * 100}\n" * messages)
     ctl(secure, shop, "queue", "consume", "shop.small", "--count=5")
-    ctl(secure, shop, "lock", "run", "shop.brief", "--", "true")
+    ctl(secure, shop, "lock", "run", "shop.brief", "--try", "--", "true")
+    ctl(secure, shop, "lock", "run", "shop.patient", "--", "true")
     assert connect(secure, bank)("SET", "vault", SECRET) == "+OK"
     wires = [connect(secure, shop, node) for node in range(4)]
     # The largest key sorts last, behind several steps of the search.
@@ -86,8 +88,8 @@ def test_each_tenant_finds_its_own_causes_from_any_node(secure: Deployment) -> N
     assert script["duration_us"] >= 400_000
     requests = json.loads(ctl(secure, shop, "--output=json", "slow", "--limit=1000"))["requests"]
     seen = {(one["operation"], one["name"]) for one in requests}
-    assert {("Publish", "shop.large"), ("Settle", "shop.small"), ("Release", "shop.brief")} <= seen
-    assert ("Acquire", "shop.brief") not in seen, "it was allowed to wait"
+    assert {("Publish", "shop.large"), ("Settle", "shop.small"), ("Acquire", "shop.brief")} <= seen
+    assert ("Acquire", "shop.patient") not in seen, "it was allowed to wait"
 
     texts = {
         user.name: ctl(secure, user, "slow", "--limit=1000") + ctl(secure, user, "top")

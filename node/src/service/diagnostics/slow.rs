@@ -61,9 +61,8 @@ impl DiagnosticsServer {
         let (mut requests, scripts): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|entry| entry.script.is_empty());
         for request in &mut requests {
-            let meanwhile = scripts.iter().filter(|script| overlap(script, request));
-            if let Some(longest) = meanwhile.max_by_key(|script| script.duration_us) {
-                request.script.clone_from(&longest.script);
+            if let Some(script) = waited_for(request, &scripts) {
+                request.script.clone_from(&script.script);
             }
         }
         Ok(pb::ListSlowRequestsResponse {
@@ -86,10 +85,41 @@ fn shown(viewer: &Viewer, mut entry: SlowRequest) -> Option<SlowRequest> {
     is_shown.then_some(entry)
 }
 
-/// True if both were under way in one namespace at once. It goes by the clocks of two nodes, and so is only a hint.
-fn overlap(one: &SlowRequest, other: &SlowRequest) -> bool {
+/// The script that took most of a request's time, if slow scripts of its namespace ran for half of it. That goes by the
+/// clocks of two nodes, and so is only a hint.
+fn waited_for<'a>(request: &SlowRequest, scripts: &'a [SlowRequest]) -> Option<&'a SlowRequest> {
     let began = |entry: &SlowRequest| entry.at_ms.saturating_sub(entry.duration_us / 1_000);
-    began(one) < other.at_ms
-        && began(other) < one.at_ms
-        && (one.kind, &one.name) == (other.kind, &other.name)
+    let overlap_ms = |script: &SlowRequest| {
+        let end = script.at_ms.min(request.at_ms);
+        end.saturating_sub(began(script).max(began(request)))
+    };
+    let is_there = |it: &&SlowRequest| it.kind == request.kind && it.name == request.name;
+    let there = scripts.iter().filter(is_there);
+    let total_ms: u64 = there.clone().map(overlap_ms).sum();
+    let longest = there.max_by_key(|script| overlap_ms(script));
+    longest.filter(|_| total_ms > request.duration_us / 2_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(name: &str, from_ms: u64, to_ms: u64) -> SlowRequest {
+        SlowRequest {
+            name: name.to_owned(),
+            at_ms: to_ms,
+            duration_us: (to_ms - from_ms) * 1_000,
+            ..SlowRequest::default()
+        }
+    }
+
+    #[test]
+    fn a_brief_script_is_not_blamed_for_a_long_request() {
+        let scripts = [entry("a", 100, 120), entry("a", 120, 200)];
+        let blamed = |request: SlowRequest| waited_for(&request, &scripts).map(|it| it.at_ms);
+        assert_eq!(blamed(entry("a", 90, 260)), Some(200));
+        assert_eq!(blamed(entry("a", 0, 2_000)), None);
+        assert_eq!(blamed(entry("a", 200, 200)), None);
+        assert_eq!(blamed(entry("b", 90, 260)), None);
+    }
 }

@@ -41,8 +41,8 @@ mod tests {
     #[test]
     fn a_late_frequent_item_is_found_among_any_number_of_rare_ones() {
         let (mut frequent, total) = (Frequent::default(), 200_000_u64);
-        for nth in 0..total {
-            match nth >= total / 2 && nth % 20 == 0 {
+        for nth in 0_u64..total {
+            match nth >= total / 2 && nth.is_multiple_of(20) {
                 true => frequent.add(b"hot", 1),
                 false => frequent.add(&nth.to_le_bytes(), 1),
             }

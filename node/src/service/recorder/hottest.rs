@@ -28,7 +28,8 @@ thread_local! {
 #[must_use]
 pub fn sample(operations: u64, interval: u64) -> Option<u64> {
     let state = RANDOM.get().wrapping_mul(6_364_136_223_846_793_005);
-    RANDOM.set(state.wrapping_add(1_442_695_040_888_963_407));
+    let state = state.wrapping_add(1_442_695_040_888_963_407);
+    RANDOM.set(state);
     // The low bits have short cycles.
     ((state >> 33) % interval < operations).then_some(operations.max(interval))
 }

@@ -145,7 +145,8 @@ impl<'a> Subject<'a> {
             };
             queue::LocateQueueRequest, queue::CloseProducerRequest, queue::ListConsumersRequest, queue::PeekRequest,
             queue::PeekQueueRequest, queue::PurgeRequest, queue::RedriveRequest, queue::RedriveDeadLetterRequest,
-            queue::DeleteDeadLetterRequest, queue::PurgeDeadLettersRequest => Self::named(Kind::Queue, &it.queue);
+            queue::DeleteDeadLetterRequest, queue::PurgeDeadLettersRequest,
+            queue::CancelDelayedRequest => Self::named(Kind::Queue, &it.queue);
             queue::GetQueueRequest, queue::CreateQueueRequest, queue::DeclareQueueRequest, queue::UpdateQueueRequest,
             queue::DeleteQueueRequest => Self::named(Kind::Queue, &it.name);
             queue::GetTopicRequest, queue::CreateTopicRequest, queue::PutTopicRequest,
