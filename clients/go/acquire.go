@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"strings"
 	"sync"
+	"time"
 
 	"github.com/lockstep-dev/lockstep/clients/go/internal/transport"
 )
@@ -126,32 +129,90 @@ func releaseAll[H interface{ Release(context.Context) error }](ctx context.Conte
 	releases.Wait()
 }
 
-func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o options) ([]grant, error) {
-	names := make([]string, len(specs))
+// acquisition is one request for locks.
+type acquisition struct {
+	session *Session
+	specs   []spec
+	names   []string
+	value   []byte
+}
+
+func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o options) (grants []grant, err error) {
+	a := acquisition{session: s, specs: specs, names: make([]string, len(specs)), value: value}
 	for at, spec := range specs {
-		names[at] = spec.Name
+		a.names[at] = spec.Name
 	}
-	if err := checkText(append([]string{o.owner}, names...)...); err != nil {
+	if err := checkText(append([]string{o.owner}, a.names...)...); err != nil {
 		return nil, err
 	}
 	limited, cancel := o.limit(ctx, s.gateway.config.RequestTimeout)
 	defer cancel()
-	room := s.acquisitions
+	usual := s.admission.common
 	if o.isNested {
-		room = s.nested
+		usual = s.admission.nested
 	}
 	select {
-	case room <- struct{}{}:
-	case <-limited.Done():
-		return nil, orCancelled(ctx, fmt.Errorf("%w: the session has %d other requests", ErrUnreachable, maxAcquisitions))
-	case <-s.ctx.Done():
-		return nil, s.Err()
+	case usual <- struct{}{}:
+		grants, err = a.send(limited, usual, o)
+	default:
+		grants, err = a.sendPastCrowd(limited, usual, o)
 	}
+	return grants, orCancelled(ctx, err)
+}
+
+// sendPastCrowd acquires while the usual places are taken, perhaps by waits that will last for hours.
+func (a acquisition) sendPastCrowd(ctx context.Context, usual places, o options) ([]grant, error) {
+	admission, began := a.session.admission, time.Now()
+	if !o.mayWait() {
+		return a.try(ctx, o)
+	}
+	// The parties of a barrier have to wait side by side.
+	turn := make(places, 1)
+	if !slices.ContainsFunc(a.specs, func(one spec) bool { return one.Mode == modeBarrier }) {
+		if grants, err := a.try(ctx, o); !errors.Is(err, ErrLocked) {
+			return grants, err
+		}
+		var leave func()
+		turn, leave = admission.join(strings.Join(a.names, "\x00"))
+		defer leave()
+	}
+	waiting, cancel := o.after(time.Since(began)).limit(ctx, 0)
+	defer cancel()
+	defer context.AfterFunc(a.session.ctx, cancel)()
+	taken, hasTurn := admission.enter(waiting, usual, turn)
+	if hasTurn {
+		defer func() { <-turn }()
+	} else if taken == nil {
+		// The cluster has the last word on a Timeout.
+		return a.try(ctx, o)
+	}
+	return a.send(ctx, taken, o.after(time.Since(began)))
+}
+
+// try acquires without a wait.
+func (a acquisition) try(ctx context.Context, o options) ([]grant, error) {
+	s := a.session
+	NoWait()(&o)
+	if ctx.Err() == nil {
+		select {
+		case s.admission.tries <- struct{}{}:
+			return a.send(ctx, s.admission.tries, o)
+		case <-ctx.Done():
+		case <-s.ctx.Done():
+			return nil, s.Err()
+		}
+	}
+	return nil, fmt.Errorf("%w: the session has over %d other requests", ErrUnreachable, maxAcquisitions)
+}
+
+// send asks the cluster. The caller has taken one of these places, which is freed once nothing is left to undo.
+func (a acquisition) send(ctx context.Context, taken places, o options) ([]grant, error) {
+	s, specs, value := a.session, a.specs, a.value
 	serial := s.serials.begin()
-	finish := func() { s.serials.finish(serial); <-room }
+	finish := func() { s.serials.finish(serial); <-taken }
 	attempts := 0
 	var answer struct{ Grants []grant }
-	err := s.repeat(limited, call{
+	err := s.repeat(ctx, call{
 		method: lockService + "Acquire",
 		piped: func(ctx context.Context, link transport.Link, attempt *transport.Piped) (err error) {
 			acquire := &transport.Acquire{Locks: specs, Owner: o.owner, Timeout: o.timeout, Value: value}
@@ -177,10 +238,10 @@ func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o opt
 	if err == nil || attempts == 0 || attempts == 1 && errors.As(err, &refusal) && !refusal.transient() {
 		finish()
 	} else {
-		go func() { defer finish(); s.abandon(serial, names) }()
+		go func() { defer finish(); s.abandon(serial, a.names) }()
 	}
 	if err != nil {
-		return nil, orCancelled(ctx, err)
+		return nil, err
 	}
 	return answer.Grants, nil
 }

@@ -193,7 +193,8 @@ func crowdedLock(t *testing.T, node *cluster) {
 	ctx, client := testContext(t), node.client()
 	defer client.Close()
 	outer := must(client.RLock(ctx, "crowd"))
-	outer.session.acquisitions = make(chan struct{}, 1)
+	admission := outer.session.admission
+	admission.common, admission.reserved, admission.tries = make(places, 1), nil, nil
 	writer := lockAndRelease(ctx, client, "crowd")
 	awaitLock(t, client, "crowd", 1, 1)
 	releaseAll(ctx, []*Lock{outer, must(client.RLock(ctx, "crowd"))})

@@ -22,8 +22,6 @@ const (
 	leastPatience, mostPatience = 500 * time.Millisecond, 5 * time.Second
 	// Timers stop while the machine is suspended, so the clock is read at least this often.
 	clockInterval = 250 * time.Millisecond
-	// Acquisitions of a session at a time. Each takes a connection, and a node serves 2,048 calls of one caller.
-	maxAcquisitions = 512
 	// What the cluster takes as labels.
 	maxLabels, maxLabelBytes = 16, 256
 )
@@ -51,14 +49,12 @@ type SessionOptions struct {
 // It counts as alive until a TTL, less a twentieth, after its last confirmed keep-alive was sent. The cluster counts
 // from when that arrived, so the client learns of a lost session before anybody else can get its locks.
 type Session struct {
-	gateway      *gateway
-	ref          sessionRef
-	serials      serials
-	acquisitions chan struct{}
-	// nested bounds those of goroutines that hold a lock, which must not queue behind its waiters.
-	nested   chan struct{}
-	isClosed atomic.Bool
-	owners   owners
+	gateway   *gateway
+	ref       sessionRef
+	serials   serials
+	admission *admission
+	isClosed  atomic.Bool
+	owners    owners
 	// ctx ends with the session.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -94,13 +90,12 @@ func (c *Client) NewSession(ctx context.Context, options SessionOptions) (*Sessi
 		return nil, err
 	}
 	s := &Session{
-		gateway:      c.gateway,
-		ref:          opened.sessionRef,
-		acquisitions: make(chan struct{}, maxAcquisitions),
-		nested:       make(chan struct{}, maxAcquisitions),
-		ttl:          time.Duration(opened.TTL) * time.Millisecond,
-		confirmed:    sent,
-		owners:       owners{selfWait: defaultSelfWait, byGoroutine: map[string]*owner{}},
+		gateway:   c.gateway,
+		ref:       opened.sessionRef,
+		admission: newAdmission(),
+		ttl:       time.Duration(opened.TTL) * time.Millisecond,
+		confirmed: sent,
+		owners:    owners{selfWait: defaultSelfWait, byGoroutine: map[string]*owner{}},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	go s.keepAlive(s.ttl, sent)
