@@ -20,6 +20,8 @@ const (
 type Cache struct {
 	client    *Client
 	namespace string
+	// fence is that of its writes, or nil.
+	fence *transport.Fence
 }
 
 // Entry is the value of a key.
@@ -38,6 +40,24 @@ type Version struct {
 // Cache names a namespace. It makes no request.
 func (c *Client) Cache(namespace string) *Cache {
 	return &Cache{client: c, namespace: namespace}
+}
+
+// Fenced returns the same cache, whose writes and transactions take effect only while a lock is held under this token:
+//
+//	_, err := reports.Fenced(lock.Name(), lock.Token()).Put(ctx, "latest", report)
+//
+// Otherwise nothing changes, and the error is ErrNotHeld. That needs the right `lock read`. Other reads and GetOrLoad
+// ignore the fence.
+func (c *Cache) Fenced(lock string, token uint64) *Cache {
+	return &Cache{client: c.client, namespace: c.namespace, fence: &transport.Fence{Lock: lock, Token: token}}
+}
+
+// fenceLock returns the name in the fence, or "".
+func (c *Cache) fenceLock() string {
+	if c.fence == nil {
+		return ""
+	}
+	return c.fence.Lock
 }
 
 // entryOf returns nil if the key has no value. An empty value is decoded as a slice that is not nil.
@@ -131,8 +151,9 @@ func (c *Cache) PutMany(ctx context.Context, values map[string][]byte, lifetime 
 	for key, value := range values {
 		operations = append(operations, operation{Key: []byte(key), Put: &mutation{Value: value, Lifetime: shared.Lifetime}})
 	}
+	size := func(o operation) int { return len(o.Key) + len(o.Put.Value) + longestEscape*len(c.fenceLock()) }
 	for len(operations) > 0 {
-		count := fitting(operations, maxBatchWrites, maxBatchBytes, func(o operation) int { return len(o.Key) + len(o.Put.Value) })
+		count := fitting(operations, maxBatchWrites, maxBatchBytes, size)
 		if _, err := c.execute(ctx, operations[:count]); err != nil && len(operations) < len(values) {
 			return orCancelled(ctx, inDoubt(err))
 		} else if err != nil {

@@ -35,6 +35,7 @@ func TestCache(t *testing.T) {
 		"a transaction is carried out whole or not at all":               transactions,
 		"a write whose answer is lost is repeated, a transaction is not": lostWrites,
 		"a change that arrives after its call has ended does nothing":    lateChanges,
+		"every kind of write obeys a fence":                              fencedWrites,
 		"callers in two clients share one load":                          sharedLoad,
 		"a load that was overtaken, or has failed, stores nothing":       voidLoads,
 	} {
@@ -234,4 +235,27 @@ func wrongDurations(t *testing.T, node *cluster) {
 			t.Error(lifetime, loaded)
 		}
 	}
+}
+
+func fencedWrites(t *testing.T, node *cluster) {
+	ctx, client := testContext(t), node.client()
+	cache, lock := newCache(t, client, "fenced"), must(client.Lock(ctx, "fence"))
+	fenced := cache.Fenced(lock.Name(), lock.Token())
+	writes := map[string]func() error{
+		"Put":     func() error { _, err := fenced.Put(ctx, "key", []byte("one")); return err },
+		"PutMany": func() error { return fenced.PutMany(ctx, map[string][]byte{"key": nil, "other": nil}) },
+		"Touch":   func() error { _, err := fenced.Touch(ctx, "key", Forever()); return err },
+		"Commit":  func() error { _, err := fenced.Transaction().Delete("key").Commit(ctx); return err },
+	}
+	for name, write := range writes {
+		fails(t, name, write(), nil)
+	}
+	fails(t, "Release", lock.Release(ctx), nil)
+	version := must(cache.Put(ctx, "key", []byte("later")))
+	for name, write := range writes {
+		fails(t, name, write(), ErrNotHeld)
+	}
+	equal(t, "Get", must(fenced.Get(ctx, "key")), &Entry{[]byte("later"), version})
+	_, err := cache.Fenced("", 0).Put(ctx, "key", nil)
+	equal(t, "an empty fence", reasonOf(err), "INVALID_ARGUMENT")
 }

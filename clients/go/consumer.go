@@ -53,6 +53,7 @@ type wireDelivery struct {
 	Attempts  int
 	Age       time.Duration `json:"ageMs"`
 	Lease     time.Duration `json:"leaseMs"`
+	Attempt   time.Duration `json:"attemptMs"`
 	Origin    *Origin
 }
 
@@ -87,7 +88,7 @@ func (c *Consumer) Receive(ctx context.Context) (*Delivery, error) {
 		}
 		select {
 		case delivery := <-c.ready:
-			if delivery.Err() == nil {
+			if delivery.lease.begin() {
 				return delivery, nil
 			}
 			c.wake()
@@ -173,14 +174,14 @@ func (c *Consumer) fetch() error {
 func (c *Consumer) take(w wireDelivery) {
 	delivery := &Delivery{
 		Message: w.Message.Message, Partition: w.Partition, Sequence: w.Sequence, Attempts: w.Attempts, Age: w.Age,
-		Origin: w.Origin, lease: newLease(c, w.Receipt, w.Lease),
+		Origin: w.Origin, lease: newLease(c, w.Receipt, w.Lease, newAttemptLimit(w.Attempt)),
 	}
 	c.unsettled.Add(1)
 	c.leases.Go(delivery.lease.keep)
 	if w.Message.isDamaged() {
 		const words = "its data does not match its checksum"
 		c.gateway.config.Logf("lockstep: message %d/%d of %q is tried again: %s", w.Partition, w.Sequence, c.queue, words)
-		_ = delivery.lease.decide(settlement{Nack: &failedTry{Delay: delivery.retryDelay(), Error: words}})
+		_ = delivery.lease.decide(backOff(words))
 		return
 	}
 	c.ready <- delivery

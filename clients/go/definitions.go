@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// named is a request about one queue, topic or namespace.
+// named is a request about one queue, topic, schedule or namespace.
 type named struct {
 	Name     string `json:"name"`
 	Settings any    `json:"settings,omitempty"`
@@ -39,7 +39,7 @@ func (c *Client) deleteNamed(ctx context.Context, method, name string) error {
 	return err
 }
 
-// read asks for something of the queue, topic or namespace of this name.
+// read asks for something of the queue, topic, schedule or namespace of this name.
 func (c *Client) read(ctx context.Context, method, name string, request, answer any) error {
 	if err := c.check(name); err != nil {
 		return err

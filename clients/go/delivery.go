@@ -1,20 +1,17 @@
 package lockstep
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
 )
 
-const (
-	// The delay after a failed attempt doubles between these. So the default of 16 attempts takes about ten minutes.
-	firstRetryDelay, longestRetryDelay = time.Second, time.Minute
-	// How much of an error's text a message keeps.
-	maxErrorBytes = 1024
-)
+// How much of an error's text a message keeps.
+const maxErrorBytes = 1024
 
 // Delivery is a message that a consumer has. Its lease is extended until you settle it with Ack, Nack or Reject, or close
-// the consumer.
+// the consumer, but only until shortly before the queue's AttemptTimeout. The attempt has then failed.
 //
 // These calls return once a majority has the verdict on disk. They work with a context that is already cancelled, as
 // after a signal, and go on in the background if no node answers in time. ErrLeaseLost says that the message may be
@@ -51,13 +48,25 @@ func (d *Delivery) Ack(ctx context.Context) error {
 	return d.settle(ctx, settlement{Ack: &struct{}{}})
 }
 
-// Nack says that this attempt failed. The message comes again after 1 s, 2 s, 4 s and so on, up to a minute, or becomes a
-// dead letter. It keeps the text of cause, which may be nil.
-func (d *Delivery) Nack(ctx context.Context, cause error) error {
-	return d.NackAfter(ctx, d.retryDelay(), cause)
+// AckWithFollowUp is Ack, and publishes a message to a queue in the same step: both or neither, and so exactly once,
+// however often this message is delivered. It needs the right `queue publish` there. If the cluster refuses the follow-up,
+// this attempt has failed with that error.
+func (d *Delivery) AckWithFollowUp(ctx context.Context, queue string, message Message) error {
+	tracer := d.lease.consumer.gateway.config.Tracer
+	sealed, size, err := message.withTraceparent(tracer.Traceparent(ctx)).seal()
+	if err = cmp.Or(err, checkText(queue)); err != nil {
+		return err
+	}
+	return d.settle(ctx, settlement{FollowUp: &followUp{Queue: queue, Message: sealed, size: size + longestEscape*len(queue)}})
 }
 
-// NackAfter is Nack with a delay of your own, of up to a year.
+// Nack says that this attempt failed. The message comes again after the queue's backoff, or becomes a dead letter. By
+// default that is about 1 s, 2 s, 4 s and so on, up to a minute. It keeps the text of cause, which may be nil.
+func (d *Delivery) Nack(ctx context.Context, cause error) error {
+	return d.settle(ctx, backOff(errorText(cause)))
+}
+
+// NackAfter is Nack with a delay of your own, of up to a year. With 0, a MinBackoff or MaxBackoff of the queue applies.
 func (d *Delivery) NackAfter(ctx context.Context, delay time.Duration, cause error) error {
 	return d.settle(ctx, settlement{Nack: &failedTry{Delay: clamp(delay, 0, longestDelay), Error: errorText(cause)}})
 }
@@ -79,15 +88,24 @@ func (d *Delivery) Err() error {
 }
 
 // Context returns a child of parent that is also cancelled when the lease is lost, with ErrLeaseLost as its cause.
-// Settling the message does not cancel it.
+// Settling the message does not cancel it. If the queue has an AttemptTimeout, the end of the attempt is its deadline.
 func (d *Delivery) Context(parent context.Context) (context.Context, context.CancelFunc) {
+	limit, endLimit := d.lease.limit, func() {}
+	if limit != nil {
+		parent, endLimit = context.WithDeadlineCause(parent, limit.deadline, errAttemptTimedOut)
+	}
 	ctx, cancel := context.WithCancelCause(parent)
-	onLoss := func() { cancel(context.Cause(d.lease.lost)) }
+	onLoss := func() {
+		// From then on, the error is to be DeadlineExceeded.
+		if limit == nil || time.Now().Before(limit.deadline) {
+			cancel(context.Cause(d.lease.lost))
+		}
+	}
 	if d.Err() != nil && d.lease.lost.Err() != nil {
 		onLoss()
 	}
 	stop := context.AfterFunc(d.lease.lost, onLoss)
-	return ctx, func() { stop(); cancel(nil) }
+	return ctx, func() { stop(); cancel(nil); endLimit() }
 }
 
 func (d *Delivery) settle(ctx context.Context, verdict settlement) error {
@@ -107,14 +125,6 @@ func (d *Delivery) settle(ctx context.Context, verdict settlement) error {
 // giveBack has the message delivered again at once, unless it was settled. That counts as no attempt.
 func (d *Delivery) giveBack() {
 	_ = d.lease.decide(settlement{GiveBack: &struct{}{}})
-}
-
-func (d *Delivery) retryDelay() time.Duration {
-	delay := firstRetryDelay
-	for attempts := d.Attempts; attempts > 0 && delay < longestRetryDelay; attempts-- {
-		delay *= 2
-	}
-	return min(delay, longestRetryDelay)
 }
 
 func errorText(err error) string {

@@ -12,7 +12,7 @@ var (
 	// ErrSessionLost says that the session is over: somebody else may have what it held.
 	ErrSessionLost = errors.New("lockstep: the session is lost")
 	// ErrNotHeld says that the hold was released or has outlasted its MaxHold, or that the cluster
-	// does not know its token.
+	// does not know its token, such as that of a fenced write.
 	ErrNotHeld = errors.New("lockstep: the lock is not held")
 	// ErrLocked says that the lock was not free, with NoWait, or did not become free within the Timeout.
 	ErrLocked = errors.New("lockstep: the lock is not free")

@@ -50,7 +50,7 @@ func (c *Cache) executeOne(ctx context.Context, one operation) (operationResult,
 
 // execute carries out operations within the request timeout, each once, and repeats those that fail for now.
 func (c *Cache) execute(ctx context.Context, operations []operation) ([]operationResult, error) {
-	if err := c.client.check(c.namespace); err != nil {
+	if err := c.client.check(c.namespace, c.fenceLock()); err != nil {
 		return nil, err
 	}
 	g := c.client.gateway
@@ -60,6 +60,7 @@ func (c *Cache) execute(ctx context.Context, operations []operation) ([]operatio
 		x.places = append(x.places, at)
 		if !x.onlyReads {
 			x.pending[at].Identity = transport.Identity{Client: c.client.id, Serial: c.client.writes.Add(1)}
+			x.pending[at].Fence = c.fence
 		}
 	}
 	end := time.Now().Add(min(g.config.RequestTimeout, longestWrite))

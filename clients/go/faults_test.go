@@ -328,7 +328,7 @@ func TestAFullClusterIsCalledFull(t *testing.T) {
 }
 
 func TestThePauseAfterAFailedRunDoubles(t *testing.T) {
-	daily, brisk := &Job{every: 24 * time.Hour}, &Job{every: time.Second}
+	daily, brisk := &Run{Length: 24 * time.Hour}, &Run{Length: time.Second}
 	pauses := fmt.Sprint(daily.pauseAfter(0), daily.pauseAfter(jobRetryPause), daily.pauseAfter(time.Hour), brisk.pauseAfter(0))
 	if pauses != "5s 10s 5m0s 1s" {
 		t.Fatal(pauses)

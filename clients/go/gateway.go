@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	sessionService = "/lockstep.session.v1.SessionService/"
-	lockService    = "/lockstep.lock.v1.LockService/"
-	queueService   = "/lockstep.queue.v1.QueueService/"
-	topicService   = "/lockstep.queue.v1.TopicService/"
-	cacheService   = "/lockstep.cache.v1.CacheService/"
+	sessionService  = "/lockstep.session.v1.SessionService/"
+	lockService     = "/lockstep.lock.v1.LockService/"
+	queueService    = "/lockstep.queue.v1.QueueService/"
+	topicService    = "/lockstep.queue.v1.TopicService/"
+	scheduleService = "/lockstep.queue.v1.ScheduleService/"
+	cacheService    = "/lockstep.cache.v1.CacheService/"
 
 	// How long a node is asked to keep one request for a lock open. The repeated request keeps its place in the queue.
 	defaultLongPoll = 25 * time.Second

@@ -25,9 +25,12 @@ const (
 //
 // As with Client.Lock, the deadlock detector counts the job's lock as the calling goroutine's.
 type Job struct {
-	client  *Client
-	name    string
-	every   time.Duration
+	client *Client
+	name   string
+	// A job has one of these two.
+	every time.Duration
+	cron  *string
+
 	options options
 }
 
@@ -36,6 +39,8 @@ type Run struct {
 	*Hold
 	// Start is when the period began, by the cluster's clock.
 	Start time.Time
+	// Length is the time from Start until the next period begins.
+	Length time.Duration
 	// Skipped counts the periods before it that were never completed, and were too old for CatchUp.
 	Skipped uint64
 
@@ -47,14 +52,31 @@ func Offset(offset time.Duration) Option {
 	return func(o *options) { o.offset = offset }
 }
 
-// CatchUp says how many missed periods a job still runs, oldest first; the default is 100.
+// CatchUp says how many missed periods a job still runs, oldest first; the default is 100, and a CronJob takes up
+// to 1,000.
 func CatchUp(periods int) Option {
 	return func(o *options) { o.catchUp = periods }
 }
 
-// Job names a job with a period of 100 ms to 366 days. Of the options, Offset, CatchUp and MaxHold apply.
+// TimeZone names that of a CronJob's expression, such as "Europe/Berlin". The default is UTC.
+func TimeZone(name string) Option {
+	return func(o *options) { o.timeZone = name }
+}
+
+// StartWithNext has a new job wait for the next period. Otherwise it runs the current one at once.
+func StartWithNext() Option {
+	return func(o *options) { o.startWithNext = true }
+}
+
+// Job names a job with a period of 100 ms to 366 days. Of the options, Offset, StartWithNext, CatchUp and MaxHold apply.
 func (c *Client) Job(name string, every time.Duration, options ...Option) *Job {
 	return &Job{client: c, name: name, every: every, options: collect(options)}
+}
+
+// CronJob names a job whose periods last from one time of a cron expression to the next. That has five fields, such as
+// "0 2 * * MON-FRI", or six with the seconds first. Of the options, TimeZone, StartWithNext, CatchUp and MaxHold apply.
+func (c *Client) CronJob(name, cron string, options ...Option) *Job {
+	return &Job{client: c, name: name, cron: &cron, options: collect(options)}
 }
 
 // Run calls work for each period that falls to this process, and completes the period if that returns nil. A failure is
@@ -74,7 +96,7 @@ func (j *Job) Run(ctx context.Context, work func(context.Context, *Run) error) e
 			if !run.Start.Equal(failed) {
 				failed, pause = run.Start, 0
 			}
-			pause = j.pauseAfter(pause)
+			pause = run.pauseAfter(pause)
 			sleep(ctx, pause)
 		}
 	}
@@ -82,8 +104,8 @@ func (j *Job) Run(ctx context.Context, work func(context.Context, *Run) error) e
 }
 
 // pauseAfter returns the pause after a failed run, given the one before for the same period.
-func (j *Job) pauseAfter(previous time.Duration) time.Duration {
-	return clamp(j.every, 0, clamp(2*previous, jobRetryPause, longestJobRetryPause))
+func (r *Run) pauseAfter(previous time.Duration) time.Duration {
+	return clamp(r.Length, 0, clamp(2*previous, jobRetryPause, longestJobRetryPause))
 }
 
 // Next waits until a period is due and falls to this process. Complete or release the run.
@@ -121,15 +143,21 @@ func (j *Job) poll(ctx context.Context) (*Run, time.Duration, error) {
 	}
 }
 
+// check leaves a cron expression and its time zone to the cluster.
 func (j *Job) check() error {
+	if catchUp := j.options.catchUp; catchUp < 0 {
+		return fmt.Errorf("lockstep: CatchUp must be 0 or more, not %d", catchUp)
+	}
+	if j.cron != nil && (*j.cron == "" || j.options.offset != 0) {
+		return invalid(`a CronJob takes a cron expression such as "0 2 * * *", and no Offset`)
+	} else if j.cron != nil {
+		return nil
+	}
 	if err := checkSpan("a job's period", j.every); err != nil {
 		return err
 	}
 	if offset := j.options.offset; offset < 0 || offset >= j.every {
 		return fmt.Errorf("lockstep: Offset must be 0 or more and less than the period of %v, not %v", j.every, offset)
-	}
-	if catchUp := j.options.catchUp; catchUp < 0 {
-		return fmt.Errorf("lockstep: CatchUp must be 0 or more, not %d", catchUp)
 	}
 	return nil
 }
@@ -140,17 +168,21 @@ func (j *Job) begin(ctx context.Context) (*Run, time.Duration, error) {
 		return nil, 0, err
 	}
 	var answer struct {
-		Start   int64  `json:"startMs,string"`
-		Wait    int64  `json:"waitMs,string"`
-		Skipped uint64 `json:"skipped,string"`
+		Start   int64         `json:"startMs,string"`
+		Wait    int64         `json:"waitMs,string"`
+		Skipped uint64        `json:"skipped,string"`
+		Length  time.Duration `json:"periodMs"`
 	}
 	catchUp := min(int64(j.options.catchUp), math.MaxUint32)
-	schedule := map[string]any{"periodMs": millis(j.every), "offsetMs": j.options.offset.Milliseconds(), "catchUp": catchUp}
+	schedule := map[string]any{
+		"periodMs": millis(j.every), "offsetMs": j.options.offset.Milliseconds(), "cron": j.cron, "timeZone": j.options.timeZone,
+		"catchUp": catchUp, "startWithNext": j.options.startWithNext,
+	}
 	if err = lock.call(ctx, "BeginRun", schedule, &answer); err == nil {
 		err = lock.Err()
 	}
 	wait := time.Duration(answer.Wait) * time.Millisecond
-	if wait > j.every+clockSlack {
+	if j.cron == nil && wait > j.every+clockSlack {
 		j.client.gateway.config.Logf("lockstep: job %q is not due for %v, which is more than a period: its schedule has "+
 			"changed, or a clock was wrong. `lockstepctl lock forget` starts it anew", j.name, wait.Round(time.Second))
 	}
@@ -162,7 +194,7 @@ func (j *Job) begin(ctx context.Context) (*Run, time.Duration, error) {
 	if answer.Skipped > 0 {
 		j.client.gateway.config.Logf("lockstep: job %q skips %d periods that are too old for CatchUp", j.name, answer.Skipped)
 	}
-	return &Run{Hold: lock.Hold, Start: time.UnixMilli(answer.Start).UTC(), Skipped: answer.Skipped}, 0, nil
+	return &Run{Hold: lock.Hold, Start: time.UnixMilli(answer.Start).UTC(), Length: answer.Length, Skipped: answer.Skipped}, 0, nil
 }
 
 // Complete records that the period is done, and releases the job's lock. After an error the period may be run again.

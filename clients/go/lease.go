@@ -28,7 +28,9 @@ type lease struct {
 	receipt  []byte
 	// length is what each extension asks for: the queue's visibility.
 	length time.Duration
-	// lost ends if it is lost before a verdict.
+	// limit is nil if the queue has no AttemptTimeout.
+	limit *attemptLimit
+	// lost ends if it is lost before the program's verdict.
 	lost     context.Context
 	markLost context.CancelCauseFunc
 	verdict  chan settlement
@@ -40,13 +42,15 @@ type lease struct {
 	// It lasts for granted from since.
 	since   instant
 	granted time.Duration
+	// hasBegun says that the program has the message.
+	hasBegun bool
 	// end is nil while it is held.
 	end error
 }
 
 // newLease counts from now. The node tells how much was left when it answered, which is a little less than the visibility.
-func newLease(consumer *Consumer, receipt []byte, left time.Duration) *lease {
-	l := &lease{consumer: consumer, receipt: receipt, since: now(), granted: left}
+func newLease(consumer *Consumer, receipt []byte, left time.Duration, limit *attemptLimit) *lease {
+	l := &lease{consumer: consumer, receipt: receipt, limit: limit, since: now(), granted: left}
 	l.length = clamp((left + time.Second - 1).Truncate(time.Second), shortestLease, longestLease)
 	l.verdict, l.told = make(chan settlement, 1), make(chan struct{})
 	l.lost, l.markLost = context.WithCancelCause(context.Background())
@@ -68,7 +72,43 @@ func (l *lease) err() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.enforceLimit()
 	return l.end
+}
+
+// begin reports whether the program may still have the message.
+func (l *lease) begin() bool {
+	_ = l.err()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hasBegun = l.end == nil
+	return l.hasBegun
+}
+
+// enforceLimit settles a message whose time is up. The caller holds the mutex.
+func (l *lease) enforceLimit() {
+	if l.end != nil || l.limit == nil || l.limit.left(l.hasBegun) > 0 {
+		return
+	}
+	l.end = errAttemptTimedOut
+	l.consumer.returnCredit()
+	if l.hasBegun {
+		l.verdict <- backOff(attemptTimedOut)
+	} else {
+		l.verdict <- settlement{GiveBack: &struct{}{}}
+	}
+	l.markLost(l.end)
+}
+
+// pause returns how long keep has nothing to do.
+func (l *lease) pause() time.Duration {
+	due, _ := l.times()
+	if l.limit != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		due = min(due, l.limit.left(l.hasBegun))
+	}
+	return clamp(due, 0, clockInterval)
 }
 
 // finish ends it for this cause, and reports whether it was held until now.
@@ -105,13 +145,15 @@ func (l *lease) keep() {
 	defer close(l.told)
 	c := l.consumer
 	for closing := c.closing.Done(); ; {
-		due, _ := l.times()
 		select {
 		case verdict := <-l.verdict:
 			_, l.outcome = l.tell(c.settler.ctx, verdict)
 			return
 		case <-l.lost.Done():
-			return
+			// A lease that its limit has ended has a verdict too.
+			if len(l.verdict) == 0 {
+				return
+			}
 		case <-closing:
 			if closing = nil; l.lose(fmt.Errorf("%w: the consumer is %w", ErrLeaseLost, ErrClosed)) {
 				// An open poll would get the message again.
@@ -119,8 +161,8 @@ func (l *lease) keep() {
 				_, _ = l.tell(c.settler.ctx, settlement{GiveBack: &struct{}{}})
 				return
 			}
-		case <-time.After(clamp(due, 0, clockInterval)):
-			if due, _ := l.times(); due <= 0 {
+		case <-time.After(l.pause()):
+			if due, _ := l.times(); l.err() == nil && due <= 0 {
 				_ = l.extend(c.closing)
 			}
 		}

@@ -34,7 +34,8 @@ func (c *Cache) GetOrLoad(ctx context.Context, key string, loader Loader, lifeti
 	}
 	// All clients use this name, so programs in different languages share their loads.
 	hash := sha256.Sum256([]byte(key))
-	l := &load{cache: c, key: key, loader: loader, lifetime: Lifetime{options.Lifetime}, isBypassed: err != nil}
+	// Other callers share the load, so it has no fence.
+	l := &load{cache: c.client.Cache(c.namespace), key: key, loader: loader, lifetime: Lifetime{options.Lifetime}, isBypassed: err != nil}
 	l.lockName = fmt.Sprintf("cache-load/%s/%x", c.namespace, hash[:loadHashBytes])
 	if err := l.bypass(ctx, err); err != nil {
 		return nil, err

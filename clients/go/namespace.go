@@ -47,6 +47,8 @@ type NamespaceSettings struct {
 	NoNearCache bool `json:"noNearCache,omitzero"`
 	// RequireEncryption refuses the namespace unless every node encrypts its disk.
 	RequireEncryption bool `json:"requireEncryption,omitzero"`
+	// DeletionProtection has DeleteNamespace refused with DELETION_PROTECTED, until `lockstepctl cache ns update` turns it off.
+	DeletionProtection bool `json:"deletionProtection,omitzero"`
 }
 
 // NamespaceInfo describes a namespace.

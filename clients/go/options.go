@@ -24,8 +24,11 @@ type options struct {
 	isNested bool
 	// waitsForOwn lets a job wait for its last run, which the goroutine may have handed to another.
 	waitsForOwn bool
-	offset      time.Duration
-	catchUp     int
+
+	offset        time.Duration
+	catchUp       int
+	timeZone      string
+	startWithNext bool
 }
 
 // NoWait fails with ErrLocked unless the request can be granted at once.

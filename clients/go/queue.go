@@ -27,8 +27,17 @@ type QueueSettings struct {
 	Visibility time.Duration `json:"visibilityMs,omitzero"`
 	// MaxDeliveries is how often a message is tried before it is a dead letter: 1 to 1,000, or UnlimitedDeliveries.
 	MaxDeliveries uint32 `json:"maxDeliveries,omitzero"`
+	// MinBackoff is the delay after the first failed attempt, up to a year. It doubles with each, and varies by up to 20 %.
+	MinBackoff time.Duration `json:"minBackoffMs,omitzero"`
+	// MaxBackoff is the longest such delay: MinBackoff to a year.
+	MaxBackoff time.Duration `json:"maxBackoffMs,omitzero"`
+	// AttemptTimeout fails an attempt after so long, although its lease is extended: 1 s to a year. The context of a
+	// handler has a deadline shortly before that.
+	AttemptTimeout time.Duration `json:"attemptTimeoutMs,omitzero"`
 	// DeadLetterQueue gets the dead letters. Without one, they stay.
 	DeadLetterQueue string `json:"deadLetterQueue,omitzero"`
+	// DeadLettersBlockKey has a dead letter hold back its key until it is redriven or deleted. Not with a DeadLetterQueue.
+	DeadLettersBlockKey bool `json:"deadLettersBlockKey,omitzero"`
 	// IDWindow is how long a Message.ID is remembered: at most 24 h.
 	IDWindow time.Duration `json:"idWindowMs,omitzero"`
 	// MaxMessageBytes is at most 1 MiB.
@@ -51,12 +60,19 @@ type QueueSettings struct {
 	RequireEncryption bool `json:"requireEncryption,omitzero"`
 	// Paused delivers nothing.
 	Paused bool `json:"paused,omitzero"`
+	// DeletionProtection has Delete refused with DELETION_PROTECTED, until `lockstepctl queue update` turns it off.
+	DeletionProtection bool `json:"deletionProtection,omitzero"`
 }
 
 // QueueInfo describes a queue.
 type QueueInfo struct {
 	Settings QueueSettings
 	Depth    Depth
+	// Deliverable counts the ready messages that consumers could get now: all without a key, and one of each key that is
+	// not blocked. Scale workers by this, together with Depth.InFlight.
+	Deliverable int64
+	// FollowUps counts those of AckWithFollowUp that have not arrived in their queues yet.
+	FollowUps int64
 }
 
 // Depth counts the messages of a queue.
@@ -98,7 +114,11 @@ func (q *Queue) Delete(ctx context.Context) error {
 func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 	var answer struct {
 		Queue      struct{ Settings QueueSettings }
-		Partitions []Depth
+		Partitions []struct {
+			Depth
+			Deliverable int64 `json:"deliverable,string"`
+			FollowUps   int64 `json:"followUps,string"`
+		}
 	}
 	if err := q.client.read(ctx, queueService+"GetQueue", q.name, named{Name: q.name}, &answer); err != nil {
 		return QueueInfo{}, err
@@ -109,8 +129,27 @@ func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 		info.Depth.Delayed += partition.Delayed
 		info.Depth.InFlight += partition.InFlight
 		info.Depth.Dead += partition.Dead
+		info.Deliverable += partition.Deliverable
+		info.FollowUps += partition.FollowUps
 	}
 	return info, nil
+}
+
+// CancelDelayed drops the delayed messages that have this Message.ID, which can then be published again. It reports false
+// if there is none: it was due before, or was cancelled already. It needs the right `queue publish`.
+//
+// It is not repeated when its answer is lost, since a repeat could not tell whether the message was due. After
+// ErrUnknownOutcome, call it again.
+func (q *Queue) CancelDelayed(ctx context.Context, id string) (bool, error) {
+	if err := q.client.check(q.name, id); err != nil {
+		return false, err
+	}
+	var answer struct{ Cancelled bool }
+	err := q.client.gateway.request(ctx, call{
+		method: queueService + "CancelDelayed", request: fixed(map[string]string{"queue": q.name, "id": id}), answer: &answer,
+		isUnrepeatable: true, expires: true,
+	})
+	return answer.Cancelled, err
 }
 
 // Producer returns a new producer. Keep it, share it between goroutines, and close it.

@@ -1,6 +1,7 @@
 package lockstep
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,8 +10,8 @@ import (
 )
 
 const (
-	// Settlements in one request: so many fit into it even if each has the longest error text.
-	maxSettlements = 256
+	// Settlements in one request, and their bytes. A larger follow-up travels alone.
+	maxSettlements, maxSettleBytes = 256, 1 << 20
 	// Requests of one consumer that are under way, while the next one fills. A shard without a leader holds up some.
 	maxSettleRequests = 4
 )
@@ -19,15 +20,29 @@ const (
 type settlement struct {
 	Receipt  []byte     `json:"receipt"`
 	Ack      *struct{}  `json:"ack,omitzero"`
+	FollowUp *followUp  `json:"followUp,omitzero"`
 	Nack     *failedTry `json:"nack,omitzero"`
 	Reject   *failedTry `json:"reject,omitzero"`
 	GiveBack *struct{}  `json:"giveBack,omitzero"`
 	Extend   *extension `json:"extend,omitzero"`
 }
 
+type followUp struct {
+	Queue   string      `json:"queue"`
+	Message wireMessage `json:"message"`
+	// size is what it counts in a request.
+	size int
+}
+
 type failedTry struct {
-	Delay time.Duration `json:"delayMs,omitzero"`
-	Error string        `json:"error,omitzero"`
+	Delay   time.Duration `json:"delayMs,omitzero"`
+	Backoff bool          `json:"backoff,omitzero"`
+	Error   string        `json:"error,omitzero"`
+}
+
+// backOff fails an attempt, and leaves the delay to the queue.
+func backOff(errorText string) settlement {
+	return settlement{Nack: &failedTry{Backoff: true, Error: errorText}}
 }
 
 type extension struct {
@@ -46,6 +61,16 @@ type settling struct {
 	err  error
 	// isInDoubt says that an attempt may have taken effect without an answer.
 	isInDoubt bool
+}
+
+// size is what it counts in a request.
+func (s *settling) size() int {
+	if followUp := s.settlement.FollowUp; followUp != nil {
+		return followUp.size
+	} else if failure := cmp.Or(s.settlement.Nack, s.settlement.Reject); failure != nil {
+		return longestEscape * len(failure.Error)
+	}
+	return 0
 }
 
 // settler sends the settlements of one consumer in batches. Its leases bound how many wait.
@@ -97,7 +122,7 @@ func (s *settler) wait() {
 func (s *settler) nextBatch() []*settling {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	batch := slices.Clone(s.waiting[:min(len(s.waiting), maxSettlements)])
+	batch := slices.Clone(s.waiting[:fitting(s.waiting, maxSettlements, maxSettleBytes, (*settling).size)])
 	s.waiting = slices.Delete(s.waiting, 0, len(batch))
 	if len(batch) == 0 {
 		s.underWay--

@@ -85,7 +85,7 @@ func (t *Transaction) add(one operation, err error) *Transaction {
 // it has taken effect or none: read a key to find out.
 func (t *Transaction) Commit(ctx context.Context) ([]Result, error) {
 	client := t.cache.client
-	if err := cmp.Or(t.err, client.check(t.cache.namespace)); err != nil {
+	if err := cmp.Or(t.err, client.check(t.cache.namespace, t.cache.fenceLock())); err != nil {
 		return nil, err
 	}
 	var answer struct {
@@ -94,7 +94,9 @@ func (t *Transaction) Commit(ctx context.Context) ([]Result, error) {
 		Results          []operationResult
 	}
 	writes := slices.ContainsFunc(t.operations, func(one operation) bool { return one.Get == nil })
-	request := fixed(map[string]any{"namespace": t.cache.namespace, "conditions": t.conditions, "operations": t.operations})
+	request := fixed(map[string]any{
+		"namespace": t.cache.namespace, "conditions": t.conditions, "operations": t.operations, "fence": t.cache.fence,
+	})
 	err := client.gateway.request(ctx, call{
 		method: cacheService + "Transact", request: request, answer: &answer,
 		onlyReads: !writes, isUnrepeatable: writes, expires: writes,

@@ -14,7 +14,8 @@ var errGoexit = errors.New("the handler called runtime.Goexit")
 // Handler does the job of one message. It may settle the message itself. Otherwise nil acknowledges it, and an error or
 // a panic is logged and has it tried again, as with Nack.
 //
-// Its context is cancelled when the lease is lost, because another worker may then get the message.
+// Its context is cancelled when the lease is lost, because another worker may then get the message. In a queue with an
+// AttemptTimeout it has a deadline, at which the attempt fails, whatever the handler returns later.
 type Handler func(ctx context.Context, delivery *Delivery) error
 
 // WorkOption changes how Work runs its handlers.
@@ -86,6 +87,12 @@ func (w *worker) handle(handling context.Context, delivery *Delivery) {
 		w.queue.client.gateway.config.Logf("lockstep: message %d/%d of %q %s in attempt %d: %v",
 			delivery.Partition, delivery.Sequence, w.queue.name, what, delivery.Attempts+1, err)
 	}
+	// A handler that hangs would otherwise leave no trace here.
+	defer context.AfterFunc(delivery.lease.lost, func() {
+		if cause := context.Cause(delivery.lease.lost); cause == errAttemptTimedOut {
+			logf("is overdue", cause)
+		}
+	})()
 	ctx, endSpan := w.queue.client.gateway.config.Tracer.StartProcess(ctx, w.queue.name, delivery.Headers[traceparentHeader])
 	failure := w.call(ctx, delivery)
 	endSpan(failure)

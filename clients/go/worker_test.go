@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"reflect"
 	"runtime"
 	"slices"
@@ -120,6 +121,10 @@ func TestWorkers(t *testing.T) {
 		"errors and panics are tried again, and reach the dead letter":                    failingHandlers,
 		"a handler that ends its goroutine has failed":                                    exitingHandler,
 		"a message that arrives after Stop is given back":                                 lateDelivery,
+		"a handler that hangs fails at its deadline, and frees its key":                   hungHandler,
+		"a message that was only fetched ahead loses no attempt":                          fetchedAhead,
+		"a follow-up is published once, although its answer is lost":                      lostFollowUp,
+		"large follow-ups span requests, and a refused one fails the attempt":             largeFollowUps,
 		"a worker ends with its queue":                                                    deletedQueue,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, node) })
@@ -266,4 +271,100 @@ func exitingHandler(t *testing.T, node *cluster) {
 		})
 	})
 	awaitDepth(t, queue, Depth{Dead: 1})
+}
+
+func hungHandler(t *testing.T, node *cluster) {
+	ctx, client := testContext(t), node.client()
+	defer client.Close()
+	log := captureLog(client)
+	settings := QueueSettings{AttemptTimeout: 3 * time.Second, MaxDeliveries: 2, MinBackoff: poll, MaxBackoff: poll, DeadLetterQueue: "hung/dead"}
+	dead := must(filledQueue(t, client, "hung/dead", QueueSettings{}).Consumer(1))
+	queue := filledQueue(t, client, "hung", settings)
+	producer := queue.Producer()
+	for _, value := range []string{"hangs", "next"} {
+		must(producer.Publish(ctx, Message{Data: []byte(value), Key: "key"}))
+	}
+	isOver, ended := make(chan struct{}), make(chan error, settings.MaxDeliveries)
+	defer close(isOver)
+	inBackground(func() error {
+		return queue.Work(ctx, func(ctx context.Context, delivery *Delivery) error {
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) > settings.AttemptTimeout {
+				t.Error("the deadline is ", deadline)
+			} else if string(delivery.Data) == "hangs" {
+				<-ctx.Done()
+				ended <- errors.Join(ctx.Err(), context.Cause(ctx))
+				<-isOver
+			}
+			return nil
+		}, Concurrency(3))
+	})
+	origin := must(dead.Receive(ctx)).Origin
+	equal(t, "origin", origin, &Origin{Queue: "hung", Sequence: origin.Sequence, Reason: "MAX_DELIVERIES", Attempts: 2, LastError: attemptTimedOut})
+	for range settings.MaxDeliveries {
+		fails(t, "the handler's context", receive(t, "it ends", ended), context.DeadlineExceeded, ErrLeaseLost)
+	}
+	awaitDepth(t, queue, Depth{})
+	equal(t, "logged attempts", log.count("is overdue"), 2)
+}
+
+func fetchedAhead(t *testing.T, node *cluster) {
+	ctx, direct := testContext(t), node.client()
+	defer direct.Close()
+	queue := filledQueue(t, direct, "ahead", QueueSettings{AttemptTimeout: 3 * time.Second, MaxDeliveries: 1}, "one")
+	var settlements atomic.Int64
+	client := node.through(t, func(method string, w http.ResponseWriter, forward func(http.ResponseWriter)) {
+		if forward(w); method == "Settle" {
+			settlements.Add(1)
+		}
+	})
+	defer client.Close()
+	consumer := must(client.Queue("ahead").Consumer(1))
+	until(t, "it is given back", func() bool { return settlements.Load() > 0 })
+	equal(t, "depth", must(queue.Describe(ctx)).Depth, Depth{Ready: 1})
+	delivery := must(consumer.Receive(ctx))
+	equal(t, "attempts", delivery.Attempts, 0)
+	fails(t, "Ack", delivery.Ack(ctx), nil)
+}
+
+func lostFollowUp(t *testing.T, node *cluster) {
+	ctx, direct := testContext(t), node.client()
+	defer direct.Close()
+	source, target := filledQueue(t, direct, "paid", QueueSettings{}, "one"), filledQueue(t, direct, "shipped", QueueSettings{})
+	var settlements atomic.Int64
+	client := node.through(t, func(method string, w http.ResponseWriter, forward func(http.ResponseWriter)) {
+		if method == "Settle" && settlements.Add(1) == 1 {
+			forward(httptest.NewRecorder())
+			w.WriteHeader(http.StatusBadGateway)
+		} else {
+			forward(w)
+		}
+	})
+	defer client.Close()
+	delivery := must(must(client.Queue("paid").Consumer(1)).Receive(ctx))
+	equal(t, "a bad message", reasonOf(delivery.AckWithFollowUp(ctx, "shipped", Message{Priority: -1})), "INVALID_ARGUMENT")
+	sent := Message{Data: []byte("parcel"), Key: "key", Headers: map[string]string{"carrier": "post"}}
+	fails(t, "AckWithFollowUp", delivery.AckWithFollowUp(ctx, "shipped", sent), nil)
+	fails(t, "a second one", delivery.AckWithFollowUp(ctx, "shipped", sent), ErrLeaseLost)
+	until(t, "it has moved", func() bool { return must(source.Describe(ctx)).FollowUps == 0 })
+	equal(t, "the source", must(source.Describe(ctx)).Depth, Depth{})
+	equal(t, "the target", must(target.Describe(ctx)).Depth, Depth{Ready: 1})
+	equal(t, "the message", must(must(target.Consumer(1)).Receive(ctx)).Message, sent)
+}
+
+func largeFollowUps(t *testing.T, node *cluster) {
+	const count = 4 * maxSettleRequests
+	ctx, client := testContext(t), node.client()
+	defer client.Close()
+	values := append(slices.Repeat([]string{"large/next"}, count), "large/missing")
+	source := filledQueue(t, client, "large", QueueSettings{MaxDeliveries: 1}, values...)
+	target, log := filledQueue(t, client, "large/next", QueueSettings{}), captureLog(client)
+	inBackground(func() error {
+		return source.Work(ctx, func(ctx context.Context, delivery *Delivery) error {
+			return delivery.AckWithFollowUp(ctx, string(delivery.Data), Message{Data: make([]byte, maxMessageBytes)})
+		}, Concurrency(len(values)))
+	})
+	awaitDepth(t, source, Depth{Dead: 1})
+	awaitDepth(t, target, Depth{Ready: count})
+	until(t, "the refusal is logged", func() bool { return log.count("QUEUE_NOT_FOUND") > 0 })
+	equal(t, "logged failures", log.count("failed in attempt"), 1)
 }

@@ -28,6 +28,9 @@ func operationOf(o *transport.Operation) *cachepb.Operation {
 		message.Operation = &cachepb.Operation_Touch{Touch: &cachepb.Touch{Lifetime: lifetimeOf(o.Touch)}}
 	}
 	message.Identity = &cachepb.Identity{ClientId: o.Identity.Client, Serial: o.Identity.Serial, IsRepeat: o.Identity.IsRepeat}
+	if o.Fence != nil {
+		message.Fence = &cachepb.Fence{Lock: o.Fence.Lock, Token: o.Fence.Token}
+	}
 	return message
 }
 

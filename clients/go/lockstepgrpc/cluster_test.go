@@ -1,12 +1,13 @@
 package lockstepgrpc
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"net/http"
-	"strings"
 	"testing"
 
 	lockstep "github.com/lockstep-dev/lockstep/clients/go"
@@ -32,8 +33,12 @@ func newClient(t *testing.T, config lockstep.Config) *lockstep.Client {
 
 // endSession closes a session behind its back, as an administrator would.
 func endSession(cluster *testcluster.Cluster, id lockstep.SessionID) error {
-	url := "http://" + cluster.HTTP[0] + "/lockstep.session.v1.SessionService/CloseSession"
-	response := must(http.Post(url, "application/json", strings.NewReader(fmt.Sprintf(`{"sessionId":"%d","atOnce":true}`, uint64(id)))))
+	return administer(cluster, "lockstep.session.v1.SessionService/CloseSession", map[string]any{"sessionId": fmt.Sprint(uint64(id)), "atOnce": true})
+}
+
+// administer makes a request that the client has no call for.
+func administer(cluster *testcluster.Cluster, method string, request any) error {
+	response := must(http.Post("http://"+cluster.HTTP[0]+"/"+method, "application/json", bytes.NewReader(must(json.Marshal(request)))))
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		return errors.New(response.Status)

@@ -34,9 +34,14 @@ func (r *run) condition(s step) lockstep.Condition {
 
 func (r *run) performOnCache(ctx context.Context, s step, _ any) (any, error) {
 	cache := r.client.Cache(r.scope)
+	if hold, ok := r.made.Load(s.Fence); ok && s.Fence != "" {
+		cache = cache.Fenced(hold.(held).Name(), hold.(held).Token())
+	}
 	switch s.Do {
 	case "create_namespace":
-		return nil, cache.Create(ctx, lockstep.NamespaceSettings{})
+		return nil, cache.Create(ctx, lockstep.NamespaceSettings{DeletionProtection: s.DeletionProtection})
+	case "delete_namespace":
+		return nil, cache.DeleteNamespace(ctx)
 	case "get":
 		entry, err := cache.Get(ctx, s.Key)
 		if entry == nil {

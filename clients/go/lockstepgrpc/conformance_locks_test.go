@@ -57,7 +57,7 @@ func (r *run) performOnLocks(ctx context.Context, s step, on any) (any, error) {
 	case "release":
 		return nil, on.(held).Release(ctx)
 	case "is_held":
-		return on.(held).Err() == nil, nil
+		return on.(interface{ Err() error }).Err() == nil, nil
 	case "validate":
 		return r.client.Validate(ctx, on.(held).Name(), on.(held).Token())
 	case "tokens_grow":
@@ -96,10 +96,10 @@ func (r *run) performWithoutSession(ctx context.Context, s step, on any, options
 	case "resize":
 		return nil, r.client.ResizeSemaphore(ctx, name, s.Size)
 	case "due":
-		run, err := r.client.Job(name, every, options...).Due(ctx)
+		run, err := r.job(s, options).Due(ctx)
 		return described{run, run != nil}, err
 	case "next_run":
-		return r.client.Job(name, every, options...).Next(ctx)
+		return r.job(s, options).Next(ctx)
 	case "complete":
 		return nil, on.(*lockstep.Run).Complete(ctx)
 	case "periods_apart":
@@ -108,6 +108,16 @@ func (r *run) performWithoutSession(ctx context.Context, s step, on any, options
 		return float64(late.(*lockstep.Run).Start.Sub(early.(*lockstep.Run).Start)) / float64(every), nil
 	}
 	return nil, errNoSuchOperation
+}
+
+func (r *run) job(s step, options []lockstep.Option) *lockstep.Job {
+	if s.StartWithNext {
+		options = append(options, lockstep.StartWithNext())
+	}
+	if s.Cron != "" {
+		return r.client.CronJob(r.scope+s.Name, s.Cron, append(options, lockstep.TimeZone(s.TimeZone))...)
+	}
+	return r.client.Job(r.scope+s.Name, inMillis(s.Every), options...)
 }
 
 func (r *run) oppositeOrder(ctx context.Context, a, b string, every time.Duration) (victims int, err error) {

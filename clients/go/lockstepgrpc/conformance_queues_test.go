@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"time"
 
 	lockstep "github.com/lockstep-dev/lockstep/clients/go"
 )
@@ -14,7 +15,11 @@ func (s step) message(value string) lockstep.Message {
 }
 
 func (s step) queueSettings() lockstep.QueueSettings {
-	return lockstep.QueueSettings{Partitions: 1, MaxBytes: s.MaxBytes, MaxDeliveries: s.MaxDeliveries, SingleActiveConsumer: s.SingleActive}
+	return lockstep.QueueSettings{
+		Partitions: 1, MaxBytes: s.MaxBytes, MaxDeliveries: s.MaxDeliveries, SingleActiveConsumer: s.SingleActive,
+		MinBackoff: inMillis(s.MinBackoff), MaxBackoff: inMillis(s.MaxBackoff), AttemptTimeout: inMillis(s.AttemptTimeout),
+		DeadLettersBlockKey: s.DeadLettersBlockKey, DeletionProtection: s.DeletionProtection,
+	}
 }
 
 // sendAll sends the step's values without waiting in between.
@@ -32,6 +37,8 @@ func (r *run) performOnQueue(ctx context.Context, s step, on any) (any, error) {
 	switch s.Do {
 	case "create_queue":
 		return nil, queue.Create(ctx, s.queueSettings())
+	case "delete_queue":
+		return nil, queue.Delete(ctx)
 	case "publish":
 		_, err := r.producer.Publish(ctx, s.message(s.Value))
 		return nil, err
@@ -53,6 +60,15 @@ func (r *run) performOnQueue(ctx context.Context, s step, on any) (any, error) {
 		info, err := queue.Describe(ctx)
 		d := info.Depth
 		return map[string]int64{"ready": d.Ready, "delayed": d.Delayed, "in_flight": d.InFlight, "dead": d.Dead}, err
+	case "deliverable":
+		info, err := queue.Describe(ctx)
+		return info.Deliverable, err
+	case "cancel_delayed":
+		return queue.CancelDelayed(ctx, s.ID)
+	case "redrive":
+		return nil, administer(r.cluster, "lockstep.queue.v1.QueueService/Redrive", map[string]any{"queue": r.scope})
+	case "work":
+		return s.work(ctx, queue)
 	case "consumer":
 		return queue.Consumer(s.Size)
 	case "drop":
@@ -64,12 +80,55 @@ func (r *run) performOnQueue(ctx context.Context, s step, on any) (any, error) {
 			return nil, err
 		}
 		return described{delivery, map[string]any{"value": string(delivery.Data), "attempts": delivery.Attempts}}, nil
+	case "follow_up":
+		r.followUps.Store(on, s)
+		return nil, nil
 	case "ack":
+		if given, ok := r.followUps.Load(on); ok {
+			followUp := given.(step)
+			return nil, on.(*lockstep.Delivery).AckWithFollowUp(ctx, r.scope+followUp.Name, followUp.message(followUp.Value))
+		}
 		return nil, on.(*lockstep.Delivery).Ack(ctx)
 	case "nack":
 		return nil, on.(*lockstep.Delivery).NackAfter(ctx, 0, nil)
 	case "reject":
 		return nil, on.(*lockstep.Delivery).Reject(ctx, nil)
+	}
+	return nil, errNoSuchOperation
+}
+
+// work runs a worker until its handler succeeds, and reports whether the retries have taken the step's delay.
+func (s step) work(ctx context.Context, queue *lockstep.Queue) (bool, error) {
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	var attempts []time.Time
+	err := queue.Work(working, func(context.Context, *lockstep.Delivery) error {
+		if attempts = append(attempts, time.Now()); len(attempts) <= s.Size {
+			return errors.New("not yet")
+		}
+		stop()
+		return nil
+	})
+	if len(attempts) <= s.Size {
+		return false, err
+	}
+	return attempts[s.Size].Sub(attempts[0]) >= inMillis(s.Delay), nil
+}
+
+func (r *run) performOnSchedule(ctx context.Context, s step, _ any) (any, error) {
+	schedule := r.client.Schedule(r.scope)
+	switch s.Do {
+	case "put_schedule":
+		return nil, schedule.Put(ctx, lockstep.ScheduleSpec{Cron: s.Cron, TimeZone: s.TimeZone, Queue: r.scope, Message: s.message(s.Value)})
+	case "get_schedule":
+		info, err := schedule.Describe(ctx)
+		return map[string]any{"cron": info.Spec.Cron, "time_zone": info.Spec.TimeZone, "paused": info.Paused}, err
+	case "pause_schedule":
+		return nil, schedule.Pause(ctx)
+	case "resume_schedule":
+		return nil, schedule.Resume(ctx)
+	case "delete_schedule":
+		return nil, schedule.Delete(ctx)
 	}
 	return nil, errNoSuchOperation
 }

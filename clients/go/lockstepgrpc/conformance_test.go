@@ -36,6 +36,9 @@ type step struct {
 	MaxHold            int64  `json:"max_hold_ms"`
 	Every              int64  `json:"every_ms"`
 	CatchUp            *int   `json:"catch_up"`
+	Cron               string
+	TimeZone           string `json:"time_zone"`
+	StartWithNext      bool   `json:"start_with_next"`
 
 	Key, ID       string
 	Values        []string
@@ -45,6 +48,13 @@ type step struct {
 	MaxDeliveries uint32 `json:"max_deliveries"`
 	SingleActive  bool   `json:"single_active"`
 
+	MinBackoff          int64 `json:"min_backoff_ms"`
+	MaxBackoff          int64 `json:"max_backoff_ms"`
+	AttemptTimeout      int64 `json:"attempt_timeout_ms"`
+	DeadLettersBlockKey bool  `json:"dead_letters_block_key"`
+	DeletionProtection  bool  `json:"deletion_protection"`
+
+	Fence     string
 	By        int64
 	TTLIfNew  int64  `json:"ttl_if_new_ms"`
 	ClearTTL  bool   `json:"clear_ttl"`
@@ -67,7 +77,9 @@ type run struct {
 	scope    string
 	producer *lockstep.Producer
 	made     sync.Map
-	tasks    map[string]task
+	// followUps has the step `follow_up` of each delivery that has had one.
+	followUps sync.Map
+	tasks     map[string]task
 	// broken has the step that repairs each node.
 	broken map[int]string
 }
@@ -87,7 +99,7 @@ func TestConformance(t *testing.T) {
 
 func runCases(t *testing.T, cluster *testcluster.Cluster, config lockstep.Config) {
 	hasWatches := config.Transport != nil
-	for _, file := range []string{"locks", "client_locks", "queues", "topics", "cache", "faults"} {
+	for _, file := range []string{"locks", "client_locks", "queues", "retries", "topics", "calendars", "cache", "faults"} {
 		var cases map[string]json.RawMessage
 		if err := json.Unmarshal(must(os.ReadFile(testcluster.InCheckout("clients/conformance/"+file+".json"))), &cases); err != nil {
 			t.Fatal(err)
@@ -239,7 +251,7 @@ func (r *run) perform(ctx context.Context, s step) (any, error) {
 		return nil, on.(interface{ Close(context.Context) error }).Close(ctx)
 	}
 	for _, service := range []func(context.Context, step, any) (any, error){
-		r.performOnLocks, r.performOnQueue, r.performOnTopic, r.performOnCache,
+		r.performOnLocks, r.performOnQueue, r.performOnTopic, r.performOnSchedule, r.performOnCache,
 	} {
 		if result, err := service(ctx, s, on); err != errNoSuchOperation {
 			return result, err

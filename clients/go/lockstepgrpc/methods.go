@@ -28,7 +28,8 @@ var methods = sync.OnceValue(func() map[string]method {
 	all := map[string]method{}
 	for _, file := range []protoreflect.FileDescriptor{
 		sessionpb.File_lockstep_session_v1_session_proto, lockpb.File_lockstep_lock_v1_lock_proto,
-		queuepb.File_lockstep_queue_v1_queue_proto, cachepb.File_lockstep_cache_v1_cache_proto,
+		queuepb.File_lockstep_queue_v1_queue_proto, queuepb.File_lockstep_queue_v1_schedule_proto,
+		cachepb.File_lockstep_cache_v1_cache_proto,
 	} {
 		for s := range file.Services().Len() {
 			service := file.Services().Get(s)

@@ -12,10 +12,11 @@ type CacheCall struct {
 	Deadline time.Time
 }
 
-// Operation is one of the cache's, in one of the fields after Identity.
+// Operation is one of the cache's, in one of the fields after Fence.
 type Operation struct {
 	Key       []byte    `json:"key"`
 	Identity  Identity  `json:"identity,omitzero"`
+	Fence     *Fence    `json:"fence,omitzero"`
 	Get       *struct{} `json:"get,omitzero"`
 	Put       *Mutation `json:"put,omitzero"`
 	Delete    *Mutation `json:"delete,omitzero"`
@@ -42,6 +43,12 @@ type Identity struct {
 	// IsRepeat says that an earlier attempt may have been carried out.
 	IsRepeat bool          `json:"isRepeat,omitzero"`
 	Patience time.Duration `json:"patienceMs"`
+}
+
+// Fence names the grant under which alone a write takes effect.
+type Fence struct {
+	Lock  string `json:"lock"`
+	Token uint64 `json:"token,string"`
 }
 
 // Version is that of a key.

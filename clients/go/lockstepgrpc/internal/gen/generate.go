@@ -24,7 +24,7 @@ func main() {
 	request := &pluginpb.CodeGeneratorRequest{Parameter: new("module=" + here)}
 	for _, file := range descriptors.File {
 		switch service := filepath.Base(file.GetName()); service {
-		case "session.proto", "lock.proto", "queue.proto", "cache.proto":
+		case "session.proto", "lock.proto", "queue.proto", "schedule.proto", "cache.proto":
 			// The comments are in the protos.
 			file.SourceCodeInfo = nil
 			folder := filepath.Base(filepath.Dir(filepath.Dir(file.GetName()))) + "pb"

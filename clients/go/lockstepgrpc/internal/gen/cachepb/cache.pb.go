@@ -239,20 +239,21 @@ func (LineState) EnumDescriptor() ([]byte, []int) {
 }
 
 type NamespaceSettings struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	WritePolicy       WritePolicy            `protobuf:"varint,1,opt,name=write_policy,json=writePolicy,proto3,enum=lockstep.cache.v1.WritePolicy" json:"write_policy,omitempty"`
-	WriteBackDelayMs  uint64                 `protobuf:"varint,2,opt,name=write_back_delay_ms,json=writeBackDelayMs,proto3" json:"write_back_delay_ms,omitempty"`
-	DefaultTtlMs      uint64                 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3" json:"default_ttl_ms,omitempty"`
-	MaxValueBytes     uint32                 `protobuf:"varint,4,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"`
-	MaxBytes          uint64                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	Redis             *Redis                 `protobuf:"bytes,6,opt,name=redis,proto3" json:"redis,omitempty"`
-	NoNearCache       bool                   `protobuf:"varint,7,opt,name=no_near_cache,json=noNearCache,proto3" json:"no_near_cache,omitempty"`
-	RequireEncryption bool                   `protobuf:"varint,8,opt,name=require_encryption,json=requireEncryption,proto3" json:"require_encryption,omitempty"`
-	Eviction          Eviction               `protobuf:"varint,60,opt,name=eviction,proto3,enum=lockstep.cache.v1.Eviction" json:"eviction,omitempty"`
-	OneShard          bool                   `protobuf:"varint,90,opt,name=one_shard,json=oneShard,proto3" json:"one_shard,omitempty"`
-	Spread            bool                   `protobuf:"varint,91,opt,name=spread,proto3" json:"spread,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	WritePolicy        WritePolicy            `protobuf:"varint,1,opt,name=write_policy,json=writePolicy,proto3,enum=lockstep.cache.v1.WritePolicy" json:"write_policy,omitempty"`
+	WriteBackDelayMs   uint64                 `protobuf:"varint,2,opt,name=write_back_delay_ms,json=writeBackDelayMs,proto3" json:"write_back_delay_ms,omitempty"`
+	DefaultTtlMs       uint64                 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3" json:"default_ttl_ms,omitempty"`
+	MaxValueBytes      uint32                 `protobuf:"varint,4,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"`
+	MaxBytes           uint64                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	Redis              *Redis                 `protobuf:"bytes,6,opt,name=redis,proto3" json:"redis,omitempty"`
+	NoNearCache        bool                   `protobuf:"varint,7,opt,name=no_near_cache,json=noNearCache,proto3" json:"no_near_cache,omitempty"`
+	RequireEncryption  bool                   `protobuf:"varint,8,opt,name=require_encryption,json=requireEncryption,proto3" json:"require_encryption,omitempty"`
+	Eviction           Eviction               `protobuf:"varint,60,opt,name=eviction,proto3,enum=lockstep.cache.v1.Eviction" json:"eviction,omitempty"`
+	OneShard           bool                   `protobuf:"varint,90,opt,name=one_shard,json=oneShard,proto3" json:"one_shard,omitempty"`
+	Spread             bool                   `protobuf:"varint,91,opt,name=spread,proto3" json:"spread,omitempty"`
+	DeletionProtection *bool                  `protobuf:"varint,92,opt,name=deletion_protection,json=deletionProtection,proto3,oneof" json:"deletion_protection,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NamespaceSettings) Reset() {
@@ -358,6 +359,13 @@ func (x *NamespaceSettings) GetOneShard() bool {
 func (x *NamespaceSettings) GetSpread() bool {
 	if x != nil {
 		return x.Spread
+	}
+	return false
+}
+
+func (x *NamespaceSettings) GetDeletionProtection() bool {
+	if x != nil && x.DeletionProtection != nil {
+		return *x.DeletionProtection
 	}
 	return false
 }
@@ -1546,6 +1554,58 @@ func (*Condition_Version) isCondition_Condition() {}
 
 func (*Condition_Value) isCondition_Condition() {}
 
+type Fence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fence) Reset() {
+	*x = Fence{}
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fence) ProtoMessage() {}
+
+func (x *Fence) ProtoReflect() protoreflect.Message {
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fence.ProtoReflect.Descriptor instead.
+func (*Fence) Descriptor() ([]byte, []int) {
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Fence) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *Fence) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -1556,7 +1616,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[20]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1628,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[20]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1641,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{20}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetRequest) GetNamespace() string {
@@ -1608,7 +1668,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[21]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1680,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[21]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1693,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{21}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetResponse) GetValue() []byte {
@@ -1661,7 +1721,7 @@ type Element struct {
 
 func (x *Element) Reset() {
 	*x = Element{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[22]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1733,7 @@ func (x *Element) String() string {
 func (*Element) ProtoMessage() {}
 
 func (x *Element) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[22]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1746,7 @@ func (x *Element) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Element.ProtoReflect.Descriptor instead.
 func (*Element) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{22}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Element) GetField() []byte {
@@ -1720,7 +1780,7 @@ type StreamEntry struct {
 
 func (x *StreamEntry) Reset() {
 	*x = StreamEntry{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[23]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1792,7 @@ func (x *StreamEntry) String() string {
 func (*StreamEntry) ProtoMessage() {}
 
 func (x *StreamEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[23]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1805,7 @@ func (x *StreamEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamEntry.ProtoReflect.Descriptor instead.
 func (*StreamEntry) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{23}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StreamEntry) GetId() string {
@@ -1778,7 +1838,7 @@ type StreamItem struct {
 
 func (x *StreamItem) Reset() {
 	*x = StreamItem{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[24]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1850,7 @@ func (x *StreamItem) String() string {
 func (*StreamItem) ProtoMessage() {}
 
 func (x *StreamItem) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[24]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1863,7 @@ func (x *StreamItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamItem.ProtoReflect.Descriptor instead.
 func (*StreamItem) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{24}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StreamItem) GetItem() isStreamItem_Item {
@@ -1903,7 +1963,7 @@ type StreamCounters struct {
 
 func (x *StreamCounters) Reset() {
 	*x = StreamCounters{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[25]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +1975,7 @@ func (x *StreamCounters) String() string {
 func (*StreamCounters) ProtoMessage() {}
 
 func (x *StreamCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[25]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +1988,7 @@ func (x *StreamCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamCounters.ProtoReflect.Descriptor instead.
 func (*StreamCounters) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{25}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StreamCounters) GetLastId() string {
@@ -1963,7 +2023,7 @@ type StreamGroup struct {
 
 func (x *StreamGroup) Reset() {
 	*x = StreamGroup{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[26]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2035,7 @@ func (x *StreamGroup) String() string {
 func (*StreamGroup) ProtoMessage() {}
 
 func (x *StreamGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[26]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2048,7 @@ func (x *StreamGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamGroup.ProtoReflect.Descriptor instead.
 func (*StreamGroup) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{26}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StreamGroup) GetName() []byte {
@@ -2023,7 +2083,7 @@ type StreamConsumer struct {
 
 func (x *StreamConsumer) Reset() {
 	*x = StreamConsumer{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[27]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2095,7 @@ func (x *StreamConsumer) String() string {
 func (*StreamConsumer) ProtoMessage() {}
 
 func (x *StreamConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[27]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2108,7 @@ func (x *StreamConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamConsumer.ProtoReflect.Descriptor instead.
 func (*StreamConsumer) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{27}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StreamConsumer) GetGroup() []byte {
@@ -2085,7 +2145,7 @@ type PendingStreamEntry struct {
 
 func (x *PendingStreamEntry) Reset() {
 	*x = PendingStreamEntry{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[28]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2157,7 @@ func (x *PendingStreamEntry) String() string {
 func (*PendingStreamEntry) ProtoMessage() {}
 
 func (x *PendingStreamEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[28]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2170,7 @@ func (x *PendingStreamEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingStreamEntry.ProtoReflect.Descriptor instead.
 func (*PendingStreamEntry) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{28}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PendingStreamEntry) GetGroup() []byte {
@@ -2161,7 +2221,7 @@ type GetElementsRequest struct {
 
 func (x *GetElementsRequest) Reset() {
 	*x = GetElementsRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[29]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2233,7 @@ func (x *GetElementsRequest) String() string {
 func (*GetElementsRequest) ProtoMessage() {}
 
 func (x *GetElementsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[29]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2246,7 @@ func (x *GetElementsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetElementsRequest.ProtoReflect.Descriptor instead.
 func (*GetElementsRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{29}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetElementsRequest) GetNamespace() string {
@@ -2238,7 +2298,7 @@ type GetElementsResponse struct {
 
 func (x *GetElementsResponse) Reset() {
 	*x = GetElementsResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[30]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2310,7 @@ func (x *GetElementsResponse) String() string {
 func (*GetElementsResponse) ProtoMessage() {}
 
 func (x *GetElementsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[30]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2323,7 @@ func (x *GetElementsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetElementsResponse.ProtoReflect.Descriptor instead.
 func (*GetElementsResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{30}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetElementsResponse) GetKind() ValueKind {
@@ -2318,7 +2378,7 @@ type ImportKeysRequest struct {
 
 func (x *ImportKeysRequest) Reset() {
 	*x = ImportKeysRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[31]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2390,7 @@ func (x *ImportKeysRequest) String() string {
 func (*ImportKeysRequest) ProtoMessage() {}
 
 func (x *ImportKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[31]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2403,7 @@ func (x *ImportKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportKeysRequest.ProtoReflect.Descriptor instead.
 func (*ImportKeysRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{31}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ImportKeysRequest) GetNamespace() string {
@@ -2377,7 +2437,7 @@ type ImportedKey struct {
 
 func (x *ImportedKey) Reset() {
 	*x = ImportedKey{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[32]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2449,7 @@ func (x *ImportedKey) String() string {
 func (*ImportedKey) ProtoMessage() {}
 
 func (x *ImportedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[32]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2462,7 @@ func (x *ImportedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedKey.ProtoReflect.Descriptor instead.
 func (*ImportedKey) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{32}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ImportedKey) GetKey() []byte {
@@ -2478,7 +2538,7 @@ type FieldTtl struct {
 
 func (x *FieldTtl) Reset() {
 	*x = FieldTtl{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[33]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2550,7 @@ func (x *FieldTtl) String() string {
 func (*FieldTtl) ProtoMessage() {}
 
 func (x *FieldTtl) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[33]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2563,7 @@ func (x *FieldTtl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldTtl.ProtoReflect.Descriptor instead.
 func (*FieldTtl) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{33}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FieldTtl) GetField() []byte {
@@ -2530,7 +2590,7 @@ type ImportKeysResponse struct {
 
 func (x *ImportKeysResponse) Reset() {
 	*x = ImportKeysResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[34]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2542,7 +2602,7 @@ func (x *ImportKeysResponse) String() string {
 func (*ImportKeysResponse) ProtoMessage() {}
 
 func (x *ImportKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[34]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2555,7 +2615,7 @@ func (x *ImportKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportKeysResponse.ProtoReflect.Descriptor instead.
 func (*ImportKeysResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{34}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ImportKeysResponse) GetCommitted() bool {
@@ -2580,13 +2640,14 @@ type PutRequest struct {
 	Lifetime      *Lifetime              `protobuf:"bytes,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
 	Condition     *Condition             `protobuf:"bytes,5,opt,name=condition,proto3" json:"condition,omitempty"`
 	Identity      *Identity              `protobuf:"bytes,6,opt,name=identity,proto3" json:"identity,omitempty"`
+	Fence         *Fence                 `protobuf:"bytes,7,opt,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[35]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2598,7 +2659,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[35]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2611,7 +2672,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{35}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PutRequest) GetNamespace() string {
@@ -2656,6 +2717,13 @@ func (x *PutRequest) GetIdentity() *Identity {
 	return nil
 }
 
+func (x *PutRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
 type PutResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Written       bool                   `protobuf:"varint,1,opt,name=written,proto3" json:"written,omitempty"`
@@ -2666,7 +2734,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[36]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2746,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[36]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2759,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{36}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PutResponse) GetWritten() bool {
@@ -2714,13 +2782,14 @@ type DeleteRequest struct {
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Condition     *Condition             `protobuf:"bytes,3,opt,name=condition,proto3" json:"condition,omitempty"`
 	Identity      *Identity              `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"`
+	Fence         *Fence                 `protobuf:"bytes,5,opt,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[37]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2801,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[37]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2814,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{37}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DeleteRequest) GetNamespace() string {
@@ -2776,6 +2845,13 @@ func (x *DeleteRequest) GetIdentity() *Identity {
 	return nil
 }
 
+func (x *DeleteRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
 type DeleteResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Deleted       bool                   `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
@@ -2786,7 +2862,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[38]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2874,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[38]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2887,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{38}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DeleteResponse) GetDeleted() bool {
@@ -2835,13 +2911,14 @@ type IncrementRequest struct {
 	By            int64                  `protobuf:"zigzag64,3,opt,name=by,proto3" json:"by,omitempty"`
 	Lifetime      *Lifetime              `protobuf:"bytes,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
 	Identity      *Identity              `protobuf:"bytes,5,opt,name=identity,proto3" json:"identity,omitempty"`
+	Fence         *Fence                 `protobuf:"bytes,6,opt,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IncrementRequest) Reset() {
 	*x = IncrementRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[39]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2930,7 @@ func (x *IncrementRequest) String() string {
 func (*IncrementRequest) ProtoMessage() {}
 
 func (x *IncrementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[39]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +2943,7 @@ func (x *IncrementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncrementRequest.ProtoReflect.Descriptor instead.
 func (*IncrementRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{39}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *IncrementRequest) GetNamespace() string {
@@ -2904,6 +2981,13 @@ func (x *IncrementRequest) GetIdentity() *Identity {
 	return nil
 }
 
+func (x *IncrementRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
 type IncrementResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         int64                  `protobuf:"zigzag64,1,opt,name=value,proto3" json:"value,omitempty"`
@@ -2914,7 +2998,7 @@ type IncrementResponse struct {
 
 func (x *IncrementResponse) Reset() {
 	*x = IncrementResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[40]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3010,7 @@ func (x *IncrementResponse) String() string {
 func (*IncrementResponse) ProtoMessage() {}
 
 func (x *IncrementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[40]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3023,7 @@ func (x *IncrementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncrementResponse.ProtoReflect.Descriptor instead.
 func (*IncrementResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{40}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *IncrementResponse) GetValue() int64 {
@@ -2968,7 +3052,7 @@ type TouchRequest struct {
 
 func (x *TouchRequest) Reset() {
 	*x = TouchRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[41]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3064,7 @@ func (x *TouchRequest) String() string {
 func (*TouchRequest) ProtoMessage() {}
 
 func (x *TouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[41]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3077,7 @@ func (x *TouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchRequest.ProtoReflect.Descriptor instead.
 func (*TouchRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{41}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TouchRequest) GetNamespace() string {
@@ -3034,7 +3118,7 @@ type TouchResponse struct {
 
 func (x *TouchResponse) Reset() {
 	*x = TouchResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[42]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3130,7 @@ func (x *TouchResponse) String() string {
 func (*TouchResponse) ProtoMessage() {}
 
 func (x *TouchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[42]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3143,7 @@ func (x *TouchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchResponse.ProtoReflect.Descriptor instead.
 func (*TouchResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{42}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TouchResponse) GetTouched() bool {
@@ -3088,13 +3172,14 @@ type Operation struct {
 	//	*Operation_Increment
 	//	*Operation_Touch
 	Operation     isOperation_Operation `protobuf_oneof:"operation"`
+	Fence         *Fence                `protobuf:"bytes,8,opt,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[43]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3106,7 +3191,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[43]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3119,7 +3204,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{43}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Operation) GetKey() []byte {
@@ -3188,6 +3273,13 @@ func (x *Operation) GetTouch() *Touch {
 	return nil
 }
 
+func (x *Operation) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
 type isOperation_Operation interface {
 	isOperation_Operation()
 }
@@ -3230,7 +3322,7 @@ type Get struct {
 
 func (x *Get) Reset() {
 	*x = Get{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[44]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3334,7 @@ func (x *Get) String() string {
 func (*Get) ProtoMessage() {}
 
 func (x *Get) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[44]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3347,7 @@ func (x *Get) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Get.ProtoReflect.Descriptor instead.
 func (*Get) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{44}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{45}
 }
 
 type Put struct {
@@ -3269,7 +3361,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[45]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3373,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[45]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3386,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{45}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Put) GetValue() []byte {
@@ -3328,7 +3420,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[46]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3432,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[46]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3445,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{46}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Delete) GetCondition() *Condition {
@@ -3380,7 +3472,7 @@ type Increment struct {
 
 func (x *Increment) Reset() {
 	*x = Increment{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[47]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3484,7 @@ func (x *Increment) String() string {
 func (*Increment) ProtoMessage() {}
 
 func (x *Increment) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[47]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3497,7 @@ func (x *Increment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Increment.ProtoReflect.Descriptor instead.
 func (*Increment) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{47}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Increment) GetBy() int64 {
@@ -3431,7 +3523,7 @@ type Touch struct {
 
 func (x *Touch) Reset() {
 	*x = Touch{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[48]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3535,7 @@ func (x *Touch) String() string {
 func (*Touch) ProtoMessage() {}
 
 func (x *Touch) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[48]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3548,7 @@ func (x *Touch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Touch.ProtoReflect.Descriptor instead.
 func (*Touch) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{48}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Touch) GetLifetime() *Lifetime {
@@ -3483,7 +3575,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[49]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3495,7 +3587,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[49]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3508,7 +3600,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{49}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *OperationResult) GetResult() isOperationResult_Result {
@@ -3625,7 +3717,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[50]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3729,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[50]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3742,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{50}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Failure) GetCode() int32 {
@@ -3698,7 +3790,7 @@ type ExecuteRequest struct {
 
 func (x *ExecuteRequest) Reset() {
 	*x = ExecuteRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[51]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3802,7 @@ func (x *ExecuteRequest) String() string {
 func (*ExecuteRequest) ProtoMessage() {}
 
 func (x *ExecuteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[51]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3815,7 @@ func (x *ExecuteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{51}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ExecuteRequest) GetNamespace() string {
@@ -3750,7 +3842,7 @@ type ExecuteResponse struct {
 
 func (x *ExecuteResponse) Reset() {
 	*x = ExecuteResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[52]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3854,7 @@ func (x *ExecuteResponse) String() string {
 func (*ExecuteResponse) ProtoMessage() {}
 
 func (x *ExecuteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[52]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3867,7 @@ func (x *ExecuteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteResponse.ProtoReflect.Descriptor instead.
 func (*ExecuteResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{52}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ExecuteResponse) GetResults() []*OperationResult {
@@ -3802,7 +3894,7 @@ type KeyRouting struct {
 
 func (x *KeyRouting) Reset() {
 	*x = KeyRouting{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[53]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +3906,7 @@ func (x *KeyRouting) String() string {
 func (*KeyRouting) ProtoMessage() {}
 
 func (x *KeyRouting) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[53]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +3919,7 @@ func (x *KeyRouting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRouting.ProtoReflect.Descriptor instead.
 func (*KeyRouting) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{53}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *KeyRouting) GetNamespaceId() uint64 {
@@ -3849,13 +3941,14 @@ type TransactRequest struct {
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	Conditions    []*KeyCondition        `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
 	Operations    []*Operation           `protobuf:"bytes,3,rep,name=operations,proto3" json:"operations,omitempty"`
+	Fence         *Fence                 `protobuf:"bytes,4,opt,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[54]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +3960,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[54]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +3973,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{54}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TransactRequest) GetNamespace() string {
@@ -3904,6 +3997,13 @@ func (x *TransactRequest) GetOperations() []*Operation {
 	return nil
 }
 
+func (x *TransactRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
 type KeyCondition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -3914,7 +4014,7 @@ type KeyCondition struct {
 
 func (x *KeyCondition) Reset() {
 	*x = KeyCondition{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[55]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4026,7 @@ func (x *KeyCondition) String() string {
 func (*KeyCondition) ProtoMessage() {}
 
 func (x *KeyCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[55]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4039,7 @@ func (x *KeyCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyCondition.ProtoReflect.Descriptor instead.
 func (*KeyCondition) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{55}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *KeyCondition) GetKey() []byte {
@@ -3967,7 +4067,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[56]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4079,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[56]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4092,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{56}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TransactResponse) GetCommitted() bool {
@@ -4028,7 +4128,7 @@ type ExecuteStreamRequest struct {
 
 func (x *ExecuteStreamRequest) Reset() {
 	*x = ExecuteStreamRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[57]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4040,7 +4140,7 @@ func (x *ExecuteStreamRequest) String() string {
 func (*ExecuteStreamRequest) ProtoMessage() {}
 
 func (x *ExecuteStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[57]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4053,7 +4153,7 @@ func (x *ExecuteStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteStreamRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteStreamRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{57}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ExecuteStreamRequest) GetRequestId() uint64 {
@@ -4100,7 +4200,7 @@ type ExecuteStreamResponse struct {
 
 func (x *ExecuteStreamResponse) Reset() {
 	*x = ExecuteStreamResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[58]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4112,7 +4212,7 @@ func (x *ExecuteStreamResponse) String() string {
 func (*ExecuteStreamResponse) ProtoMessage() {}
 
 func (x *ExecuteStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[58]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4125,7 +4225,7 @@ func (x *ExecuteStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteStreamResponse.ProtoReflect.Descriptor instead.
 func (*ExecuteStreamResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{58}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExecuteStreamResponse) GetRequestId() uint64 {
@@ -4203,7 +4303,7 @@ type BorrowRequest struct {
 
 func (x *BorrowRequest) Reset() {
 	*x = BorrowRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[59]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4215,7 +4315,7 @@ func (x *BorrowRequest) String() string {
 func (*BorrowRequest) ProtoMessage() {}
 
 func (x *BorrowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[59]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4228,7 +4328,7 @@ func (x *BorrowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BorrowRequest.ProtoReflect.Descriptor instead.
 func (*BorrowRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{59}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BorrowRequest) GetNamespace() string {
@@ -4276,7 +4376,7 @@ type BorrowResponse struct {
 
 func (x *BorrowResponse) Reset() {
 	*x = BorrowResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[60]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4288,7 +4388,7 @@ func (x *BorrowResponse) String() string {
 func (*BorrowResponse) ProtoMessage() {}
 
 func (x *BorrowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[60]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4301,7 +4401,7 @@ func (x *BorrowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BorrowResponse.ProtoReflect.Descriptor instead.
 func (*BorrowResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{60}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BorrowResponse) GetEvents() []*BorrowEvent {
@@ -4332,7 +4432,7 @@ type BorrowEvent struct {
 
 func (x *BorrowEvent) Reset() {
 	*x = BorrowEvent{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[61]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4344,7 +4444,7 @@ func (x *BorrowEvent) String() string {
 func (*BorrowEvent) ProtoMessage() {}
 
 func (x *BorrowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[61]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4357,7 +4457,7 @@ func (x *BorrowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BorrowEvent.ProtoReflect.Descriptor instead.
 func (*BorrowEvent) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{61}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BorrowEvent) GetEvent() isBorrowEvent_Event {
@@ -4426,7 +4526,7 @@ type Loan struct {
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[62]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4438,7 +4538,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[62]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4451,7 +4551,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{62}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Loan) GetKey() []byte {
@@ -4479,7 +4579,7 @@ type LentCopy struct {
 
 func (x *LentCopy) Reset() {
 	*x = LentCopy{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[63]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4491,7 +4591,7 @@ func (x *LentCopy) String() string {
 func (*LentCopy) ProtoMessage() {}
 
 func (x *LentCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[63]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4504,7 +4604,7 @@ func (x *LentCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LentCopy.ProtoReflect.Descriptor instead.
 func (*LentCopy) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{63}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LentCopy) GetLoan() *Loan {
@@ -4541,7 +4641,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[64]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4553,7 +4653,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[64]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4566,7 +4666,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{64}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ScanRequest) GetNamespace() string {
@@ -4614,7 +4714,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[65]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4626,7 +4726,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[65]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4639,7 +4739,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{65}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ScanResponse) GetEntries() []*KeyValue {
@@ -4672,7 +4772,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[66]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4684,7 +4784,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[66]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4697,7 +4797,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{66}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -4767,7 +4867,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[67]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4779,7 +4879,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[67]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4792,7 +4892,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{67}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *WatchRequest) GetNamespace() string {
@@ -4828,7 +4928,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[68]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4840,7 +4940,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[68]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4853,7 +4953,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{68}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WatchResponse) GetWritten() []*KeyValue {
@@ -4894,7 +4994,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[69]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4906,7 +5006,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[69]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4919,7 +5019,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{69}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *InspectRequest) GetNamespace() string {
@@ -4950,7 +5050,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[70]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5062,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[70]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5075,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{70}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *InspectResponse) GetShard() uint32 {
@@ -5032,7 +5132,7 @@ type LineInfo struct {
 
 func (x *LineInfo) Reset() {
 	*x = LineInfo{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[71]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5044,7 +5144,7 @@ func (x *LineInfo) String() string {
 func (*LineInfo) ProtoMessage() {}
 
 func (x *LineInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[71]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5057,7 +5157,7 @@ func (x *LineInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineInfo.ProtoReflect.Descriptor instead.
 func (*LineInfo) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{71}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LineInfo) GetNode() string {
@@ -5097,7 +5197,7 @@ type GetActivityRequest struct {
 
 func (x *GetActivityRequest) Reset() {
 	*x = GetActivityRequest{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[72]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5209,7 @@ func (x *GetActivityRequest) String() string {
 func (*GetActivityRequest) ProtoMessage() {}
 
 func (x *GetActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[72]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5222,7 @@ func (x *GetActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActivityRequest.ProtoReflect.Descriptor instead.
 func (*GetActivityRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{72}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetActivityRequest) GetCountersOnly() bool {
@@ -5150,7 +5250,7 @@ type GetActivityResponse struct {
 
 func (x *GetActivityResponse) Reset() {
 	*x = GetActivityResponse{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[73]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5262,7 @@ func (x *GetActivityResponse) String() string {
 func (*GetActivityResponse) ProtoMessage() {}
 
 func (x *GetActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[73]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5275,7 @@ func (x *GetActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActivityResponse.ProtoReflect.Descriptor instead.
 func (*GetActivityResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{73}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GetActivityResponse) GetNode() string {
@@ -5258,7 +5358,7 @@ type LineCount struct {
 
 func (x *LineCount) Reset() {
 	*x = LineCount{}
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[74]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5270,7 +5370,7 @@ func (x *LineCount) String() string {
 func (*LineCount) ProtoMessage() {}
 
 func (x *LineCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[74]
+	mi := &file_lockstep_cache_v1_cache_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5283,7 +5383,7 @@ func (x *LineCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineCount.ProtoReflect.Descriptor instead.
 func (*LineCount) Descriptor() ([]byte, []int) {
-	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{74}
+	return file_lockstep_cache_v1_cache_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LineCount) GetState() LineState {
@@ -5304,7 +5404,7 @@ var File_lockstep_cache_v1_cache_proto protoreflect.FileDescriptor
 
 const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\n" +
-	"\x1dlockstep/cache/v1/cache.proto\x12\x11lockstep.cache.v1\"\xe1\x03\n" +
+	"\x1dlockstep/cache/v1/cache.proto\x12\x11lockstep.cache.v1\"\xaf\x04\n" +
 	"\x11NamespaceSettings\x12A\n" +
 	"\fwrite_policy\x18\x01 \x01(\x0e2\x1e.lockstep.cache.v1.WritePolicyR\vwritePolicy\x12-\n" +
 	"\x13write_back_delay_ms\x18\x02 \x01(\x04R\x10writeBackDelayMs\x12$\n" +
@@ -5316,7 +5416,9 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\x12require_encryption\x18\b \x01(\bR\x11requireEncryption\x127\n" +
 	"\beviction\x18< \x01(\x0e2\x1b.lockstep.cache.v1.EvictionR\beviction\x12\x1b\n" +
 	"\tone_shard\x18Z \x01(\bR\boneShard\x12\x16\n" +
-	"\x06spread\x18[ \x01(\bR\x06spread\"\xa5\x01\n" +
+	"\x06spread\x18[ \x01(\bR\x06spread\x124\n" +
+	"\x13deletion_protection\x18\\ \x01(\bH\x00R\x12deletionProtection\x88\x01\x01B\x16\n" +
+	"\x14_deletion_protection\"\xa5\x01\n" +
 	"\x05Redis\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x1a\n" +
 	"\bpassword\x18\x02 \x01(\tR\bpassword\x12 \n" +
@@ -5395,7 +5497,10 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\apresent\x18\x02 \x01(\bH\x00R\apresent\x126\n" +
 	"\aversion\x18\x03 \x01(\v2\x1a.lockstep.cache.v1.VersionH\x00R\aversion\x12\x16\n" +
 	"\x05value\x18\x04 \x01(\fH\x00R\x05valueB\v\n" +
-	"\tcondition\"<\n" +
+	"\tcondition\"1\n" +
+	"\x05Fence\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\"<\n" +
 	"\n" +
 	"GetRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
@@ -5473,7 +5578,7 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"j\n" +
 	"\x12ImportKeysResponse\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\x126\n" +
-	"\bversions\x18\x02 \x03(\v2\x1a.lockstep.cache.v1.VersionR\bversions\"\x80\x02\n" +
+	"\bversions\x18\x02 \x03(\v2\x1a.lockstep.cache.v1.VersionR\bversions\"\xb0\x02\n" +
 	"\n" +
 	"PutRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
@@ -5481,24 +5586,27 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x127\n" +
 	"\blifetime\x18\x04 \x01(\v2\x1b.lockstep.cache.v1.LifetimeR\blifetime\x12:\n" +
 	"\tcondition\x18\x05 \x01(\v2\x1c.lockstep.cache.v1.ConditionR\tcondition\x127\n" +
-	"\bidentity\x18\x06 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\"]\n" +
+	"\bidentity\x18\x06 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\x12.\n" +
+	"\x05fence\x18\a \x01(\v2\x18.lockstep.cache.v1.FenceR\x05fence\"]\n" +
 	"\vPutResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\bR\awritten\x124\n" +
-	"\aversion\x18\x02 \x01(\v2\x1a.lockstep.cache.v1.VersionR\aversion\"\xb4\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x1a.lockstep.cache.v1.VersionR\aversion\"\xe4\x01\n" +
 	"\rDeleteRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12:\n" +
 	"\tcondition\x18\x03 \x01(\v2\x1c.lockstep.cache.v1.ConditionR\tcondition\x127\n" +
-	"\bidentity\x18\x04 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\"`\n" +
+	"\bidentity\x18\x04 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\x12.\n" +
+	"\x05fence\x18\x05 \x01(\v2\x18.lockstep.cache.v1.FenceR\x05fence\"`\n" +
 	"\x0eDeleteResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\bR\adeleted\x124\n" +
-	"\aversion\x18\x02 \x01(\v2\x1a.lockstep.cache.v1.VersionR\aversion\"\xc4\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x1a.lockstep.cache.v1.VersionR\aversion\"\xf4\x01\n" +
 	"\x10IncrementRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\x12R\x02by\x127\n" +
 	"\blifetime\x18\x04 \x01(\v2\x1b.lockstep.cache.v1.LifetimeR\blifetime\x127\n" +
-	"\bidentity\x18\x05 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\"_\n" +
+	"\bidentity\x18\x05 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\x12.\n" +
+	"\x05fence\x18\x06 \x01(\v2\x18.lockstep.cache.v1.FenceR\x05fence\"_\n" +
 	"\x11IncrementResponse\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\x12R\x05value\x124\n" +
 	"\aversion\x18\x02 \x01(\v2\x1a.lockstep.cache.v1.VersionR\aversion\"\xb0\x01\n" +
@@ -5509,7 +5617,7 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\bidentity\x18\x04 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\"_\n" +
 	"\rTouchResponse\x12\x18\n" +
 	"\atouched\x18\x01 \x01(\bR\atouched\x124\n" +
-	"\aversion\x18\x02 \x01(\v2\x1a.lockstep.cache.v1.VersionR\aversion\"\xe0\x02\n" +
+	"\aversion\x18\x02 \x01(\v2\x1a.lockstep.cache.v1.VersionR\aversion\"\x90\x03\n" +
 	"\tOperation\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x127\n" +
 	"\bidentity\x18\x02 \x01(\v2\x1b.lockstep.cache.v1.IdentityR\bidentity\x12*\n" +
@@ -5517,7 +5625,8 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\x03put\x18\x04 \x01(\v2\x16.lockstep.cache.v1.PutH\x00R\x03put\x123\n" +
 	"\x06delete\x18\x05 \x01(\v2\x19.lockstep.cache.v1.DeleteH\x00R\x06delete\x12<\n" +
 	"\tincrement\x18\x06 \x01(\v2\x1c.lockstep.cache.v1.IncrementH\x00R\tincrement\x120\n" +
-	"\x05touch\x18\a \x01(\v2\x18.lockstep.cache.v1.TouchH\x00R\x05touchB\v\n" +
+	"\x05touch\x18\a \x01(\v2\x18.lockstep.cache.v1.TouchH\x00R\x05touch\x12.\n" +
+	"\x05fence\x18\b \x01(\v2\x18.lockstep.cache.v1.FenceR\x05fenceB\v\n" +
 	"\toperation\"\x05\n" +
 	"\x03Get\"\x90\x01\n" +
 	"\x03Put\x12\x14\n" +
@@ -5560,7 +5669,7 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"\n" +
 	"KeyRouting\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x1b\n" +
-	"\tone_shard\x18\x02 \x01(\bR\boneShard\"\xae\x01\n" +
+	"\tone_shard\x18\x02 \x01(\bR\boneShard\"\xde\x01\n" +
 	"\x0fTransactRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12?\n" +
 	"\n" +
@@ -5568,7 +5677,8 @@ const file_lockstep_cache_v1_cache_proto_rawDesc = "" +
 	"conditions\x12<\n" +
 	"\n" +
 	"operations\x18\x03 \x03(\v2\x1c.lockstep.cache.v1.OperationR\n" +
-	"operations\"\\\n" +
+	"operations\x12.\n" +
+	"\x05fence\x18\x04 \x01(\v2\x18.lockstep.cache.v1.FenceR\x05fence\"\\\n" +
 	"\fKeyCondition\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12:\n" +
 	"\tcondition\x18\x02 \x01(\v2\x1c.lockstep.cache.v1.ConditionR\tcondition\"\x9b\x01\n" +
@@ -5741,7 +5851,7 @@ func file_lockstep_cache_v1_cache_proto_rawDescGZIP() []byte {
 }
 
 var file_lockstep_cache_v1_cache_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_lockstep_cache_v1_cache_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_lockstep_cache_v1_cache_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_lockstep_cache_v1_cache_proto_goTypes = []any{
 	(Eviction)(0),                    // 0: lockstep.cache.v1.Eviction
 	(WritePolicy)(0),                 // 1: lockstep.cache.v1.WritePolicy
@@ -5767,62 +5877,63 @@ var file_lockstep_cache_v1_cache_proto_goTypes = []any{
 	(*Identity)(nil),                 // 21: lockstep.cache.v1.Identity
 	(*Lifetime)(nil),                 // 22: lockstep.cache.v1.Lifetime
 	(*Condition)(nil),                // 23: lockstep.cache.v1.Condition
-	(*GetRequest)(nil),               // 24: lockstep.cache.v1.GetRequest
-	(*GetResponse)(nil),              // 25: lockstep.cache.v1.GetResponse
-	(*Element)(nil),                  // 26: lockstep.cache.v1.Element
-	(*StreamEntry)(nil),              // 27: lockstep.cache.v1.StreamEntry
-	(*StreamItem)(nil),               // 28: lockstep.cache.v1.StreamItem
-	(*StreamCounters)(nil),           // 29: lockstep.cache.v1.StreamCounters
-	(*StreamGroup)(nil),              // 30: lockstep.cache.v1.StreamGroup
-	(*StreamConsumer)(nil),           // 31: lockstep.cache.v1.StreamConsumer
-	(*PendingStreamEntry)(nil),       // 32: lockstep.cache.v1.PendingStreamEntry
-	(*GetElementsRequest)(nil),       // 33: lockstep.cache.v1.GetElementsRequest
-	(*GetElementsResponse)(nil),      // 34: lockstep.cache.v1.GetElementsResponse
-	(*ImportKeysRequest)(nil),        // 35: lockstep.cache.v1.ImportKeysRequest
-	(*ImportedKey)(nil),              // 36: lockstep.cache.v1.ImportedKey
-	(*FieldTtl)(nil),                 // 37: lockstep.cache.v1.FieldTtl
-	(*ImportKeysResponse)(nil),       // 38: lockstep.cache.v1.ImportKeysResponse
-	(*PutRequest)(nil),               // 39: lockstep.cache.v1.PutRequest
-	(*PutResponse)(nil),              // 40: lockstep.cache.v1.PutResponse
-	(*DeleteRequest)(nil),            // 41: lockstep.cache.v1.DeleteRequest
-	(*DeleteResponse)(nil),           // 42: lockstep.cache.v1.DeleteResponse
-	(*IncrementRequest)(nil),         // 43: lockstep.cache.v1.IncrementRequest
-	(*IncrementResponse)(nil),        // 44: lockstep.cache.v1.IncrementResponse
-	(*TouchRequest)(nil),             // 45: lockstep.cache.v1.TouchRequest
-	(*TouchResponse)(nil),            // 46: lockstep.cache.v1.TouchResponse
-	(*Operation)(nil),                // 47: lockstep.cache.v1.Operation
-	(*Get)(nil),                      // 48: lockstep.cache.v1.Get
-	(*Put)(nil),                      // 49: lockstep.cache.v1.Put
-	(*Delete)(nil),                   // 50: lockstep.cache.v1.Delete
-	(*Increment)(nil),                // 51: lockstep.cache.v1.Increment
-	(*Touch)(nil),                    // 52: lockstep.cache.v1.Touch
-	(*OperationResult)(nil),          // 53: lockstep.cache.v1.OperationResult
-	(*Failure)(nil),                  // 54: lockstep.cache.v1.Failure
-	(*ExecuteRequest)(nil),           // 55: lockstep.cache.v1.ExecuteRequest
-	(*ExecuteResponse)(nil),          // 56: lockstep.cache.v1.ExecuteResponse
-	(*KeyRouting)(nil),               // 57: lockstep.cache.v1.KeyRouting
-	(*TransactRequest)(nil),          // 58: lockstep.cache.v1.TransactRequest
-	(*KeyCondition)(nil),             // 59: lockstep.cache.v1.KeyCondition
-	(*TransactResponse)(nil),         // 60: lockstep.cache.v1.TransactResponse
-	(*ExecuteStreamRequest)(nil),     // 61: lockstep.cache.v1.ExecuteStreamRequest
-	(*ExecuteStreamResponse)(nil),    // 62: lockstep.cache.v1.ExecuteStreamResponse
-	(*BorrowRequest)(nil),            // 63: lockstep.cache.v1.BorrowRequest
-	(*BorrowResponse)(nil),           // 64: lockstep.cache.v1.BorrowResponse
-	(*BorrowEvent)(nil),              // 65: lockstep.cache.v1.BorrowEvent
-	(*Loan)(nil),                     // 66: lockstep.cache.v1.Loan
-	(*LentCopy)(nil),                 // 67: lockstep.cache.v1.LentCopy
-	(*ScanRequest)(nil),              // 68: lockstep.cache.v1.ScanRequest
-	(*ScanResponse)(nil),             // 69: lockstep.cache.v1.ScanResponse
-	(*KeyValue)(nil),                 // 70: lockstep.cache.v1.KeyValue
-	(*WatchRequest)(nil),             // 71: lockstep.cache.v1.WatchRequest
-	(*WatchResponse)(nil),            // 72: lockstep.cache.v1.WatchResponse
-	(*InspectRequest)(nil),           // 73: lockstep.cache.v1.InspectRequest
-	(*InspectResponse)(nil),          // 74: lockstep.cache.v1.InspectResponse
-	(*LineInfo)(nil),                 // 75: lockstep.cache.v1.LineInfo
-	(*GetActivityRequest)(nil),       // 76: lockstep.cache.v1.GetActivityRequest
-	(*GetActivityResponse)(nil),      // 77: lockstep.cache.v1.GetActivityResponse
-	(*LineCount)(nil),                // 78: lockstep.cache.v1.LineCount
-	nil,                              // 79: lockstep.cache.v1.Failure.MetadataEntry
+	(*Fence)(nil),                    // 24: lockstep.cache.v1.Fence
+	(*GetRequest)(nil),               // 25: lockstep.cache.v1.GetRequest
+	(*GetResponse)(nil),              // 26: lockstep.cache.v1.GetResponse
+	(*Element)(nil),                  // 27: lockstep.cache.v1.Element
+	(*StreamEntry)(nil),              // 28: lockstep.cache.v1.StreamEntry
+	(*StreamItem)(nil),               // 29: lockstep.cache.v1.StreamItem
+	(*StreamCounters)(nil),           // 30: lockstep.cache.v1.StreamCounters
+	(*StreamGroup)(nil),              // 31: lockstep.cache.v1.StreamGroup
+	(*StreamConsumer)(nil),           // 32: lockstep.cache.v1.StreamConsumer
+	(*PendingStreamEntry)(nil),       // 33: lockstep.cache.v1.PendingStreamEntry
+	(*GetElementsRequest)(nil),       // 34: lockstep.cache.v1.GetElementsRequest
+	(*GetElementsResponse)(nil),      // 35: lockstep.cache.v1.GetElementsResponse
+	(*ImportKeysRequest)(nil),        // 36: lockstep.cache.v1.ImportKeysRequest
+	(*ImportedKey)(nil),              // 37: lockstep.cache.v1.ImportedKey
+	(*FieldTtl)(nil),                 // 38: lockstep.cache.v1.FieldTtl
+	(*ImportKeysResponse)(nil),       // 39: lockstep.cache.v1.ImportKeysResponse
+	(*PutRequest)(nil),               // 40: lockstep.cache.v1.PutRequest
+	(*PutResponse)(nil),              // 41: lockstep.cache.v1.PutResponse
+	(*DeleteRequest)(nil),            // 42: lockstep.cache.v1.DeleteRequest
+	(*DeleteResponse)(nil),           // 43: lockstep.cache.v1.DeleteResponse
+	(*IncrementRequest)(nil),         // 44: lockstep.cache.v1.IncrementRequest
+	(*IncrementResponse)(nil),        // 45: lockstep.cache.v1.IncrementResponse
+	(*TouchRequest)(nil),             // 46: lockstep.cache.v1.TouchRequest
+	(*TouchResponse)(nil),            // 47: lockstep.cache.v1.TouchResponse
+	(*Operation)(nil),                // 48: lockstep.cache.v1.Operation
+	(*Get)(nil),                      // 49: lockstep.cache.v1.Get
+	(*Put)(nil),                      // 50: lockstep.cache.v1.Put
+	(*Delete)(nil),                   // 51: lockstep.cache.v1.Delete
+	(*Increment)(nil),                // 52: lockstep.cache.v1.Increment
+	(*Touch)(nil),                    // 53: lockstep.cache.v1.Touch
+	(*OperationResult)(nil),          // 54: lockstep.cache.v1.OperationResult
+	(*Failure)(nil),                  // 55: lockstep.cache.v1.Failure
+	(*ExecuteRequest)(nil),           // 56: lockstep.cache.v1.ExecuteRequest
+	(*ExecuteResponse)(nil),          // 57: lockstep.cache.v1.ExecuteResponse
+	(*KeyRouting)(nil),               // 58: lockstep.cache.v1.KeyRouting
+	(*TransactRequest)(nil),          // 59: lockstep.cache.v1.TransactRequest
+	(*KeyCondition)(nil),             // 60: lockstep.cache.v1.KeyCondition
+	(*TransactResponse)(nil),         // 61: lockstep.cache.v1.TransactResponse
+	(*ExecuteStreamRequest)(nil),     // 62: lockstep.cache.v1.ExecuteStreamRequest
+	(*ExecuteStreamResponse)(nil),    // 63: lockstep.cache.v1.ExecuteStreamResponse
+	(*BorrowRequest)(nil),            // 64: lockstep.cache.v1.BorrowRequest
+	(*BorrowResponse)(nil),           // 65: lockstep.cache.v1.BorrowResponse
+	(*BorrowEvent)(nil),              // 66: lockstep.cache.v1.BorrowEvent
+	(*Loan)(nil),                     // 67: lockstep.cache.v1.Loan
+	(*LentCopy)(nil),                 // 68: lockstep.cache.v1.LentCopy
+	(*ScanRequest)(nil),              // 69: lockstep.cache.v1.ScanRequest
+	(*ScanResponse)(nil),             // 70: lockstep.cache.v1.ScanResponse
+	(*KeyValue)(nil),                 // 71: lockstep.cache.v1.KeyValue
+	(*WatchRequest)(nil),             // 72: lockstep.cache.v1.WatchRequest
+	(*WatchResponse)(nil),            // 73: lockstep.cache.v1.WatchResponse
+	(*InspectRequest)(nil),           // 74: lockstep.cache.v1.InspectRequest
+	(*InspectResponse)(nil),          // 75: lockstep.cache.v1.InspectResponse
+	(*LineInfo)(nil),                 // 76: lockstep.cache.v1.LineInfo
+	(*GetActivityRequest)(nil),       // 77: lockstep.cache.v1.GetActivityRequest
+	(*GetActivityResponse)(nil),      // 78: lockstep.cache.v1.GetActivityResponse
+	(*LineCount)(nil),                // 79: lockstep.cache.v1.LineCount
+	nil,                              // 80: lockstep.cache.v1.Failure.MetadataEntry
 }
 var file_lockstep_cache_v1_cache_proto_depIdxs = []int32{
 	1,   // 0: lockstep.cache.v1.NamespaceSettings.write_policy:type_name -> lockstep.cache.v1.WritePolicy
@@ -5837,131 +5948,136 @@ var file_lockstep_cache_v1_cache_proto_depIdxs = []int32{
 	6,   // 9: lockstep.cache.v1.UpdateNamespaceResponse.namespace:type_name -> lockstep.cache.v1.Namespace
 	6,   // 10: lockstep.cache.v1.GetNamespaceResponse.namespace:type_name -> lockstep.cache.v1.Namespace
 	17,  // 11: lockstep.cache.v1.GetNamespaceResponse.redis:type_name -> lockstep.cache.v1.RedisStatus
-	54,  // 12: lockstep.cache.v1.RedisStatus.failure:type_name -> lockstep.cache.v1.Failure
+	55,  // 12: lockstep.cache.v1.RedisStatus.failure:type_name -> lockstep.cache.v1.Failure
 	6,   // 13: lockstep.cache.v1.ListNamespacesResponse.namespaces:type_name -> lockstep.cache.v1.Namespace
 	20,  // 14: lockstep.cache.v1.Condition.version:type_name -> lockstep.cache.v1.Version
 	20,  // 15: lockstep.cache.v1.GetResponse.version:type_name -> lockstep.cache.v1.Version
-	27,  // 16: lockstep.cache.v1.StreamItem.entry:type_name -> lockstep.cache.v1.StreamEntry
-	29,  // 17: lockstep.cache.v1.StreamItem.counters:type_name -> lockstep.cache.v1.StreamCounters
-	30,  // 18: lockstep.cache.v1.StreamItem.group:type_name -> lockstep.cache.v1.StreamGroup
-	31,  // 19: lockstep.cache.v1.StreamItem.consumer:type_name -> lockstep.cache.v1.StreamConsumer
-	32,  // 20: lockstep.cache.v1.StreamItem.pending:type_name -> lockstep.cache.v1.PendingStreamEntry
+	28,  // 16: lockstep.cache.v1.StreamItem.entry:type_name -> lockstep.cache.v1.StreamEntry
+	30,  // 17: lockstep.cache.v1.StreamItem.counters:type_name -> lockstep.cache.v1.StreamCounters
+	31,  // 18: lockstep.cache.v1.StreamItem.group:type_name -> lockstep.cache.v1.StreamGroup
+	32,  // 19: lockstep.cache.v1.StreamItem.consumer:type_name -> lockstep.cache.v1.StreamConsumer
+	33,  // 20: lockstep.cache.v1.StreamItem.pending:type_name -> lockstep.cache.v1.PendingStreamEntry
 	2,   // 21: lockstep.cache.v1.GetElementsResponse.kind:type_name -> lockstep.cache.v1.ValueKind
-	26,  // 22: lockstep.cache.v1.GetElementsResponse.elements:type_name -> lockstep.cache.v1.Element
+	27,  // 22: lockstep.cache.v1.GetElementsResponse.elements:type_name -> lockstep.cache.v1.Element
 	20,  // 23: lockstep.cache.v1.GetElementsResponse.version:type_name -> lockstep.cache.v1.Version
-	27,  // 24: lockstep.cache.v1.GetElementsResponse.entries:type_name -> lockstep.cache.v1.StreamEntry
-	36,  // 25: lockstep.cache.v1.ImportKeysRequest.keys:type_name -> lockstep.cache.v1.ImportedKey
+	28,  // 24: lockstep.cache.v1.GetElementsResponse.entries:type_name -> lockstep.cache.v1.StreamEntry
+	37,  // 25: lockstep.cache.v1.ImportKeysRequest.keys:type_name -> lockstep.cache.v1.ImportedKey
 	2,   // 26: lockstep.cache.v1.ImportedKey.kind:type_name -> lockstep.cache.v1.ValueKind
-	26,  // 27: lockstep.cache.v1.ImportedKey.elements:type_name -> lockstep.cache.v1.Element
+	27,  // 27: lockstep.cache.v1.ImportedKey.elements:type_name -> lockstep.cache.v1.Element
 	20,  // 28: lockstep.cache.v1.ImportedKey.append_to:type_name -> lockstep.cache.v1.Version
-	28,  // 29: lockstep.cache.v1.ImportedKey.stream_items:type_name -> lockstep.cache.v1.StreamItem
-	37,  // 30: lockstep.cache.v1.ImportedKey.field_ttls:type_name -> lockstep.cache.v1.FieldTtl
+	29,  // 29: lockstep.cache.v1.ImportedKey.stream_items:type_name -> lockstep.cache.v1.StreamItem
+	38,  // 30: lockstep.cache.v1.ImportedKey.field_ttls:type_name -> lockstep.cache.v1.FieldTtl
 	20,  // 31: lockstep.cache.v1.ImportKeysResponse.versions:type_name -> lockstep.cache.v1.Version
 	22,  // 32: lockstep.cache.v1.PutRequest.lifetime:type_name -> lockstep.cache.v1.Lifetime
 	23,  // 33: lockstep.cache.v1.PutRequest.condition:type_name -> lockstep.cache.v1.Condition
 	21,  // 34: lockstep.cache.v1.PutRequest.identity:type_name -> lockstep.cache.v1.Identity
-	20,  // 35: lockstep.cache.v1.PutResponse.version:type_name -> lockstep.cache.v1.Version
-	23,  // 36: lockstep.cache.v1.DeleteRequest.condition:type_name -> lockstep.cache.v1.Condition
-	21,  // 37: lockstep.cache.v1.DeleteRequest.identity:type_name -> lockstep.cache.v1.Identity
-	20,  // 38: lockstep.cache.v1.DeleteResponse.version:type_name -> lockstep.cache.v1.Version
-	22,  // 39: lockstep.cache.v1.IncrementRequest.lifetime:type_name -> lockstep.cache.v1.Lifetime
-	21,  // 40: lockstep.cache.v1.IncrementRequest.identity:type_name -> lockstep.cache.v1.Identity
-	20,  // 41: lockstep.cache.v1.IncrementResponse.version:type_name -> lockstep.cache.v1.Version
-	22,  // 42: lockstep.cache.v1.TouchRequest.lifetime:type_name -> lockstep.cache.v1.Lifetime
-	21,  // 43: lockstep.cache.v1.TouchRequest.identity:type_name -> lockstep.cache.v1.Identity
-	20,  // 44: lockstep.cache.v1.TouchResponse.version:type_name -> lockstep.cache.v1.Version
-	21,  // 45: lockstep.cache.v1.Operation.identity:type_name -> lockstep.cache.v1.Identity
-	48,  // 46: lockstep.cache.v1.Operation.get:type_name -> lockstep.cache.v1.Get
-	49,  // 47: lockstep.cache.v1.Operation.put:type_name -> lockstep.cache.v1.Put
-	50,  // 48: lockstep.cache.v1.Operation.delete:type_name -> lockstep.cache.v1.Delete
-	51,  // 49: lockstep.cache.v1.Operation.increment:type_name -> lockstep.cache.v1.Increment
-	52,  // 50: lockstep.cache.v1.Operation.touch:type_name -> lockstep.cache.v1.Touch
-	22,  // 51: lockstep.cache.v1.Put.lifetime:type_name -> lockstep.cache.v1.Lifetime
-	23,  // 52: lockstep.cache.v1.Put.condition:type_name -> lockstep.cache.v1.Condition
-	23,  // 53: lockstep.cache.v1.Delete.condition:type_name -> lockstep.cache.v1.Condition
-	22,  // 54: lockstep.cache.v1.Increment.lifetime:type_name -> lockstep.cache.v1.Lifetime
-	22,  // 55: lockstep.cache.v1.Touch.lifetime:type_name -> lockstep.cache.v1.Lifetime
-	25,  // 56: lockstep.cache.v1.OperationResult.get:type_name -> lockstep.cache.v1.GetResponse
-	40,  // 57: lockstep.cache.v1.OperationResult.put:type_name -> lockstep.cache.v1.PutResponse
-	42,  // 58: lockstep.cache.v1.OperationResult.delete:type_name -> lockstep.cache.v1.DeleteResponse
-	44,  // 59: lockstep.cache.v1.OperationResult.increment:type_name -> lockstep.cache.v1.IncrementResponse
-	46,  // 60: lockstep.cache.v1.OperationResult.touch:type_name -> lockstep.cache.v1.TouchResponse
-	54,  // 61: lockstep.cache.v1.OperationResult.failure:type_name -> lockstep.cache.v1.Failure
-	79,  // 62: lockstep.cache.v1.Failure.metadata:type_name -> lockstep.cache.v1.Failure.MetadataEntry
-	47,  // 63: lockstep.cache.v1.ExecuteRequest.operations:type_name -> lockstep.cache.v1.Operation
-	53,  // 64: lockstep.cache.v1.ExecuteResponse.results:type_name -> lockstep.cache.v1.OperationResult
-	57,  // 65: lockstep.cache.v1.ExecuteResponse.routing:type_name -> lockstep.cache.v1.KeyRouting
-	59,  // 66: lockstep.cache.v1.TransactRequest.conditions:type_name -> lockstep.cache.v1.KeyCondition
-	47,  // 67: lockstep.cache.v1.TransactRequest.operations:type_name -> lockstep.cache.v1.Operation
-	23,  // 68: lockstep.cache.v1.KeyCondition.condition:type_name -> lockstep.cache.v1.Condition
-	53,  // 69: lockstep.cache.v1.TransactResponse.results:type_name -> lockstep.cache.v1.OperationResult
-	55,  // 70: lockstep.cache.v1.ExecuteStreamRequest.execute:type_name -> lockstep.cache.v1.ExecuteRequest
-	56,  // 71: lockstep.cache.v1.ExecuteStreamResponse.executed:type_name -> lockstep.cache.v1.ExecuteResponse
-	54,  // 72: lockstep.cache.v1.ExecuteStreamResponse.failure:type_name -> lockstep.cache.v1.Failure
-	66,  // 73: lockstep.cache.v1.BorrowRequest.returned:type_name -> lockstep.cache.v1.Loan
-	65,  // 74: lockstep.cache.v1.BorrowResponse.events:type_name -> lockstep.cache.v1.BorrowEvent
-	67,  // 75: lockstep.cache.v1.BorrowEvent.lent:type_name -> lockstep.cache.v1.LentCopy
-	66,  // 76: lockstep.cache.v1.BorrowEvent.recalled:type_name -> lockstep.cache.v1.Loan
-	66,  // 77: lockstep.cache.v1.LentCopy.loan:type_name -> lockstep.cache.v1.Loan
-	20,  // 78: lockstep.cache.v1.LentCopy.version:type_name -> lockstep.cache.v1.Version
-	70,  // 79: lockstep.cache.v1.ScanResponse.entries:type_name -> lockstep.cache.v1.KeyValue
-	20,  // 80: lockstep.cache.v1.KeyValue.version:type_name -> lockstep.cache.v1.Version
-	2,   // 81: lockstep.cache.v1.KeyValue.kind:type_name -> lockstep.cache.v1.ValueKind
-	70,  // 82: lockstep.cache.v1.WatchResponse.written:type_name -> lockstep.cache.v1.KeyValue
-	20,  // 83: lockstep.cache.v1.InspectResponse.version:type_name -> lockstep.cache.v1.Version
-	75,  // 84: lockstep.cache.v1.InspectResponse.lines:type_name -> lockstep.cache.v1.LineInfo
-	3,   // 85: lockstep.cache.v1.LineInfo.state:type_name -> lockstep.cache.v1.LineState
-	20,  // 86: lockstep.cache.v1.LineInfo.version:type_name -> lockstep.cache.v1.Version
-	3,   // 87: lockstep.cache.v1.LineInfo.directory:type_name -> lockstep.cache.v1.LineState
-	78,  // 88: lockstep.cache.v1.GetActivityResponse.lines:type_name -> lockstep.cache.v1.LineCount
-	3,   // 89: lockstep.cache.v1.LineCount.state:type_name -> lockstep.cache.v1.LineState
-	7,   // 90: lockstep.cache.v1.CacheService.CreateNamespace:input_type -> lockstep.cache.v1.CreateNamespaceRequest
-	9,   // 91: lockstep.cache.v1.CacheService.DeclareNamespace:input_type -> lockstep.cache.v1.DeclareNamespaceRequest
-	11,  // 92: lockstep.cache.v1.CacheService.UpdateNamespace:input_type -> lockstep.cache.v1.UpdateNamespaceRequest
-	13,  // 93: lockstep.cache.v1.CacheService.DeleteNamespace:input_type -> lockstep.cache.v1.DeleteNamespaceRequest
-	15,  // 94: lockstep.cache.v1.CacheService.GetNamespace:input_type -> lockstep.cache.v1.GetNamespaceRequest
-	18,  // 95: lockstep.cache.v1.CacheService.ListNamespaces:input_type -> lockstep.cache.v1.ListNamespacesRequest
-	24,  // 96: lockstep.cache.v1.CacheService.Get:input_type -> lockstep.cache.v1.GetRequest
-	33,  // 97: lockstep.cache.v1.CacheService.GetElements:input_type -> lockstep.cache.v1.GetElementsRequest
-	39,  // 98: lockstep.cache.v1.CacheService.Put:input_type -> lockstep.cache.v1.PutRequest
-	41,  // 99: lockstep.cache.v1.CacheService.Delete:input_type -> lockstep.cache.v1.DeleteRequest
-	43,  // 100: lockstep.cache.v1.CacheService.Increment:input_type -> lockstep.cache.v1.IncrementRequest
-	45,  // 101: lockstep.cache.v1.CacheService.Touch:input_type -> lockstep.cache.v1.TouchRequest
-	55,  // 102: lockstep.cache.v1.CacheService.Execute:input_type -> lockstep.cache.v1.ExecuteRequest
-	61,  // 103: lockstep.cache.v1.CacheService.ExecuteStream:input_type -> lockstep.cache.v1.ExecuteStreamRequest
-	58,  // 104: lockstep.cache.v1.CacheService.Transact:input_type -> lockstep.cache.v1.TransactRequest
-	35,  // 105: lockstep.cache.v1.CacheService.ImportKeys:input_type -> lockstep.cache.v1.ImportKeysRequest
-	63,  // 106: lockstep.cache.v1.CacheService.Borrow:input_type -> lockstep.cache.v1.BorrowRequest
-	68,  // 107: lockstep.cache.v1.CacheService.Scan:input_type -> lockstep.cache.v1.ScanRequest
-	71,  // 108: lockstep.cache.v1.CacheService.Watch:input_type -> lockstep.cache.v1.WatchRequest
-	73,  // 109: lockstep.cache.v1.CacheService.Inspect:input_type -> lockstep.cache.v1.InspectRequest
-	76,  // 110: lockstep.cache.v1.CacheService.GetActivity:input_type -> lockstep.cache.v1.GetActivityRequest
-	8,   // 111: lockstep.cache.v1.CacheService.CreateNamespace:output_type -> lockstep.cache.v1.CreateNamespaceResponse
-	10,  // 112: lockstep.cache.v1.CacheService.DeclareNamespace:output_type -> lockstep.cache.v1.DeclareNamespaceResponse
-	12,  // 113: lockstep.cache.v1.CacheService.UpdateNamespace:output_type -> lockstep.cache.v1.UpdateNamespaceResponse
-	14,  // 114: lockstep.cache.v1.CacheService.DeleteNamespace:output_type -> lockstep.cache.v1.DeleteNamespaceResponse
-	16,  // 115: lockstep.cache.v1.CacheService.GetNamespace:output_type -> lockstep.cache.v1.GetNamespaceResponse
-	19,  // 116: lockstep.cache.v1.CacheService.ListNamespaces:output_type -> lockstep.cache.v1.ListNamespacesResponse
-	25,  // 117: lockstep.cache.v1.CacheService.Get:output_type -> lockstep.cache.v1.GetResponse
-	34,  // 118: lockstep.cache.v1.CacheService.GetElements:output_type -> lockstep.cache.v1.GetElementsResponse
-	40,  // 119: lockstep.cache.v1.CacheService.Put:output_type -> lockstep.cache.v1.PutResponse
-	42,  // 120: lockstep.cache.v1.CacheService.Delete:output_type -> lockstep.cache.v1.DeleteResponse
-	44,  // 121: lockstep.cache.v1.CacheService.Increment:output_type -> lockstep.cache.v1.IncrementResponse
-	46,  // 122: lockstep.cache.v1.CacheService.Touch:output_type -> lockstep.cache.v1.TouchResponse
-	56,  // 123: lockstep.cache.v1.CacheService.Execute:output_type -> lockstep.cache.v1.ExecuteResponse
-	62,  // 124: lockstep.cache.v1.CacheService.ExecuteStream:output_type -> lockstep.cache.v1.ExecuteStreamResponse
-	60,  // 125: lockstep.cache.v1.CacheService.Transact:output_type -> lockstep.cache.v1.TransactResponse
-	38,  // 126: lockstep.cache.v1.CacheService.ImportKeys:output_type -> lockstep.cache.v1.ImportKeysResponse
-	64,  // 127: lockstep.cache.v1.CacheService.Borrow:output_type -> lockstep.cache.v1.BorrowResponse
-	69,  // 128: lockstep.cache.v1.CacheService.Scan:output_type -> lockstep.cache.v1.ScanResponse
-	72,  // 129: lockstep.cache.v1.CacheService.Watch:output_type -> lockstep.cache.v1.WatchResponse
-	74,  // 130: lockstep.cache.v1.CacheService.Inspect:output_type -> lockstep.cache.v1.InspectResponse
-	77,  // 131: lockstep.cache.v1.CacheService.GetActivity:output_type -> lockstep.cache.v1.GetActivityResponse
-	111, // [111:132] is the sub-list for method output_type
-	90,  // [90:111] is the sub-list for method input_type
-	90,  // [90:90] is the sub-list for extension type_name
-	90,  // [90:90] is the sub-list for extension extendee
-	0,   // [0:90] is the sub-list for field type_name
+	24,  // 35: lockstep.cache.v1.PutRequest.fence:type_name -> lockstep.cache.v1.Fence
+	20,  // 36: lockstep.cache.v1.PutResponse.version:type_name -> lockstep.cache.v1.Version
+	23,  // 37: lockstep.cache.v1.DeleteRequest.condition:type_name -> lockstep.cache.v1.Condition
+	21,  // 38: lockstep.cache.v1.DeleteRequest.identity:type_name -> lockstep.cache.v1.Identity
+	24,  // 39: lockstep.cache.v1.DeleteRequest.fence:type_name -> lockstep.cache.v1.Fence
+	20,  // 40: lockstep.cache.v1.DeleteResponse.version:type_name -> lockstep.cache.v1.Version
+	22,  // 41: lockstep.cache.v1.IncrementRequest.lifetime:type_name -> lockstep.cache.v1.Lifetime
+	21,  // 42: lockstep.cache.v1.IncrementRequest.identity:type_name -> lockstep.cache.v1.Identity
+	24,  // 43: lockstep.cache.v1.IncrementRequest.fence:type_name -> lockstep.cache.v1.Fence
+	20,  // 44: lockstep.cache.v1.IncrementResponse.version:type_name -> lockstep.cache.v1.Version
+	22,  // 45: lockstep.cache.v1.TouchRequest.lifetime:type_name -> lockstep.cache.v1.Lifetime
+	21,  // 46: lockstep.cache.v1.TouchRequest.identity:type_name -> lockstep.cache.v1.Identity
+	20,  // 47: lockstep.cache.v1.TouchResponse.version:type_name -> lockstep.cache.v1.Version
+	21,  // 48: lockstep.cache.v1.Operation.identity:type_name -> lockstep.cache.v1.Identity
+	49,  // 49: lockstep.cache.v1.Operation.get:type_name -> lockstep.cache.v1.Get
+	50,  // 50: lockstep.cache.v1.Operation.put:type_name -> lockstep.cache.v1.Put
+	51,  // 51: lockstep.cache.v1.Operation.delete:type_name -> lockstep.cache.v1.Delete
+	52,  // 52: lockstep.cache.v1.Operation.increment:type_name -> lockstep.cache.v1.Increment
+	53,  // 53: lockstep.cache.v1.Operation.touch:type_name -> lockstep.cache.v1.Touch
+	24,  // 54: lockstep.cache.v1.Operation.fence:type_name -> lockstep.cache.v1.Fence
+	22,  // 55: lockstep.cache.v1.Put.lifetime:type_name -> lockstep.cache.v1.Lifetime
+	23,  // 56: lockstep.cache.v1.Put.condition:type_name -> lockstep.cache.v1.Condition
+	23,  // 57: lockstep.cache.v1.Delete.condition:type_name -> lockstep.cache.v1.Condition
+	22,  // 58: lockstep.cache.v1.Increment.lifetime:type_name -> lockstep.cache.v1.Lifetime
+	22,  // 59: lockstep.cache.v1.Touch.lifetime:type_name -> lockstep.cache.v1.Lifetime
+	26,  // 60: lockstep.cache.v1.OperationResult.get:type_name -> lockstep.cache.v1.GetResponse
+	41,  // 61: lockstep.cache.v1.OperationResult.put:type_name -> lockstep.cache.v1.PutResponse
+	43,  // 62: lockstep.cache.v1.OperationResult.delete:type_name -> lockstep.cache.v1.DeleteResponse
+	45,  // 63: lockstep.cache.v1.OperationResult.increment:type_name -> lockstep.cache.v1.IncrementResponse
+	47,  // 64: lockstep.cache.v1.OperationResult.touch:type_name -> lockstep.cache.v1.TouchResponse
+	55,  // 65: lockstep.cache.v1.OperationResult.failure:type_name -> lockstep.cache.v1.Failure
+	80,  // 66: lockstep.cache.v1.Failure.metadata:type_name -> lockstep.cache.v1.Failure.MetadataEntry
+	48,  // 67: lockstep.cache.v1.ExecuteRequest.operations:type_name -> lockstep.cache.v1.Operation
+	54,  // 68: lockstep.cache.v1.ExecuteResponse.results:type_name -> lockstep.cache.v1.OperationResult
+	58,  // 69: lockstep.cache.v1.ExecuteResponse.routing:type_name -> lockstep.cache.v1.KeyRouting
+	60,  // 70: lockstep.cache.v1.TransactRequest.conditions:type_name -> lockstep.cache.v1.KeyCondition
+	48,  // 71: lockstep.cache.v1.TransactRequest.operations:type_name -> lockstep.cache.v1.Operation
+	24,  // 72: lockstep.cache.v1.TransactRequest.fence:type_name -> lockstep.cache.v1.Fence
+	23,  // 73: lockstep.cache.v1.KeyCondition.condition:type_name -> lockstep.cache.v1.Condition
+	54,  // 74: lockstep.cache.v1.TransactResponse.results:type_name -> lockstep.cache.v1.OperationResult
+	56,  // 75: lockstep.cache.v1.ExecuteStreamRequest.execute:type_name -> lockstep.cache.v1.ExecuteRequest
+	57,  // 76: lockstep.cache.v1.ExecuteStreamResponse.executed:type_name -> lockstep.cache.v1.ExecuteResponse
+	55,  // 77: lockstep.cache.v1.ExecuteStreamResponse.failure:type_name -> lockstep.cache.v1.Failure
+	67,  // 78: lockstep.cache.v1.BorrowRequest.returned:type_name -> lockstep.cache.v1.Loan
+	66,  // 79: lockstep.cache.v1.BorrowResponse.events:type_name -> lockstep.cache.v1.BorrowEvent
+	68,  // 80: lockstep.cache.v1.BorrowEvent.lent:type_name -> lockstep.cache.v1.LentCopy
+	67,  // 81: lockstep.cache.v1.BorrowEvent.recalled:type_name -> lockstep.cache.v1.Loan
+	67,  // 82: lockstep.cache.v1.LentCopy.loan:type_name -> lockstep.cache.v1.Loan
+	20,  // 83: lockstep.cache.v1.LentCopy.version:type_name -> lockstep.cache.v1.Version
+	71,  // 84: lockstep.cache.v1.ScanResponse.entries:type_name -> lockstep.cache.v1.KeyValue
+	20,  // 85: lockstep.cache.v1.KeyValue.version:type_name -> lockstep.cache.v1.Version
+	2,   // 86: lockstep.cache.v1.KeyValue.kind:type_name -> lockstep.cache.v1.ValueKind
+	71,  // 87: lockstep.cache.v1.WatchResponse.written:type_name -> lockstep.cache.v1.KeyValue
+	20,  // 88: lockstep.cache.v1.InspectResponse.version:type_name -> lockstep.cache.v1.Version
+	76,  // 89: lockstep.cache.v1.InspectResponse.lines:type_name -> lockstep.cache.v1.LineInfo
+	3,   // 90: lockstep.cache.v1.LineInfo.state:type_name -> lockstep.cache.v1.LineState
+	20,  // 91: lockstep.cache.v1.LineInfo.version:type_name -> lockstep.cache.v1.Version
+	3,   // 92: lockstep.cache.v1.LineInfo.directory:type_name -> lockstep.cache.v1.LineState
+	79,  // 93: lockstep.cache.v1.GetActivityResponse.lines:type_name -> lockstep.cache.v1.LineCount
+	3,   // 94: lockstep.cache.v1.LineCount.state:type_name -> lockstep.cache.v1.LineState
+	7,   // 95: lockstep.cache.v1.CacheService.CreateNamespace:input_type -> lockstep.cache.v1.CreateNamespaceRequest
+	9,   // 96: lockstep.cache.v1.CacheService.DeclareNamespace:input_type -> lockstep.cache.v1.DeclareNamespaceRequest
+	11,  // 97: lockstep.cache.v1.CacheService.UpdateNamespace:input_type -> lockstep.cache.v1.UpdateNamespaceRequest
+	13,  // 98: lockstep.cache.v1.CacheService.DeleteNamespace:input_type -> lockstep.cache.v1.DeleteNamespaceRequest
+	15,  // 99: lockstep.cache.v1.CacheService.GetNamespace:input_type -> lockstep.cache.v1.GetNamespaceRequest
+	18,  // 100: lockstep.cache.v1.CacheService.ListNamespaces:input_type -> lockstep.cache.v1.ListNamespacesRequest
+	25,  // 101: lockstep.cache.v1.CacheService.Get:input_type -> lockstep.cache.v1.GetRequest
+	34,  // 102: lockstep.cache.v1.CacheService.GetElements:input_type -> lockstep.cache.v1.GetElementsRequest
+	40,  // 103: lockstep.cache.v1.CacheService.Put:input_type -> lockstep.cache.v1.PutRequest
+	42,  // 104: lockstep.cache.v1.CacheService.Delete:input_type -> lockstep.cache.v1.DeleteRequest
+	44,  // 105: lockstep.cache.v1.CacheService.Increment:input_type -> lockstep.cache.v1.IncrementRequest
+	46,  // 106: lockstep.cache.v1.CacheService.Touch:input_type -> lockstep.cache.v1.TouchRequest
+	56,  // 107: lockstep.cache.v1.CacheService.Execute:input_type -> lockstep.cache.v1.ExecuteRequest
+	62,  // 108: lockstep.cache.v1.CacheService.ExecuteStream:input_type -> lockstep.cache.v1.ExecuteStreamRequest
+	59,  // 109: lockstep.cache.v1.CacheService.Transact:input_type -> lockstep.cache.v1.TransactRequest
+	36,  // 110: lockstep.cache.v1.CacheService.ImportKeys:input_type -> lockstep.cache.v1.ImportKeysRequest
+	64,  // 111: lockstep.cache.v1.CacheService.Borrow:input_type -> lockstep.cache.v1.BorrowRequest
+	69,  // 112: lockstep.cache.v1.CacheService.Scan:input_type -> lockstep.cache.v1.ScanRequest
+	72,  // 113: lockstep.cache.v1.CacheService.Watch:input_type -> lockstep.cache.v1.WatchRequest
+	74,  // 114: lockstep.cache.v1.CacheService.Inspect:input_type -> lockstep.cache.v1.InspectRequest
+	77,  // 115: lockstep.cache.v1.CacheService.GetActivity:input_type -> lockstep.cache.v1.GetActivityRequest
+	8,   // 116: lockstep.cache.v1.CacheService.CreateNamespace:output_type -> lockstep.cache.v1.CreateNamespaceResponse
+	10,  // 117: lockstep.cache.v1.CacheService.DeclareNamespace:output_type -> lockstep.cache.v1.DeclareNamespaceResponse
+	12,  // 118: lockstep.cache.v1.CacheService.UpdateNamespace:output_type -> lockstep.cache.v1.UpdateNamespaceResponse
+	14,  // 119: lockstep.cache.v1.CacheService.DeleteNamespace:output_type -> lockstep.cache.v1.DeleteNamespaceResponse
+	16,  // 120: lockstep.cache.v1.CacheService.GetNamespace:output_type -> lockstep.cache.v1.GetNamespaceResponse
+	19,  // 121: lockstep.cache.v1.CacheService.ListNamespaces:output_type -> lockstep.cache.v1.ListNamespacesResponse
+	26,  // 122: lockstep.cache.v1.CacheService.Get:output_type -> lockstep.cache.v1.GetResponse
+	35,  // 123: lockstep.cache.v1.CacheService.GetElements:output_type -> lockstep.cache.v1.GetElementsResponse
+	41,  // 124: lockstep.cache.v1.CacheService.Put:output_type -> lockstep.cache.v1.PutResponse
+	43,  // 125: lockstep.cache.v1.CacheService.Delete:output_type -> lockstep.cache.v1.DeleteResponse
+	45,  // 126: lockstep.cache.v1.CacheService.Increment:output_type -> lockstep.cache.v1.IncrementResponse
+	47,  // 127: lockstep.cache.v1.CacheService.Touch:output_type -> lockstep.cache.v1.TouchResponse
+	57,  // 128: lockstep.cache.v1.CacheService.Execute:output_type -> lockstep.cache.v1.ExecuteResponse
+	63,  // 129: lockstep.cache.v1.CacheService.ExecuteStream:output_type -> lockstep.cache.v1.ExecuteStreamResponse
+	61,  // 130: lockstep.cache.v1.CacheService.Transact:output_type -> lockstep.cache.v1.TransactResponse
+	39,  // 131: lockstep.cache.v1.CacheService.ImportKeys:output_type -> lockstep.cache.v1.ImportKeysResponse
+	65,  // 132: lockstep.cache.v1.CacheService.Borrow:output_type -> lockstep.cache.v1.BorrowResponse
+	70,  // 133: lockstep.cache.v1.CacheService.Scan:output_type -> lockstep.cache.v1.ScanResponse
+	73,  // 134: lockstep.cache.v1.CacheService.Watch:output_type -> lockstep.cache.v1.WatchResponse
+	75,  // 135: lockstep.cache.v1.CacheService.Inspect:output_type -> lockstep.cache.v1.InspectResponse
+	78,  // 136: lockstep.cache.v1.CacheService.GetActivity:output_type -> lockstep.cache.v1.GetActivityResponse
+	116, // [116:137] is the sub-list for method output_type
+	95,  // [95:116] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_lockstep_cache_v1_cache_proto_init() }
@@ -5969,6 +6085,7 @@ func file_lockstep_cache_v1_cache_proto_init() {
 	if File_lockstep_cache_v1_cache_proto != nil {
 		return
 	}
+	file_lockstep_cache_v1_cache_proto_msgTypes[0].OneofWrappers = []any{}
 	file_lockstep_cache_v1_cache_proto_msgTypes[18].OneofWrappers = []any{
 		(*Lifetime_TtlMs)(nil),
 		(*Lifetime_Forever)(nil),
@@ -5981,23 +6098,23 @@ func file_lockstep_cache_v1_cache_proto_init() {
 		(*Condition_Version)(nil),
 		(*Condition_Value)(nil),
 	}
-	file_lockstep_cache_v1_cache_proto_msgTypes[21].OneofWrappers = []any{}
-	file_lockstep_cache_v1_cache_proto_msgTypes[24].OneofWrappers = []any{
+	file_lockstep_cache_v1_cache_proto_msgTypes[22].OneofWrappers = []any{}
+	file_lockstep_cache_v1_cache_proto_msgTypes[25].OneofWrappers = []any{
 		(*StreamItem_Entry)(nil),
 		(*StreamItem_Counters)(nil),
 		(*StreamItem_Group)(nil),
 		(*StreamItem_Consumer)(nil),
 		(*StreamItem_Pending)(nil),
 	}
-	file_lockstep_cache_v1_cache_proto_msgTypes[26].OneofWrappers = []any{}
-	file_lockstep_cache_v1_cache_proto_msgTypes[43].OneofWrappers = []any{
+	file_lockstep_cache_v1_cache_proto_msgTypes[27].OneofWrappers = []any{}
+	file_lockstep_cache_v1_cache_proto_msgTypes[44].OneofWrappers = []any{
 		(*Operation_Get)(nil),
 		(*Operation_Put)(nil),
 		(*Operation_Delete)(nil),
 		(*Operation_Increment)(nil),
 		(*Operation_Touch)(nil),
 	}
-	file_lockstep_cache_v1_cache_proto_msgTypes[49].OneofWrappers = []any{
+	file_lockstep_cache_v1_cache_proto_msgTypes[50].OneofWrappers = []any{
 		(*OperationResult_Get)(nil),
 		(*OperationResult_Put)(nil),
 		(*OperationResult_Delete)(nil),
@@ -6005,25 +6122,25 @@ func file_lockstep_cache_v1_cache_proto_init() {
 		(*OperationResult_Touch)(nil),
 		(*OperationResult_Failure)(nil),
 	}
-	file_lockstep_cache_v1_cache_proto_msgTypes[57].OneofWrappers = []any{}
-	file_lockstep_cache_v1_cache_proto_msgTypes[58].OneofWrappers = []any{
+	file_lockstep_cache_v1_cache_proto_msgTypes[58].OneofWrappers = []any{}
+	file_lockstep_cache_v1_cache_proto_msgTypes[59].OneofWrappers = []any{
 		(*ExecuteStreamResponse_Executed)(nil),
 		(*ExecuteStreamResponse_Failure)(nil),
 	}
-	file_lockstep_cache_v1_cache_proto_msgTypes[59].OneofWrappers = []any{}
-	file_lockstep_cache_v1_cache_proto_msgTypes[61].OneofWrappers = []any{
+	file_lockstep_cache_v1_cache_proto_msgTypes[60].OneofWrappers = []any{}
+	file_lockstep_cache_v1_cache_proto_msgTypes[62].OneofWrappers = []any{
 		(*BorrowEvent_Lent)(nil),
 		(*BorrowEvent_Recalled)(nil),
 		(*BorrowEvent_LeasedUntilMs)(nil),
 	}
-	file_lockstep_cache_v1_cache_proto_msgTypes[63].OneofWrappers = []any{}
+	file_lockstep_cache_v1_cache_proto_msgTypes[64].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lockstep_cache_v1_cache_proto_rawDesc), len(file_lockstep_cache_v1_cache_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   76,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

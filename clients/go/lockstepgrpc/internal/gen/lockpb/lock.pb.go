@@ -3445,6 +3445,9 @@ type BeginRunRequest struct {
 	PeriodMs      uint64                 `protobuf:"varint,5,opt,name=period_ms,json=periodMs,proto3" json:"period_ms,omitempty"`
 	OffsetMs      uint64                 `protobuf:"varint,6,opt,name=offset_ms,json=offsetMs,proto3" json:"offset_ms,omitempty"`
 	CatchUp       uint32                 `protobuf:"varint,7,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
+	Cron          string                 `protobuf:"bytes,8,opt,name=cron,proto3" json:"cron,omitempty"`
+	TimeZone      string                 `protobuf:"bytes,9,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
+	StartWithNext bool                   `protobuf:"varint,10,opt,name=start_with_next,json=startWithNext,proto3" json:"start_with_next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3528,11 +3531,33 @@ func (x *BeginRunRequest) GetCatchUp() uint32 {
 	return 0
 }
 
+func (x *BeginRunRequest) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *BeginRunRequest) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
+}
+
+func (x *BeginRunRequest) GetStartWithNext() bool {
+	if x != nil {
+		return x.StartWithNext
+	}
+	return false
+}
+
 type BeginRunResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StartMs       uint64                 `protobuf:"varint,1,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
 	WaitMs        uint64                 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	Skipped       uint64                 `protobuf:"varint,3,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	PeriodMs      uint64                 `protobuf:"varint,4,opt,name=period_ms,json=periodMs,proto3" json:"period_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3584,6 +3609,13 @@ func (x *BeginRunResponse) GetWaitMs() uint64 {
 func (x *BeginRunResponse) GetSkipped() uint64 {
 	if x != nil {
 		return x.Skipped
+	}
+	return 0
+}
+
+func (x *BeginRunResponse) GetPeriodMs() uint64 {
+	if x != nil {
+		return x.PeriodMs
 	}
 	return 0
 }
@@ -3908,6 +3940,8 @@ type LockRecord struct {
 	PeriodMs      uint64                 `protobuf:"varint,4,opt,name=period_ms,json=periodMs,proto3" json:"period_ms,omitempty"`
 	BegunMs       uint64                 `protobuf:"varint,5,opt,name=begun_ms,json=begunMs,proto3" json:"begun_ms,omitempty"`
 	DueMs         uint64                 `protobuf:"varint,6,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	Cron          string                 `protobuf:"bytes,7,opt,name=cron,proto3" json:"cron,omitempty"`
+	TimeZone      string                 `protobuf:"bytes,8,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3982,6 +4016,20 @@ func (x *LockRecord) GetDueMs() uint64 {
 		return x.DueMs
 	}
 	return 0
+}
+
+func (x *LockRecord) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *LockRecord) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
 }
 
 type DeleteLockRecordRequest struct {
@@ -5501,7 +5549,7 @@ const file_lockstep_lock_v1_lock_proto_rawDesc = "" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x04R\x05token\x12\x1e\n" +
 	"\vmax_hold_ms\x18\x05 \x01(\x04R\tmaxHoldMs\"\x13\n" +
-	"\x11LimitHoldResponse\"\xd6\x01\n" +
+	"\x11LimitHoldResponse\"\xaf\x02\n" +
 	"\x0fBeginRunRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12%\n" +
@@ -5510,11 +5558,16 @@ const file_lockstep_lock_v1_lock_proto_rawDesc = "" +
 	"\x05token\x18\x04 \x01(\x04R\x05token\x12\x1b\n" +
 	"\tperiod_ms\x18\x05 \x01(\x04R\bperiodMs\x12\x1b\n" +
 	"\toffset_ms\x18\x06 \x01(\x04R\boffsetMs\x12\x19\n" +
-	"\bcatch_up\x18\a \x01(\rR\acatchUp\"`\n" +
+	"\bcatch_up\x18\a \x01(\rR\acatchUp\x12\x12\n" +
+	"\x04cron\x18\b \x01(\tR\x04cron\x12\x1b\n" +
+	"\ttime_zone\x18\t \x01(\tR\btimeZone\x12&\n" +
+	"\x0fstart_with_next\x18\n" +
+	" \x01(\bR\rstartWithNext\"}\n" +
 	"\x10BeginRunResponse\x12\x19\n" +
 	"\bstart_ms\x18\x01 \x01(\x04R\astartMs\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\x04R\x06waitMs\x12\x18\n" +
-	"\askipped\x18\x03 \x01(\x04R\askipped\"\x9f\x01\n" +
+	"\askipped\x18\x03 \x01(\x04R\askipped\x12\x1b\n" +
+	"\tperiod_ms\x18\x04 \x01(\x04R\bperiodMs\"\x9f\x01\n" +
 	"\x12CompleteRunRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12%\n" +
@@ -5534,7 +5587,7 @@ const file_lockstep_lock_v1_lock_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\"y\n" +
 	"\x17ListLockRecordsResponse\x126\n" +
 	"\arecords\x18\x01 \x03(\v2\x1c.lockstep.lock.v1.LockRecordR\arecords\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa6\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd7\x01\n" +
 	"\n" +
 	"LockRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -5542,7 +5595,9 @@ const file_lockstep_lock_v1_lock_proto_rawDesc = "" +
 	"\fcompleted_ms\x18\x03 \x01(\x04R\vcompletedMs\x12\x1b\n" +
 	"\tperiod_ms\x18\x04 \x01(\x04R\bperiodMs\x12\x19\n" +
 	"\bbegun_ms\x18\x05 \x01(\x04R\abegunMs\x12\x15\n" +
-	"\x06due_ms\x18\x06 \x01(\x04R\x05dueMs\"-\n" +
+	"\x06due_ms\x18\x06 \x01(\x04R\x05dueMs\x12\x12\n" +
+	"\x04cron\x18\a \x01(\tR\x04cron\x12\x1b\n" +
+	"\ttime_zone\x18\b \x01(\tR\btimeZone\"-\n" +
 	"\x17DeleteLockRecordRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x1a\n" +
 	"\x18DeleteLockRecordResponse\";\n" +

@@ -1042,6 +1042,11 @@ type QueueSettings struct {
 	RetentionMs          *uint64                `protobuf:"varint,80,opt,name=retention_ms,json=retentionMs,proto3,oneof" json:"retention_ms,omitempty"`
 	CountTimeouts        *bool                  `protobuf:"varint,81,opt,name=count_timeouts,json=countTimeouts,proto3,oneof" json:"count_timeouts,omitempty"`
 	Labels               *Labels                `protobuf:"bytes,82,opt,name=labels,proto3" json:"labels,omitempty"`
+	MinBackoffMs         *uint64                `protobuf:"varint,83,opt,name=min_backoff_ms,json=minBackoffMs,proto3,oneof" json:"min_backoff_ms,omitempty"`
+	MaxBackoffMs         *uint64                `protobuf:"varint,84,opt,name=max_backoff_ms,json=maxBackoffMs,proto3,oneof" json:"max_backoff_ms,omitempty"`
+	AttemptTimeoutMs     *uint64                `protobuf:"varint,85,opt,name=attempt_timeout_ms,json=attemptTimeoutMs,proto3,oneof" json:"attempt_timeout_ms,omitempty"`
+	DeadLettersBlockKey  *bool                  `protobuf:"varint,86,opt,name=dead_letters_block_key,json=deadLettersBlockKey,proto3,oneof" json:"dead_letters_block_key,omitempty"`
+	DeletionProtection   *bool                  `protobuf:"varint,87,opt,name=deletion_protection,json=deletionProtection,proto3,oneof" json:"deletion_protection,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1186,6 +1191,41 @@ func (x *QueueSettings) GetLabels() *Labels {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *QueueSettings) GetMinBackoffMs() uint64 {
+	if x != nil && x.MinBackoffMs != nil {
+		return *x.MinBackoffMs
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetMaxBackoffMs() uint64 {
+	if x != nil && x.MaxBackoffMs != nil {
+		return *x.MaxBackoffMs
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetAttemptTimeoutMs() uint64 {
+	if x != nil && x.AttemptTimeoutMs != nil {
+		return *x.AttemptTimeoutMs
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetDeadLettersBlockKey() bool {
+	if x != nil && x.DeadLettersBlockKey != nil {
+		return *x.DeadLettersBlockKey
+	}
+	return false
+}
+
+func (x *QueueSettings) GetDeletionProtection() bool {
+	if x != nil && x.DeletionProtection != nil {
+		return *x.DeletionProtection
+	}
+	return false
 }
 
 type Labels struct {
@@ -1775,6 +1815,7 @@ type GetQueueResponse struct {
 	Topics                   []string               `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
 	InDeadLetterQueue        *uint64                `protobuf:"varint,4,opt,name=in_dead_letter_queue,json=inDeadLetterQueue,proto3,oneof" json:"in_dead_letter_queue,omitempty"`
 	SuspendedDeadLetterMaker *string                `protobuf:"bytes,5,opt,name=suspended_dead_letter_maker,json=suspendedDeadLetterMaker,proto3,oneof" json:"suspended_dead_letter_maker,omitempty"`
+	FollowUpQueues           []string               `protobuf:"bytes,6,rep,name=follow_up_queues,json=followUpQueues,proto3" json:"follow_up_queues,omitempty"`
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache
 }
@@ -1844,6 +1885,13 @@ func (x *GetQueueResponse) GetSuspendedDeadLetterMaker() string {
 	return ""
 }
 
+func (x *GetQueueResponse) GetFollowUpQueues() []string {
+	if x != nil {
+		return x.FollowUpQueues
+	}
+	return nil
+}
+
 type PartitionInfo struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
 	Partition           uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -1858,6 +1906,8 @@ type PartitionInfo struct {
 	OldestAgeMs         uint64                 `protobuf:"varint,10,opt,name=oldest_age_ms,json=oldestAgeMs,proto3" json:"oldest_age_ms,omitempty"`
 	Totals              *PartitionTotals       `protobuf:"bytes,11,opt,name=totals,proto3" json:"totals,omitempty"`
 	DeadLettersReceived uint64                 `protobuf:"varint,12,opt,name=dead_letters_received,json=deadLettersReceived,proto3" json:"dead_letters_received,omitempty"`
+	Deliverable         uint64                 `protobuf:"varint,13,opt,name=deliverable,proto3" json:"deliverable,omitempty"`
+	FollowUps           uint64                 `protobuf:"varint,14,opt,name=follow_ups,json=followUps,proto3" json:"follow_ups,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -1972,6 +2022,20 @@ func (x *PartitionInfo) GetTotals() *PartitionTotals {
 func (x *PartitionInfo) GetDeadLettersReceived() uint64 {
 	if x != nil {
 		return x.DeadLettersReceived
+	}
+	return 0
+}
+
+func (x *PartitionInfo) GetDeliverable() uint64 {
+	if x != nil {
+		return x.Deliverable
+	}
+	return 0
+}
+
+func (x *PartitionInfo) GetFollowUps() uint64 {
+	if x != nil {
+		return x.FollowUps
 	}
 	return 0
 }
@@ -3108,6 +3172,102 @@ func (*PublishStreamResponse_Published) isPublishStreamResponse_Outcome() {}
 
 func (*PublishStreamResponse_Failure) isPublishStreamResponse_Outcome() {}
 
+type CancelDelayedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelDelayedRequest) Reset() {
+	*x = CancelDelayedRequest{}
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelDelayedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelDelayedRequest) ProtoMessage() {}
+
+func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelDelayedRequest.ProtoReflect.Descriptor instead.
+func (*CancelDelayedRequest) Descriptor() ([]byte, []int) {
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *CancelDelayedRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *CancelDelayedRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type CancelDelayedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cancelled     bool                   `protobuf:"varint,1,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelDelayedResponse) Reset() {
+	*x = CancelDelayedResponse{}
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelDelayedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelDelayedResponse) ProtoMessage() {}
+
+func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelDelayedResponse.ProtoReflect.Descriptor instead.
+func (*CancelDelayedResponse) Descriptor() ([]byte, []int) {
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *CancelDelayedResponse) GetCancelled() bool {
+	if x != nil {
+		return x.Cancelled
+	}
+	return false
+}
+
 type LocateQueueRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -3118,7 +3278,7 @@ type LocateQueueRequest struct {
 
 func (x *LocateQueueRequest) Reset() {
 	*x = LocateQueueRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[48]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3130,7 +3290,7 @@ func (x *LocateQueueRequest) String() string {
 func (*LocateQueueRequest) ProtoMessage() {}
 
 func (x *LocateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[48]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3143,7 +3303,7 @@ func (x *LocateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateQueueRequest.ProtoReflect.Descriptor instead.
 func (*LocateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{48}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LocateQueueRequest) GetQueue() string {
@@ -3170,7 +3330,7 @@ type LocateQueueResponse struct {
 
 func (x *LocateQueueResponse) Reset() {
 	*x = LocateQueueResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[49]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3342,7 @@ func (x *LocateQueueResponse) String() string {
 func (*LocateQueueResponse) ProtoMessage() {}
 
 func (x *LocateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[49]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3355,7 @@ func (x *LocateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateQueueResponse.ProtoReflect.Descriptor instead.
 func (*LocateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{49}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LocateQueueResponse) GetShard() uint32 {
@@ -3222,7 +3382,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[50]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +3394,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[50]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +3407,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{50}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CloseProducerRequest) GetQueue() string {
@@ -3272,7 +3432,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[51]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3444,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[51]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3457,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{51}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{53}
 }
 
 type ConsumeRequest struct {
@@ -3314,7 +3474,7 @@ type ConsumeRequest struct {
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[52]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3486,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[52]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3499,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{52}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ConsumeRequest) GetRequest() isConsumeRequest_Request {
@@ -3411,7 +3571,7 @@ type OpenConsumer struct {
 
 func (x *OpenConsumer) Reset() {
 	*x = OpenConsumer{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[53]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3423,7 +3583,7 @@ func (x *OpenConsumer) String() string {
 func (*OpenConsumer) ProtoMessage() {}
 
 func (x *OpenConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[53]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3436,7 +3596,7 @@ func (x *OpenConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenConsumer.ProtoReflect.Descriptor instead.
 func (*OpenConsumer) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{53}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OpenConsumer) GetQueue() string {
@@ -3483,7 +3643,7 @@ type SetCredit struct {
 
 func (x *SetCredit) Reset() {
 	*x = SetCredit{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[54]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3495,7 +3655,7 @@ func (x *SetCredit) String() string {
 func (*SetCredit) ProtoMessage() {}
 
 func (x *SetCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[54]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3508,7 +3668,7 @@ func (x *SetCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCredit.ProtoReflect.Descriptor instead.
 func (*SetCredit) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{54}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetCredit) GetCredit() uint32 {
@@ -3528,7 +3688,7 @@ type SettleDeliveries struct {
 
 func (x *SettleDeliveries) Reset() {
 	*x = SettleDeliveries{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[55]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3540,7 +3700,7 @@ func (x *SettleDeliveries) String() string {
 func (*SettleDeliveries) ProtoMessage() {}
 
 func (x *SettleDeliveries) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[55]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3553,7 +3713,7 @@ func (x *SettleDeliveries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeliveries.ProtoReflect.Descriptor instead.
 func (*SettleDeliveries) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{55}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SettleDeliveries) GetRequestId() uint64 {
@@ -3580,6 +3740,7 @@ type Settlement struct {
 	//	*Settlement_Reject
 	//	*Settlement_GiveBack
 	//	*Settlement_Extend
+	//	*Settlement_FollowUp
 	Verdict       isSettlement_Verdict `protobuf_oneof:"verdict"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3587,7 +3748,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[56]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3760,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[56]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3773,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{56}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Settlement) GetReceipt() []byte {
@@ -3674,6 +3835,15 @@ func (x *Settlement) GetExtend() *Extend {
 	return nil
 }
 
+func (x *Settlement) GetFollowUp() *FollowUp {
+	if x != nil {
+		if x, ok := x.Verdict.(*Settlement_FollowUp); ok {
+			return x.FollowUp
+		}
+	}
+	return nil
+}
+
 type isSettlement_Verdict interface {
 	isSettlement_Verdict()
 }
@@ -3698,6 +3868,10 @@ type Settlement_Extend struct {
 	Extend *Extend `protobuf:"bytes,6,opt,name=extend,proto3,oneof"`
 }
 
+type Settlement_FollowUp struct {
+	FollowUp *FollowUp `protobuf:"bytes,7,opt,name=follow_up,json=followUp,proto3,oneof"`
+}
+
 func (*Settlement_Ack) isSettlement_Verdict() {}
 
 func (*Settlement_Nack) isSettlement_Verdict() {}
@@ -3708,6 +3882,60 @@ func (*Settlement_GiveBack) isSettlement_Verdict() {}
 
 func (*Settlement_Extend) isSettlement_Verdict() {}
 
+func (*Settlement_FollowUp) isSettlement_Verdict() {}
+
+type FollowUp struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Message       *Message               `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowUp) Reset() {
+	*x = FollowUp{}
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowUp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowUp) ProtoMessage() {}
+
+func (x *FollowUp) ProtoReflect() protoreflect.Message {
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowUp.ProtoReflect.Descriptor instead.
+func (*FollowUp) Descriptor() ([]byte, []int) {
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *FollowUp) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *FollowUp) GetMessage() *Message {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3716,7 +3944,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[57]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3956,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[57]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,20 +3969,21 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{57}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{60}
 }
 
 type Nack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	DelayMs       uint64                 `protobuf:"varint,1,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	Backoff       bool                   `protobuf:"varint,3,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Nack) Reset() {
 	*x = Nack{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[58]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3766,7 +3995,7 @@ func (x *Nack) String() string {
 func (*Nack) ProtoMessage() {}
 
 func (x *Nack) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[58]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3779,7 +4008,7 @@ func (x *Nack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nack.ProtoReflect.Descriptor instead.
 func (*Nack) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{58}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Nack) GetDelayMs() uint64 {
@@ -3796,6 +4025,13 @@ func (x *Nack) GetError() string {
 	return ""
 }
 
+func (x *Nack) GetBackoff() bool {
+	if x != nil {
+		return x.Backoff
+	}
+	return false
+}
+
 type Reject struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         string                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
@@ -3805,7 +4041,7 @@ type Reject struct {
 
 func (x *Reject) Reset() {
 	*x = Reject{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[59]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +4053,7 @@ func (x *Reject) String() string {
 func (*Reject) ProtoMessage() {}
 
 func (x *Reject) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[59]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +4066,7 @@ func (x *Reject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reject.ProtoReflect.Descriptor instead.
 func (*Reject) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{59}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Reject) GetError() string {
@@ -3848,7 +4084,7 @@ type GiveBack struct {
 
 func (x *GiveBack) Reset() {
 	*x = GiveBack{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[60]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +4096,7 @@ func (x *GiveBack) String() string {
 func (*GiveBack) ProtoMessage() {}
 
 func (x *GiveBack) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[60]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4109,7 @@ func (x *GiveBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBack.ProtoReflect.Descriptor instead.
 func (*GiveBack) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{60}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{63}
 }
 
 type Extend struct {
@@ -3885,7 +4121,7 @@ type Extend struct {
 
 func (x *Extend) Reset() {
 	*x = Extend{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[61]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +4133,7 @@ func (x *Extend) String() string {
 func (*Extend) ProtoMessage() {}
 
 func (x *Extend) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[61]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4146,7 @@ func (x *Extend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extend.ProtoReflect.Descriptor instead.
 func (*Extend) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{61}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Extend) GetByMs() uint64 {
@@ -3935,7 +4171,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[62]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4183,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[62]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4196,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{62}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ConsumeResponse) GetResponse() isConsumeResponse_Response {
@@ -4044,7 +4280,7 @@ type ConsumerOpened struct {
 
 func (x *ConsumerOpened) Reset() {
 	*x = ConsumerOpened{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[63]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4056,7 +4292,7 @@ func (x *ConsumerOpened) String() string {
 func (*ConsumerOpened) ProtoMessage() {}
 
 func (x *ConsumerOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[63]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4069,7 +4305,7 @@ func (x *ConsumerOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerOpened.ProtoReflect.Descriptor instead.
 func (*ConsumerOpened) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{63}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ConsumerOpened) GetConsumerId() uint64 {
@@ -4095,7 +4331,7 @@ type Deliveries struct {
 
 func (x *Deliveries) Reset() {
 	*x = Deliveries{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[64]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4107,7 +4343,7 @@ func (x *Deliveries) String() string {
 func (*Deliveries) ProtoMessage() {}
 
 func (x *Deliveries) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[64]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4120,7 +4356,7 @@ func (x *Deliveries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliveries.ProtoReflect.Descriptor instead.
 func (*Deliveries) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{64}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Deliveries) GetDeliveries() []*Delivery {
@@ -4140,13 +4376,14 @@ type Delivery struct {
 	AgeMs         uint64                 `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	LeaseMs       uint64                 `protobuf:"varint,7,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	Origin        *Origin                `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`
+	AttemptMs     uint64                 `protobuf:"varint,9,opt,name=attempt_ms,json=attemptMs,proto3" json:"attempt_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[65]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4158,7 +4395,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[65]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4171,7 +4408,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{65}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Delivery) GetReceipt() []byte {
@@ -4230,6 +4467,13 @@ func (x *Delivery) GetOrigin() *Origin {
 	return nil
 }
 
+func (x *Delivery) GetAttemptMs() uint64 {
+	if x != nil {
+		return x.AttemptMs
+	}
+	return 0
+}
+
 type Origin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -4244,7 +4488,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[66]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4256,7 +4500,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[66]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4269,7 +4513,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{66}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Origin) GetQueue() string {
@@ -4324,7 +4568,7 @@ type DeliveriesSettled struct {
 
 func (x *DeliveriesSettled) Reset() {
 	*x = DeliveriesSettled{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[67]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4580,7 @@ func (x *DeliveriesSettled) String() string {
 func (*DeliveriesSettled) ProtoMessage() {}
 
 func (x *DeliveriesSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[67]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4593,7 @@ func (x *DeliveriesSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveriesSettled.ProtoReflect.Descriptor instead.
 func (*DeliveriesSettled) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{67}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DeliveriesSettled) GetRequestId() uint64 {
@@ -4375,7 +4619,7 @@ type SettleResult struct {
 
 func (x *SettleResult) Reset() {
 	*x = SettleResult{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[68]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4387,7 +4631,7 @@ func (x *SettleResult) String() string {
 func (*SettleResult) ProtoMessage() {}
 
 func (x *SettleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[68]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4400,7 +4644,7 @@ func (x *SettleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResult.ProtoReflect.Descriptor instead.
 func (*SettleResult) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{68}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SettleResult) GetFailure() *Failure {
@@ -4419,7 +4663,7 @@ type LeasesLost struct {
 
 func (x *LeasesLost) Reset() {
 	*x = LeasesLost{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[69]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4431,7 +4675,7 @@ func (x *LeasesLost) String() string {
 func (*LeasesLost) ProtoMessage() {}
 
 func (x *LeasesLost) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[69]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4444,7 +4688,7 @@ func (x *LeasesLost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesLost.ProtoReflect.Descriptor instead.
 func (*LeasesLost) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{69}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LeasesLost) GetReceipts() [][]byte {
@@ -4465,7 +4709,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[70]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4477,7 +4721,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[70]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4490,7 +4734,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{70}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReceiveRequest) GetQueue() string {
@@ -4523,7 +4767,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[71]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4535,7 +4779,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[71]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4548,7 +4792,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{71}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReceiveResponse) GetDeliveries() []*Delivery {
@@ -4568,7 +4812,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[72]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4580,7 +4824,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[72]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4593,7 +4837,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{72}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SettleRequest) GetQueue() string {
@@ -4619,7 +4863,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[73]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4631,7 +4875,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[73]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4644,7 +4888,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{73}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SettleResponse) GetResults() []*SettleResult {
@@ -4668,7 +4912,7 @@ type PeekRequest struct {
 
 func (x *PeekRequest) Reset() {
 	*x = PeekRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[74]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4680,7 +4924,7 @@ func (x *PeekRequest) String() string {
 func (*PeekRequest) ProtoMessage() {}
 
 func (x *PeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[74]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4693,7 +4937,7 @@ func (x *PeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekRequest.ProtoReflect.Descriptor instead.
 func (*PeekRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{74}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PeekRequest) GetQueue() string {
@@ -4747,7 +4991,7 @@ type PeekResponse struct {
 
 func (x *PeekResponse) Reset() {
 	*x = PeekResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[75]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4759,7 +5003,7 @@ func (x *PeekResponse) String() string {
 func (*PeekResponse) ProtoMessage() {}
 
 func (x *PeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[75]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4772,7 +5016,7 @@ func (x *PeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResponse.ProtoReflect.Descriptor instead.
 func (*PeekResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{75}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PeekResponse) GetMessages() []*PeekedMessage {
@@ -4799,7 +5043,7 @@ type PeekedMessage struct {
 
 func (x *PeekedMessage) Reset() {
 	*x = PeekedMessage{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[76]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4811,7 +5055,7 @@ func (x *PeekedMessage) String() string {
 func (*PeekedMessage) ProtoMessage() {}
 
 func (x *PeekedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[76]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4824,7 +5068,7 @@ func (x *PeekedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekedMessage.ProtoReflect.Descriptor instead.
 func (*PeekedMessage) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{76}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PeekedMessage) GetPartition() uint32 {
@@ -4903,7 +5147,7 @@ type PeekQueueRequest struct {
 
 func (x *PeekQueueRequest) Reset() {
 	*x = PeekQueueRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[77]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +5159,7 @@ func (x *PeekQueueRequest) String() string {
 func (*PeekQueueRequest) ProtoMessage() {}
 
 func (x *PeekQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[77]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +5172,7 @@ func (x *PeekQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekQueueRequest.ProtoReflect.Descriptor instead.
 func (*PeekQueueRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{77}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PeekQueueRequest) GetQueue() string {
@@ -4976,7 +5220,7 @@ type PeekQueueResponse struct {
 
 func (x *PeekQueueResponse) Reset() {
 	*x = PeekQueueResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[78]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5232,7 @@ func (x *PeekQueueResponse) String() string {
 func (*PeekQueueResponse) ProtoMessage() {}
 
 func (x *PeekQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[78]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5245,7 @@ func (x *PeekQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekQueueResponse.ProtoReflect.Descriptor instead.
 func (*PeekQueueResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{78}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PeekQueueResponse) GetMessages() []*MessageExcerpt {
@@ -5029,7 +5273,7 @@ type MessageExcerpt struct {
 
 func (x *MessageExcerpt) Reset() {
 	*x = MessageExcerpt{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[79]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5285,7 @@ func (x *MessageExcerpt) String() string {
 func (*MessageExcerpt) ProtoMessage() {}
 
 func (x *MessageExcerpt) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[79]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5298,7 @@ func (x *MessageExcerpt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageExcerpt.ProtoReflect.Descriptor instead.
 func (*MessageExcerpt) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{79}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MessageExcerpt) GetPeeked() *PeekedMessage {
@@ -5088,7 +5332,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[80]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5100,7 +5344,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[80]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5357,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{80}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PurgeRequest) GetQueue() string {
@@ -5139,7 +5383,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[81]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5395,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[81]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5408,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{81}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PurgeResponse) GetMessages() uint64 {
@@ -5183,7 +5427,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[82]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5195,7 +5439,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[82]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5208,7 +5452,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{82}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RedriveRequest) GetQueue() string {
@@ -5229,7 +5473,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[83]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5241,7 +5485,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[83]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5254,7 +5498,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{83}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RedriveResponse) GetMessages() uint64 {
@@ -5289,7 +5533,7 @@ type RedriveDeadLetterRequest struct {
 
 func (x *RedriveDeadLetterRequest) Reset() {
 	*x = RedriveDeadLetterRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[84]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5301,7 +5545,7 @@ func (x *RedriveDeadLetterRequest) String() string {
 func (*RedriveDeadLetterRequest) ProtoMessage() {}
 
 func (x *RedriveDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[84]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5314,7 +5558,7 @@ func (x *RedriveDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*RedriveDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{84}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RedriveDeadLetterRequest) GetQueue() string {
@@ -5347,7 +5591,7 @@ type RedriveDeadLetterResponse struct {
 
 func (x *RedriveDeadLetterResponse) Reset() {
 	*x = RedriveDeadLetterResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[85]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5359,7 +5603,7 @@ func (x *RedriveDeadLetterResponse) String() string {
 func (*RedriveDeadLetterResponse) ProtoMessage() {}
 
 func (x *RedriveDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[85]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5372,7 +5616,7 @@ func (x *RedriveDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*RedriveDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{85}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RedriveDeadLetterResponse) GetMoving() bool {
@@ -5393,7 +5637,7 @@ type DeleteDeadLetterRequest struct {
 
 func (x *DeleteDeadLetterRequest) Reset() {
 	*x = DeleteDeadLetterRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[86]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5649,7 @@ func (x *DeleteDeadLetterRequest) String() string {
 func (*DeleteDeadLetterRequest) ProtoMessage() {}
 
 func (x *DeleteDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[86]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5662,7 @@ func (x *DeleteDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{86}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeleteDeadLetterRequest) GetQueue() string {
@@ -5450,7 +5694,7 @@ type DeleteDeadLetterResponse struct {
 
 func (x *DeleteDeadLetterResponse) Reset() {
 	*x = DeleteDeadLetterResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[87]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +5706,7 @@ func (x *DeleteDeadLetterResponse) String() string {
 func (*DeleteDeadLetterResponse) ProtoMessage() {}
 
 func (x *DeleteDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[87]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +5719,7 @@ func (x *DeleteDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{87}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{90}
 }
 
 type PurgeDeadLettersRequest struct {
@@ -5487,7 +5731,7 @@ type PurgeDeadLettersRequest struct {
 
 func (x *PurgeDeadLettersRequest) Reset() {
 	*x = PurgeDeadLettersRequest{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[88]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5743,7 @@ func (x *PurgeDeadLettersRequest) String() string {
 func (*PurgeDeadLettersRequest) ProtoMessage() {}
 
 func (x *PurgeDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[88]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5756,7 @@ func (x *PurgeDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{88}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PurgeDeadLettersRequest) GetQueue() string {
@@ -5531,7 +5775,7 @@ type PurgeDeadLettersResponse struct {
 
 func (x *PurgeDeadLettersResponse) Reset() {
 	*x = PurgeDeadLettersResponse{}
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[89]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5543,7 +5787,7 @@ func (x *PurgeDeadLettersResponse) String() string {
 func (*PurgeDeadLettersResponse) ProtoMessage() {}
 
 func (x *PurgeDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[89]
+	mi := &file_lockstep_queue_v1_queue_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5556,7 +5800,7 @@ func (x *PurgeDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{89}
+	return file_lockstep_queue_v1_queue_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PurgeDeadLettersResponse) GetMessages() uint64 {
@@ -5628,7 +5872,7 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\x19CloseTopicProducerRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x04R\n" +
-	"producerId\"\xb6\x05\n" +
+	"producerId\"\x9f\b\n" +
 	"\rQueueSettings\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
@@ -5650,9 +5894,19 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\x12require_encryption\x18\r \x01(\bR\x11requireEncryption\x12&\n" +
 	"\fretention_ms\x18P \x01(\x04H\x00R\vretentionMs\x88\x01\x01\x12*\n" +
 	"\x0ecount_timeouts\x18Q \x01(\bH\x01R\rcountTimeouts\x88\x01\x01\x121\n" +
-	"\x06labels\x18R \x01(\v2\x19.lockstep.queue.v1.LabelsR\x06labelsB\x0f\n" +
+	"\x06labels\x18R \x01(\v2\x19.lockstep.queue.v1.LabelsR\x06labels\x12)\n" +
+	"\x0emin_backoff_ms\x18S \x01(\x04H\x02R\fminBackoffMs\x88\x01\x01\x12)\n" +
+	"\x0emax_backoff_ms\x18T \x01(\x04H\x03R\fmaxBackoffMs\x88\x01\x01\x121\n" +
+	"\x12attempt_timeout_ms\x18U \x01(\x04H\x04R\x10attemptTimeoutMs\x88\x01\x01\x128\n" +
+	"\x16dead_letters_block_key\x18V \x01(\bH\x05R\x13deadLettersBlockKey\x88\x01\x01\x124\n" +
+	"\x13deletion_protection\x18W \x01(\bH\x06R\x12deletionProtection\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x11\n" +
-	"\x0f_count_timeouts\"~\n" +
+	"\x0f_count_timeoutsB\x11\n" +
+	"\x0f_min_backoff_msB\x11\n" +
+	"\x0f_max_backoff_msB\x15\n" +
+	"\x13_attempt_timeout_msB\x19\n" +
+	"\x17_dead_letters_block_keyB\x16\n" +
+	"\x14_deletion_protection\"~\n" +
 	"\x06Labels\x12:\n" +
 	"\x05pairs\x18\x01 \x03(\v2$.lockstep.queue.v1.Labels.PairsEntryR\x05pairs\x1a8\n" +
 	"\n" +
@@ -5691,7 +5945,7 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vwith_topics\x18\x02 \x01(\bR\n" +
 	"withTopics\x12*\n" +
-	"\x11with_dead_letters\x18\x03 \x01(\bR\x0fwithDeadLetters\"\xcf\x02\n" +
+	"\x11with_dead_letters\x18\x03 \x01(\bR\x0fwithDeadLetters\"\xf9\x02\n" +
 	"\x10GetQueueResponse\x12.\n" +
 	"\x05queue\x18\x01 \x01(\v2\x18.lockstep.queue.v1.QueueR\x05queue\x12@\n" +
 	"\n" +
@@ -5699,9 +5953,10 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"partitions\x12\x16\n" +
 	"\x06topics\x18\x03 \x03(\tR\x06topics\x124\n" +
 	"\x14in_dead_letter_queue\x18\x04 \x01(\x04H\x00R\x11inDeadLetterQueue\x88\x01\x01\x12B\n" +
-	"\x1bsuspended_dead_letter_maker\x18\x05 \x01(\tH\x01R\x18suspendedDeadLetterMaker\x88\x01\x01B\x17\n" +
+	"\x1bsuspended_dead_letter_maker\x18\x05 \x01(\tH\x01R\x18suspendedDeadLetterMaker\x88\x01\x01\x12(\n" +
+	"\x10follow_up_queues\x18\x06 \x03(\tR\x0efollowUpQueuesB\x17\n" +
 	"\x15_in_dead_letter_queueB\x1e\n" +
-	"\x1c_suspended_dead_letter_maker\"\x84\x03\n" +
+	"\x1c_suspended_dead_letter_maker\"\xc5\x03\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -5715,7 +5970,10 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\roldest_age_ms\x18\n" +
 	" \x01(\x04R\voldestAgeMs\x12:\n" +
 	"\x06totals\x18\v \x01(\v2\".lockstep.queue.v1.PartitionTotalsR\x06totals\x122\n" +
-	"\x15dead_letters_received\x18\f \x01(\x04R\x13deadLettersReceived\"\xeb\x01\n" +
+	"\x15dead_letters_received\x18\f \x01(\x04R\x13deadLettersReceived\x12 \n" +
+	"\vdeliverable\x18\r \x01(\x04R\vdeliverable\x12\x1d\n" +
+	"\n" +
+	"follow_ups\x18\x0e \x01(\x04R\tfollowUps\"\xeb\x01\n" +
 	"\x0fPartitionTotals\x12\x1c\n" +
 	"\tpublished\x18\x01 \x01(\x04R\tpublished\x12\"\n" +
 	"\facknowledged\x18\x02 \x01(\x04R\facknowledged\x12\x1c\n" +
@@ -5807,7 +6065,12 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\tpublished\x18\x02 \x01(\v2\".lockstep.queue.v1.PublishResponseH\x00R\tpublished\x126\n" +
 	"\afailure\x18\x03 \x01(\v2\x1a.lockstep.queue.v1.FailureH\x00R\afailure\x12!\n" +
 	"\fcan_pipeline\x18\x04 \x01(\bR\vcanPipelineB\t\n" +
-	"\aoutcome\"M\n" +
+	"\aoutcome\"<\n" +
+	"\x14CancelDelayedRequest\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"5\n" +
+	"\x15CancelDelayedResponse\x12\x1c\n" +
+	"\tcancelled\x18\x01 \x01(\bR\tcancelled\"M\n" +
 	"\x12LocateQueueRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12!\n" +
 	"\ffor_producer\x18\x02 \x01(\bR\vforProducer\"L\n" +
@@ -5837,7 +6100,7 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\x10SettleDeliveries\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x12?\n" +
-	"\vsettlements\x18\x02 \x03(\v2\x1d.lockstep.queue.v1.SettlementR\vsettlements\"\xb2\x02\n" +
+	"\vsettlements\x18\x02 \x03(\v2\x1d.lockstep.queue.v1.SettlementR\vsettlements\"\xee\x02\n" +
 	"\n" +
 	"Settlement\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\fR\areceipt\x12*\n" +
@@ -5845,12 +6108,17 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\x04nack\x18\x03 \x01(\v2\x17.lockstep.queue.v1.NackH\x00R\x04nack\x123\n" +
 	"\x06reject\x18\x04 \x01(\v2\x19.lockstep.queue.v1.RejectH\x00R\x06reject\x12:\n" +
 	"\tgive_back\x18\x05 \x01(\v2\x1b.lockstep.queue.v1.GiveBackH\x00R\bgiveBack\x123\n" +
-	"\x06extend\x18\x06 \x01(\v2\x19.lockstep.queue.v1.ExtendH\x00R\x06extendB\t\n" +
-	"\averdict\"\x05\n" +
-	"\x03Ack\"7\n" +
+	"\x06extend\x18\x06 \x01(\v2\x19.lockstep.queue.v1.ExtendH\x00R\x06extend\x12:\n" +
+	"\tfollow_up\x18\a \x01(\v2\x1b.lockstep.queue.v1.FollowUpH\x00R\bfollowUpB\t\n" +
+	"\averdict\"V\n" +
+	"\bFollowUp\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x124\n" +
+	"\amessage\x18\x02 \x01(\v2\x1a.lockstep.queue.v1.MessageR\amessage\"\x05\n" +
+	"\x03Ack\"Q\n" +
 	"\x04Nack\x12\x19\n" +
 	"\bdelay_ms\x18\x01 \x01(\x04R\adelayMs\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"\x1e\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
+	"\abackoff\x18\x03 \x01(\bR\abackoff\"\x1e\n" +
 	"\x06Reject\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\"\n" +
 	"\n" +
@@ -5874,7 +6142,7 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"Deliveries\x12;\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x1b.lockstep.queue.v1.DeliveryR\n" +
-	"deliveries\"\x95\x02\n" +
+	"deliveries\"\xb4\x02\n" +
 	"\bDelivery\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\fR\areceipt\x124\n" +
 	"\amessage\x18\x02 \x01(\v2\x1a.lockstep.queue.v1.MessageR\amessage\x12\x1c\n" +
@@ -5883,7 +6151,9 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\battempts\x18\x05 \x01(\rR\battempts\x12\x15\n" +
 	"\x06age_ms\x18\x06 \x01(\x04R\x05ageMs\x12\x19\n" +
 	"\blease_ms\x18\a \x01(\x04R\aleaseMs\x121\n" +
-	"\x06origin\x18\b \x01(\v2\x19.lockstep.queue.v1.OriginR\x06origin\"\xa2\x01\n" +
+	"\x06origin\x18\b \x01(\v2\x19.lockstep.queue.v1.OriginR\x06origin\x12\x1d\n" +
+	"\n" +
+	"attempt_ms\x18\t \x01(\x04R\tattemptMs\"\xa2\x01\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1a\n" +
@@ -5985,7 +6255,7 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"\x15MESSAGE_STATE_DELAYED\x10\x02\x12\x1b\n" +
 	"\x17MESSAGE_STATE_IN_FLIGHT\x10\x03\x12\x16\n" +
 	"\x12MESSAGE_STATE_DEAD\x10\x04\x12\x18\n" +
-	"\x14MESSAGE_STATE_MOVING\x10\x052\x99\x0f\n" +
+	"\x14MESSAGE_STATE_MOVING\x10\x052\xfd\x0f\n" +
 	"\fQueueService\x12\\\n" +
 	"\vCreateQueue\x12%.lockstep.queue.v1.CreateQueueRequest\x1a&.lockstep.queue.v1.CreateQueueResponse\x12_\n" +
 	"\fDeclareQueue\x12&.lockstep.queue.v1.DeclareQueueRequest\x1a'.lockstep.queue.v1.DeclareQueueResponse\x12\\\n" +
@@ -5996,7 +6266,8 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"ListQueues\x12$.lockstep.queue.v1.ListQueuesRequest\x1a%.lockstep.queue.v1.ListQueuesResponse\x12b\n" +
 	"\rListConsumers\x12'.lockstep.queue.v1.ListConsumersRequest\x1a(.lockstep.queue.v1.ListConsumersResponse\x12P\n" +
 	"\aPublish\x12!.lockstep.queue.v1.PublishRequest\x1a\".lockstep.queue.v1.PublishResponse\x12f\n" +
-	"\rPublishStream\x12'.lockstep.queue.v1.PublishStreamRequest\x1a(.lockstep.queue.v1.PublishStreamResponse(\x010\x01\x12\\\n" +
+	"\rPublishStream\x12'.lockstep.queue.v1.PublishStreamRequest\x1a(.lockstep.queue.v1.PublishStreamResponse(\x010\x01\x12b\n" +
+	"\rCancelDelayed\x12'.lockstep.queue.v1.CancelDelayedRequest\x1a(.lockstep.queue.v1.CancelDelayedResponse\x12\\\n" +
 	"\vLocateQueue\x12%.lockstep.queue.v1.LocateQueueRequest\x1a&.lockstep.queue.v1.LocateQueueResponse\x12b\n" +
 	"\rCloseProducer\x12'.lockstep.queue.v1.CloseProducerRequest\x1a(.lockstep.queue.v1.CloseProducerResponse\x12T\n" +
 	"\aConsume\x12!.lockstep.queue.v1.ConsumeRequest\x1a\".lockstep.queue.v1.ConsumeResponse(\x010\x01\x12P\n" +
@@ -6034,7 +6305,7 @@ func file_lockstep_queue_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_lockstep_queue_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_lockstep_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
+var file_lockstep_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
 var file_lockstep_queue_v1_queue_proto_goTypes = []any{
 	(Overflow)(0),                     // 0: lockstep.queue.v1.Overflow
 	(MessageState)(0),                 // 1: lockstep.queue.v1.MessageState
@@ -6086,65 +6357,68 @@ var file_lockstep_queue_v1_queue_proto_goTypes = []any{
 	(*Failure)(nil),                   // 47: lockstep.queue.v1.Failure
 	(*PublishStreamRequest)(nil),      // 48: lockstep.queue.v1.PublishStreamRequest
 	(*PublishStreamResponse)(nil),     // 49: lockstep.queue.v1.PublishStreamResponse
-	(*LocateQueueRequest)(nil),        // 50: lockstep.queue.v1.LocateQueueRequest
-	(*LocateQueueResponse)(nil),       // 51: lockstep.queue.v1.LocateQueueResponse
-	(*CloseProducerRequest)(nil),      // 52: lockstep.queue.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),     // 53: lockstep.queue.v1.CloseProducerResponse
-	(*ConsumeRequest)(nil),            // 54: lockstep.queue.v1.ConsumeRequest
-	(*OpenConsumer)(nil),              // 55: lockstep.queue.v1.OpenConsumer
-	(*SetCredit)(nil),                 // 56: lockstep.queue.v1.SetCredit
-	(*SettleDeliveries)(nil),          // 57: lockstep.queue.v1.SettleDeliveries
-	(*Settlement)(nil),                // 58: lockstep.queue.v1.Settlement
-	(*Ack)(nil),                       // 59: lockstep.queue.v1.Ack
-	(*Nack)(nil),                      // 60: lockstep.queue.v1.Nack
-	(*Reject)(nil),                    // 61: lockstep.queue.v1.Reject
-	(*GiveBack)(nil),                  // 62: lockstep.queue.v1.GiveBack
-	(*Extend)(nil),                    // 63: lockstep.queue.v1.Extend
-	(*ConsumeResponse)(nil),           // 64: lockstep.queue.v1.ConsumeResponse
-	(*ConsumerOpened)(nil),            // 65: lockstep.queue.v1.ConsumerOpened
-	(*Deliveries)(nil),                // 66: lockstep.queue.v1.Deliveries
-	(*Delivery)(nil),                  // 67: lockstep.queue.v1.Delivery
-	(*Origin)(nil),                    // 68: lockstep.queue.v1.Origin
-	(*DeliveriesSettled)(nil),         // 69: lockstep.queue.v1.DeliveriesSettled
-	(*SettleResult)(nil),              // 70: lockstep.queue.v1.SettleResult
-	(*LeasesLost)(nil),                // 71: lockstep.queue.v1.LeasesLost
-	(*ReceiveRequest)(nil),            // 72: lockstep.queue.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),           // 73: lockstep.queue.v1.ReceiveResponse
-	(*SettleRequest)(nil),             // 74: lockstep.queue.v1.SettleRequest
-	(*SettleResponse)(nil),            // 75: lockstep.queue.v1.SettleResponse
-	(*PeekRequest)(nil),               // 76: lockstep.queue.v1.PeekRequest
-	(*PeekResponse)(nil),              // 77: lockstep.queue.v1.PeekResponse
-	(*PeekedMessage)(nil),             // 78: lockstep.queue.v1.PeekedMessage
-	(*PeekQueueRequest)(nil),          // 79: lockstep.queue.v1.PeekQueueRequest
-	(*PeekQueueResponse)(nil),         // 80: lockstep.queue.v1.PeekQueueResponse
-	(*MessageExcerpt)(nil),            // 81: lockstep.queue.v1.MessageExcerpt
-	(*PurgeRequest)(nil),              // 82: lockstep.queue.v1.PurgeRequest
-	(*PurgeResponse)(nil),             // 83: lockstep.queue.v1.PurgeResponse
-	(*RedriveRequest)(nil),            // 84: lockstep.queue.v1.RedriveRequest
-	(*RedriveResponse)(nil),           // 85: lockstep.queue.v1.RedriveResponse
-	(*RedriveDeadLetterRequest)(nil),  // 86: lockstep.queue.v1.RedriveDeadLetterRequest
-	(*RedriveDeadLetterResponse)(nil), // 87: lockstep.queue.v1.RedriveDeadLetterResponse
-	(*DeleteDeadLetterRequest)(nil),   // 88: lockstep.queue.v1.DeleteDeadLetterRequest
-	(*DeleteDeadLetterResponse)(nil),  // 89: lockstep.queue.v1.DeleteDeadLetterResponse
-	(*PurgeDeadLettersRequest)(nil),   // 90: lockstep.queue.v1.PurgeDeadLettersRequest
-	(*PurgeDeadLettersResponse)(nil),  // 91: lockstep.queue.v1.PurgeDeadLettersResponse
-	nil,                               // 92: lockstep.queue.v1.Subscription.FilterEntry
-	nil,                               // 93: lockstep.queue.v1.SubscribeRequest.FilterEntry
-	nil,                               // 94: lockstep.queue.v1.Labels.PairsEntry
-	nil,                               // 95: lockstep.queue.v1.Message.HeadersEntry
-	nil,                               // 96: lockstep.queue.v1.Failure.MetadataEntry
+	(*CancelDelayedRequest)(nil),      // 50: lockstep.queue.v1.CancelDelayedRequest
+	(*CancelDelayedResponse)(nil),     // 51: lockstep.queue.v1.CancelDelayedResponse
+	(*LocateQueueRequest)(nil),        // 52: lockstep.queue.v1.LocateQueueRequest
+	(*LocateQueueResponse)(nil),       // 53: lockstep.queue.v1.LocateQueueResponse
+	(*CloseProducerRequest)(nil),      // 54: lockstep.queue.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),     // 55: lockstep.queue.v1.CloseProducerResponse
+	(*ConsumeRequest)(nil),            // 56: lockstep.queue.v1.ConsumeRequest
+	(*OpenConsumer)(nil),              // 57: lockstep.queue.v1.OpenConsumer
+	(*SetCredit)(nil),                 // 58: lockstep.queue.v1.SetCredit
+	(*SettleDeliveries)(nil),          // 59: lockstep.queue.v1.SettleDeliveries
+	(*Settlement)(nil),                // 60: lockstep.queue.v1.Settlement
+	(*FollowUp)(nil),                  // 61: lockstep.queue.v1.FollowUp
+	(*Ack)(nil),                       // 62: lockstep.queue.v1.Ack
+	(*Nack)(nil),                      // 63: lockstep.queue.v1.Nack
+	(*Reject)(nil),                    // 64: lockstep.queue.v1.Reject
+	(*GiveBack)(nil),                  // 65: lockstep.queue.v1.GiveBack
+	(*Extend)(nil),                    // 66: lockstep.queue.v1.Extend
+	(*ConsumeResponse)(nil),           // 67: lockstep.queue.v1.ConsumeResponse
+	(*ConsumerOpened)(nil),            // 68: lockstep.queue.v1.ConsumerOpened
+	(*Deliveries)(nil),                // 69: lockstep.queue.v1.Deliveries
+	(*Delivery)(nil),                  // 70: lockstep.queue.v1.Delivery
+	(*Origin)(nil),                    // 71: lockstep.queue.v1.Origin
+	(*DeliveriesSettled)(nil),         // 72: lockstep.queue.v1.DeliveriesSettled
+	(*SettleResult)(nil),              // 73: lockstep.queue.v1.SettleResult
+	(*LeasesLost)(nil),                // 74: lockstep.queue.v1.LeasesLost
+	(*ReceiveRequest)(nil),            // 75: lockstep.queue.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),           // 76: lockstep.queue.v1.ReceiveResponse
+	(*SettleRequest)(nil),             // 77: lockstep.queue.v1.SettleRequest
+	(*SettleResponse)(nil),            // 78: lockstep.queue.v1.SettleResponse
+	(*PeekRequest)(nil),               // 79: lockstep.queue.v1.PeekRequest
+	(*PeekResponse)(nil),              // 80: lockstep.queue.v1.PeekResponse
+	(*PeekedMessage)(nil),             // 81: lockstep.queue.v1.PeekedMessage
+	(*PeekQueueRequest)(nil),          // 82: lockstep.queue.v1.PeekQueueRequest
+	(*PeekQueueResponse)(nil),         // 83: lockstep.queue.v1.PeekQueueResponse
+	(*MessageExcerpt)(nil),            // 84: lockstep.queue.v1.MessageExcerpt
+	(*PurgeRequest)(nil),              // 85: lockstep.queue.v1.PurgeRequest
+	(*PurgeResponse)(nil),             // 86: lockstep.queue.v1.PurgeResponse
+	(*RedriveRequest)(nil),            // 87: lockstep.queue.v1.RedriveRequest
+	(*RedriveResponse)(nil),           // 88: lockstep.queue.v1.RedriveResponse
+	(*RedriveDeadLetterRequest)(nil),  // 89: lockstep.queue.v1.RedriveDeadLetterRequest
+	(*RedriveDeadLetterResponse)(nil), // 90: lockstep.queue.v1.RedriveDeadLetterResponse
+	(*DeleteDeadLetterRequest)(nil),   // 91: lockstep.queue.v1.DeleteDeadLetterRequest
+	(*DeleteDeadLetterResponse)(nil),  // 92: lockstep.queue.v1.DeleteDeadLetterResponse
+	(*PurgeDeadLettersRequest)(nil),   // 93: lockstep.queue.v1.PurgeDeadLettersRequest
+	(*PurgeDeadLettersResponse)(nil),  // 94: lockstep.queue.v1.PurgeDeadLettersResponse
+	nil,                               // 95: lockstep.queue.v1.Subscription.FilterEntry
+	nil,                               // 96: lockstep.queue.v1.SubscribeRequest.FilterEntry
+	nil,                               // 97: lockstep.queue.v1.Labels.PairsEntry
+	nil,                               // 98: lockstep.queue.v1.Message.HeadersEntry
+	nil,                               // 99: lockstep.queue.v1.Failure.MetadataEntry
 }
 var file_lockstep_queue_v1_queue_proto_depIdxs = []int32{
 	3,  // 0: lockstep.queue.v1.Topic.subscriptions:type_name -> lockstep.queue.v1.Subscription
-	92, // 1: lockstep.queue.v1.Subscription.filter:type_name -> lockstep.queue.v1.Subscription.FilterEntry
+	95, // 1: lockstep.queue.v1.Subscription.filter:type_name -> lockstep.queue.v1.Subscription.FilterEntry
 	3,  // 2: lockstep.queue.v1.PutTopicRequest.subscriptions:type_name -> lockstep.queue.v1.Subscription
 	2,  // 3: lockstep.queue.v1.GetTopicResponse.topic:type_name -> lockstep.queue.v1.Topic
 	2,  // 4: lockstep.queue.v1.ListTopicsResponse.topics:type_name -> lockstep.queue.v1.Topic
-	93, // 5: lockstep.queue.v1.SubscribeRequest.filter:type_name -> lockstep.queue.v1.SubscribeRequest.FilterEntry
+	96, // 5: lockstep.queue.v1.SubscribeRequest.filter:type_name -> lockstep.queue.v1.SubscribeRequest.FilterEntry
 	41, // 6: lockstep.queue.v1.PublishToTopicRequest.messages:type_name -> lockstep.queue.v1.Message
 	0,  // 7: lockstep.queue.v1.QueueSettings.overflow:type_name -> lockstep.queue.v1.Overflow
 	21, // 8: lockstep.queue.v1.QueueSettings.labels:type_name -> lockstep.queue.v1.Labels
-	94, // 9: lockstep.queue.v1.Labels.pairs:type_name -> lockstep.queue.v1.Labels.PairsEntry
+	97, // 9: lockstep.queue.v1.Labels.pairs:type_name -> lockstep.queue.v1.Labels.PairsEntry
 	20, // 10: lockstep.queue.v1.Queue.settings:type_name -> lockstep.queue.v1.QueueSettings
 	20, // 11: lockstep.queue.v1.CreateQueueRequest.settings:type_name -> lockstep.queue.v1.QueueSettings
 	22, // 12: lockstep.queue.v1.CreateQueueResponse.queue:type_name -> lockstep.queue.v1.Queue
@@ -6158,108 +6432,112 @@ var file_lockstep_queue_v1_queue_proto_depIdxs = []int32{
 	22, // 20: lockstep.queue.v1.ListQueuesResponse.queues:type_name -> lockstep.queue.v1.Queue
 	39, // 21: lockstep.queue.v1.ListConsumersResponse.consumers:type_name -> lockstep.queue.v1.ConsumerInfo
 	40, // 22: lockstep.queue.v1.ConsumerInfo.client:type_name -> lockstep.queue.v1.ConsumerClient
-	95, // 23: lockstep.queue.v1.Message.headers:type_name -> lockstep.queue.v1.Message.HeadersEntry
+	98, // 23: lockstep.queue.v1.Message.headers:type_name -> lockstep.queue.v1.Message.HeadersEntry
 	41, // 24: lockstep.queue.v1.PublishRequest.messages:type_name -> lockstep.queue.v1.Message
 	44, // 25: lockstep.queue.v1.PublishResponse.results:type_name -> lockstep.queue.v1.PublishResult
 	45, // 26: lockstep.queue.v1.PublishResult.stored:type_name -> lockstep.queue.v1.Stored
 	46, // 27: lockstep.queue.v1.PublishResult.duplicate:type_name -> lockstep.queue.v1.Duplicate
 	47, // 28: lockstep.queue.v1.PublishResult.failure:type_name -> lockstep.queue.v1.Failure
-	96, // 29: lockstep.queue.v1.Failure.metadata:type_name -> lockstep.queue.v1.Failure.MetadataEntry
+	99, // 29: lockstep.queue.v1.Failure.metadata:type_name -> lockstep.queue.v1.Failure.MetadataEntry
 	42, // 30: lockstep.queue.v1.PublishStreamRequest.publish:type_name -> lockstep.queue.v1.PublishRequest
 	43, // 31: lockstep.queue.v1.PublishStreamResponse.published:type_name -> lockstep.queue.v1.PublishResponse
 	47, // 32: lockstep.queue.v1.PublishStreamResponse.failure:type_name -> lockstep.queue.v1.Failure
-	55, // 33: lockstep.queue.v1.ConsumeRequest.open:type_name -> lockstep.queue.v1.OpenConsumer
-	56, // 34: lockstep.queue.v1.ConsumeRequest.credit:type_name -> lockstep.queue.v1.SetCredit
-	57, // 35: lockstep.queue.v1.ConsumeRequest.settle:type_name -> lockstep.queue.v1.SettleDeliveries
-	58, // 36: lockstep.queue.v1.SettleDeliveries.settlements:type_name -> lockstep.queue.v1.Settlement
-	59, // 37: lockstep.queue.v1.Settlement.ack:type_name -> lockstep.queue.v1.Ack
-	60, // 38: lockstep.queue.v1.Settlement.nack:type_name -> lockstep.queue.v1.Nack
-	61, // 39: lockstep.queue.v1.Settlement.reject:type_name -> lockstep.queue.v1.Reject
-	62, // 40: lockstep.queue.v1.Settlement.give_back:type_name -> lockstep.queue.v1.GiveBack
-	63, // 41: lockstep.queue.v1.Settlement.extend:type_name -> lockstep.queue.v1.Extend
-	65, // 42: lockstep.queue.v1.ConsumeResponse.opened:type_name -> lockstep.queue.v1.ConsumerOpened
-	66, // 43: lockstep.queue.v1.ConsumeResponse.deliveries:type_name -> lockstep.queue.v1.Deliveries
-	69, // 44: lockstep.queue.v1.ConsumeResponse.settled:type_name -> lockstep.queue.v1.DeliveriesSettled
-	71, // 45: lockstep.queue.v1.ConsumeResponse.lost:type_name -> lockstep.queue.v1.LeasesLost
-	67, // 46: lockstep.queue.v1.Deliveries.deliveries:type_name -> lockstep.queue.v1.Delivery
-	41, // 47: lockstep.queue.v1.Delivery.message:type_name -> lockstep.queue.v1.Message
-	68, // 48: lockstep.queue.v1.Delivery.origin:type_name -> lockstep.queue.v1.Origin
-	70, // 49: lockstep.queue.v1.DeliveriesSettled.results:type_name -> lockstep.queue.v1.SettleResult
-	47, // 50: lockstep.queue.v1.SettleResult.failure:type_name -> lockstep.queue.v1.Failure
-	67, // 51: lockstep.queue.v1.ReceiveResponse.deliveries:type_name -> lockstep.queue.v1.Delivery
-	58, // 52: lockstep.queue.v1.SettleRequest.settlements:type_name -> lockstep.queue.v1.Settlement
-	70, // 53: lockstep.queue.v1.SettleResponse.results:type_name -> lockstep.queue.v1.SettleResult
-	78, // 54: lockstep.queue.v1.PeekResponse.messages:type_name -> lockstep.queue.v1.PeekedMessage
-	41, // 55: lockstep.queue.v1.PeekedMessage.message:type_name -> lockstep.queue.v1.Message
-	1,  // 56: lockstep.queue.v1.PeekedMessage.state:type_name -> lockstep.queue.v1.MessageState
-	68, // 57: lockstep.queue.v1.PeekedMessage.origin:type_name -> lockstep.queue.v1.Origin
-	81, // 58: lockstep.queue.v1.PeekQueueResponse.messages:type_name -> lockstep.queue.v1.MessageExcerpt
-	78, // 59: lockstep.queue.v1.MessageExcerpt.peeked:type_name -> lockstep.queue.v1.PeekedMessage
-	23, // 60: lockstep.queue.v1.QueueService.CreateQueue:input_type -> lockstep.queue.v1.CreateQueueRequest
-	25, // 61: lockstep.queue.v1.QueueService.DeclareQueue:input_type -> lockstep.queue.v1.DeclareQueueRequest
-	27, // 62: lockstep.queue.v1.QueueService.UpdateQueue:input_type -> lockstep.queue.v1.UpdateQueueRequest
-	29, // 63: lockstep.queue.v1.QueueService.DeleteQueue:input_type -> lockstep.queue.v1.DeleteQueueRequest
-	31, // 64: lockstep.queue.v1.QueueService.GetQueue:input_type -> lockstep.queue.v1.GetQueueRequest
-	35, // 65: lockstep.queue.v1.QueueService.ListQueues:input_type -> lockstep.queue.v1.ListQueuesRequest
-	37, // 66: lockstep.queue.v1.QueueService.ListConsumers:input_type -> lockstep.queue.v1.ListConsumersRequest
-	42, // 67: lockstep.queue.v1.QueueService.Publish:input_type -> lockstep.queue.v1.PublishRequest
-	48, // 68: lockstep.queue.v1.QueueService.PublishStream:input_type -> lockstep.queue.v1.PublishStreamRequest
-	50, // 69: lockstep.queue.v1.QueueService.LocateQueue:input_type -> lockstep.queue.v1.LocateQueueRequest
-	52, // 70: lockstep.queue.v1.QueueService.CloseProducer:input_type -> lockstep.queue.v1.CloseProducerRequest
-	54, // 71: lockstep.queue.v1.QueueService.Consume:input_type -> lockstep.queue.v1.ConsumeRequest
-	72, // 72: lockstep.queue.v1.QueueService.Receive:input_type -> lockstep.queue.v1.ReceiveRequest
-	74, // 73: lockstep.queue.v1.QueueService.Settle:input_type -> lockstep.queue.v1.SettleRequest
-	76, // 74: lockstep.queue.v1.QueueService.Peek:input_type -> lockstep.queue.v1.PeekRequest
-	79, // 75: lockstep.queue.v1.QueueService.PeekQueue:input_type -> lockstep.queue.v1.PeekQueueRequest
-	82, // 76: lockstep.queue.v1.QueueService.Purge:input_type -> lockstep.queue.v1.PurgeRequest
-	84, // 77: lockstep.queue.v1.QueueService.Redrive:input_type -> lockstep.queue.v1.RedriveRequest
-	86, // 78: lockstep.queue.v1.QueueService.RedriveDeadLetter:input_type -> lockstep.queue.v1.RedriveDeadLetterRequest
-	88, // 79: lockstep.queue.v1.QueueService.DeleteDeadLetter:input_type -> lockstep.queue.v1.DeleteDeadLetterRequest
-	90, // 80: lockstep.queue.v1.QueueService.PurgeDeadLetters:input_type -> lockstep.queue.v1.PurgeDeadLettersRequest
-	4,  // 81: lockstep.queue.v1.TopicService.CreateTopic:input_type -> lockstep.queue.v1.CreateTopicRequest
-	6,  // 82: lockstep.queue.v1.TopicService.PutTopic:input_type -> lockstep.queue.v1.PutTopicRequest
-	8,  // 83: lockstep.queue.v1.TopicService.DeleteTopic:input_type -> lockstep.queue.v1.DeleteTopicRequest
-	10, // 84: lockstep.queue.v1.TopicService.GetTopic:input_type -> lockstep.queue.v1.GetTopicRequest
-	12, // 85: lockstep.queue.v1.TopicService.ListTopics:input_type -> lockstep.queue.v1.ListTopicsRequest
-	14, // 86: lockstep.queue.v1.TopicService.Subscribe:input_type -> lockstep.queue.v1.SubscribeRequest
-	16, // 87: lockstep.queue.v1.TopicService.Unsubscribe:input_type -> lockstep.queue.v1.UnsubscribeRequest
-	18, // 88: lockstep.queue.v1.TopicService.Publish:input_type -> lockstep.queue.v1.PublishToTopicRequest
-	19, // 89: lockstep.queue.v1.TopicService.CloseProducer:input_type -> lockstep.queue.v1.CloseTopicProducerRequest
-	24, // 90: lockstep.queue.v1.QueueService.CreateQueue:output_type -> lockstep.queue.v1.CreateQueueResponse
-	26, // 91: lockstep.queue.v1.QueueService.DeclareQueue:output_type -> lockstep.queue.v1.DeclareQueueResponse
-	28, // 92: lockstep.queue.v1.QueueService.UpdateQueue:output_type -> lockstep.queue.v1.UpdateQueueResponse
-	30, // 93: lockstep.queue.v1.QueueService.DeleteQueue:output_type -> lockstep.queue.v1.DeleteQueueResponse
-	32, // 94: lockstep.queue.v1.QueueService.GetQueue:output_type -> lockstep.queue.v1.GetQueueResponse
-	36, // 95: lockstep.queue.v1.QueueService.ListQueues:output_type -> lockstep.queue.v1.ListQueuesResponse
-	38, // 96: lockstep.queue.v1.QueueService.ListConsumers:output_type -> lockstep.queue.v1.ListConsumersResponse
-	43, // 97: lockstep.queue.v1.QueueService.Publish:output_type -> lockstep.queue.v1.PublishResponse
-	49, // 98: lockstep.queue.v1.QueueService.PublishStream:output_type -> lockstep.queue.v1.PublishStreamResponse
-	51, // 99: lockstep.queue.v1.QueueService.LocateQueue:output_type -> lockstep.queue.v1.LocateQueueResponse
-	53, // 100: lockstep.queue.v1.QueueService.CloseProducer:output_type -> lockstep.queue.v1.CloseProducerResponse
-	64, // 101: lockstep.queue.v1.QueueService.Consume:output_type -> lockstep.queue.v1.ConsumeResponse
-	73, // 102: lockstep.queue.v1.QueueService.Receive:output_type -> lockstep.queue.v1.ReceiveResponse
-	75, // 103: lockstep.queue.v1.QueueService.Settle:output_type -> lockstep.queue.v1.SettleResponse
-	77, // 104: lockstep.queue.v1.QueueService.Peek:output_type -> lockstep.queue.v1.PeekResponse
-	80, // 105: lockstep.queue.v1.QueueService.PeekQueue:output_type -> lockstep.queue.v1.PeekQueueResponse
-	83, // 106: lockstep.queue.v1.QueueService.Purge:output_type -> lockstep.queue.v1.PurgeResponse
-	85, // 107: lockstep.queue.v1.QueueService.Redrive:output_type -> lockstep.queue.v1.RedriveResponse
-	87, // 108: lockstep.queue.v1.QueueService.RedriveDeadLetter:output_type -> lockstep.queue.v1.RedriveDeadLetterResponse
-	89, // 109: lockstep.queue.v1.QueueService.DeleteDeadLetter:output_type -> lockstep.queue.v1.DeleteDeadLetterResponse
-	91, // 110: lockstep.queue.v1.QueueService.PurgeDeadLetters:output_type -> lockstep.queue.v1.PurgeDeadLettersResponse
-	5,  // 111: lockstep.queue.v1.TopicService.CreateTopic:output_type -> lockstep.queue.v1.CreateTopicResponse
-	7,  // 112: lockstep.queue.v1.TopicService.PutTopic:output_type -> lockstep.queue.v1.PutTopicResponse
-	9,  // 113: lockstep.queue.v1.TopicService.DeleteTopic:output_type -> lockstep.queue.v1.DeleteTopicResponse
-	11, // 114: lockstep.queue.v1.TopicService.GetTopic:output_type -> lockstep.queue.v1.GetTopicResponse
-	13, // 115: lockstep.queue.v1.TopicService.ListTopics:output_type -> lockstep.queue.v1.ListTopicsResponse
-	15, // 116: lockstep.queue.v1.TopicService.Subscribe:output_type -> lockstep.queue.v1.SubscribeResponse
-	17, // 117: lockstep.queue.v1.TopicService.Unsubscribe:output_type -> lockstep.queue.v1.UnsubscribeResponse
-	43, // 118: lockstep.queue.v1.TopicService.Publish:output_type -> lockstep.queue.v1.PublishResponse
-	53, // 119: lockstep.queue.v1.TopicService.CloseProducer:output_type -> lockstep.queue.v1.CloseProducerResponse
-	90, // [90:120] is the sub-list for method output_type
-	60, // [60:90] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	57, // 33: lockstep.queue.v1.ConsumeRequest.open:type_name -> lockstep.queue.v1.OpenConsumer
+	58, // 34: lockstep.queue.v1.ConsumeRequest.credit:type_name -> lockstep.queue.v1.SetCredit
+	59, // 35: lockstep.queue.v1.ConsumeRequest.settle:type_name -> lockstep.queue.v1.SettleDeliveries
+	60, // 36: lockstep.queue.v1.SettleDeliveries.settlements:type_name -> lockstep.queue.v1.Settlement
+	62, // 37: lockstep.queue.v1.Settlement.ack:type_name -> lockstep.queue.v1.Ack
+	63, // 38: lockstep.queue.v1.Settlement.nack:type_name -> lockstep.queue.v1.Nack
+	64, // 39: lockstep.queue.v1.Settlement.reject:type_name -> lockstep.queue.v1.Reject
+	65, // 40: lockstep.queue.v1.Settlement.give_back:type_name -> lockstep.queue.v1.GiveBack
+	66, // 41: lockstep.queue.v1.Settlement.extend:type_name -> lockstep.queue.v1.Extend
+	61, // 42: lockstep.queue.v1.Settlement.follow_up:type_name -> lockstep.queue.v1.FollowUp
+	41, // 43: lockstep.queue.v1.FollowUp.message:type_name -> lockstep.queue.v1.Message
+	68, // 44: lockstep.queue.v1.ConsumeResponse.opened:type_name -> lockstep.queue.v1.ConsumerOpened
+	69, // 45: lockstep.queue.v1.ConsumeResponse.deliveries:type_name -> lockstep.queue.v1.Deliveries
+	72, // 46: lockstep.queue.v1.ConsumeResponse.settled:type_name -> lockstep.queue.v1.DeliveriesSettled
+	74, // 47: lockstep.queue.v1.ConsumeResponse.lost:type_name -> lockstep.queue.v1.LeasesLost
+	70, // 48: lockstep.queue.v1.Deliveries.deliveries:type_name -> lockstep.queue.v1.Delivery
+	41, // 49: lockstep.queue.v1.Delivery.message:type_name -> lockstep.queue.v1.Message
+	71, // 50: lockstep.queue.v1.Delivery.origin:type_name -> lockstep.queue.v1.Origin
+	73, // 51: lockstep.queue.v1.DeliveriesSettled.results:type_name -> lockstep.queue.v1.SettleResult
+	47, // 52: lockstep.queue.v1.SettleResult.failure:type_name -> lockstep.queue.v1.Failure
+	70, // 53: lockstep.queue.v1.ReceiveResponse.deliveries:type_name -> lockstep.queue.v1.Delivery
+	60, // 54: lockstep.queue.v1.SettleRequest.settlements:type_name -> lockstep.queue.v1.Settlement
+	73, // 55: lockstep.queue.v1.SettleResponse.results:type_name -> lockstep.queue.v1.SettleResult
+	81, // 56: lockstep.queue.v1.PeekResponse.messages:type_name -> lockstep.queue.v1.PeekedMessage
+	41, // 57: lockstep.queue.v1.PeekedMessage.message:type_name -> lockstep.queue.v1.Message
+	1,  // 58: lockstep.queue.v1.PeekedMessage.state:type_name -> lockstep.queue.v1.MessageState
+	71, // 59: lockstep.queue.v1.PeekedMessage.origin:type_name -> lockstep.queue.v1.Origin
+	84, // 60: lockstep.queue.v1.PeekQueueResponse.messages:type_name -> lockstep.queue.v1.MessageExcerpt
+	81, // 61: lockstep.queue.v1.MessageExcerpt.peeked:type_name -> lockstep.queue.v1.PeekedMessage
+	23, // 62: lockstep.queue.v1.QueueService.CreateQueue:input_type -> lockstep.queue.v1.CreateQueueRequest
+	25, // 63: lockstep.queue.v1.QueueService.DeclareQueue:input_type -> lockstep.queue.v1.DeclareQueueRequest
+	27, // 64: lockstep.queue.v1.QueueService.UpdateQueue:input_type -> lockstep.queue.v1.UpdateQueueRequest
+	29, // 65: lockstep.queue.v1.QueueService.DeleteQueue:input_type -> lockstep.queue.v1.DeleteQueueRequest
+	31, // 66: lockstep.queue.v1.QueueService.GetQueue:input_type -> lockstep.queue.v1.GetQueueRequest
+	35, // 67: lockstep.queue.v1.QueueService.ListQueues:input_type -> lockstep.queue.v1.ListQueuesRequest
+	37, // 68: lockstep.queue.v1.QueueService.ListConsumers:input_type -> lockstep.queue.v1.ListConsumersRequest
+	42, // 69: lockstep.queue.v1.QueueService.Publish:input_type -> lockstep.queue.v1.PublishRequest
+	48, // 70: lockstep.queue.v1.QueueService.PublishStream:input_type -> lockstep.queue.v1.PublishStreamRequest
+	50, // 71: lockstep.queue.v1.QueueService.CancelDelayed:input_type -> lockstep.queue.v1.CancelDelayedRequest
+	52, // 72: lockstep.queue.v1.QueueService.LocateQueue:input_type -> lockstep.queue.v1.LocateQueueRequest
+	54, // 73: lockstep.queue.v1.QueueService.CloseProducer:input_type -> lockstep.queue.v1.CloseProducerRequest
+	56, // 74: lockstep.queue.v1.QueueService.Consume:input_type -> lockstep.queue.v1.ConsumeRequest
+	75, // 75: lockstep.queue.v1.QueueService.Receive:input_type -> lockstep.queue.v1.ReceiveRequest
+	77, // 76: lockstep.queue.v1.QueueService.Settle:input_type -> lockstep.queue.v1.SettleRequest
+	79, // 77: lockstep.queue.v1.QueueService.Peek:input_type -> lockstep.queue.v1.PeekRequest
+	82, // 78: lockstep.queue.v1.QueueService.PeekQueue:input_type -> lockstep.queue.v1.PeekQueueRequest
+	85, // 79: lockstep.queue.v1.QueueService.Purge:input_type -> lockstep.queue.v1.PurgeRequest
+	87, // 80: lockstep.queue.v1.QueueService.Redrive:input_type -> lockstep.queue.v1.RedriveRequest
+	89, // 81: lockstep.queue.v1.QueueService.RedriveDeadLetter:input_type -> lockstep.queue.v1.RedriveDeadLetterRequest
+	91, // 82: lockstep.queue.v1.QueueService.DeleteDeadLetter:input_type -> lockstep.queue.v1.DeleteDeadLetterRequest
+	93, // 83: lockstep.queue.v1.QueueService.PurgeDeadLetters:input_type -> lockstep.queue.v1.PurgeDeadLettersRequest
+	4,  // 84: lockstep.queue.v1.TopicService.CreateTopic:input_type -> lockstep.queue.v1.CreateTopicRequest
+	6,  // 85: lockstep.queue.v1.TopicService.PutTopic:input_type -> lockstep.queue.v1.PutTopicRequest
+	8,  // 86: lockstep.queue.v1.TopicService.DeleteTopic:input_type -> lockstep.queue.v1.DeleteTopicRequest
+	10, // 87: lockstep.queue.v1.TopicService.GetTopic:input_type -> lockstep.queue.v1.GetTopicRequest
+	12, // 88: lockstep.queue.v1.TopicService.ListTopics:input_type -> lockstep.queue.v1.ListTopicsRequest
+	14, // 89: lockstep.queue.v1.TopicService.Subscribe:input_type -> lockstep.queue.v1.SubscribeRequest
+	16, // 90: lockstep.queue.v1.TopicService.Unsubscribe:input_type -> lockstep.queue.v1.UnsubscribeRequest
+	18, // 91: lockstep.queue.v1.TopicService.Publish:input_type -> lockstep.queue.v1.PublishToTopicRequest
+	19, // 92: lockstep.queue.v1.TopicService.CloseProducer:input_type -> lockstep.queue.v1.CloseTopicProducerRequest
+	24, // 93: lockstep.queue.v1.QueueService.CreateQueue:output_type -> lockstep.queue.v1.CreateQueueResponse
+	26, // 94: lockstep.queue.v1.QueueService.DeclareQueue:output_type -> lockstep.queue.v1.DeclareQueueResponse
+	28, // 95: lockstep.queue.v1.QueueService.UpdateQueue:output_type -> lockstep.queue.v1.UpdateQueueResponse
+	30, // 96: lockstep.queue.v1.QueueService.DeleteQueue:output_type -> lockstep.queue.v1.DeleteQueueResponse
+	32, // 97: lockstep.queue.v1.QueueService.GetQueue:output_type -> lockstep.queue.v1.GetQueueResponse
+	36, // 98: lockstep.queue.v1.QueueService.ListQueues:output_type -> lockstep.queue.v1.ListQueuesResponse
+	38, // 99: lockstep.queue.v1.QueueService.ListConsumers:output_type -> lockstep.queue.v1.ListConsumersResponse
+	43, // 100: lockstep.queue.v1.QueueService.Publish:output_type -> lockstep.queue.v1.PublishResponse
+	49, // 101: lockstep.queue.v1.QueueService.PublishStream:output_type -> lockstep.queue.v1.PublishStreamResponse
+	51, // 102: lockstep.queue.v1.QueueService.CancelDelayed:output_type -> lockstep.queue.v1.CancelDelayedResponse
+	53, // 103: lockstep.queue.v1.QueueService.LocateQueue:output_type -> lockstep.queue.v1.LocateQueueResponse
+	55, // 104: lockstep.queue.v1.QueueService.CloseProducer:output_type -> lockstep.queue.v1.CloseProducerResponse
+	67, // 105: lockstep.queue.v1.QueueService.Consume:output_type -> lockstep.queue.v1.ConsumeResponse
+	76, // 106: lockstep.queue.v1.QueueService.Receive:output_type -> lockstep.queue.v1.ReceiveResponse
+	78, // 107: lockstep.queue.v1.QueueService.Settle:output_type -> lockstep.queue.v1.SettleResponse
+	80, // 108: lockstep.queue.v1.QueueService.Peek:output_type -> lockstep.queue.v1.PeekResponse
+	83, // 109: lockstep.queue.v1.QueueService.PeekQueue:output_type -> lockstep.queue.v1.PeekQueueResponse
+	86, // 110: lockstep.queue.v1.QueueService.Purge:output_type -> lockstep.queue.v1.PurgeResponse
+	88, // 111: lockstep.queue.v1.QueueService.Redrive:output_type -> lockstep.queue.v1.RedriveResponse
+	90, // 112: lockstep.queue.v1.QueueService.RedriveDeadLetter:output_type -> lockstep.queue.v1.RedriveDeadLetterResponse
+	92, // 113: lockstep.queue.v1.QueueService.DeleteDeadLetter:output_type -> lockstep.queue.v1.DeleteDeadLetterResponse
+	94, // 114: lockstep.queue.v1.QueueService.PurgeDeadLetters:output_type -> lockstep.queue.v1.PurgeDeadLettersResponse
+	5,  // 115: lockstep.queue.v1.TopicService.CreateTopic:output_type -> lockstep.queue.v1.CreateTopicResponse
+	7,  // 116: lockstep.queue.v1.TopicService.PutTopic:output_type -> lockstep.queue.v1.PutTopicResponse
+	9,  // 117: lockstep.queue.v1.TopicService.DeleteTopic:output_type -> lockstep.queue.v1.DeleteTopicResponse
+	11, // 118: lockstep.queue.v1.TopicService.GetTopic:output_type -> lockstep.queue.v1.GetTopicResponse
+	13, // 119: lockstep.queue.v1.TopicService.ListTopics:output_type -> lockstep.queue.v1.ListTopicsResponse
+	15, // 120: lockstep.queue.v1.TopicService.Subscribe:output_type -> lockstep.queue.v1.SubscribeResponse
+	17, // 121: lockstep.queue.v1.TopicService.Unsubscribe:output_type -> lockstep.queue.v1.UnsubscribeResponse
+	43, // 122: lockstep.queue.v1.TopicService.Publish:output_type -> lockstep.queue.v1.PublishResponse
+	55, // 123: lockstep.queue.v1.TopicService.CloseProducer:output_type -> lockstep.queue.v1.CloseProducerResponse
+	93, // [93:124] is the sub-list for method output_type
+	62, // [62:93] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_lockstep_queue_v1_queue_proto_init() }
@@ -6279,19 +6557,20 @@ func file_lockstep_queue_v1_queue_proto_init() {
 		(*PublishStreamResponse_Published)(nil),
 		(*PublishStreamResponse_Failure)(nil),
 	}
-	file_lockstep_queue_v1_queue_proto_msgTypes[52].OneofWrappers = []any{
+	file_lockstep_queue_v1_queue_proto_msgTypes[54].OneofWrappers = []any{
 		(*ConsumeRequest_Open)(nil),
 		(*ConsumeRequest_Credit)(nil),
 		(*ConsumeRequest_Settle)(nil),
 	}
-	file_lockstep_queue_v1_queue_proto_msgTypes[56].OneofWrappers = []any{
+	file_lockstep_queue_v1_queue_proto_msgTypes[58].OneofWrappers = []any{
 		(*Settlement_Ack)(nil),
 		(*Settlement_Nack)(nil),
 		(*Settlement_Reject)(nil),
 		(*Settlement_GiveBack)(nil),
 		(*Settlement_Extend)(nil),
+		(*Settlement_FollowUp)(nil),
 	}
-	file_lockstep_queue_v1_queue_proto_msgTypes[62].OneofWrappers = []any{
+	file_lockstep_queue_v1_queue_proto_msgTypes[65].OneofWrappers = []any{
 		(*ConsumeResponse_Opened)(nil),
 		(*ConsumeResponse_Deliveries)(nil),
 		(*ConsumeResponse_Settled)(nil),
@@ -6303,7 +6582,7 @@ func file_lockstep_queue_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lockstep_queue_v1_queue_proto_rawDesc), len(file_lockstep_queue_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   95,
+			NumMessages:   98,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
