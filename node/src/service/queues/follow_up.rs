@@ -123,6 +123,9 @@ async fn prepare(
     let Some(mut message) = follow_up.message else {
         return Err(Fault::invalid("follow_up.message", "must be set"));
     };
+    if message.number != 0 {
+        return Err(Fault::invalid("follow_up.message.number", "must be 0"));
+    }
     sqs::correct_sender(access, slice::from_mut(&mut message));
     let target = queues.find(router, &to).await?;
     let (message, body) = publish::prepare(&target, message)?;
