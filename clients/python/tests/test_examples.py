@@ -22,7 +22,7 @@ JOBS = 40
 
 
 def test_each_is_under_40_lines() -> None:
-    lines = {file.name: len(file.read_text().splitlines()) for file in (EXAMPLES / "python").glob("*.py")}
+    lines = {file.name: len(file.read_text().splitlines()) for file in (EXAMPLES / "python").rglob("*.py")}
     assert max(lines.values()) < 40, lines
 
 

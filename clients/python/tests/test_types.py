@@ -51,7 +51,7 @@ def test_every_public_member_can_be_used(mypy: Mypy, tmp_path: Path) -> None:
 
 
 def test_the_examples(mypy: Mypy) -> None:
-    mypy(*sorted((HERE / "../../../examples/python").resolve().glob("*.py")), "--scripts-are-modules")
+    mypy(*sorted((HERE / "../../../examples/python").resolve().rglob("*.py")), "--scripts-are-modules")
 
 
 def test_the_documents(mypy: Mypy, tmp_path: Path) -> None:
