@@ -41,6 +41,7 @@ use crate::{
     service::{
         Services,
         accounts::following,
+        admin::backup::partial::end::end_abandoned,
         broker::{self, Broker},
         cache::{coherence::Cache, field_sweep, program::queue::Programs, renewal, uplink},
         context::{EntryPoint, NodeContext},
@@ -48,6 +49,7 @@ use crate::{
         propagate::keep_telling,
         queues::move_tasks::runner,
         redis::interpreter::Interpreter,
+        schedules,
     },
     storage::{Storage, identity::Identity, recover::mark::Mark, watch_space},
     telemetry::traces,
@@ -123,7 +125,9 @@ async fn serve(
     let dialer = Dialer::new(config.dial.clone(), security.tls.clone());
     let lobby = Lobby::open(config.clone(), dialer.clone(), Arc::clone(&storage))?;
     let lobby = Arc::new(lobby.recovered_from(mark.map(|mark| mark.old)));
-    let entry = EntryPoint::new(Arc::clone(&lobby), Arc::new(Memory::new(config.memory)));
+    let memory = Arc::new(Memory::new(config.memory));
+    let recorder = crate::service::recorder::Recorder::new(config.slow_request);
+    let entry = EntryPoint::new(Arc::clone(&lobby), memory, recorder);
     let (peer_entry, authorizer) = (entry.for_peers(), &security.authorizer);
     let peer_server = PeerServer::new(Arc::clone(&lobby), peer_entry.clone(), authorizer.clone());
     let listening = CancellationToken::new();
@@ -198,6 +202,8 @@ fn start_upgraded(
     components.spawn(component("the description of this node", describing));
     let moving = runner::run(Arc::clone(router), authorizer.clone(), stop.clone());
     components.spawn(component("the runner of move tasks", moving));
+    let publishing = schedules::runner::run(Arc::clone(router), authorizer.clone(), stop.clone());
+    components.spawn(component("the runner of schedules", publishing));
     let following = following::follow(Arc::clone(router), authorizer.clone(), stop.clone());
     components.spawn(component("the follower of users and roles", following));
     let closing = disconnect_removed(Arc::clone(router), security.tls.clone(), stop.clone());
@@ -374,7 +380,7 @@ fn assemble(
         router: Arc::new(Router::new(directory, Arc::new(peers))),
         cache,
         programs: Programs::default(),
-        redis: Interpreter::new(Arc::clone(&broker)),
+        redis: Interpreter::new(Arc::clone(&broker), Arc::clone(entry.recorder())),
         broker,
         storage: Arc::clone(storage),
         memory,
@@ -433,6 +439,8 @@ async fn start(
     components.spawn(component("the spreading of queues' definitions", telling));
     let telling = keep_telling::<UntoldNamespace>(Arc::clone(&router), stop.clone());
     components.spawn(component("the spreading of namespaces", telling));
+    let ending = end_abandoned(Arc::clone(&router), stop.clone());
+    components.spawn(component("the end of abandoned restores", ending));
     let linking = uplink::keep(Arc::clone(node), stop.clone());
     components.spawn(component("the cache's agent", linking));
     let sweeping = field_sweep::run(Arc::clone(node), stop.clone());

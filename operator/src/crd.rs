@@ -13,7 +13,8 @@ use serde_json::json;
 
 pub use reference::reference;
 use v1alpha1::{
-    SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncTopic, SyncUser,
+    SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncRestore, SyncSchedule,
+    SyncTopic, SyncUser,
 };
 
 /// The definitions of all kinds.
@@ -23,10 +24,12 @@ pub fn all() -> Vec<CustomResourceDefinition> {
         SyncCluster::crd(),
         SyncQueue::crd(),
         SyncTopic::crd(),
+        SyncSchedule::crd(),
         SyncCache::crd(),
         SyncUser::crd(),
         SyncBackup::crd(),
         SyncBackupSchedule::crd(),
+        SyncRestore::crd(),
     ]
     .map(unobserved_by_default)
     .into()

@@ -28,12 +28,16 @@ pub struct Served {
     pub queues: bool,
     /// Whether `SyncTopic` is.
     pub topics: bool,
+    /// Whether `SyncSchedule` is.
+    pub schedules: bool,
     /// Whether `SyncCache` is.
     pub caches: bool,
     /// Whether `SyncUser` is.
     pub users: bool,
     /// Whether `SyncBackup` and `SyncBackupSchedule` are.
     pub backups: bool,
+    /// Whether `SyncRestore` is.
+    pub restores: bool,
     /// Whether the platform gives each namespace users of its own, as OpenShift does, and refuses others.
     pub assigns_users: bool,
     /// Whether pods have IPv6 addresses first: they listen to both families then. Elsewhere a machine may have
@@ -105,10 +109,12 @@ pub async fn ask_served(client: &Client) -> Result<Served, kube::Error> {
         pod_monitor: has("monitoring.coreos.com", "v1", "PodMonitor"),
         queues: has(LOCKSTEP, "v1alpha1", "SyncQueue"),
         topics: has(LOCKSTEP, "v1alpha1", "SyncTopic"),
+        schedules: has(LOCKSTEP, "v1alpha1", "SyncSchedule"),
         caches: has(LOCKSTEP, "v1alpha1", "SyncCache"),
         users: has(LOCKSTEP, "v1alpha1", "SyncUser"),
         backups: has(LOCKSTEP, "v1alpha1", "SyncBackup")
             && has(LOCKSTEP, "v1alpha1", "SyncBackupSchedule"),
+        restores: has(LOCKSTEP, "v1alpha1", "SyncRestore"),
         assigns_users: found.has_group(OPENSHIFT),
         is_ipv6: std::env::var(API_HOST).is_ok_and(|host| is_ipv6(&host)),
     })

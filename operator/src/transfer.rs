@@ -54,6 +54,12 @@ pub enum Command {
         /// Take the latest backup in the folder that --file names, and do nothing if there is none.
         #[arg(long)]
         latest: bool,
+        /// Passed on to lockstepctl.
+        #[arg(long)]
+        queue: Vec<String>,
+        /// Passed on to lockstepctl.
+        #[arg(long)]
+        namespace: Vec<String>,
     },
     /// Delete a backup from a store.
     Delete(Options),
@@ -98,7 +104,12 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
             let saved = save(&*store, &path, options.lockstepctl("save")).await?;
             Ok(std::fs::write(receipt, serde_json::to_vec(&saved)?)?)
         }
-        Command::Restore { options, latest } => {
+        Command::Restore {
+            options,
+            latest,
+            queue,
+            namespace,
+        } => {
             let (store, mut path) = options.location.open()?;
             if *latest {
                 let Some(found) = list::latest(&*store, &path).await? else {
@@ -109,13 +120,10 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
                 writeln!(std::io::stdout(), "the latest backup is {name}")?;
                 path = found;
             }
-            restore(
-                &*store,
-                &path,
-                options.sha256.as_deref(),
-                options.lockstepctl("restore"),
-            )
-            .await
+            let mut lockstepctl = options.lockstepctl("restore");
+            lockstepctl.args(queue.iter().map(|it| format!("--queue={it}")));
+            lockstepctl.args(namespace.iter().map(|it| format!("--namespace={it}")));
+            restore(&*store, &path, options.sha256.as_deref(), lockstepctl).await
         }
         Command::List(options) => {
             let (store, folder) = options.location.open()?;

@@ -10,7 +10,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [lockstep.dev]
-    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, synccaches, syncusers, syncbackups, syncbackupschedules]
+    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, syncschedules, synccaches, syncusers, syncbackups, syncbackupschedules, syncrestores]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -22,6 +22,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [lockstep.dev]
-    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, synccaches, syncusers, syncbackups, syncbackupschedules]
+    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, syncschedules, synccaches, syncusers, syncbackups, syncbackupschedules, syncrestores]
     verbs: [create, update, patch, delete, deletecollection]
 {{- end }}

@@ -20,7 +20,7 @@ use std::{
 };
 
 use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
-use lockstep_client::{BackupContents, BackupError, BackupOrder, BackupPart};
+use lockstep_client::{BackupError, BackupOrder, BackupPart};
 
 use self::replay::Content;
 
@@ -220,11 +220,6 @@ impl<R: Read> Reader<R> {
     /// The version of the file's layout.
     pub(crate) const fn format(&self) -> u8 {
         self.format
-    }
-
-    /// What the parts hold beside tokens: complete after the last of them.
-    pub(crate) const fn contents(&self) -> Option<BackupContents> {
-        self.order.contents()
     }
 
     /// The next record; none after the last.

@@ -3,6 +3,7 @@
 //! Invariant: callers get a head, every shard in full, the contents if the head announces them, and the end.
 //! Anything missing, damaged or out of order is an error, never a shorter backup. No wait for a part is unbounded.
 
+mod selection;
 mod verify;
 
 use std::{error::Error as _, time::Duration};
@@ -12,7 +13,11 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
-pub use self::verify::{BackupSummary, BackupVerifier};
+pub(crate) use self::selection::PieceFilter;
+pub use self::{
+    selection::{RestoreSelection, RestoredSelection},
+    verify::{BackupEntry, BackupSummary, BackupVerifier},
+};
 use crate::error::{BackupError, RequestError, ServerError};
 
 /// How long the cluster may take to send the next part: enough for an election, and for encoding a
@@ -85,6 +90,16 @@ pub struct RestoreExpired {
     pub keys: u64,
     /// Delayed messages that are ready now.
     pub delays: u64,
+}
+
+impl RestoreExpired {
+    pub(crate) const fn from_wire(wire: pb::RestoreExpired) -> Self {
+        Self {
+            messages: wire.messages,
+            keys: wire.keys,
+            delays: wire.delays,
+        }
+    }
 }
 
 /// What the parts of a backup hold beside tokens.

@@ -48,6 +48,8 @@ const RESTORE_SECTION: u8 = 8;
 const FENCE_SECTION: u8 = 100;
 /// The tag of the wait for the sessions from before a rollback.
 const ROLLBACK_SECTION: u8 = 200;
+/// The tag of what it knows of partial restores.
+const PARTIAL_RESTORES_SECTION: u8 = 201;
 
 /// The state of a data shard.
 #[derive(Clone, Debug)]
@@ -62,6 +64,7 @@ pub struct Shard {
     fence: Option<BackupId>,
     /// See [`rollback`].
     awaits_old_sessions: bool,
+    partial: restore::PartialRestores,
 }
 
 /// How large a shard's state is.
@@ -100,6 +103,7 @@ impl Shard {
             restore: None,
             fence: None,
             awaits_old_sessions: false,
+            partial: restore::PartialRestores::default(),
         }
     }
 
@@ -156,6 +160,7 @@ impl Shard {
             restore: _,
             fence: _,
             awaits_old_sessions: _,
+            partial: _,
         } = self;
         match command {
             Command::Restore(command) => Outcome::Done(self.apply_restore(index, command)),
@@ -237,6 +242,7 @@ impl Shard {
             restore,
             fence,
             awaits_old_sessions,
+            partial,
         } = self;
         Self {
             kernel: kernel.point(),
@@ -247,6 +253,7 @@ impl Shard {
             restore: *restore,
             fence: *fence,
             awaits_old_sessions: *awaits_old_sessions,
+            partial: partial.clone(),
         }
     }
 
@@ -319,6 +326,7 @@ impl Shard {
             restore,
             fence,
             awaits_old_sessions,
+            partial,
         } = self;
         kernel.encode_into(scope, out);
         locks.encode_into(scope, out);
@@ -340,7 +348,11 @@ impl Shard {
         queues.encode_attempts(out);
         queues.encode_plain_keys(out);
         queues.encode_tails(out);
+        queues.encode_lease_starts(out);
+        queues.encode_delayed_ids(out);
+        queues.encode_follow_ups(out);
         sections::encode(ROLLBACK_SECTION, awaits_old_sessions, out);
+        sections::encode(PARTIAL_RESTORES_SECTION, partial, out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -372,7 +384,11 @@ impl Shard {
         queues.decode_attempts(input)?;
         queues.decode_plain_keys(input)?;
         queues.decode_tails(input)?;
+        queues.decode_lease_starts(input)?;
+        queues.decode_delayed_ids(input)?;
+        queues.decode_follow_ups(input)?;
         let awaits_old_sessions = sections::decode(ROLLBACK_SECTION, input)?;
+        let partial = sections::decode(PARTIAL_RESTORES_SECTION, input)?;
         Ok(Self {
             kernel,
             locks,
@@ -382,6 +398,7 @@ impl Shard {
             restore,
             fence,
             awaits_old_sessions,
+            partial,
         })
     }
 }

@@ -4,6 +4,7 @@
 
 use lockstep_model::{
     CacheCommand, Command, LockCommand, Machine, QueueCommand, SessionCommand, SessionId,
+    backup::{PartialCommand, Resource, RestoreCommand},
     name::Name,
     shard::Shard,
     tenant::{self, OWNER_LABEL},
@@ -89,6 +90,9 @@ impl Replica {
             Command::Queue(command) => return self.refuses_messages(room, command, queue),
             // The meta shard has admitted these settings, and their namespace serves nothing until it has them.
             Command::Cache(CacheCommand::Set { .. }) => return None,
+            Command::Restore(RestoreCommand::Partial(command)) => {
+                return self.refuses_staged(room, command);
+            }
             // It has the cluster to itself, and brings what may have filled nodes of the same size to their hard limit.
             Command::Restore(_) => room.disk.is_short(),
             // Values go through their home, which admits them itself. The meta shard's tables have bounds of their own.
@@ -123,8 +127,10 @@ impl Replica {
         command: &QueueCommand,
         queue: Option<&Name>,
     ) -> Option<RequestError> {
-        if let QueueCommand::ReceiveMoved { partition, .. } = command.unwrapped() {
-            // Dead letters are part of draining, so they may take the quota's reserve.
+        if let QueueCommand::ReceiveMoved { partition, .. }
+        | QueueCommand::ReceiveFollowUps { partition, .. } = command.unwrapped()
+        {
+            // Dead letters and follow-ups are part of draining, so they may take the quota's reserve.
             let of = (MemoryUser::Queue(partition.queue), None);
             return self.refuses_user(room, of, |quota, _| !quota.has_reserve(0));
         }
@@ -138,6 +144,22 @@ impl Replica {
         // again, though.
         let is_repeat = self.peek(|shard| shard.queues().is_repeat(command));
         (!is_repeat || room.disk.is_used_up()).then_some(refusal)
+    }
+
+    /// A partial restore shares the cluster with others, so it is judged as a writer of its queue or namespace.
+    fn refuses_staged(&self, room: Room, command: &PartialCommand) -> Option<RequestError> {
+        let PartialCommand::Load { name, piece, .. } = command else {
+            return None;
+        };
+        let user = match piece.resource()? {
+            Resource::Queue(queue) => MemoryUser::Queue(queue),
+            Resource::Namespace(namespace) => MemoryUser::Namespace(namespace),
+        };
+        self.refuses_user(
+            room,
+            (user, tenant::of_name(name.as_str())),
+            QuotaUse::stops,
+        )
     }
 
     /// Reads the state, unless that would wait for a heavy entry.

@@ -1,4 +1,4 @@
-//! When backups and their schedules are reconciled.
+//! When backups, their schedules and restores are reconciled.
 //!
 //! Invariant: a watch only says which object has changed; each reconcile reads it anew. Only metrics use its copies.
 
@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     context::Context,
-    controllers::{backup, schedule},
-    crd::v1alpha1::{SyncBackup, SyncBackupSchedule},
+    controllers::{backup, restore, schedule},
+    crd::v1alpha1::{SyncBackup, SyncBackupSchedule, SyncRestore},
     health::Health,
     metrics::BackupAges,
 };
@@ -64,7 +64,15 @@ pub(super) async fn run(
     let schedules = drive(schedules, context, health, |namespace, name, context| {
         schedule::reconcile(namespace, name, context, Timestamp::now()).boxed()
     });
-    futures::future::join(backups, schedules).await;
+    let restores = async {
+        if context.served().restores {
+            let restores = of(&ApiResource::erase::<SyncRestore>(&()));
+            let reconcile: Reconcile =
+                |namespace, name, context| restore::reconcile(namespace, name, context).boxed();
+            drive(restores, context, health, reconcile).await;
+        }
+    };
+    futures::future::join3(backups, schedules, restores).await;
 }
 
 /// Reads what the watches have seen, so a scrape costs the API server nothing.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::{
-    Api, Resource as _, ResourceExt as _,
+    Api, Client, Resource as _, ResourceExt as _,
     api::{Patch, PatchParams},
     runtime::{controller::Action as Requeue, events::EventType},
 };
@@ -35,11 +35,16 @@ use crate::{
 use restored::Original;
 
 /// How often a running Job is looked at. Jobs are not watched: that would take the right to list them all.
-const WHILE_RUNNING: Duration = Duration::from_secs(5);
+pub(super) const WHILE_RUNNING: Duration = Duration::from_secs(5);
 /// How often an obstacle is looked at.
-const WHILE_BLOCKED: Duration = Duration::from_secs(30);
+pub(super) const WHILE_BLOCKED: Duration = Duration::from_secs(30);
 /// The reason while a Job has no pod that runs.
-const JOB_BLOCKED: &str = "JobBlocked";
+pub(super) const JOB_BLOCKED: &str = "JobBlocked";
+/// Why no Job starts yet.
+pub(super) const UNAVAILABLE: &str =
+    "the SyncCluster that spec.clusterRef names is missing or not available";
+/// Velero puts it on all that it restores.
+pub(super) const VELERO_LABEL: &str = "velero.io/restore-name";
 
 /// Takes a backup one step further.
 ///
@@ -83,6 +88,34 @@ pub async fn reconcile(namespace: &str, name: &str, context: &Context) -> kube::
             Ok(Requeue::await_change())
         }
     }
+}
+
+pub(super) fn is_available(cluster: &SyncCluster) -> bool {
+    matches!(&cluster.status, Some(status) if status.is_available())
+}
+
+/// How a Job reaches a cluster that is available.
+pub(super) async fn target(
+    client: &Client,
+    namespace: &str,
+    cluster: &SyncCluster,
+) -> kube::Result<Target> {
+    let name = cluster.name_any();
+    let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
+    let pod = sets
+        .get(&name)
+        .await?
+        .spec
+        .and_then(|set| set.template.spec);
+    let tls = cluster.spec.tls.as_ref();
+    let endpoint = if tls.is_some_and(|tls| tls.client_ports_secret().is_some()) {
+        format!("{}:{CLIENT_PORT}", internal_host(&name, namespace))
+    } else {
+        let status = cluster.status.as_ref();
+        status.map(|it| it.endpoint.clone()).unwrap_or_default()
+    };
+    let secret = pod.filter(speaks_tls).map(|_| admin_secret(&name));
+    Ok(Target { endpoint, secret })
 }
 
 struct Run<'a> {
@@ -176,15 +209,12 @@ impl Run<'_> {
                 .await;
         }
         let pending = self.status(BackupPhase::Pending);
-        let status = cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
-        let Some(status) = status.filter(|status| status.is_available()) else {
-            let why = "the SyncCluster that spec.clusterRef names is missing or not available";
-            return self.report(pending, "ClusterUnavailable", why).await;
+        let Some(cluster) = cluster.filter(is_available) else {
+            return self
+                .report(pending, "ClusterUnavailable", UNAVAILABLE)
+                .await;
         };
-        let cluster_id = cluster
-            .as_ref()
-            .and_then(|cluster| cluster.annotations().get(CLUSTER_ID_ANNOTATION))
-            .cloned();
+        let cluster_id = cluster.annotations().get(CLUSTER_ID_ANNOTATION).cloned();
         if cluster_id.is_some() && pending.cluster_id != cluster_id {
             // Flux and Helm take a status that is up to date and has no `Ready` for success.
             let unready = Condition::after(
@@ -203,22 +233,8 @@ impl Run<'_> {
             .await?;
             return Ok(Requeue::requeue(WHILE_RUNNING));
         }
-        let name = &self.backup.spec.cluster_ref.name;
-        let sets: Api<StatefulSet> = Api::namespaced(self.context.client.clone(), self.namespace);
-        let pod = sets.get(name).await?.spec.and_then(|set| set.template.spec);
-        let tls = cluster
-            .as_ref()
-            .and_then(|cluster| cluster.spec.tls.as_ref());
-        let endpoint = if tls.is_some_and(|tls| tls.client_ports_secret().is_some()) {
-            format!("{}:{CLIENT_PORT}", internal_host(name, self.namespace))
-        } else {
-            status.endpoint.clone()
-        };
-        let target = Target {
-            endpoint,
-            secret: pod.filter(speaks_tls).map(|_| admin_secret(name)),
-        };
-        match self.start(Task::Save, cluster.as_ref(), Some(target)).await {
+        let target = target(&self.context.client, self.namespace, &cluster).await?;
+        match self.start(Task::Save, Some(&cluster), Some(target)).await {
             Ok(()) => Ok(Requeue::requeue(Duration::ZERO)),
             Err(error) => {
                 self.report(pending, "JobRefused", &kubernetes::describe(&error))
@@ -273,6 +289,7 @@ impl Run<'_> {
                 sha256: None,
             },
             is_latest: false,
+            selection: &[],
             cluster: (&spec.cluster_ref.name, cluster.map(|cluster| &cluster.spec)),
             target,
             timeout_seconds: Some(spec.timeout_seconds.unwrap_or(SyncBackup::TIMEOUT_SECONDS)),

@@ -56,6 +56,7 @@ pub async fn list_backups(
             sha256: None,
         },
         is_latest: false,
+        selection: &[],
         cluster: ("", None),
         target: None,
         timeout_seconds: Some(TIMEOUT_SECONDS),

@@ -50,6 +50,8 @@ pub(crate) struct Order<'a> {
     pub(crate) source: &'a Source,
     /// The source of a restore names a folder, of which the latest backup is restored if there is one.
     pub(crate) is_latest: bool,
+    /// The options that choose the queues and namespaces of a restore, with their values. None restores everything.
+    pub(crate) selection: &'a [(&'static str, String)],
     /// The cluster's name, and its spec if it still exists.
     pub(crate) cluster: (&'a str, Option<&'a SyncClusterSpec>),
     pub(crate) target: Option<Target>,
@@ -181,6 +183,9 @@ impl Order<'_> {
         inputs.option("file", &format!("{}/{file}", store.prefix()));
         if self.is_latest {
             inputs.args.push("--latest".to_owned());
+        }
+        for (option, value) in self.selection {
+            inputs.option(option, value);
         }
         if let Some(sha256) = sha256 {
             inputs.option("sha256", sha256);

@@ -24,6 +24,8 @@ mod random;
 mod releases;
 mod remedies;
 mod restored;
+mod restores;
+mod schedules;
 mod sizes;
 mod states;
 mod tls;

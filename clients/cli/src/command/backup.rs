@@ -1,25 +1,29 @@
-//! `backup save` and `backup restore`; `backup verify` is in a module of its own.
+//! `backup save` and `backup restore`; `backup verify` and the restore of chosen names have modules of their own.
 //!
 //! Invariants: a file under the requested name is a complete backup, and is on disk. What goes to
 //! standard output ends with the backup's checksum only if it is complete, and nothing goes there before the
 //! cluster has agreed. A restore begins only once the whole backup was read and found right.
 
+mod inventory;
+mod partial;
 mod verify;
 
 use std::{
     fs::File,
     io::{self, BufReader, BufWriter, Read, Seek as _, Write},
-    path::{Path, PathBuf},
+    path::Path,
+    pin::Pin,
 };
 
 use lockstep_client::{
     BackupContents, BackupPart, BackupPartKind, BackupVerifier, Client, Reason, RequestError,
-    RestoreProgress,
+    RestoreExpired, RestoreProgress,
 };
 use lockstep_envelope::Keyring;
 use lockstep_model::text::printable;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, task::spawn_blocking};
 
+use self::inventory::Inventory;
 pub(crate) use self::verify::verify;
 use crate::{
     args::{BackupAction, Format},
@@ -63,7 +67,15 @@ pub(crate) async fn act(
     match action {
         BackupAction::Save { file, .. } if is_dash(&file) => print(client, keys, output).await,
         BackupAction::Save { file, .. } => save(client, &file, keys, output).await,
-        BackupAction::Restore { file, .. } => restore(client, file, keys, output).await,
+        BackupAction::Restore {
+            file,
+            queue,
+            namespace,
+            ..
+        } if !queue.is_empty() || !namespace.is_empty() => {
+            partial::restore(client, &file, keys, [&queue, &namespace], output).await
+        }
+        BackupAction::Restore { file, .. } => restore(client, &file, keys, output).await,
         // It needs no cluster, and was done before.
         BackupAction::Verify { .. } => Ok(()),
     }
@@ -192,34 +204,14 @@ const fn held(contents: BackupContents) -> Held {
     }
 }
 
-/// Adds a piece to what there is.
-fn count(held: &mut Held, content: &Content) {
-    match content {
-        Content::Queue(_) => held.queues += 1,
-        Content::Messages(request) => held.messages += request.messages.len() as u64,
-        Content::Namespace(_) => held.namespaces += 1,
-        Content::Values(request) => held.keys += request.operations.len() as u64,
-        Content::Settings(_) | Content::Accounts(_) => {}
-    }
-}
-
 async fn restore(
     client: &Client,
-    file: PathBuf,
+    file: &Path,
     keys: Option<&Keyring>,
     output: &Output,
 ) -> Result<(), Failure> {
-    let (name, own_keys) = (file.clone(), keys.cloned());
-    let opened = tokio::task::spawn_blocking(move || check(&name, own_keys.as_ref()));
-    let (opened, held, without_credentials) = opened
-        .await
-        .map_err(|error| Failure::Other(error.to_string()))??;
-    let reader = Reader::new(Sealed::new(BufReader::new(opened), keys))
-        .map_err(|error| no_backup(&file, &error))?;
-    let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
-    let (contents, mut pieces) = mpsc::channel(PARTS_AHEAD);
-    // Reading blocks. What it has read is sent meanwhile.
-    let reading = tokio::task::spawn_blocking(move || feed(reader, parts, &contents));
+    let (opened, inventory) = check(file, keys).await?;
+    let (outgoing, mut pieces, reading) = start_reading(file, opened, keys)?;
     output.progress("sending the backup");
     let progress = client.restore_parts(outgoing).await;
     if progress.as_ref().is_ok_and(|it| !it.is_complete) {
@@ -229,18 +221,20 @@ async fn restore(
         }
     }
     drop(pieces);
-    let read = reading
-        .await
-        .map_err(|error| Failure::Other(error.to_string()))?;
     // A file that is no backup is the cause of what the cluster says then.
-    let from_cluster_id = read.map_err(|error| no_backup(&file, &error))?;
+    reading.await?;
     let progress = progress.map_err(interrupted)?;
     client.finish_restore(progress).await?;
     if progress.is_repeated {
         output.hint("the cluster had this backup already: nothing was changed");
     }
-    warn_of_credentials(&without_credentials, output);
-    report(&progress, from_cluster_id, held, output)
+    warn_of_credentials(&inventory.without_credentials, output);
+    report(
+        &progress,
+        inventory.summary.cluster_id,
+        inventory.held,
+        output,
+    )
 }
 
 fn report(
@@ -250,11 +244,7 @@ fn report(
     output: &Output,
 ) -> Result<(), Failure> {
     let restored = progress.restored;
-    let expired = progress.expired.map(|expired| Expired {
-        messages: expired.messages,
-        keys: expired.keys,
-        delays: expired.delays,
-    });
+    let expired = progress.expired.map(expired);
     match output.format() {
         Format::Json => output.json(&BackupRestored {
             from_cluster_id,
@@ -267,6 +257,14 @@ fn report(
             "restored {} shards from cluster {from_cluster_id} with {held}; new tokens start above {}\n{}",
             restored.shards, restored.tokens_above, expired.map(|it| format!("{it}\n")).unwrap_or_default()
         )),
+    }
+}
+
+const fn expired(expired: RestoreExpired) -> Expired {
+    Expired {
+        messages: expired.messages,
+        keys: expired.keys,
+        delays: expired.delays,
     }
 }
 
@@ -299,46 +297,62 @@ fn open(name: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
-/// Decodes all of a backup, to see that it is whole, what it holds, and which namespaces lack their Redis credentials.
-fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held, Vec<String>), Failure> {
-    let unreadable = |error: io::Error| cannot(name, "be read", &error);
-    let mut file = open(name).map_err(unreadable)?;
-    let damaged = |error: FileError| no_backup(name, &error);
-    let mut reader = Reader::new(Sealed::new(BufReader::new(&file), keys)).map_err(damaged)?;
-    let (mut verifier, mut counted) = (BackupVerifier::default(), Held::default());
-    while let Some(record) = reader.next().map_err(damaged)? {
-        match record {
-            Record::Part(part) => verifier.take(&part).map_err(|it| damaged(it.into()))?,
-            Record::Content(content) => count(&mut counted, &content),
-        }
-    }
-    let held = reader.contents().map_or(counted, held);
-    file.rewind().map_err(unreadable)?;
-    let without_credentials = verifier.without_credentials().unwrap_or_default();
-    Ok((file, held, without_credentials.to_vec()))
+/// Decodes all of a backup, to see that it is whole and what it holds. The file is at its start again.
+async fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Inventory), Failure> {
+    let (name, keys) = (name.to_owned(), keys.cloned());
+    let checked = spawn_blocking(move || {
+        let unreadable = |error: io::Error| cannot(&name, "be read", &error);
+        let mut file = open(&name).map_err(unreadable)?;
+        let inventory = Inventory::read(Sealed::new(BufReader::new(&file), keys.as_ref()))
+            .map_err(|error| no_backup(&name, &error))?;
+        file.rewind().map_err(unreadable)?;
+        Ok((file, inventory))
+    });
+    checked
+        .await
+        .map_err(|error| Failure::Other(error.to_string()))?
 }
 
-/// Reads all records; the id of the cluster that they are of.
+/// The parts of a backup, the contents that follow them in format 2, and the end of the reading.
+type Reading = (
+    mpsc::Receiver<BackupPart>,
+    mpsc::Receiver<Content>,
+    Pin<Box<dyn Future<Output = Result<(), Failure>> + Send>>,
+);
+
+/// Reading blocks. What it has read is sent meanwhile.
+fn start_reading(name: &Path, file: File, keys: Option<&Keyring>) -> Result<Reading, Failure> {
+    let reader = Reader::new(Sealed::new(BufReader::new(file), keys))
+        .map_err(|error| no_backup(name, &error))?;
+    let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
+    let (contents, pieces) = mpsc::channel(PARTS_AHEAD);
+    let reading = spawn_blocking(move || feed(reader, parts, &contents));
+    let name = name.to_owned();
+    let end = async move {
+        let read = reading.await;
+        let read = read.map_err(|error| Failure::Other(error.to_string()))?;
+        read.map_err(|error| no_backup(&name, &error))
+    };
+    Ok((outgoing, pieces, Box::pin(end)))
+}
+
+/// Reads all records.
 fn feed<R: Read>(
     mut reader: Reader<R>,
     parts: mpsc::Sender<BackupPart>,
     contents: &mpsc::Sender<Content>,
-) -> Result<String, FileError> {
-    let mut cluster = String::new();
+) -> Result<(), FileError> {
     // Closed after the last part, for which the cluster waits.
     let mut parts = Some(parts);
     while let Some(record) = reader.next()? {
         let is_taken = match record {
             Record::Part(part) => {
-                let kind = part.kind();
+                let is_last = part.kind() == BackupPartKind::End;
                 let is_sent = parts
                     .as_ref()
                     .is_some_and(|parts| parts.blocking_send(part).is_ok());
-                if kind == BackupPartKind::End {
+                if is_last {
                     parts = None;
-                }
-                if let BackupPartKind::Head { cluster_id, .. } = kind {
-                    cluster = cluster_id;
                 }
                 is_sent
             }
@@ -349,7 +363,7 @@ fn feed<R: Read>(
             break;
         }
     }
-    Ok(cluster)
+    Ok(())
 }
 
 fn cannot(file: &Path, what: &str, error: &io::Error) -> Failure {

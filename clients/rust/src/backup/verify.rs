@@ -1,16 +1,16 @@
 //! Decodes all of a backup without a cluster, and compares it with what its head and end announce.
 //!
-//! Invariant: at most one shard's state or one piece is in memory, beside the ids of queues and namespaces.
+//! Invariant: at most one shard's state or one piece is in memory, beside the names and ids of queues and namespaces.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     mem,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use lockstep_model::{
     DecodeError, Machine,
-    backup::{MAX_PIECE_BYTES, Piece},
+    backup::{MAX_PIECE_BYTES, Piece, Resource},
     cache::id::NamespaceId,
     codec::FORMAT_VERSION,
     queue::id::{PartitionId, PartitionNumber},
@@ -40,6 +40,20 @@ pub struct BackupSummary {
     pub users: u64,
     /// The number of roles.
     pub roles: u64,
+    /// Its queues, by name.
+    pub queues: Vec<BackupEntry>,
+    /// Its namespaces, by name.
+    pub namespaces: Vec<BackupEntry>,
+}
+
+/// A queue or a namespace of a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupEntry {
+    /// Its name.
+    pub name: String,
+    /// Its messages, or its keys.
+    pub count: u64,
 }
 
 /// Checks what [`BackupOrder`] does, and that everything in the parts can be decoded and belongs together.
@@ -63,6 +77,7 @@ struct Found {
     paged: HashSet<PartitionId>,
     namespaces: HashSet<NamespaceId>,
     without_credentials: Vec<String>,
+    entries: BTreeMap<Resource, BackupEntry>,
     messages: u64,
     keys: u64,
     topics: u64,
@@ -125,7 +140,19 @@ impl BackupVerifier {
             self.found.compare(contents)?;
         }
         let (users, roles) = self.found.accounts.unwrap_or_default();
+        let (mut queues, mut namespaces) = (Vec::new(), Vec::new());
+        for (resource, entry) in self.found.entries {
+            match resource {
+                Resource::Queue(_) => queues.push(entry),
+                Resource::Namespace(_) => namespaces.push(entry),
+            }
+        }
+        for entries in [&mut queues, &mut namespaces] {
+            entries.sort_by(|one, other| one.name.cmp(&other.name));
+        }
         Ok(BackupSummary {
+            queues,
+            namespaces,
             cluster_id: self.head.cluster_id,
             version: self.head.version,
             taken_at: UNIX_EPOCH + Duration::from_millis(self.head.taken_at_ms),
@@ -145,11 +172,15 @@ impl Found {
         let bad = |why: &str| bad(format!("piece {number} of the contents: {why}"));
         let (piece, bodies) =
             Piece::decode_with_bodies(bytes).map_err(|error| bad(&error.to_string()))?;
+        if let Some(entry) = piece.resource().and_then(|it| self.entries.get_mut(&it)) {
+            entry.count += piece.count();
+        }
         match piece {
             Piece::Queues(records) => {
                 for record in records {
                     self.queues += 1;
                     let queue = record.queue;
+                    self.list(Resource::Queue(queue), record.name.to_string());
                     let numbers = (0..record.definition.partitions).map(PartitionNumber);
                     self.partitions
                         .extend(numbers.map(|number| PartitionId { queue, number }));
@@ -158,6 +189,10 @@ impl Found {
             Piece::Namespaces(records) => {
                 for record in records {
                     self.namespaces.insert(record.namespace);
+                    self.list(
+                        Resource::Namespace(record.namespace),
+                        record.name.to_string(),
+                    );
                     if record.definition.redis.is_some_and(|it| it.lacks_secrets()) {
                         self.without_credentials.push(record.name.to_string());
                     }
@@ -191,9 +226,15 @@ impl Found {
             Piece::LastQueue(_)
             | Piece::LockRecords(_)
             | Piece::MoveTasks(_)
+            | Piece::Schedules(_)
             | Piece::Quotas(_) => {}
         }
         Ok(())
+    }
+
+    fn list(&mut self, resource: Resource, name: String) {
+        self.entries
+            .insert(resource, BackupEntry { name, count: 0 });
     }
 
     fn compare(&self, announced: &BackupContents) -> Result<(), BackupError> {

@@ -5,16 +5,20 @@
 
 use std::time::Duration;
 
+use futures::{Stream, StreamExt as _, stream};
 use lockstep_proto::cluster::v1::{
-    BackupRequest, FinishRestoreRequest, GetStatusRequest, RestoreRequest,
+    BackupRequest, FinishRestoreRequest, GetStatusRequest, RestoreRequest, RestoreResponse,
     cluster_service_client::ClusterServiceClient,
 };
 use tokio::{sync::mpsc, time::timeout};
-use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::Client;
 use crate::{
-    backup::{Backup, BackupPart, RestoreExpired, RestoreProgress, Restored},
+    backup::{
+        Backup, BackupPart, PieceFilter, RestoreExpired, RestoreProgress, RestoreSelection,
+        Restored, RestoredSelection,
+    },
     error::{RequestError, ServerError},
     placement::Key,
 };
@@ -75,6 +79,58 @@ impl Client {
         &self,
         parts: mpsc::Receiver<BackupPart>,
     ) -> Result<RestoreProgress, RequestError> {
+        let requests = ReceiverStream::new(parts).map(|part| RestoreRequest {
+            part: Some(part.0),
+            selection: None,
+        });
+        let response = self.send_restore(requests).await?;
+        Ok(RestoreProgress {
+            restored: Restored {
+                shards: response.shards,
+                tokens_above: response.tokens_above,
+            },
+            is_complete: response.complete,
+            is_repeated: response.repeated,
+            expired: response.expired.map(RestoreExpired::from_wire),
+            backup_id: response.backup_id,
+        })
+    }
+
+    /// Restores chosen queues and namespaces into a cluster that serves, from the `parts` of a backup of format 3 or later.
+    /// Only their data is sent. Clients see all of them at once, or none. Safe to repeat.
+    ///
+    /// # Errors
+    /// With [`Reason::NotEmpty`](crate::Reason::NotEmpty) if one of the new names holds data. Also if the backup lacks a
+    /// name or is incomplete, or the cluster has no room or does not answer.
+    pub async fn restore_selected(
+        &self,
+        selection: RestoreSelection,
+        parts: mpsc::Receiver<BackupPart>,
+    ) -> Result<RestoredSelection, RequestError> {
+        let first = RestoreRequest {
+            part: None,
+            selection: Some(selection.to_wire()),
+        };
+        let mut filter = PieceFilter::new(selection);
+        let needed = ReceiverStream::new(parts).flat_map(move |it| stream::iter(filter.take(it)));
+        let rest = needed.map(|part| RestoreRequest {
+            part: Some(part),
+            selection: None,
+        });
+        let response = self.send_restore(stream::iter([first]).chain(rest)).await?;
+        Ok(RestoredSelection {
+            messages: response.messages,
+            keys: response.keys,
+            expired: RestoreExpired::from_wire(response.expired.unwrap_or_default()),
+            is_repeated: response.repeated,
+            without_dead_letter_queue: response.without_dead_letter_queue,
+        })
+    }
+
+    async fn send_restore(
+        &self,
+        requests: impl Stream<Item = RestoreRequest> + Send + 'static,
+    ) -> Result<RestoreResponse, RequestError> {
         // The parts can be sent once, so only to a node that has just answered.
         let address = self
             .call(&Key::Any, |address| {
@@ -88,25 +144,8 @@ impl Client {
             })
             .await?;
         let mut service = self.channels().cluster(&address);
-        let parts = ReceiverStream::new(parts).map(|part| RestoreRequest { part: Some(part.0) });
-        match timeout(RESTORE_LIMIT, service.restore(parts)).await {
-            Ok(Ok(response)) => {
-                let response = response.into_inner();
-                Ok(RestoreProgress {
-                    restored: Restored {
-                        shards: response.shards,
-                        tokens_above: response.tokens_above,
-                    },
-                    is_complete: response.complete,
-                    is_repeated: response.repeated,
-                    expired: response.expired.map(|expired| RestoreExpired {
-                        messages: expired.messages,
-                        keys: expired.keys,
-                        delays: expired.delays,
-                    }),
-                    backup_id: response.backup_id,
-                })
-            }
+        match timeout(RESTORE_LIMIT, service.restore(requests)).await {
+            Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(ServerError::from_status(&status).into()),
             Err(_) => Err(RequestError::Unreachable {
                 after: RESTORE_LIMIT,

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod cut;
+mod partial;
 mod state;
 
 use std::time::Duration;

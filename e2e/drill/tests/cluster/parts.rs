@@ -20,7 +20,7 @@ const VICTIM: usize = 2;
 const BALLAST: usize = 8 << 20;
 
 /// A node does not go on without one of these: whoever supervises it starts it anew.
-const ENDING: [&str; 17] = [
+const ENDING: [&str; 18] = [
     "the storage",
     "the listener for peers",
     "the listener for clients",
@@ -37,6 +37,7 @@ const ENDING: [&str; 17] = [
     "the driver of the placement",
     "the spreading of queues' definitions",
     "the spreading of namespaces",
+    "the end of abandoned restores",
     "the cache's agent",
     "the description of this node",
 ];

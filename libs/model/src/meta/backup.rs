@@ -1,13 +1,23 @@
 //! What a backup reads from shards, and how a restore loads it into the shards of a new cluster.
 //!
-//! Invariants: a shard takes a backup only while no client has stored anything in it. The pieces of a backup are numbered, and a shard
+//! Invariants: a shard takes a whole backup only while no client has stored anything in it. The pieces of a backup are numbered, and a shard
 //! applies each number once, so a restore can be repeated after any interruption. The encoding of [`Piece`] is a file
 //! format.
 
 mod base;
 mod expiry;
+mod partial;
 
-pub use self::{base::Base, expiry::Expired};
+use std::collections::BTreeMap;
+
+pub use self::{
+    base::Base,
+    expiry::Expired,
+    partial::{
+        MAX_CHOSEN, MAX_RESTORES, PartialCommand, PartialRestore, Provenance, Replacement,
+        Resource, RestoreId,
+    },
+};
 use crate::{
     cache::{
         id::{CacheKey, NamespaceId, Term},
@@ -78,6 +88,8 @@ pub enum Piece {
     MoveTasks(Vec<super::move_tasks::MoveTask>),
     /// The tenants' quotas, if there are any.
     Quotas(Quotas),
+    /// Schedules, with their progress.
+    Schedules(Vec<super::schedules::ScheduleRecord>),
 }
 
 /// One moment by two clocks. It gives each deadline of a piece its Unix time.
@@ -113,6 +125,7 @@ impl Piece {
             | Self::MoveTasks(_)
             | Self::Quotas(_)
             | Self::Topics(_)
+            | Self::Schedules(_)
             | Self::LockRecords(_) => (&[], &[]),
         };
         bodies_of(items, values)
@@ -155,9 +168,11 @@ impl Found {
         match self {
             Self::Messages { items, .. } => bodies_of(items, &[]),
             Self::Values { values, .. } => bodies_of(&[], values),
-            Self::Summary(_) | Self::Collections { .. } | Self::LockRecords(_) => {
-                bodies_of(&[], &[])
-            }
+            Self::Summary(_)
+            | Self::Collections { .. }
+            | Self::LockRecords(_)
+            | Self::PartialRestores(_)
+            | Self::Provenance(_) => bodies_of(&[], &[]),
         }
     }
 }
@@ -206,6 +221,8 @@ pub enum RestoreCommand {
         /// The meta shard's. That shard ignores it, and chooses one.
         base: Base,
     },
+    /// Of a restore of chosen queues and namespaces.
+    Partial(Box<PartialCommand>),
 }
 
 /// How a restore begins.
@@ -268,11 +285,26 @@ impl Progress {
 }
 
 impl RestoreCommand {
+    /// True if it brings data.
+    #[must_use]
+    pub const fn grows(&self) -> bool {
+        if let Self::Partial(command) = self {
+            return matches!(**command, PartialCommand::Load { .. });
+        }
+        matches!(self, Self::Import { .. })
+    }
+
     /// The bodies that come with it, in order.
     #[must_use]
     pub fn bodies(&self) -> &[Body] {
         match self {
             Self::Import { bodies, .. } => bodies,
+            Self::Partial(command) => {
+                let PartialCommand::Load { bodies, .. } = &**command else {
+                    return &[];
+                };
+                bodies
+            }
             Self::Begin(_)
             | Self::Finish { .. }
             | Self::Fence { .. }
@@ -323,6 +355,10 @@ pub enum BackupQuery {
         /// Where the previous page ended.
         after: Option<LockName>,
     },
+    /// To the meta shard: the partial restores that it has not forgotten.
+    PartialRestores,
+    /// To the meta shard: from what a partial restore has made a queue or a namespace.
+    Provenance(Resource),
 }
 
 /// The answer to a [`BackupQuery`].
@@ -364,6 +400,10 @@ pub enum Found {
     },
     /// A page of lock records; empty after the last.
     LockRecords(Vec<(LockName, LockRecord)>),
+    /// See [`BackupQuery::PartialRestores`].
+    PartialRestores(BTreeMap<RestoreId, PartialRestore>),
+    /// See [`BackupQuery::Provenance`]. None if none has.
+    Provenance(Option<Provenance>),
 }
 
 /// A shard's counters, and whether it can take a backup.
@@ -420,6 +460,7 @@ tagged!(Piece, "piece of a backup", {
     100 => Topics(topics),
     110 => MoveTasks(tasks),
     140 => Quotas(quotas),
+    180 => Schedules(records),
 });
 
 tagged!(RestoreCommand, "restore command", {
@@ -430,7 +471,12 @@ tagged!(RestoreCommand, "restore command", {
     5 => Unfence,
     6 => Replace { begin, base },
     7 => Check,
+    8 => Partial(command: decode_boxed),
 });
+
+fn decode_boxed(input: &mut Reader<'_>) -> Result<Box<PartialCommand>, DecodeError> {
+    Decode::decode_from(input).map(Box::new)
+}
 
 tagged!(Phase, "phase of a restore", {
     1 => Importing,
@@ -444,6 +490,8 @@ tagged!(BackupQuery, "backup query", {
     3 => Values { namespace, after },
     60 => LockRecords { after },
     90 => Collections { namespace, from },
+    190 => PartialRestores,
+    191 => Provenance(resource),
 });
 
 tagged!(Found, "answer to a backup query", {
@@ -452,4 +500,6 @@ tagged!(Found, "answer to a backup query", {
     3 => Values { values, next },
     60 => LockRecords(records),
     90 => Collections { parts, next },
+    190 => PartialRestores(restores),
+    191 => Provenance(provenance),
 });

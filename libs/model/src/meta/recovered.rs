@@ -38,6 +38,7 @@ impl Meta {
         if let Some(founded) = &mut self.founded {
             founded.queues = founded.queues.successor();
             founded.namespaces = founded.namespaces.successor();
+            founded.partial = founded.partial.successor();
             for revision in [
                 &mut founded.accounts.revision,
                 &mut founded.notifications.revision,
@@ -105,6 +106,8 @@ impl Meta {
             notifications: old.notifications.clone(),
             requests: old.requests.clone(),
             certificates,
+            schedules: old.schedules.clone(),
+            partial: old.partial.successor(),
         };
         founded.check()?;
         Ok(Self {

@@ -3,6 +3,9 @@
 //! Invariant: while pieces are imported, the tables of queues and namespaces show nothing and take no change. So clients
 //! find all of a backup or none of it, and a restore that is repeated mixes into nothing of theirs.
 
+mod partial;
+
+pub(super) use self::partial::PartialRestores;
 use super::{Declared, Founded, MetaCommand, MetaRefusal, MoveTaskChange, MoveTasks, QueueRecord};
 use crate::{
     cache::id::NamespaceId,
@@ -10,6 +13,7 @@ use crate::{
         accounts::Accounts,
         backup::{Base, Begin, Phase, Piece, Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
+        schedules::Schedules,
     },
     queue::id::QueueId,
     topic::{TopicChange, Topics},
@@ -31,6 +35,7 @@ impl Founded {
         self.is_replaceable()
             && self.restore.is_none()
             && self.fence.is_none()
+            && self.partial == PartialRestores::default()
             && self.queues.revision() == 0
             && self.namespaces.revision() == 0
     }
@@ -47,6 +52,8 @@ impl Founded {
             && self.accounts.users.is_empty()
             && self.accounts.roles.is_empty()
             && self.topics.is_empty()
+            && self.schedules.records().next().is_none()
+            && self.partial.is_idle()
     }
 
     /// Empties the tables for a restore that has fenced them.
@@ -58,7 +65,7 @@ impl Founded {
             let base = base.ok_or(MetaRefusal::RestoreUnfinished)?;
             self.queues.clear(QueueId(base.get()));
             self.namespaces.clear(NamespaceId(base.get()));
-            self.declared = Declared::default();
+            (self.declared, self.schedules) = (Declared::default(), Schedules::default());
             (self.topics, self.move_tasks) = (Topics::default(), MoveTasks::default());
             self.import(Piece::Accounts(Accounts::default()));
             self.restore = Some(Progress::new(begin, base));
@@ -84,7 +91,7 @@ impl Founded {
                 | MetaCommand::Declare(_)
                 | MetaCommand::Accounts(_)
                 | MetaCommand::Topics(_)
-        );
+        ) || matches!(command, MetaCommand::Schedules(change) if change.grows());
         let deletes = matches!(
             command,
             MetaCommand::DeleteQueue { .. }
@@ -117,6 +124,7 @@ impl Founded {
             RestoreCommand::Fence { backup } => self.fence = Some(backup),
             RestoreCommand::Unfence => self.fence = None,
             RestoreCommand::Check => {}
+            RestoreCommand::Partial(command) => self.apply_partial(*command)?,
             RestoreCommand::Replace { begin, .. } => self.replace(&begin)?,
             RestoreCommand::Import { .. } | RestoreCommand::Finish { .. }
                 if self.fence.is_some() =>
@@ -165,6 +173,10 @@ impl Founded {
             Piece::Topics(topics) => topics
                 .into_iter()
                 .all(|topic| self.change_topics(TopicChange::Put(topic)).is_ok()),
+            Piece::Schedules(records) => {
+                self.version >= ClusterVersion::V6
+                    && records.into_iter().all(|it| self.schedules.import(it))
+            }
             Piece::MoveTasks(tasks) => {
                 for task in tasks {
                     self.change_move_tasks(MoveTaskChange::Add(task));

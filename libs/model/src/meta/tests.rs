@@ -525,7 +525,9 @@ fn the_tables_of_survivors_name_nobody_else() {
 mod certificates;
 mod namespaces;
 mod notifications;
+mod partial_restores;
 mod queues;
 mod quotas;
 mod requests;
+mod schedules;
 mod versions;

@@ -9,7 +9,7 @@ mod codec;
 use crate::{
     cache::{CacheCommand, read_lease::Changed},
     locks::command::LockCommand,
-    meta::backup::RestoreCommand,
+    meta::backup::{PartialCommand, RestoreCommand},
     meta::command::MetaCommand,
     queue::QueueCommand,
     session::SessionCommand,
@@ -72,7 +72,7 @@ impl Command {
             Self::Meta(command) => command.grows(),
             Self::Queue(command) => command.grows(),
             Self::Cache(command) => command.grows(),
-            Self::Restore(command) => matches!(command, RestoreCommand::Import { .. }),
+            Self::Restore(command) => command.grows(),
             Self::Expire | Self::Clock(_) => false,
         }
     }
@@ -166,6 +166,12 @@ impl Command {
 impl From<RestoreCommand> for Command {
     fn from(command: RestoreCommand) -> Self {
         Self::Restore(command)
+    }
+}
+
+impl From<PartialCommand> for Command {
+    fn from(command: PartialCommand) -> Self {
+        Self::Restore(RestoreCommand::Partial(Box::new(command)))
     }
 }
 

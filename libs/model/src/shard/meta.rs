@@ -42,13 +42,22 @@ impl Meta {
     /// Answers a question from the present state.
     #[must_use]
     pub fn query(&self, query: &Query) -> Answer {
-        match query {
-            Query::Meta(query) => Answer::Meta(self.answer(query)),
-            Query::Backup(BackupQuery::Summary) => Answer::Backup(BackupAnswer {
+        let found = |found| {
+            Answer::Backup(BackupAnswer {
                 now: ShardTime(0),
                 requires_encryption: false,
-                found: Found::Summary(self.summary()),
-            }),
+                found,
+            })
+        };
+        match query {
+            Query::Meta(query) => Answer::Meta(self.answer(query)),
+            Query::Backup(BackupQuery::Summary) => found(Found::Summary(self.summary())),
+            Query::Backup(BackupQuery::PartialRestores) => {
+                found(Found::PartialRestores(self.partial_restores()))
+            }
+            Query::Backup(BackupQuery::Provenance(resource)) => {
+                found(Found::Provenance(self.provenance(*resource)))
+            }
             Query::Backup(_)
             | Query::Session(_)
             | Query::Lock(_)

@@ -60,6 +60,9 @@ impl Shard {
     /// Why a restore keeps a command from being applied. Writers are told that the shard does not know their queue or
     /// namespace yet, so they try again.
     pub(super) fn refusal_for_restore(&self, command: &Command) -> Option<Refusal> {
+        if let Some(refusal) = self.partial.refusal(command) {
+            return Some(refusal);
+        }
         let base = self.restore.map_or(0, |it| it.base().get());
         let is_fenced = self.fence.is_some();
         if base == 0 && !is_fenced {

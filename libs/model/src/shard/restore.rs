@@ -2,6 +2,11 @@
 //!
 //! Invariant: while pieces are imported, no message leaves its partition: its dead-letter queue may not be here yet.
 
+mod partial;
+
+use std::collections::BTreeMap;
+
+pub(super) use self::partial::PartialRestores;
 use super::{Shard, replace::is_for_replaced};
 use crate::{
     cache::{CacheCommand, memory::Place},
@@ -55,6 +60,9 @@ impl Shard {
                 let found = Found::Values { values, next };
                 (self.cache.requires_encryption(*namespace), found)
             }
+            // Only the meta shard has them.
+            BackupQuery::PartialRestores => (false, Found::PartialRestores(BTreeMap::new())),
+            BackupQuery::Provenance(_) => (false, Found::Provenance(None)),
         };
         BackupAnswer {
             now: self.expiry_time(),
@@ -127,6 +135,7 @@ impl Shard {
                 Ok(())
             }
             RestoreCommand::Check => self.check_replaceable(),
+            RestoreCommand::Partial(command) => self.apply_partial(index, *command),
             RestoreCommand::Replace { begin, base } => self.replace(&begin, base),
             RestoreCommand::Import {
                 step,
@@ -182,8 +191,26 @@ impl Shard {
         if self.restore.is_some_and(|restore| step <= restore.step) {
             return Ok(());
         }
+        if !self.is_importing() {
+            return Err(out_of_order(step));
+        }
+        self.load((index, ordinal), step, piece, bodies)?;
+        if let Some(restore) = &mut self.restore {
+            restore.step = step;
+        }
+        Ok(())
+    }
+
+    /// Loads a piece whose bodies begin at this place in the log.
+    fn load(
+        &mut self,
+        (index, ordinal): (LogIndex, u32),
+        step: u64,
+        piece: Piece,
+        bodies: &[Body],
+    ) -> Result<(), Refusal> {
         let lengths = piece.bodies().map(|body| body.length);
-        let fits = lengths.eq(bodies.iter().map(|body| body.length)) && self.is_importing();
+        let fits = lengths.eq(bodies.iter().map(|body| body.length));
         let now = Moment {
             time: self.expiry_time(),
             wall: self.kernel.wall(),
@@ -215,23 +242,23 @@ impl Shard {
             Piece::Messages { .. }
             | Piece::Values { .. }
             | Piece::Collections { .. }
-            | Piece::LockRecords(_) => {
-                let what = format!("piece {step} of the backup does not follow those before it");
-                return Err(Refusal::Malformed { what });
-            }
+            | Piece::LockRecords(_) => return Err(out_of_order(step)),
             Piece::Queues(_)
             | Piece::Namespaces(_)
             | Piece::LastQueue(_)
             | Piece::Accounts(_)
             | Piece::MoveTasks(_)
             | Piece::Quotas(_)
+            | Piece::Schedules(_)
             | Piece::Topics(_) => {
                 return Err(Refusal::WrongShard);
             }
         }
-        if let Some(restore) = &mut self.restore {
-            restore.step = step;
-        }
         Ok(())
     }
+}
+
+fn out_of_order(step: u64) -> Refusal {
+    let what = format!("piece {step} of the backup does not follow those before it");
+    Refusal::Malformed { what }
 }

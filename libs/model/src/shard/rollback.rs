@@ -25,6 +25,7 @@ impl Shard {
         self.kernel.skip_ahead(gap);
         self.queues = self.queues.successor(gap);
         self.cache.skip_ahead(gap);
+        self.partial = self.partial.successor();
         let sessions: Vec<_> = self.kernel.home_sessions().map(|it| it.session).collect();
         self.awaits_old_sessions = !sessions.is_empty();
         for session in sessions {

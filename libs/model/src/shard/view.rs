@@ -166,6 +166,14 @@ impl Shard {
         self.locks.waits_after(after, limit)
     }
 
+    /// The waiting requests in order of session and serial, each with the lock that it waits in, and how many wait there.
+    pub fn contended_locks(
+        &self,
+        after: Option<(SessionId, Serial)>,
+    ) -> impl Iterator<Item = ((SessionId, Serial), &LockName, usize)> {
+        self.locks.contended(after)
+    }
+
     /// True if somebody waits for something that can be part of a circle.
     #[must_use]
     pub fn has_waits(&self) -> bool {
@@ -204,6 +212,7 @@ impl Shard {
             restore: self.restore,
             fence: None,
             awaits_old_sessions: false,
+            partial: self.partial.successor(),
         }
     }
 
@@ -263,13 +272,24 @@ impl Shard {
         after: Option<(PartitionId, MoveNumber)>,
     ) -> impl Iterator<Item = MoveOrder> + '_ {
         let moves = (!self.is_importing()).then(|| self.queues.pending_moves(after));
-        moves.into_iter().flatten()
+        let moves = moves.into_iter().flatten();
+        moves.filter(|order| !self.partial.is_staged(order.source.queue))
+    }
+
+    /// Each partition in which follow-ups wait, with each queue that they wait for. Ascending.
+    #[must_use]
+    pub fn follow_up_routes(&self) -> Vec<(PartitionId, crate::queue::id::QueueName)> {
+        let routes = self.queues.follow_up_routes();
+        let routes =
+            routes.filter(|(id, _)| !self.is_importing() && !self.partial.is_staged(id.queue));
+        routes.map(|(id, to)| (id, to.clone())).collect()
     }
 
     /// The partitions that need keys of their tails, and why.
     #[must_use]
     pub fn key_demands(&self) -> Vec<(PartitionId, KeyDemand)> {
-        let tails = self.queues.tails().filter(|_| !self.is_importing());
+        let tails = self.queues.tails();
+        let tails = tails.filter(|id| !self.is_importing() && !self.partial.is_staged(id.queue));
         let demands = tails.filter_map(|id| Some((id, self.queues.key_demand(id)?)));
         demands.collect()
     }

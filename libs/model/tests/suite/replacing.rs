@@ -4,7 +4,10 @@ use lockstep_model::{
     Answer, Batch, CacheCommand, CacheRefusal, Command, DecodeError, FencingToken, LogIndex,
     Machine, MetaRefusal, Millis, Outcome, Query, QueueCommand, QueueRefusal, Refusal, Reply,
     ShardId, ShardTime, Timestamp,
-    backup::{BackupId, BackupQuery, Base, Begin, Found, Phase, Piece, RestoreCommand},
+    backup::{
+        BackupId, BackupQuery, Base, Begin, Found, PartialCommand, Phase, Piece, Resource,
+        RestoreCommand, RestoreId,
+    },
     body::Body,
     cache::{id::NamespaceId, memory::Definition},
     codec::{Decode as _, FORMAT_VERSION, Reader, decode_versioned, encode_versioned},
@@ -117,6 +120,27 @@ fn a_fence_holds_writers_off_and_a_message_keeps_a_restore_out() {
 }
 
 #[test]
+fn the_fence_of_a_partial_restore_stands_until_that_ends_and_never_again() {
+    let mut shard = Shard::with_queue();
+    let fence = |restore| PartialCommand::Fence {
+        restore: RestoreId(restore),
+        resources: [Resource::Queue(QUEUE)].into(),
+    };
+    let closed = Some(QueueRefusal::QueueClosed { queue: QUEUE }.into());
+    assert_eq!([1, 2].map(|it| shard.refusal(fence(it))), [None, None]);
+    for restore in [1, 2] {
+        assert_eq!(shard.refusal(publish()), closed);
+        assert_eq!(
+            shard.refusal(PartialCommand::Forget(RestoreId(restore))),
+            None
+        );
+    }
+    let late = Some(MetaRefusal::RestoreUnfinished.into());
+    assert_eq!(shard.refusal(fence(1)), late);
+    assert_eq!(shard.refusal(publish()), None);
+}
+
+#[test]
 fn nothing_from_before_a_replacement_is_accepted_after_it() {
     let mut shard = Shard::with_queue();
     for (backup, nth) in [(BackupId(6), 1), (BACKUP, 2), (BACKUP, 2)] {
@@ -151,13 +175,14 @@ fn nothing_from_before_a_replacement_is_accepted_after_it() {
 #[test]
 fn backup_formats_get_no_new_piece() {
     let (format_3, added_in_4) = (vec![1, 2, 3, 4, 5, 6, 60, 90, 100, 110], vec![140]);
+    let added_in_5 = vec![180];
     let is_known = |tag: &u8| {
         let decoded = Piece::decode_from(&mut Reader::new(&[*tag]));
         !matches!(decoded, Err(DecodeError::UnknownTag { .. }))
     };
     assert_eq!(
         (FORMAT_VERSION, (0..=u8::MAX).filter(is_known).collect()),
-        (6, [format_3, added_in_4].concat()),
+        (6, [format_3, added_in_4, added_in_5].concat()),
         "releases read these pieces as backup formats 3 to 5: a file with another needs a new number, in \
          clients/cli/src/backup_file.rs"
     );

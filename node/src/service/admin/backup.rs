@@ -10,7 +10,9 @@ mod cut;
 mod export;
 pub mod frozen;
 mod import;
+pub mod partial;
 mod replace;
+mod shares;
 mod stream;
 
 use std::{pin::Pin, sync::Arc};
@@ -18,8 +20,8 @@ use std::{pin::Pin, sync::Arc};
 use bytes::BytesMut;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use lockstep_model::{
-    FencingToken, Machine, Millis, ShardId,
-    backup::{BackupId, Begin, Phase},
+    FencingToken, Machine, Millis, ShardId, Timestamp,
+    backup::{BackupId, Begin, Expired, Phase},
     cache::id::Term,
     locks::LAST_START,
     rule::{Service, Verb},
@@ -230,22 +232,55 @@ const MAX_AGE_MS: u64 = 10 * 365 * 86_400_000;
 /// The parts of a backup, on their way in.
 pub type Incoming = Pin<Box<dyn Stream<Item = Result<pb::RestoreRequest, Status>> + Send>>;
 
-/// Restores a backup: raises the tokens of every data shard above all those in it, and loads its contents.
+/// Restores a backup, or what the first request selects of it.
 ///
 /// # Errors
 /// If the backup is incomplete, the caller lacks a right, or a shard is in use or has no leader.
 pub async fn restore(
     entry: &EntryPoint,
     access: &Access,
-    parts: Incoming,
+    mut requests: Incoming,
+) -> Result<pb::RestoreResponse, Status> {
+    let mut first = stream::in_time(requests.try_next()).await?;
+    let selection = first.as_mut().and_then(|it| it.selection.take());
+    let first = first.filter(|it| selection.is_none() || it.part.is_some());
+    let requests = futures::stream::iter(first.map(Ok)).chain(requests);
+    let parts: Source = Box::pin(requests.map_ok(|it| it.part.and_then(|it| it.part)));
+    match selection {
+        Some(selection) => Box::pin(partial::restore(entry, access, &selection, parts)).await,
+        None => Box::pin(restore_all(entry, access, parts)).await,
+    }
+}
+
+/// By how much a counter jumps beyond its usual gap, for a backup that was taken at this Unix time.
+fn jump_for_age(taken_at_ms: u64, now: Timestamp) -> u64 {
+    age_ms(taken_at_ms, now) * TOKENS_PER_MS
+}
+
+fn age_ms(taken_at_ms: u64, now: Timestamp) -> u64 {
+    now.0.saturating_sub(taken_at_ms).min(MAX_AGE_MS)
+}
+
+const fn wire_expired(expired: Expired) -> pb::RestoreExpired {
+    pb::RestoreExpired {
+        messages: expired.messages,
+        keys: expired.keys,
+        delays: expired.delays,
+    }
+}
+
+/// Raises the tokens of every data shard above all those in a backup, and loads its contents.
+async fn restore_all(
+    entry: &EntryPoint,
+    access: &Access,
+    mut parts: Source,
 ) -> Result<pb::RestoreResponse, Status> {
     let router = entry.context()?;
-    let mut parts: Source = Box::pin(parts.map_ok(|request| request.part.and_then(|it| it.part)));
     let (above, head) = tokens_above(&mut parts).await?;
     let time = WallTime::read(&router, Median::Earlier).await?;
     let now = time.now();
-    let age_ms = now.0.saturating_sub(head.taken_at_ms).min(MAX_AGE_MS);
-    let start = FencingToken((above.0 + age_ms * TOKENS_PER_MS).min(LAST_START));
+    let age_ms = age_ms(head.taken_at_ms, now);
+    let start = FencingToken((above.0 + jump_for_age(head.taken_at_ms, now)).min(LAST_START));
     let shards = router.directory().settings.shards;
     let mut response = pb::RestoreResponse {
         shards,
@@ -265,11 +300,7 @@ pub async fn restore(
         let pieces = PieceReader { parts, offset: 0 };
         let loading = Box::pin(claim.load(&router, &contents, pieces, time));
         let expired = right.during_stream(loading).await?;
-        response.expired = Some(pb::RestoreExpired {
-            messages: expired.messages,
-            keys: expired.keys,
-            delays: expired.delays,
-        });
+        response.expired = Some(wire_expired(expired));
         import::finish(&router, begin.backup).await?;
         router.broker.invalidate_all().await;
         (response.complete, response.repeated) = (true, claim.was_finished);

@@ -21,7 +21,8 @@ use kube::{
 use lockstep_operator::{
     controllers::cluster::build::{CLUSTER_LABEL, CONTAINER, INSTANCE_LABEL, SPEC_ANNOTATION},
     crd::v1alpha1::{
-        SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncTopic, SyncUser,
+        SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncRestore,
+        SyncSchedule, SyncTopic, SyncUser,
     },
 };
 use serde_json::{Value, json};
@@ -125,15 +126,17 @@ async fn releases(client: &Client, namespace: &str, cluster: &str) -> String {
 }
 
 /// Events come last: they are chosen by what they are about.
-fn kinds() -> [ApiResource; 15] {
+fn kinds() -> [ApiResource; 17] {
     [
         ApiResource::erase::<SyncCluster>(&()),
         ApiResource::erase::<SyncQueue>(&()),
         ApiResource::erase::<SyncTopic>(&()),
+        ApiResource::erase::<SyncSchedule>(&()),
         ApiResource::erase::<SyncCache>(&()),
         ApiResource::erase::<SyncUser>(&()),
         ApiResource::erase::<SyncBackup>(&()),
         ApiResource::erase::<SyncBackupSchedule>(&()),
+        ApiResource::erase::<SyncRestore>(&()),
         ApiResource::erase::<StatefulSet>(&()),
         ApiResource::erase::<Pod>(&()),
         ApiResource::erase::<PersistentVolumeClaim>(&()),

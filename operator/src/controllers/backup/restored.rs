@@ -4,10 +4,8 @@
 
 use kube::ResourceExt as _;
 
+use super::VELERO_LABEL;
 use crate::crd::v1alpha1::{BackupPhase, BackupRecord, BackupStatus, SyncBackup};
-
-/// Velero puts it on all that it restores.
-const VELERO_LABEL: &str = "velero.io/restore-name";
 
 /// What came of the original object.
 pub(super) enum Original {

@@ -147,14 +147,8 @@ async fn origin(
         return Ok(recovery.source.clone().map(file));
     };
     let backups: Api<SyncBackup> = Api::namespaced(client.clone(), &namespace);
-    Ok(backups.get_opt(&named.name).await?.and_then(|backup| {
-        let status = backup.status?;
-        Some(file(Source {
-            store: backup.spec.store,
-            file: status.file?,
-            sha256: status.sha256,
-        }))
-    }))
+    let backup = backups.get_opt(&named.name).await?;
+    Ok(backup.and_then(SyncBackup::into_source).map(file))
 }
 
 /// Starts the Job. It goes to a pod, because the Service leads nowhere yet.
@@ -172,6 +166,7 @@ pub(super) async fn start(
         owner: Some(owner(&valid.name, &valid.uid)),
         source: &origin.source,
         is_latest: origin.is_latest,
+        selection: &[],
         cluster: (&valid.name, Some(&valid.spec)),
         target: Some(Target {
             endpoint: format!("{host}:{CLIENT_PORT}"),

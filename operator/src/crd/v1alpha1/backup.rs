@@ -7,7 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, Disposal, LocalRef, Store};
+use super::{Condition, Disposal, LocalRef, Source, Store};
 
 /// One backup of a Lockstep cluster.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -61,6 +61,16 @@ impl SyncBackup {
     pub fn phase(&self) -> BackupPhase {
         let phase = self.status.as_ref().map(|status| status.phase);
         phase.unwrap_or_default()
+    }
+
+    /// Its file; none unless it is completed.
+    pub(crate) fn into_source(self) -> Option<Source> {
+        let status = self.status?;
+        Some(Source {
+            store: self.spec.store,
+            file: status.file?,
+            sha256: status.sha256,
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{
     Services, SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncClusterSpec, SyncQueue,
-    SyncTopic, SyncUser,
+    SyncSchedule, SyncTopic, SyncUser,
 };
 use crate::{
     controllers::{cluster::validate, external::External as _},
@@ -88,42 +88,43 @@ fn assert_valid(place: &str, manifest: &str) {
             }
             Some("SyncQueue") => {
                 let queue: SyncQueue = serde_saphyr::from_str(object).unwrap();
-                (
-                    SyncQueue::crd(),
-                    queue.define(&Services::default(), None).err(),
-                )
+                let defined = queue.define(&Services::default(), None);
+                (SyncQueue::crd(), defined.err())
             }
             Some("SyncTopic") => {
                 let topic: SyncTopic = serde_saphyr::from_str(object).unwrap();
                 let defined = topic.define(&Services::default(), None);
                 (SyncTopic::crd(), defined.err())
             }
+            Some("SyncSchedule") => {
+                let schedule: SyncSchedule = serde_saphyr::from_str(object).unwrap();
+                let defined = schedule.define(&Services::default(), None);
+                (SyncSchedule::crd(), defined.err())
+            }
             Some("SyncCache") => {
                 let cache: SyncCache = serde_saphyr::from_str(object).unwrap();
-                (
-                    SyncCache::crd(),
-                    cache.define(&Services::default(), None).err(),
-                )
+                let defined = cache.define(&Services::default(), None);
+                (SyncCache::crd(), defined.err())
             }
             Some("SyncUser") => {
                 let user: SyncUser = serde_json::from_value(given.clone()).unwrap();
-                (
-                    SyncUser::crd(),
-                    user.define(&Services::default(), None).err(),
-                )
+                let defined = user.define(&Services::default(), None);
+                (SyncUser::crd(), defined.err())
             }
             Some("SyncBackup") => {
                 let backup: SyncBackup = serde_json::from_value(given.clone()).unwrap();
                 assert_eq!(backup.spec.store.problem(), None, "{place}");
                 (SyncBackup::crd(), None)
             }
+            Some("SyncRestore") => {
+                let restore: super::SyncRestore = serde_json::from_value(given.clone()).unwrap();
+                assert_eq!(restore.spec.problem(), None, "{place}");
+                (super::SyncRestore::crd(), None)
+            }
             Some("SyncBackupSchedule") => {
                 let schedule = serde_json::from_value(given.clone()).unwrap();
-                let plan = crate::controllers::schedule::plan::plan(
-                    &schedule,
-                    &[],
-                    k8s_openapi::jiff::Timestamp::now(),
-                );
+                let now = k8s_openapi::jiff::Timestamp::now();
+                let plan = crate::controllers::schedule::plan::plan(&schedule, &[], now);
                 (
                     SyncBackupSchedule::crd(),
                     plan.err().map(|problem| vec![problem]),

@@ -8,22 +8,32 @@ use std::{
     path::Path,
 };
 
-use lockstep_client::{BackupSummary, BackupVerifier};
 use lockstep_envelope::Keyring;
 use lockstep_model::text::printable;
+use serde_json::{Value, json};
 
-use super::{cannot, count, held, is_dash, no_backup};
+use super::{
+    cannot,
+    inventory::{Counts, Inventory},
+    is_dash, no_backup,
+};
 use crate::{
     args::Format,
-    backup_file::{FileError, Reader, Record, sealed::Sealed},
+    backup_file::sealed::Sealed,
     exit::Failure,
     output::Output,
-    row::{BackupVerified, Held, unix_ms},
+    row::{BackupVerified, unix_ms},
     span,
+    table::Table,
 };
 
-/// Checks a backup, and prints what it holds.
-pub(crate) fn verify(file: &Path, key_file: Option<&Path>, output: &Output) -> Result<(), Failure> {
+/// Checks a backup, and prints what it holds: its totals, or the `list` of its names.
+pub(crate) fn verify(
+    file: &Path,
+    key_file: Option<&Path>,
+    list: bool,
+    output: &Output,
+) -> Result<(), Failure> {
     let keys = key_file.map(Keyring::read).transpose()?;
     let input: Box<dyn Read> = if is_dash(file) {
         Box::new(io::stdin().lock())
@@ -31,7 +41,11 @@ pub(crate) fn verify(file: &Path, key_file: Option<&Path>, output: &Output) -> R
         Box::new(File::open(file).map_err(|error| cannot(file, "be read", &error))?)
     };
     let input = Sealed::new(BufReader::new(input), keys.as_ref());
-    let (format, summary, held) = read(input).map_err(|error| no_backup(file, &error))?;
+    let inventory = Inventory::read(input).map_err(|error| no_backup(file, &error))?;
+    if list {
+        return print_names(&inventory, output);
+    }
+    let (format, summary, held) = (inventory.format, inventory.summary, inventory.held);
     let counted = |number| summary.contents.map(|_| number);
     let verified = BackupVerified {
         format,
@@ -51,19 +65,32 @@ pub(crate) fn verify(file: &Path, key_file: Option<&Path>, output: &Output) -> R
     }
 }
 
-/// The file's format, and what it holds.
-fn read(input: impl Read) -> Result<(u8, BackupSummary, Held), FileError> {
-    let mut reader = Reader::new(input)?;
-    let (mut verifier, mut counted) = (BackupVerifier::default(), Held::default());
-    while let Some(record) = reader.next()? {
-        match record {
-            Record::Part(part) => verifier.take(&part)?,
-            Record::Content(content) => count(&mut counted, &content),
+fn print_names(inventory: &Inventory, output: &Output) -> Result<(), Failure> {
+    let Inventory {
+        queues, namespaces, ..
+    } = inventory;
+    let rows = |all: &Counts, items: &str| -> Vec<Value> {
+        let all = all.iter();
+        all.map(|(name, count)| json!({"name": name, (items): count}))
+            .collect()
+    };
+    let table = |all: &Counts, head| {
+        let mut table = Table::new(head);
+        for (name, count) in all {
+            table.row([name.clone().into(), count.to_string().into()]);
         }
+        table.render(output.has_colour())
+    };
+    match output.format() {
+        Format::Json => output.json(
+            &json!({"queues": rows(queues, "messages"), "namespaces": rows(namespaces, "keys")}),
+        ),
+        Format::Table => output.write(&format!(
+            "{}\n{}",
+            table(queues, ["QUEUE", "MESSAGES"]),
+            table(namespaces, ["NAMESPACE", "KEYS"])
+        )),
     }
-    let summary = verifier.finish()?;
-    let held = summary.contents.map_or(counted, held);
-    Ok((reader.format(), summary, held))
 }
 
 fn describe(backup: &BackupVerified, age: &str) -> String {

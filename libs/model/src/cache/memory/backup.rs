@@ -136,8 +136,9 @@ impl Memory {
         })
     }
 
+    /// No home has term 0, which is that of a partial restore's keys.
     fn is_earlier(&self, version: Version) -> bool {
-        version != Version::NONE && version.term < self.terms_before
+        version != Version::NONE && version.term < self.terms_before.max(Term(1))
     }
 
     /// Loads values that passed [`Self::can_import`]; `convert` turns their times into this shard's.

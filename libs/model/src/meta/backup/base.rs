@@ -83,7 +83,11 @@ impl Piece {
             }
             Self::LastQueue(queue) => raise(&mut queue.0),
             Self::MoveTasks(tasks) => tasks.iter_mut().for_each(|it| raise(&mut it.source.0)),
-            Self::Accounts(_) | Self::Quotas(_) | Self::Topics(_) | Self::LockRecords(_) => {}
+            Self::Accounts(_)
+            | Self::Quotas(_)
+            | Self::Topics(_)
+            | Self::Schedules(_)
+            | Self::LockRecords(_) => {}
         }
     }
 }

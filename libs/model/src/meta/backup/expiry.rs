@@ -85,6 +85,7 @@ impl Piece {
             | Self::MoveTasks(_)
             | Self::Quotas(_)
             | Self::Topics(_)
+            | Self::Schedules(_)
             | Self::LockRecords(_) => {}
         }
         expired

@@ -162,6 +162,7 @@ impl Export {
             out.write(&Piece::Namespaces(records.to_vec()), &[]).await?;
         }
         send_topics(&mut cut, &mut out).await?;
+        send_schedules(&mut cut, &mut out).await?;
         send_move_tasks(&mut cut, &mut out).await?;
         for shard in (1..=shards).map(ShardId) {
             send_lock_records(&mut cut, shard, &mut out).await?;
@@ -289,6 +290,24 @@ async fn send_topics(cut: &mut Cut, out: &mut PieceWriter<'_>) -> Result<(), Sta
             topic.manager.clear();
         }
         out.write(&Piece::Topics(page.rows), &[]).await?;
+    }
+}
+
+async fn send_schedules(cut: &mut Cut, out: &mut PieceWriter<'_>) -> Result<(), Status> {
+    let (mut after, limit) = (None, MAX_PAGE);
+    loop {
+        let query = MetaQuery::Schedules { after, limit };
+        let MetaAnswer::Schedules(mut page) = cut.meta(query).await? else {
+            return Err(wrong_answer().into());
+        };
+        let Some(last) = page.rows.last() else {
+            return Ok(());
+        };
+        after = Some(last.name.clone());
+        for schedule in &mut page.rows {
+            schedule.manager.clear();
+        }
+        out.write(&Piece::Schedules(page.rows), &[]).await?;
     }
 }
 

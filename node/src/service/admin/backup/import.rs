@@ -14,9 +14,9 @@ use futures::future::try_join_all;
 use lockstep_model::{
     CacheCommand, Command, LockRefusal, MetaRefusal, Millis, Refusal, ShardId, Timestamp,
     backup::{BackupId, Base, Begin, Expired, Phase, Piece, Progress, RestoreCommand},
-    body::Body,
-    cache::id::{CacheKey, NamespaceId},
-    queue::{PRODUCER_LIFE, route::shard_of_partition},
+    cache::id::NamespaceId,
+    meta::{NamespaceRecord, QueueRecord},
+    queue::PRODUCER_LIFE,
 };
 use lockstep_proto::cluster::v1 as pb;
 use tokio::time::{Instant, sleep};
@@ -25,6 +25,7 @@ use tonic::Status;
 use super::{
     ask::{Summary, accepted, run, summaries, summary, superseded, to_data_shards},
     replace,
+    shares::{Share, shares},
     stream::{PieceReader, bad},
 };
 use crate::{
@@ -188,97 +189,59 @@ impl Claim {
         bodies: Vec<Bytes>,
         one_shard: &BTreeSet<NamespaceId>,
     ) -> Result<(), Fault> {
-        let import = |shard, piece, bodies| self.import(router, shard, step, piece, bodies);
-        let directory = router.directory();
-        let home = |key: &CacheKey| {
-            directory.shard_of_cache_key(key, one_shard.contains(&key.namespace()))
-        };
-        match piece {
-            Piece::Queues(ref records) => {
-                import(ShardId::META, piece.clone(), bodies).await?;
-                let told = records.iter().map(|it| propagate::tell_hosts(router, it));
-                try_join_all(told).await?;
-            }
-            Piece::Namespaces(ref records) => {
-                import(ShardId::META, piece.clone(), bodies).await?;
-                let told = records.iter().map(|record| {
-                    let set = CacheCommand::Set {
-                        namespace: record.namespace,
-                        revision: record.revision,
-                        definition: record
-                            .definition
-                            .for_shards(router.directory().settings.shards),
-                    };
-                    to_data_shards(router, set.into())
-                });
-                try_join_all(told).await?;
-            }
-            Piece::Messages { ref items, .. } if items.is_empty() => {}
-            Piece::Messages { partition, .. } => {
-                let shards = directory.settings.queue_shards();
-                let shard = shard_of_partition(partition.queue, partition.number, shards);
-                import(shard, piece, bodies).await?;
-            }
-            Piece::Values { taken, values } => {
-                let mut shares: BTreeMap<ShardId, (Vec<_>, Vec<_>)> = BTreeMap::new();
-                let mut bodies = bodies.into_iter();
-                for value in values {
-                    let (own_values, own_bodies) = shares.entry(home(&value.key)).or_default();
-                    own_bodies.extend(value.body.and_then(|_| bodies.next()));
-                    own_values.push(value);
-                }
-                let imports = shares.into_iter().map(|(shard, (values, bodies))| {
-                    import(shard, Piece::Values { taken, values }, bodies)
-                });
-                try_join_all(imports).await?;
-            }
-            Piece::Collections { taken, parts } => {
-                for (shard, parts) in by_shard(parts, |part| home(&part.key)) {
-                    import(shard, Piece::Collections { taken, parts }, Vec::new()).await?;
-                }
-            }
-            Piece::LockRecords(records) => {
-                for (shard, records) in by_shard(records, |it| directory.shard_of_lock(&it.0)) {
-                    import(shard, Piece::LockRecords(records), Vec::new()).await?;
-                }
-            }
-            Piece::MoveTasks(_)
-            | Piece::LastQueue(_)
-            | Piece::Accounts(_)
-            | Piece::Quotas(_)
-            | Piece::Topics(_) => import(ShardId::META, piece, bodies).await?,
+        let (mut queues, mut namespaces) = (Vec::new(), Vec::new());
+        if let Piece::Queues(records) = &piece {
+            queues.clone_from(records);
+        } else if let Piece::Namespaces(records) = &piece {
+            namespaces.clone_from(records);
         }
-        Ok(())
+        let all = shares(router.directory(), piece, bodies, |it| {
+            one_shard.contains(&it)
+        });
+        try_join_all(all.into_iter().map(|it| self.import(router, step, it))).await?;
+        tell_shards(router, &queues, &namespaces).await
     }
 
-    async fn import(
-        &self,
-        router: &Router,
-        shard: ShardId,
-        step: u64,
-        piece: Piece,
-        bytes: Vec<Bytes>,
-    ) -> Result<(), Fault> {
-        if self.steps.get(&shard).is_some_and(|done| step <= *done) {
+    async fn import(&self, router: &Router, step: u64, share: Share) -> Result<(), Fault> {
+        if self
+            .steps
+            .get(&share.shard)
+            .is_some_and(|done| step <= *done)
+        {
             return Ok(());
         }
-        let bodies = bytes.iter().map(|bytes| Body {
-            // A piece is far shorter.
-            length: u32::try_from(bytes.len()).unwrap_or(u32::MAX),
-            checksum: crc32fast::hash(bytes),
-        });
         let command = RestoreCommand::Import {
             step,
-            piece,
-            bodies: bodies.collect(),
+            bodies: share.bodies(),
+            piece: share.piece,
         };
-        let store = || router.store(shard, command.clone().into(), bytes.clone());
-        accepted(wait_for_memory(store).await?)
+        let store = || router.store(share.shard, command.clone().into(), share.bytes.clone());
+        accepted(wait_for_memory(store, NO_MEMORY).await?)
     }
 }
 
-/// Repeats `store` while it is refused for lack of memory, for up to [`MEMORY_WAIT`].
-async fn wait_for_memory<T, F>(store: impl Fn() -> F) -> Result<T, Fault>
+/// Tells the data shards of queues and namespaces that no client can see yet.
+pub(super) async fn tell_shards(
+    router: &Router,
+    queues: &[QueueRecord],
+    namespaces: &[NamespaceRecord],
+) -> Result<(), Fault> {
+    try_join_all(queues.iter().map(|it| propagate::tell_hosts(router, it))).await?;
+    let told = namespaces.iter().map(|record| {
+        let set = CacheCommand::Set {
+            namespace: record.namespace,
+            revision: record.revision,
+            definition: record
+                .definition
+                .for_shards(router.directory().settings.shards),
+        };
+        to_data_shards(router, set.into())
+    });
+    try_join_all(told).await.map(drop)
+}
+
+/// Repeats `store` while it is refused for lack of memory, for up to [`MEMORY_WAIT`]. Then it fails with these `words`.
+pub(super) async fn wait_for_memory<T, F>(store: impl Fn() -> F, words: &str) -> Result<T, Fault>
 where
     F: Future<Output = Result<T, RouteError>>,
 {
@@ -290,19 +253,11 @@ where
         };
         if Instant::now() >= deadline {
             // The usual remedy is to consume or delete data, which an unfinished restore hides.
-            NO_MEMORY.clone_into(&mut fault.message);
+            words.clone_into(&mut fault.message);
             return Err(fault);
         }
         sleep(MEMORY_RETRY).await;
     }
-}
-
-fn by_shard<T>(items: Vec<T>, shard_of: impl Fn(&T) -> ShardId) -> BTreeMap<ShardId, Vec<T>> {
-    let mut shares: BTreeMap<ShardId, Vec<T>> = BTreeMap::new();
-    for item in items {
-        shares.entry(shard_of(&item)).or_default().push(item);
-    }
-    shares
 }
 
 fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
@@ -319,6 +274,7 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
         | Piece::Collections { .. }
         | Piece::LastQueue(_)
         | Piece::Topics(_)
+        | Piece::Schedules(_)
         | Piece::LockRecords(_)
         | Piece::MoveTasks(_)
         | Piece::Quotas(_)
@@ -341,13 +297,13 @@ mod tests {
     async fn a_restore_outlasts_a_passing_shortage() {
         let end = Instant::now() + Duration::from_secs(5);
         let store = || async { (Instant::now() >= end).then_some(7).ok_or_else(memory_low) };
-        assert_eq!(wait_for_memory(store).await, Ok(7));
+        assert_eq!(wait_for_memory(store, NO_MEMORY).await, Ok(7));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_restore_without_memory_does_not_advise_deleting_hidden_data() {
         let usual = Fault::from(memory_low());
-        let refused = wait_for_memory(|| async { Err::<(), _>(memory_low()) });
+        let refused = wait_for_memory(|| async { Err::<(), _>(memory_low()) }, NO_MEMORY);
         let explained = refused.await.unwrap_err();
         assert!(explained.message.starts_with("the restore is unfinished"));
         assert_eq!(
@@ -355,7 +311,7 @@ mod tests {
             (usual.code, usual.reason)
         );
         let (started, other) = (Instant::now(), || RouteError::DiskLow { shard: SHARD });
-        let refused = wait_for_memory(|| async { Err::<(), _>(other()) }).await;
+        let refused = wait_for_memory(|| async { Err::<(), _>(other()) }, NO_MEMORY).await;
         assert_eq!((refused, Instant::now()), (Err(other().into()), started));
     }
 }

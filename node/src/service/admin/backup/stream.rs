@@ -38,8 +38,12 @@ pub(super) async fn put(parts: &Sender, part: Part) -> Result<(), Status> {
 
 /// The next part; none at the end, and for one of an unknown kind.
 pub(super) async fn next(parts: &mut Source) -> Result<Option<Part>, Status> {
-    let next = timeout(PROGRESS, parts.try_next()).await;
-    Ok(next.map_err(|_| slow("sent"))??.flatten())
+    Ok(in_time(parts.try_next()).await?.flatten())
+}
+
+/// Waits for something that the client sends.
+pub(super) async fn in_time<T>(sent: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    timeout(PROGRESS, sent).await.map_err(|_| slow("sent"))?
 }
 
 fn slow(what: &str) -> Status {
