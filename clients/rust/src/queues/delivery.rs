@@ -116,7 +116,7 @@ impl Delivery {
     }
 
     /// Has the acknowledgement publish a message to a queue, in the same step: exactly once, however often this message
-    /// is delivered. Follow-ups keep their order if their messages had the same key. Nothing is published unless the try
+    /// is delivered. Give it this message's key to keep that key's order there. Nothing is published unless the try
     /// succeeds, and a second call replaces the first.
     ///
     /// It needs the right to publish to that queue. If the cluster refuses the follow-up, the try fails with that error.
