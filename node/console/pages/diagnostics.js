@@ -93,7 +93,7 @@ const Largest = ({ items }) => html`
 
 const Section = ({ heading, seen, View }) => html`
   <div>
-    ${heading}
+    <h2>${heading}</h2>
     <${Problem} seen=${seen} />
     <${Incomplete} of=${seen.data} />
     ${seen.data ? html`<${View} ...${seen.data} now=${seen.now} />` : !seen.fault && html`<p class="loading">Loading…</p>`}
@@ -107,9 +107,10 @@ export function Diagnostics() {
   // The nodes look at every key for this.
   const largest = useLive(ask('ListLargest', ROWS_OF_A_KIND), '', ONCE);
   return html`
-    <${Section} heading=${html`<h2>Slow scripts and requests</h2>`} seen=${slow} View=${SlowLog} />
-    <${Section} heading=${html`<h2>Hottest in the last minute</h2>`} seen=${hottest} View=${Hottest} />
-    <${Section} heading=${html`<div class="bar"><h2>Largest</h2><${Refresh} /></div>`} seen=${largest} View=${Largest} />
-    <p class="quiet">Rates are estimates from a sample. Names that you may not read are left out.</p>
+    <${Section} heading="Slow scripts and requests" seen=${slow} View=${SlowLog} />
+    <${Section} heading="Hottest in the last minute" seen=${hottest} View=${Hottest} />
+    <${Section} heading="Largest" seen=${largest} View=${Largest} />
+    <p><${Refresh} /></p>
+    <p class="quiet">Sizes are measured when you open or refresh this page. Rates are estimates from a sample. Names that you may not read are left out.</p>
   `;
 }

@@ -29,7 +29,7 @@ use crate::service::{
     },
 };
 
-/// Most keys of a sampled command that are counted.
+/// Most keys of a sampled command that are counted one by one. The others count only for their user and database.
 const MAX_SAMPLED_KEYS: usize = 128;
 
 /// Finds what may be an error behind another reply.
@@ -120,23 +120,29 @@ impl Observer {
     pub(super) fn admitted(&self, call: &Call) {
         self.add_calls(call.command, 1);
         if let Some(weight) = sample(1, KEY_INTERVAL) {
-            let mut keys = call.command.keys_in(arguments(&call.request));
-            let first = keys.next().map_or(&[][..], |key| key);
-            self.count(first, weight);
-            for key in keys.take(MAX_SAMPLED_KEYS - 1) {
-                self.count(key, weight);
-            }
+            self.count_call(call, weight);
         }
     }
 
     /// Without a key, only the user counts.
     #[cold]
-    fn count(&self, key: &[u8], weight: u64) {
+    fn count_call(&self, call: &Call, weight: u64) {
+        let mut keys = call.command.keys_in(arguments(&call.request)).peekable();
+        if keys.peek().is_none() {
+            return self.count(Kind::Unspecified, &[], weight);
+        }
+        for key in keys.by_ref().take(MAX_SAMPLED_KEYS) {
+            self.count(Kind::Namespace, key, weight);
+        }
+        let others = keys.count() as u64;
+        if others > 0 {
+            self.count(Kind::Namespace, &[], others * weight);
+        }
+    }
+
+    #[cold]
+    fn count(&self, kind: Kind, key: &[u8], weight: u64) {
         let user = Some(&*self.client.user).filter(|name| !name.is_empty());
-        let kind = match key.is_empty() {
-            true => Kind::Unspecified,
-            false => Kind::Namespace,
-        };
         let hottest = &self.recorder.hottest;
         hottest.count(user, (kind, &self.client.name), key, weight);
     }
@@ -147,7 +153,7 @@ impl Observer {
         self.add_time(get, time);
         for key in keys {
             if let Some(weight) = sample(1, KEY_INTERVAL) {
-                self.count(key, weight);
+                self.count(Kind::Namespace, key, weight);
             }
         }
         if let Some(first) = keys.first().filter(|_| self.is_slow(time)) {
