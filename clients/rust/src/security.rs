@@ -19,7 +19,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
     version::TLS13,
 };
-use tokio::net::TcpStream;
+use tokio::{io::AsyncReadExt as _, net::TcpStream};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{
     Request, Status,
@@ -165,6 +165,17 @@ impl Security {
                     Err(error) => Err(security.explain(&error)),
                 }
             }
+        })
+    }
+
+    /// Why the node at `address` refuses this client's certificate, if it does. In TLS 1.3 it says so only after the
+    /// handshake, and HTTP/2 often reports no more than a closed connection. So this listens on a connection of its own.
+    pub(crate) async fn certificate_refusal(&self, address: Uri) -> Option<String> {
+        let mut stream = self.connector().oneshot(address).await.ok()?.into_inner();
+        let error = stream.read_u8().await.err()?;
+        let alert = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+        matches!(alert, rustls::Error::AlertReceived(_)).then(|| {
+            format!("the node does not accept this client's certificate ({alert}): is it of this cluster, and still valid?")
         })
     }
 

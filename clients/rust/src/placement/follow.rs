@@ -274,15 +274,26 @@ async fn open(
     let mut client = channels.cluster(address);
     let opening = timeout(patience, client.watch_placement(WatchPlacementRequest {}));
     let response = opening.await.map_err(silent)?;
-    let mut stream = response
-        .map_err(|status| refused(address, &status))?
-        .into_inner();
+    let mut stream = match response.map_err(|status| refused(address, &status)) {
+        Ok(response) => response.into_inner(),
+        Err(failed @ Contact::Failed(_)) => {
+            let refusal = timeout(patience, refused_certificate(channels, address)).await;
+            return Err(refusal.ok().flatten().unwrap_or(failed));
+        }
+        Err(other) => return Err(other),
+    };
     let first = timeout(patience, stream.message()).await.map_err(silent)?;
     match first {
         Err(status) => Err(refused(address, &status)),
         Ok(None) => Err(Contact::Made),
         Ok(Some(news)) => Ok((stream, news)),
     }
+}
+
+async fn refused_certificate(channels: &Channels, address: &Address) -> Option<Contact> {
+    let (security, uri) = (channels.security.as_ref()?, format!("http://{address}"));
+    let why = security.certificate_refusal(uri.parse().ok()?).await?;
+    Some(Contact::Refused(format!("{address}: {why}")))
 }
 
 /// What a refusal says about a node. One that cannot tell the placement is still one that answers.
@@ -294,10 +305,6 @@ fn refused(address: &Address, status: &Status) -> Contact {
     let mut causes = iter::successors(status.source(), |cause| (*cause).source());
     if let Some(cause) = causes.find_map(|cause| cause.downcast_ref::<SecurityError>()) {
         return Contact::Refused(format!("{address}: {cause}"));
-    }
-    // In TLS 1.3 a client's certificate is refused after its handshake, and HTTP/2 passes on only the text.
-    if error.message.contains("received fatal alert") {
-        return Contact::Refused(format!("{address}: {}", error.message));
     }
     let by_service = !error.reason.as_str().is_empty();
     match error.disposition() {

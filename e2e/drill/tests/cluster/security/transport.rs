@@ -68,7 +68,7 @@ async fn a_revoked_certificate_is_out_and_others_stay() -> anyhow::Result<()> {
         lockstepctl certs revoke pki pki/monitor/tls.crt
         cp pki/ca.crl pki/nodes
         eventually grep 'new certificates are in use' node-1.log
-        fails '' as monitor
+        for _ in {1..20}; do fails 'certificate.*Revoked' as monitor; done
         as admin";
     with_cluster(
         alone("test-revoked", Protection::Tls),
