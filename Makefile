@@ -366,7 +366,7 @@ test-check: rocksdb nextest python-environment ## Test the model check, which in
 
 gen-crds: operator ## Generate the CRDs, their reference page and charts/install.yaml; needs Helm
 	'$(BIN)/lockstep-operator' crd --reference >docs/reference/crds.md
-	set -e; for kind in syncclusters syncqueues synctopics synccaches syncusers syncbackups syncbackupschedules; do \
+	set -e; for kind in syncclusters syncqueues synctopics syncschedules synccaches syncusers syncbackups syncbackupschedules syncrestores; do \
 		'$(BIN)/lockstep-operator' crd $$kind >crds/lockstep.dev_$$kind.yaml; \
 		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \
 	done

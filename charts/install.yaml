@@ -835,6 +835,12 @@ spec:
                 - Delete
                 - DeleteIfEmpty
                 type: string
+              deletionProtection:
+                description: |-
+                  While `true`, the cluster refuses to delete the cache, whatever `deletionPolicy` says. Default: `false` for a new
+                  cache, else as it is.
+                nullable: true
+                type: boolean
               eviction:
                 description: |-
                   What happens to a write at `maxSizePerShard`. `None` (default): it is refused. `LRU`: the least recently used
@@ -3716,6 +3722,12 @@ spec:
                 default: {}
                 description: What becomes of messages that nobody can handle.
                 properties:
+                  blockKey:
+                    description: |-
+                      A dead letter holds back the other messages of its key, until it is redriven or deleted. Not with `queueName`.
+                      `false` in a new queue. Without this field, the queue keeps what it has.
+                    nullable: true
+                    type: boolean
                   countTimeouts:
                     description: |-
                       Every visibility timeout counts as a try, and its message is not delivered alone afterwards, as in SQS. `false`
@@ -3755,6 +3767,12 @@ spec:
                 - Delete
                 - DeleteIfEmpty
                 type: string
+              deletionProtection:
+                description: |-
+                  While `true`, the cluster refuses to delete the queue, whatever `deletionPolicy` says. `false` in a new queue.
+                  Without this field, the queue keeps what it has.
+                nullable: true
+                type: boolean
               labels:
                 additionalProperties:
                   type: string
@@ -3849,6 +3867,32 @@ spec:
                 nullable: true
                 pattern: ^([0-9]{1,6}(s|m|h))+$
                 type: string
+              retry:
+                description: |-
+                  When a failed message comes again, and how long an attempt may take. Without this field, the queue keeps what it
+                  has; `{}` resets it.
+                nullable: true
+                properties:
+                  attemptTimeout:
+                    description: |-
+                      An attempt fails after this long, however often its consumer extends the lease, such as `5m`: `1s` to `8760h`.
+                      Default: no limit.
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                  maxBackoff:
+                    description: "The longest such delay, such as `1h`: `minBackoff` to `8760h`. Default: `1m`, or `minBackoff` if that is longer."
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                  minBackoff:
+                    description: |-
+                      The delay after the first failed attempt, such as `5s`: up to `8760h`. It doubles with each attempt. Default: none,
+                      and workers begin with `1s`.
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                type: object
               sqs:
                 description: >-
                   The attributes that only SQS clients obey. Without this field, the queue keeps
@@ -3990,6 +4034,636 @@ spec:
         required:
         - spec
         title: SyncQueue
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: syncrestores.lockstep.dev
+spec:
+  group: lockstep.dev
+  names:
+    kind: SyncRestore
+    plural: syncrestores
+    shortNames:
+    - syncr
+    singular: syncrestore
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.phase
+      name: Phase
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          Restores chosen queues and namespaces from a backup into a running Lockstep
+          cluster, once.
+        properties:
+          spec:
+            description: >-
+              Restores chosen queues and namespaces from a backup into a running Lockstep
+              cluster, once.
+            properties:
+              backupRef:
+                description: A `SyncBackup` in this namespace. Set either this or `source`.
+                nullable: true
+                properties:
+                  name:
+                    description: Its name.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9][-.a-z0-9]*$
+                    type: string
+                required:
+                - name
+                type: object
+              clusterRef:
+                description: The cluster, in this namespace.
+                properties:
+                  name:
+                    description: Its name.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9][-.a-z0-9]*$
+                    type: string
+                required:
+                - name
+                type: object
+              namespaces:
+                description: The namespaces of the cache to restore, likewise.
+                items:
+                  description: A queue or a namespace of a backup.
+                  properties:
+                    name:
+                      description: Its name in the cluster that was backed up.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    newName:
+                      description: "The name that it gets. Default: the same."
+                      maxLength: 255
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 100
+                type: array
+              queues:
+                description: The queues to restore. Each must be missing in the cluster, or empty.
+                items:
+                  description: A queue or a namespace of a backup.
+                  properties:
+                    name:
+                      description: Its name in the cluster that was backed up.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    newName:
+                      description: "The name that it gets. Default: the same."
+                      maxLength: 255
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 100
+                type: array
+              source:
+                description: >-
+                  A file in a store, such as a backup from another namespace or another
+                  Kubernetes.
+                nullable: true
+                properties:
+                  file:
+                    description: "The file in it: `status.file` of its `SyncBackup`."
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  sha256:
+                    description: "Its checksum: `status.sha256` of its `SyncBackup`. Default: only the checksums inside the file are verified."
+                    nullable: true
+                    pattern: ^[0-9a-f]{64}$
+                    type: string
+                  store:
+                    description: The store.
+                    properties:
+                      azure:
+                        description: A container of Azure Blob Storage.
+                        nullable: true
+                        properties:
+                          account:
+                            description: The storage account.
+                            maxLength: 24
+                            pattern: ^[a-z0-9]{3,24}$
+                            type: string
+                          container:
+                            description: The container's name. It must exist.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                          endpoint:
+                            description: The account's URL. Default `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 2048
+                            nullable: true
+                            pattern: ^https?://[^@]+$
+                            type: string
+                          prefix:
+                            description: A folder in it. Default none.
+                            maxLength: 512
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              A Secret with `AZURE_STORAGE_ACCOUNT_KEY`, and with `ca.crt` if the endpoint has a private CA. Default: Microsoft
+                              Entra Workload ID, as `serviceAccountName`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      encryption:
+                        description: "Encrypts backups before they leave their pod. Default: not encrypted."
+                        nullable: true
+                        properties:
+                          secretName:
+                            description: |-
+                              A Secret whose entry `keys` has one key a line, each 64 hexadecimal digits. The first key encrypts. Keep a copy
+                              elsewhere: without it the data is lost.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      gcs:
+                        description: A bucket of Google Cloud Storage.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Its name. It must exist.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          endpoint:
+                            description: The service's XML API. Default `https://storage.googleapis.com`.
+                            maxLength: 2048
+                            nullable: true
+                            pattern: ^https?://[^@]+$
+                            type: string
+                          prefix:
+                            description: A folder in it. Default none.
+                            maxLength: 512
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              A Secret with a service account's key in `key.json`, and with `ca.crt` if the endpoint has a private CA. Default:
+                              GKE's workload identity, as `serviceAccountName`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      podAnnotations:
+                        additionalProperties:
+                          type: string
+                        description: >-
+                          Annotations of the pods that use the store. Keep a service mesh's sidecar out
+                          with them, or their Jobs never end.
+                        type: object
+                      podLabels:
+                        additionalProperties:
+                          type: string
+                        description: More labels of these pods.
+                        type: object
+                      proxy:
+                        description: The HTTP proxy through which a bucket or container is reached. Default none.
+                        nullable: true
+                        properties:
+                          secretName:
+                            description: |-
+                              A Secret with the proxy's `url`, such as `http://USER:PASSWORD@proxy.example.com:3128`, and with `ca.crt` if the
+                              proxy presents certificates of a private CA.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      s3:
+                        description: A bucket of S3, or of a compatible service.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Its name. It must exist.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          checksums:
+                            description: "Send SHA-256 checksums, which a bucket with Object Lock requires. Default: only to Amazon's service."
+                            nullable: true
+                            type: boolean
+                          endpoint:
+                            description: "The service, such as `https://s3.example.com`. Default: Amazon's."
+                            maxLength: 2048
+                            nullable: true
+                            pattern: ^https?://[^@]+$
+                            type: string
+                          prefix:
+                            description: A folder in it. Default none.
+                            maxLength: 512
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          region:
+                            description: Its region. Default `us-east-1`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; with `AWS_SESSION_TOKEN` if they are temporary, and
+                              `ca.crt` if the endpoint has a private CA. Default: the pod's workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          virtualHosted:
+                            description: Address the bucket as `BUCKET.HOST` instead of `HOST/BUCKET`. Default `false`.
+                            nullable: true
+                            type: boolean
+                        required:
+                        - bucket
+                        type: object
+                      serviceAccountName:
+                        description: >-
+                          The ServiceAccount of the pods that use the store, for a cloud's workload
+                          identity. Default `default`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      volume:
+                        description: A volume.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: Its PersistentVolumeClaim. It must exist.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either s3, azure, gcs or volume
+                      rule: "[has(self.s3), has(self.azure), has(self.gcs), has(self.volume)].exists_one(it, it)"
+                required:
+                - file
+                - store
+                type: object
+              timeoutSeconds:
+                description: How long the restore may take, in seconds. Default 3,600.
+                format: uint32
+                maximum: 604800.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+            required:
+            - clusterRef
+            type: object
+            x-kubernetes-validations:
+            - message: "a restore cannot be changed: create another"
+              rule: self == oldSelf
+          status:
+            default:
+              observedGeneration: 0
+            description: What came of a restore.
+            nullable: true
+            properties:
+              conditions:
+                default: []
+                description: "`Ready`: the queues and namespaces were restored."
+                items:
+                  description: One of the conditions of a cluster.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: An explanation for people, with what to do about it.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the spec that it describes.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    reason:
+                      description: The reason, as one word that stays the same in later versions.
+                      type: string
+                    status:
+                      description: "`True`, `False` or `Unknown`."
+                      type: string
+                    type:
+                      description: The kind of condition.
+                      enum:
+                      - Available
+                      - Progressing
+                      - Degraded
+                      - QuorumHealthy
+                      - DataBalanced
+                      - StorageReady
+                      - Ready
+                      - FaultTolerant
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: The generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              phase:
+                default: Pending
+                description: "`Pending`, `Running`, `Completed` or `Failed`. The last two are final."
+                enum:
+                - Pending
+                - Running
+                - Completed
+                - Failed
+                type: string
+            type: object
+        required:
+        - spec
+        title: SyncRestore
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: syncschedules.lockstep.dev
+spec:
+  group: lockstep.dev
+  names:
+    kind: SyncSchedule
+    plural: syncschedules
+    singular: syncschedule
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: The cluster that has it
+      jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - description: When it publishes
+      jsonPath: .spec.schedule
+      name: Schedule
+      type: string
+    - description: Whether it is as its spec says
+      jsonPath: .status.conditions[?(@.type=="Available")].status
+      name: Available
+      type: string
+    - description: Why, or why not
+      jsonPath: .status.conditions[?(@.type=="Available")].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          A message that a cluster of Lockstep publishes at the times of a cron
+          expression, until this object is deleted.
+        properties:
+          spec:
+            description: >-
+              A message that a cluster of Lockstep publishes at the times of a cron
+              expression.
+            properties:
+              catchUp:
+                description: "How many missed times before the latest are still published, 0 to 1,000. Default: 100."
+                format: uint32
+                maximum: 1000.0
+                minimum: 0.0
+                nullable: true
+                type: integer
+              clusterRef:
+                description: The cluster that has the schedule. Fixed for ever.
+                properties:
+                  name:
+                    description: Its name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: |-
+                      Its namespace. Default: this object's. Another one works only if the cluster's `allowedNamespaces` selects this
+                      object's.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: clusterRef is fixed when the schedule is created
+                  rule: self == oldSelf
+              message:
+                default: {}
+                description: "What is published, at most 16 KiB in all. Default: an empty message."
+                properties:
+                  contentType:
+                    description: "The media type of the data. Default: none."
+                    type: string
+                  data:
+                    description: "Its text. Default: empty."
+                    type: string
+                  headers:
+                    additionalProperties:
+                      type: string
+                    description: "At most 32 headers. Default: none."
+                    type: object
+                  key:
+                    description: "Its ordering key, at most 256 bytes. Default: none."
+                    type: string
+                  priority:
+                    description: "0 to 9, the highest first. Default: 0."
+                    format: uint32
+                    maximum: 9.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  ttl:
+                    description: "It is dropped unless it is delivered within this time, such as `1h`: up to a year. Default: never."
+                    nullable: true
+                    type: string
+                type: object
+              queueName:
+                description: The name of the queue that gets the messages. Give this or `topicName`.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                type: string
+              schedule:
+                description: "When: the five fields of cron, such as `0 2 * * MON-FRI`, or six with the seconds first."
+                maxLength: 256
+                minLength: 1
+                type: string
+              scheduleName:
+                description: "The schedule's name in the cluster, 1 to 255 bytes. Default: the name of this object. Fixed for ever."
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                type: string
+              suspend:
+                default: false
+                description: "Publishes nothing while it is true, and leaves those times out. Default: false."
+                type: boolean
+              timeZone:
+                description: "The time zone of `schedule`, such as `Europe/Berlin`. Default: `UTC`."
+                maxLength: 64
+                minLength: 1
+                nullable: true
+                type: string
+              topicName:
+                description: The name of the topic that gets the messages. Give this or `queueName`.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                type: string
+            required:
+            - clusterRef
+            - schedule
+            type: object
+          status:
+            default:
+              observedGeneration: 0
+            description: What the operator says about a resource.
+            nullable: true
+            properties:
+              binding:
+                description: "Of a user: its Secret, as Service Binding looks for it."
+                nullable: true
+                properties:
+                  name:
+                    description: Its name.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9][-.a-z0-9]*$
+                    type: string
+                required:
+                - name
+                type: object
+              conditions:
+                default: []
+                description: "`Available` and `Ready`: it is as `spec` says."
+                items:
+                  description: One of the conditions of a cluster.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: An explanation for people, with what to do about it.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the spec that it describes.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    reason:
+                      description: The reason, as one word that stays the same in later versions.
+                      type: string
+                    status:
+                      description: "`True`, `False` or `Unknown`."
+                      type: string
+                    type:
+                      description: The kind of condition.
+                      enum:
+                      - Available
+                      - Progressing
+                      - Degraded
+                      - QuorumHealthy
+                      - DataBalanced
+                      - StorageReady
+                      - Ready
+                      - FaultTolerant
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              name:
+                description: Its name in the cluster.
+                type: string
+              observedGeneration:
+                description: The generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              secretVersion:
+                description: "Of a cache with a Redis: the version of the Secret that the cluster was last given."
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: SyncSchedule
         type: object
     served: true
     storage: true
@@ -4322,15 +4996,20 @@ spec:
                       - cluster
                       type: string
                     verbs:
-                      description: Any of `read`, `use` and `admin`. Each includes those before it.
+                      description: >-
+                        Any of `read`, `use` and `admin`. Each includes those before it. Queues also
+                        have `publish`, `consume` and `redrive`.
                       items:
                         description: What a permission allows.
                         enum:
                         - read
+                        - publish
+                        - consume
+                        - redrive
                         - use
                         - admin
                         type: string
-                      maxItems: 3
+                      maxItems: 6
                       minItems: 1
                       type: array
                   required:
@@ -4556,10 +5235,10 @@ rules:
     resources: [syncclusters/status]
     verbs: [patch]
   - apiGroups: [lockstep.dev]
-    resources: [syncqueues, synctopics, synccaches, syncusers]
+    resources: [syncqueues, synctopics, syncschedules, synccaches, syncusers]
     verbs: [get, list, watch, patch]
   - apiGroups: [lockstep.dev]
-    resources: [syncqueues/status, synctopics/status, synccaches/status, syncusers/status, syncbackups/status, syncbackupschedules/status]
+    resources: [syncqueues/status, synctopics/status, syncschedules/status, synccaches/status, syncusers/status, syncbackups/status, syncbackupschedules/status, syncrestores/status]
     verbs: [patch]
   - apiGroups: [lockstep.dev]
     resources: [syncbackups]
@@ -4567,6 +5246,9 @@ rules:
   - apiGroups: [lockstep.dev]
     resources: [syncbackupschedules]
     verbs: [get, list, watch, patch]
+  - apiGroups: [lockstep.dev]
+    resources: [syncrestores]
+    verbs: [get, list, watch]
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get, create]
@@ -4663,7 +5345,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [lockstep.dev]
-    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, synccaches, syncusers, syncbackups, syncbackupschedules]
+    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, syncschedules, synccaches, syncusers, syncbackups, syncbackupschedules, syncrestores]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -4679,7 +5361,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [lockstep.dev]
-    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, synccaches, syncusers, syncbackups, syncbackupschedules]
+    resources: [syncclusters, syncclusters/scale, syncqueues, synctopics, syncschedules, synccaches, syncusers, syncbackups, syncbackupschedules, syncrestores]
     verbs: [create, update, patch, delete, deletecollection]
 
 ---
@@ -4888,4 +5570,4 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: lockstep-operator
                     app.kubernetes.io/instance: lockstep
-# Checksum: 3602232112 500369
+# Checksum: 3994047157 557078

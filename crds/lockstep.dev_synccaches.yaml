@@ -113,6 +113,12 @@ spec:
                 - Delete
                 - DeleteIfEmpty
                 type: string
+              deletionProtection:
+                description: |-
+                  While `true`, the cluster refuses to delete the cache, whatever `deletionPolicy` says. Default: `false` for a new
+                  cache, else as it is.
+                nullable: true
+                type: boolean
               eviction:
                 description: |-
                   What happens to a write at `maxSizePerShard`. `None` (default): it is refused. `LRU`: the least recently used

@@ -71,6 +71,12 @@ spec:
                 default: {}
                 description: What becomes of messages that nobody can handle.
                 properties:
+                  blockKey:
+                    description: |-
+                      A dead letter holds back the other messages of its key, until it is redriven or deleted. Not with `queueName`.
+                      `false` in a new queue. Without this field, the queue keeps what it has.
+                    nullable: true
+                    type: boolean
                   countTimeouts:
                     description: |-
                       Every visibility timeout counts as a try, and its message is not delivered alone afterwards, as in SQS. `false`
@@ -110,6 +116,12 @@ spec:
                 - Delete
                 - DeleteIfEmpty
                 type: string
+              deletionProtection:
+                description: |-
+                  While `true`, the cluster refuses to delete the queue, whatever `deletionPolicy` says. `false` in a new queue.
+                  Without this field, the queue keeps what it has.
+                nullable: true
+                type: boolean
               labels:
                 additionalProperties:
                   type: string
@@ -204,6 +216,32 @@ spec:
                 nullable: true
                 pattern: ^([0-9]{1,6}(s|m|h))+$
                 type: string
+              retry:
+                description: |-
+                  When a failed message comes again, and how long an attempt may take. Without this field, the queue keeps what it
+                  has; `{}` resets it.
+                nullable: true
+                properties:
+                  attemptTimeout:
+                    description: |-
+                      An attempt fails after this long, however often its consumer extends the lease, such as `5m`: `1s` to `8760h`.
+                      Default: no limit.
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                  maxBackoff:
+                    description: "The longest such delay, such as `1h`: `minBackoff` to `8760h`. Default: `1m`, or `minBackoff` if that is longer."
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                  minBackoff:
+                    description: |-
+                      The delay after the first failed attempt, such as `5s`: up to `8760h`. It doubles with each attempt. Default: none,
+                      and workers begin with `1s`.
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                type: object
               sqs:
                 description: >-
                   The attributes that only SQS clients obey. Without this field, the queue keeps

@@ -124,15 +124,20 @@ spec:
                       - cluster
                       type: string
                     verbs:
-                      description: Any of `read`, `use` and `admin`. Each includes those before it.
+                      description: >-
+                        Any of `read`, `use` and `admin`. Each includes those before it. Queues also
+                        have `publish`, `consume` and `redrive`.
                       items:
                         description: What a permission allows.
                         enum:
                         - read
+                        - publish
+                        - consume
+                        - redrive
                         - use
                         - admin
                         type: string
-                      maxItems: 3
+                      maxItems: 6
                       minItems: 1
                       type: array
                   required:

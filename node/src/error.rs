@@ -5,3 +5,4 @@ pub mod fault;
 pub mod over_quota;
 pub mod reason;
 pub mod route_error;
+mod schedule_refusal;

@@ -17,7 +17,7 @@ use std::{
 
 use futures::{
     FutureExt as _, Stream, StreamExt as _,
-    future::{join, join_all, join5},
+    future::{join_all, join3, join5},
     stream,
 };
 use k8s_openapi::api::{
@@ -52,7 +52,7 @@ use crate::{
         },
         external::{self, External},
     },
-    crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue, SyncTopic, SyncUser},
+    crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue, SyncSchedule, SyncTopic, SyncUser},
     health::Health,
     served::Served,
 };
@@ -83,11 +83,7 @@ pub async fn run(
             let _ = spread.send(cluster);
         }
     };
-    let scopes: Vec<Option<String>> = if namespaces.is_empty() {
-        vec![None]
-    } else {
-        namespaces.iter().cloned().map(Some).collect()
-    };
+    let scopes = scopes(namespaces);
     let control = async {
         let mut serves = context.watch_served();
         while !stop.is_cancelled() {
@@ -107,7 +103,11 @@ pub async fn run(
                 .iter()
                 .filter(|_| served.topics)
                 .map(|scope| held::<SyncTopic>(&context, &health, scope.as_deref(), &until));
-            let queues = join(join_all(queues), join_all(topics));
+            let schedules = scopes
+                .iter()
+                .filter(|_| served.schedules)
+                .map(|scope| held::<SyncSchedule>(&context, &health, scope.as_deref(), &until));
+            let queues = join3(join_all(queues), join_all(topics), join_all(schedules));
             let caches = scopes
                 .iter()
                 .filter(|_| served.caches)
@@ -137,6 +137,14 @@ pub async fn run(
         () = control => {}
         () = distribute => {}
     }
+}
+
+/// What is watched: each of these namespaces, or all as one.
+fn scopes(namespaces: &[String]) -> Vec<Option<String>> {
+    if namespaces.is_empty() {
+        return vec![None];
+    }
+    namespaces.iter().cloned().map(Some).collect()
 }
 
 /// Reconciles what clusters hold, of one kind.

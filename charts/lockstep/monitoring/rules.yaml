@@ -225,6 +225,16 @@ groups:
           summary: "Periodic job {{ $labels.name }} of {{ $labels.job }} does not run on schedule."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepjoboverdue
 
+      - alert: LockstepScheduleOverdue
+        expr: |-
+          max by (namespace, job, name) (
+            lockstep_schedule_due_age_seconds > 60 or delta(lockstep_schedule_skipped[10m]) > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Schedule {{ $labels.name }} of {{ $labels.job }} does not publish on time."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepscheduleoverdue
+
       - alert: LockstepQueueStalled
         expr: |-
           queue:lockstep_queue_messages:sum{state="ready"} > 0

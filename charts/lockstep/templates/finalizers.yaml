@@ -1,5 +1,5 @@
 {{- if and .Values.watchNamespaces (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}
-{{- $resources := "[syncqueues, synctopics, synccaches, syncusers, syncbackups]" }}
+{{- $resources := "[syncqueues, synctopics, syncschedules, synccaches, syncusers, syncbackups]" }}
 # A namespace that is deleted takes the operator's Role with it, and then waits for the operator's finalizers. These
 # rights outlast it.
 apiVersion: rbac.authorization.k8s.io/v1

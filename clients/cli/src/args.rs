@@ -9,6 +9,7 @@ mod lock;
 mod queue;
 mod quota;
 mod run;
+mod schedule;
 mod size;
 mod topic;
 mod upgrade;
@@ -32,6 +33,7 @@ pub(crate) use self::{
     },
     quota::QuotaAction,
     run::{ElectRun, JobOptions, JobSchedule, LockRun, RunTerms, SemaphoreRun, Supervised},
+    schedule::{PutSchedule, ScheduleAction},
     topic::TopicAction,
     upgrade::UpgradeAction,
 };
@@ -176,6 +178,12 @@ pub(crate) enum Action {
         #[command(subcommand)]
         action: TopicAction,
     },
+    /// Have the cluster publish a message at the times of a cron expression
+    Schedule {
+        /// What to do with them
+        #[command(subcommand)]
+        action: ScheduleAction,
+    },
     /// Read and write the cache
     Cache {
         /// What to do with them
@@ -184,6 +192,21 @@ pub(crate) enum Action {
     },
     /// Show recently broken deadlocks, newest first, at most 100
     Deadlocks,
+    /// Show the latest slow scripts and requests of all services and nodes
+    Slow {
+        /// Most rows of each table
+        #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+        limit: u32,
+    },
+    /// Show the hottest and the largest keys, namespaces, locks, queues and users
+    ///
+    /// Rates are estimates for the last 30 to 60 seconds. To find the largest keys, the nodes look at
+    /// every key, for up to 8 seconds.
+    Top {
+        /// Most rows of each kind
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+        limit: u32,
+    },
     /// List and end sessions
     Session {
         /// What to do with them
@@ -246,7 +269,7 @@ pub(crate) enum Action {
         #[command(subcommand)]
         action: LeaderAction,
     },
-    /// Save a cluster's state to a file, or restore it into a new cluster
+    /// Save a cluster's state to a file, or restore all or some of it
     Backup {
         /// What to do
         #[command(subcommand)]
@@ -420,14 +443,23 @@ pub(crate) enum BackupAction {
         #[arg(long, value_name = "FILE")]
         encryption_key_file: Option<PathBuf>,
     },
-    /// Load a backup into a new, unused cluster
+    /// Load a backup into a new cluster, or chosen queues and namespaces into a running one
     ///
     /// All tokens of the new cluster will be greater than those of the old one. Sessions are leases
     /// and do not come back; their locks are free. Messages that consumers had are delivered again. The
     /// number of shards may differ. Refused if the cluster holds data; repeat it if it is interrupted.
+    ///
+    /// With --queue or --namespace, only those are restored, and nothing else in the cluster changes. Each
+    /// name must be free, or hold no data.
     Restore {
         /// The file to read; - is standard input
         file: PathBuf,
+        /// Restore only this queue, under the name NEW if that is given; may be repeated
+        #[arg(long, value_name = "NAME[=NEW]")]
+        queue: Vec<String>,
+        /// Restore only this namespace of the cache, likewise
+        #[arg(long, value_name = "NAME[=NEW]")]
+        namespace: Vec<String>,
         /// Decrypt it with a key in this file
         #[arg(long, value_name = "FILE")]
         encryption_key_file: Option<PathBuf>,
@@ -438,6 +470,9 @@ pub(crate) enum BackupAction {
     Verify {
         /// The file to read; - is standard input
         file: PathBuf,
+        /// Show its queues and namespaces instead of the totals
+        #[arg(long)]
+        list: bool,
         /// Decrypt it with a key in this file
         #[arg(long, value_name = "FILE")]
         encryption_key_file: Option<PathBuf>,

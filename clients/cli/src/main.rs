@@ -127,9 +127,10 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
             action:
                 BackupAction::Verify {
                     file,
+                    list,
                     encryption_key_file,
                 },
-        } => command::backup::verify(&file, encryption_key_file.as_deref(), output)?,
+        } => command::backup::verify(&file, encryption_key_file.as_deref(), list, output)?,
         Action::Recover {
             data_dirs,
             lost,
@@ -137,10 +138,8 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
             node_program,
             encryption_key_file,
         } => {
-            let key = encryption_key_file;
-            let failure =
-                command::recover::hand_over(&data_dirs, &lost, yes, key, node_program, output);
-            return Err(failure);
+            let (key, hand_over) = (encryption_key_file, command::recover::hand_over);
+            return Err(hand_over(&data_dirs, &lost, yes, key, node_program, output));
         }
         Action::Lock { .. }
         | Action::Semaphore { .. }
@@ -150,8 +149,11 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Watch { .. }
         | Action::Queue { .. }
         | Action::Topic { .. }
+        | Action::Schedule { .. }
         | Action::Cache { .. }
         | Action::Deadlocks
+        | Action::Slow { .. }
+        | Action::Top { .. }
         | Action::User { .. }
         | Action::Role { .. }
         | Action::Token { .. }
@@ -246,8 +248,11 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         }
         Action::Queue { action } => return command::queue::act(&client, action, output).await,
         Action::Topic { action } => command::topic::act(&client, action, output).await?,
+        Action::Schedule { action } => command::schedule::act(&client, action, output).await?,
         Action::Cache { action } => return command::cache::act(&client, action, output).await,
         Action::Deadlocks => command::deadlocks::show(&client, output).await?,
+        Action::Slow { limit } => command::slow::show(&client, limit, output).await?,
+        Action::Top { limit } => command::top::show(&client, limit, output).await?,
         Action::Session { action } => session(&client, action, output).await?,
         Action::User { action } => command::accounts::user(&client, action, output).await?,
         Action::Role { action } => command::accounts::role(&client, action, output).await?,

@@ -44,8 +44,8 @@ pub(crate) use self::{
     lock::{Lock, LockList, Passed, Validated, mode},
     node::NodeList,
     queue::{
-        MessageList, Queue, QueueList, QueueMessage, QueueMessages, QueuePublished, QueueRedriven,
-        QueueRemoved, overflow, peeked_state,
+        MessageList, Queue, QueueCancelled, QueueList, QueueMessage, QueueMessages, QueuePublished,
+        QueueRedriven, QueueRemoved, overflow, peeked_state,
     },
     upgrade::{Finalized, Upgrade},
     watch::{Event, kind},

@@ -72,7 +72,9 @@ class System:
     def _tend(self) -> None:
         self._workers = [(name, it if it.process.poll() is None else self._start(name)) for name, it in self._workers]
         for queue in map(self._support.queue, ("orders", "parcels")):
-            if queue.depth().dead:
+            found = queue.describe()
+            # Late enough for the customer's next order to pass the dead letter, if it could.
+            if found.depth.dead and found.totals.acknowledged >= CUSTOMERS + 15:
                 self.redriven += queue.redrive().messages
 
     def _start(self, name: str) -> Program:

@@ -94,8 +94,9 @@ pub use self::{
     accounts::{Accounts, Caller, Quota, Token, User},
     address::AddressError,
     backup::{
-        Backup, BackupContents, BackupOrder, BackupPart, BackupPartKind, BackupSummary,
-        BackupVerifier, RestoreExpired, RestoreProgress, Restored,
+        Backup, BackupContents, BackupEntry, BackupOrder, BackupPart, BackupPartKind,
+        BackupSummary, BackupVerifier, RestoreExpired, RestoreProgress, RestoreSelection, Restored,
+        RestoredSelection,
     },
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
@@ -107,6 +108,7 @@ pub use self::{
         WritePolicy, Written,
     },
     client::compare::{ReplicaVerdict, ShardComparison},
+    client::diagnostics::{HotItem, ItemKind, LargeItem, Ranking, SlowLog, SlowRequest},
     client::usage::{NodeUsage, Usage},
     client::{Client, Release},
     config::ClientConfig,
@@ -131,8 +133,8 @@ pub use self::{
         Confirmation, Consumer, ConsumerClient, ConsumerInfo, ConsumerList, Delivery, Depth,
         ExtraSettings, Message, Origin, PartitionInfo, PeekedDetails, PeekedMessage, PeekedState,
         Producer, PublishError, Published, Queue, QueueDescription, QueueInfo, QueueOptions,
-        QueueSettings, QueueTotals, Queues, Received, Redriven, SettleError, Subscription, Topic,
-        Topics,
+        QueueSettings, QueueTotals, Queues, Received, Redriven, Schedule, ScheduleSpec,
+        ScheduleTarget, Schedules, SettleError, Subscription, Topic, Topics,
     },
     security::SecurityError,
     session::{Session, SessionOptions, SessionState},
@@ -169,3 +171,6 @@ struct DocumentedQueues;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/use/topics.md")]
 struct DocumentedTopics;
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/use/schedules.md")]
+struct DocumentedSchedules;

@@ -160,6 +160,10 @@ def _topics(shell: _Shell) -> None:
     shell.run("topic publish", "events --header a=b", stdin=b"text\n")
     shell.run("topic describe", "events")
     shell.run("topic ls")
+    shell.run("schedule put", "yearly --cron @yearly --topic events --data text --header a=b")
+    shell.run("schedule ls")
+    for verb in ["describe", "pause", "resume", "rm"]:
+        shell.run(f"schedule {verb}", "yearly")
     shell.run("topic unsubscribe", "events billing")
     shell.run("topic rm", "events")
     shell.run("queue rm", "billing")

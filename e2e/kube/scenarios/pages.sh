@@ -40,7 +40,7 @@ is_disposable() { has_kube || [[ -n ${DISPOSABLE:-} && $scenario =~ ^(example|ta
 clean_up_pages() {
     local here=default
     # Before the operator, or their finalizers would hold up the CRDs, and so every later scenario.
-    quietly k delete syncclusters,synctopics,syncqueues,synccaches,syncusers,syncbackupschedules,syncbackups --all --timeout 60s || true
+    quietly k delete syncclusters,syncschedules,synctopics,syncqueues,synccaches,syncusers,syncbackupschedules,syncbackups --all --timeout 60s || true
     quietly kubectl delete namespace shop search platform apps --ignore-not-found --timeout 120s || true
     quietly k delete clusterrolebinding/lockstep-demo secret/sealed-keys pod/billing {job,configmap}/shop pvc/backups --ignore-not-found --wait=false || true
     quietly k delete pvc,secrets --selector app.kubernetes.io/name=lockstep --wait=false || true

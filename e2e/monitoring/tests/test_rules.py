@@ -106,6 +106,8 @@ CASES = [
         },
     ),
     ("JobOverdue", {"lockstep_job_ahead_seconds": ("86400-60x60", "60 0x59")}),
+    ("ScheduleOverdue", {"lockstep_schedule_due_age_seconds": ("0+60x60", "1x60")}),
+    ("ScheduleOverdue", {"lockstep_schedule_skipped": ("0+1x60", "7x60")}),
     (
         "QueueStalled",
         {

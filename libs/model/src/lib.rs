@@ -19,9 +19,9 @@ mod types;
 pub use self::{
     collections::live_bodies, meta::accounts, meta::backup, meta::placement, session::kernel,
     shard::applied, shard::command, shard::machine, shard::outcome, shard::query, shard::reply,
-    shard::snapshot, types::body, types::clock, types::cluster_version, types::id, types::name,
-    types::page, types::request, types::ring, types::rule, types::subject, types::tenant,
-    types::text, types::value,
+    shard::snapshot, types::body, types::calendar, types::clock, types::cluster_version, types::id,
+    types::name, types::page, types::request, types::ring, types::rule, types::subject,
+    types::tenant, types::text, types::value,
 };
 
 pub use self::shard::applied::Applied;

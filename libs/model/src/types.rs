@@ -1,6 +1,7 @@
 //! The values that all services speak of: ids, names, times and versions.
 
 pub mod body;
+pub mod calendar;
 pub mod clock;
 pub mod cluster_version;
 pub mod id;

@@ -5,7 +5,7 @@ import { Nothing, Table } from './elements.js';
 import { to } from './route.js';
 
 /** By service. Each of these lists shows what the caller may read. */
-const PAGES = { lock: ['Locks', 'Jobs'], queue: ['Queues', 'Topics'], cache: ['Cache'] };
+const PAGES = { lock: ['Locks', 'Jobs'], queue: ['Queues', 'Topics', 'Schedules'], cache: ['Cache'] };
 const pagesOf = (service) => (service === '*' ? Object.values(PAGES).flat() : (PAGES[service] ?? []));
 
 export const Access = ({ caller }) => {

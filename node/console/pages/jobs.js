@@ -58,12 +58,17 @@ function Next({ job, now }) {
 function lastRun(job, now) {
   if (job.holder) return `running for ${span(now - Number(job.holder.sinceMs))}`;
   if (job.hasFailed) return html`<${Sign} level="warning" /> failed`;
-  return isUnfinished(job) ? '–' : 'completed';
+  return isUnfinished(job) || job.completedMs === '0' ? '–' : 'completed';
+}
+
+function period({ cron, timeZone, periodMs }) {
+  if (cron) return html`<code>${cron}</code> ${timeZone}`;
+  return Number(periodMs) < 1_000 ? `${periodMs} ms` : span(periodMs);
 }
 
 const Row = ({ job, labels, now }) => html`<tr>
   <th scope="row"><a href=${to('locks', { lock: job.name })}>${job.name}</a></th>
-  <td class="number">${Number(job.periodMs) < 1_000 ? `${job.periodMs} ms` : span(job.periodMs)}</td>
+  <td class="number">${period(job)}</td>
   <td>${job.completedMs === '0' ? 'none' : date(job.completedMs)}</td>
   <td title=${date(job.dueMs)}><${Next} job=${job} now=${now} /></td>
   <td>${lastRun(job, now)}</td>

@@ -200,10 +200,10 @@ test('a dialog stays until its outcome is known, and outlasts its queue', async 
 test('a user gets the buttons that its rules allow', async () => {
   for (const [rule, buttons] of [
     ['* read *', []],
-    ['queue use mail*', ['Publish…']],
+    ['queue use mail*', ['Publish…', 'Cancel delayed…']],
     ['queue admin mail', []],
     ['cache admin *', []],
-    ['queue admin mails', ['Publish…', 'Pause…', 'Edit…', 'Purge…', 'Delete queue…']],
+    ['queue admin mails', ['Publish…', 'Cancel delayed…', 'Pause…', 'Edit…', 'Purge…', 'Delete queue…']],
   ]) {
     const [service, verb, names] = rule.split(' ');
     await on(signedIn(fixtures.healthy, 'ada', [{ service, verb, names }]), 'queues?queue=mails', async (page) => {

@@ -354,9 +354,13 @@ impl From<MetaRefusal> for Fault {
         let failed = |reason: Reason| Self::new(Code::FailedPrecondition, reason, &words);
         let exists = |reason: Reason| Self::new(Code::AlreadyExists, reason, &words);
         let full = |reason: Reason| Self::new(Code::ResourceExhausted, reason, &words);
+        let too_many = |reason: Reason, limit: usize| full(reason).with("limit", limit);
+        let of_node = |reason: Reason, node| failed(reason).with("node", node);
+        let protected = || failed(Reason::DeletionProtected);
         match refusal {
             MetaRefusal::Accounts(refusal) => refusal.into(),
             MetaRefusal::Topics(refusal) => refusal.into(),
+            MetaRefusal::Schedules(refusal) => refusal.into(),
             MetaRefusal::Quotas(refusal) => refusal.into(),
             MetaRefusal::NoSuchNode { node } => {
                 Self::new(Code::NotFound, Reason::NodeNotFound, words).with("node", node)
@@ -364,18 +368,16 @@ impl From<MetaRefusal> for Fault {
             MetaRefusal::OtherRevision { actual, .. } => {
                 failed(Reason::OtherRevision).with("revision", actual)
             }
-            MetaRefusal::TooManyNodes { limit } => full(Reason::TooManyNodes).with("limit", limit),
-            MetaRefusal::TooFewNodes { node, .. } => failed(Reason::TooFewNodes).with("node", node),
+            MetaRefusal::TooManyNodes { limit } => too_many(Reason::TooManyNodes, limit),
+            MetaRefusal::TooFewNodes { node, .. } => of_node(Reason::TooFewNodes, node),
             MetaRefusal::NoMajorityWithout { node, shard } => failed(Reason::NoMajorityWithout)
                 .with("node", node)
                 .with("shard", shard),
             MetaRefusal::NodeNotEmpty { node, replicas } => failed(Reason::NodeNotEmpty)
                 .with("node", node)
                 .with("replicas", replicas),
-            MetaRefusal::NodeActive { node } => failed(Reason::NodeActive).with("node", node),
-            MetaRefusal::NodeNotPrepared { node } => {
-                failed(Reason::OtherRevision).with("node", node)
-            }
+            MetaRefusal::NodeActive { node } => of_node(Reason::NodeActive, node),
+            MetaRefusal::NodeNotPrepared { node } => of_node(Reason::OtherRevision, node),
             MetaRefusal::NodeReplaced { node, by } => failed(Reason::NodeReplaced)
                 .with("node", node)
                 .with("by", by),
@@ -384,9 +386,7 @@ impl From<MetaRefusal> for Fault {
                 failed(Reason::NoDeadLetterQueue).with("queue_id", queue)
             }
             MetaRefusal::QueueExists { name } => exists(Reason::QueueExists).with("queue", name),
-            MetaRefusal::TooManyQueues { limit } => {
-                full(Reason::TooManyQueues).with("limit", limit)
-            }
+            MetaRefusal::TooManyQueues { limit } => too_many(Reason::TooManyQueues, limit),
             MetaRefusal::QueueLeaving { name } => {
                 Self::unavailable(Reason::QueueBeingDeleted, words).with("queue", name)
             }
@@ -400,6 +400,7 @@ impl From<MetaRefusal> for Fault {
             MetaRefusal::HoldsData => failed(Reason::NotEmpty),
             MetaRefusal::RequestOver { .. } => failed(Reason::SerialForgotten),
             MetaRefusal::RestoreUnfinished => failed(Reason::RestoreUnfinished),
+            MetaRefusal::QueueProtected { name } => protected().with("queue", name),
             MetaRefusal::DeadLetterCycle => failed(Reason::DeadLetterCycle),
             MetaRefusal::IsDeadLetter { name, of } => failed(Reason::IsDeadLetterQueue)
                 .with("queue", name)
@@ -408,12 +409,11 @@ impl From<MetaRefusal> for Fault {
             MetaRefusal::NamespaceExists { name } => {
                 exists(Reason::NamespaceExists).with("namespace", name)
             }
-            MetaRefusal::TooManyNamespaces { limit } => {
-                full(Reason::TooManyNamespaces).with("limit", limit)
-            }
+            MetaRefusal::TooManyNamespaces { limit } => too_many(Reason::TooManyNamespaces, limit),
             MetaRefusal::NamespaceLeaving { name } => {
                 Self::unavailable(Reason::NamespaceBeingDeleted, words).with("namespace", name)
             }
+            MetaRefusal::NamespaceProtected { name } => protected().with("namespace", name),
             MetaRefusal::NamespaceManaged { name, by } => failed(Reason::NamespaceManaged)
                 .with("namespace", name)
                 .with("manager", by),

@@ -50,7 +50,11 @@ fn full_queue() -> Value {
 
 #[test]
 fn every_queue_setting_has_a_field_and_is_read_back() {
-    let definitions = [json!({}), full_queue()].map(define::<SyncQueue>);
+    let retrying = json!({
+        "retry": {"minBackoff": "2s", "maxBackoff": "1h", "attemptTimeout": "5m"},
+        "deadLetter": {"blockKey": true}, "deletionProtection": true,
+    });
+    let definitions = [json!({}), full_queue(), retrying].map(define::<SyncQueue>);
     let settings = definitions.each_ref().map(queue::service::settings);
     let missing = constant_fields("lockstep.queue.v1.QueueSettings", &settings);
     assert!(missing.is_empty(), "SyncQueue cannot set {missing:?}");

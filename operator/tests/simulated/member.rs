@@ -48,6 +48,7 @@ pub(crate) async fn serve(world: Shared, network: Ipv4Addr) -> JoinHandle<()> {
         let caches = caches::service(Arc::clone(&world));
         let users = users::service(Arc::clone(&world));
         let topics = topics::service(Arc::clone(&world));
+        let schedules = crate::schedules::service(Arc::clone(&world));
         let world = Arc::clone(&world);
         let door = ClusterServiceServer::new(Door { world, ordinal });
         let incoming = tonic::transport::server::TcpIncoming::from(listener);
@@ -55,6 +56,7 @@ pub(crate) async fn serve(world: Shared, network: Ipv4Addr) -> JoinHandle<()> {
             .add_service(door)
             .add_service(queues)
             .add_service(topics)
+            .add_service(schedules)
             .add_service(caches)
             .add_service(users);
         servers.push(server.serve_with_incoming(incoming));

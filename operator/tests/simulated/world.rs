@@ -127,6 +127,7 @@ pub(crate) struct World {
     /// What the members keep for their clients.
     pub(crate) queues: Queues,
     pub(crate) topics: crate::topics::Topics,
+    pub(crate) schedules: crate::schedules::Schedules,
     pub(crate) namespaces: Namespaces,
     pub(crate) users: Users,
     pub(crate) quotas: crate::quotas::Quotas,
@@ -186,6 +187,7 @@ impl World {
             mirrored: None,
             queues: Queues::default(),
             topics: BTreeMap::new(),
+            schedules: BTreeMap::new(),
             namespaces: Namespaces::new(),
             users: Users::new(),
             quotas: BTreeMap::new(),

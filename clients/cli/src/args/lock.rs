@@ -101,7 +101,7 @@ pub(crate) enum JobAction {
     },
     /// Complete the oldest due period without running it, so that later periods can run
     ///
-    /// Give the same schedule as the job's runners do. Another `--every` or `--offset` is refused.
+    /// Give the same schedule as the job's runners do. Another one is refused.
     Skip(JobSchedule),
 }
 

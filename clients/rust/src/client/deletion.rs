@@ -41,6 +41,7 @@ impl Client {
         let not_found = [
             Reason::QueueNotFound,
             Reason::TopicNotFound,
+            Reason::ScheduleNotFound,
             Reason::NamespaceNotFound,
         ];
         match response.await {

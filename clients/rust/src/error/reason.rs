@@ -182,6 +182,12 @@ reasons! {
     TooManyTopics = "TOO_MANY_TOPICS" => Final,
     /// The topic, or the cluster, has as many subscriptions as it can have.
     TooManySubscriptions = "TOO_MANY_SUBSCRIPTIONS" => Final,
+    /// There is no schedule of this name.
+    ScheduleNotFound = "SCHEDULE_NOT_FOUND" => Final,
+    /// Something else manages the schedule.
+    ScheduleManaged = "SCHEDULE_MANAGED" => Final,
+    /// The cluster has as many schedules as it can have.
+    TooManySchedules = "TOO_MANY_SCHEDULES" => Final,
     /// There is no namespace of this name.
     NamespaceNotFound = "NAMESPACE_NOT_FOUND" => Final,
     /// The namespace was deleted.

@@ -4,6 +4,7 @@ mod at_rest;
 mod client_ports;
 mod fences;
 mod files;
+mod follow_ups;
 mod founding;
 mod least_rights;
 mod members;

@@ -217,8 +217,8 @@ lockstepctl queue create dead
 if lockstepctl queue create q --retention 1ms 2>/dev/null; then exit 1; fi
 options='--partitions 3 --visibility 1m --max-deliveries 7 --dead-letter-queue dead --single-active-consumer
     --max-length 100 --max-bytes 1048576 --overflow drop-oldest --max-message-bytes 2000 --id-window 2m --max-in-flight 9'
-lockstepctl queue create q $options --retention 1h --label team=shop --label old=1
-lockstepctl queue create q $options --count-timeouts --label tier=1 --min-backoff 1m --max-backoff 1h --attempt-timeout 2h --deletion-protection
+lockstepctl queue create q $options --retention 1h --label team=shop --label old=1 --min-backoff 1m --max-backoff 1h --attempt-timeout 2h --deletion-protection
+lockstepctl queue create q $options --count-timeouts --label tier=1
 if lockstepctl queue create q --label other=1 2>/dev/null; then exit 1; fi
 lockstepctl queue update q --label old=
 lockstepctl queue update q --retention 1h

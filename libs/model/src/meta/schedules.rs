@@ -108,6 +108,7 @@ pub struct Progress {
 
 /// A change of the schedules.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "its command boxes it whole")]
 pub enum ScheduleChange {
     /// Creates a schedule, or replaces its definition.
     Put {

@@ -5,11 +5,52 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Totals,
+    Queues, Totals,
+    bodies::Plain,
     export::{Counters, Item, Saved},
-    id::{ConsumerEpoch, MoveNumber, ProducerEpoch, QueueId, Sequence},
+    id::{ConsumerEpoch, MoveNumber, PartitionId, ProducerEpoch, QueueId, Sequence},
+    row::Row,
     window::Numberer,
 };
+use crate::types::id::ShardTime;
+
+impl Queues {
+    /// No message can be older than its shard. So in a shard that is younger than the retention, those that have outlived it
+    /// by `now`, which is in the page's time, get a TTL that is over.
+    pub(crate) fn expire_outlived(&self, id: PartitionId, items: &mut [Item], now: ShardTime) {
+        let retention = self.definition(id).ok().and_then(|it| it.retention);
+        if retention.is_none_or(|retention| retention.0 <= self.entry.at.0) {
+            return;
+        }
+        for item in items {
+            let Some(end) = item.expiry(retention).filter(|end| *end <= now) else {
+                continue;
+            };
+            if let Saved::Plain {
+                sequence,
+                since,
+                body,
+            }
+            | Saved::Keyed {
+                sequence,
+                since,
+                body,
+                ..
+            } = item.saved
+            {
+                item.saved = Saved::Row {
+                    sequence,
+                    row: Row::of_plain(Plain { body, since }, None),
+                    error: None,
+                    id: None,
+                };
+            }
+            if let Saved::Row { row, .. } = &mut item.saved {
+                row.expires = Some(end);
+            }
+        }
+    }
+}
 
 impl Item {
     /// `staged` gives the new id of each queue that is restored. The others get the id of no queue, as if they had been

@@ -40,6 +40,10 @@ pub struct NamespaceSettings {
     /// this as set. Otherwise it lives in one shard, where a later `max_bytes` counts once for each shard of the cluster.
     #[prost(bool, tag = "91")]
     pub spread: bool,
+    /// Refuse to delete the namespace, with DELETION_PROTECTED. Unset: false in a new namespace, and an update keeps what
+    /// the namespace has. Answers set it only if it is true.
+    #[prost(bool, optional, tag = "92")]
+    pub deletion_protection: ::core::option::Option<bool>,
 }
 /// Redis is a server that the nodes reach.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -260,6 +264,18 @@ pub mod condition {
         Value(::prost::bytes::Bytes),
     }
 }
+/// Fence names the grant of a lock. A write with a fence is refused with STALE_TOKEN unless that grant is still held, so it
+/// never comes after a write of a later holder. It needs the right to read the lock, and a namespace with neither `redis`
+/// nor WRITE_POLICY_BACK_LOCAL.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Fence {
+    /// The name of the lock, semaphore or election.
+    #[prost(string, tag = "1")]
+    pub lock: ::prost::alloc::string::String,
+    /// The grant's fencing token.
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRequest {
     #[prost(string, tag = "1")]
@@ -381,6 +397,7 @@ pub struct PendingStreamEntry {
 pub struct GetElementsRequest {
     #[prost(string, tag = "1")]
     pub namespace: ::prost::alloc::string::String,
+    /// 1 to 8,000 bytes, as on the Redis port.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
     /// How many elements to skip. Pages fit together as long as their `version` is the same.
@@ -483,6 +500,8 @@ pub struct PutRequest {
     pub condition: ::core::option::Option<Condition>,
     #[prost(message, optional, tag = "6")]
     pub identity: ::core::option::Option<Identity>,
+    #[prost(message, optional, tag = "7")]
+    pub fence: ::core::option::Option<Fence>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutResponse {
@@ -503,6 +522,8 @@ pub struct DeleteRequest {
     pub condition: ::core::option::Option<Condition>,
     #[prost(message, optional, tag = "4")]
     pub identity: ::core::option::Option<Identity>,
+    #[prost(message, optional, tag = "5")]
+    pub fence: ::core::option::Option<Fence>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteResponse {
@@ -525,6 +546,8 @@ pub struct IncrementRequest {
     pub lifetime: ::core::option::Option<Lifetime>,
     #[prost(message, optional, tag = "5")]
     pub identity: ::core::option::Option<Identity>,
+    #[prost(message, optional, tag = "6")]
+    pub fence: ::core::option::Option<Fence>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IncrementResponse {
@@ -561,6 +584,9 @@ pub struct Operation {
     /// Of a write.
     #[prost(message, optional, tag = "2")]
     pub identity: ::core::option::Option<Identity>,
+    /// Of a write. A request that has one may have no `get`.
+    #[prost(message, optional, tag = "8")]
+    pub fence: ::core::option::Option<Fence>,
     #[prost(oneof = "operation::Operation", tags = "3, 4, 5, 6, 7")]
     pub operation: ::core::option::Option<operation::Operation>,
 }
@@ -692,10 +718,13 @@ pub struct TransactRequest {
     /// Up to 4,096. The operations are carried out only if all hold. A `version` holds only for a key that has a value.
     #[prost(message, repeated, tag = "2")]
     pub conditions: ::prost::alloc::vec::Vec<KeyCondition>,
-    /// 1 to 4,096, carried out in order, without conditions or identities of their own. With the conditions they may name
-    /// 4,096 keys, write 16 MiB and return 16 MiB.
+    /// 1 to 4,096, carried out in order, without conditions, identities or fences of their own. With the conditions they may
+    /// name 4,096 keys, write 16 MiB and return 16 MiB.
     #[prost(message, repeated, tag = "3")]
     pub operations: ::prost::alloc::vec::Vec<Operation>,
+    /// Checked before the conditions.
+    #[prost(message, optional, tag = "4")]
+    pub fence: ::core::option::Option<Fence>,
 }
 /// KeyCondition is a condition of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1309,7 +1338,7 @@ pub mod cache_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a namespace with all its keys.
+        /// Deletes a namespace with all its keys, unless it has `deletion_protection`.
         pub async fn delete_namespace(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteNamespaceRequest>,
@@ -1804,7 +1833,7 @@ pub mod cache_service_server {
             tonic::Response<super::UpdateNamespaceResponse>,
             tonic::Status,
         >;
-        /// Deletes a namespace with all its keys.
+        /// Deletes a namespace with all its keys, unless it has `deletion_protection`.
         async fn delete_namespace(
             &self,
             request: tonic::Request<super::DeleteNamespaceRequest>,

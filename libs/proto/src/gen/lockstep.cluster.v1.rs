@@ -367,12 +367,35 @@ pub struct BackupResponse {
     #[prost(message, optional, tag = "1")]
     pub part: ::core::option::Option<BackupPart>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreRequest {
     #[prost(message, optional, tag = "1")]
     pub part: ::core::option::Option<BackupPart>,
+    /// Only in a first message without a part.
+    #[prost(message, optional, tag = "2")]
+    pub selection: ::core::option::Option<RestoreSelection>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+/// Queues and namespaces to restore, at most 100 of each. The pieces of all others may be left out.
+///
+/// Clients see all of them at once, or none. A new name may exist, unless it holds data: that is refused with reason
+/// NOT_EMPTY. What was restored from this backup before stays as it is. Each new name needs the right to administer it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreSelection {
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<RestoreName>,
+    #[prost(message, repeated, tag = "2")]
+    pub namespaces: ::prost::alloc::vec::Vec<RestoreName>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreName {
+    /// In the backup.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// In the cluster. Empty: the same.
+    #[prost(string, tag = "2")]
+    pub new_name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreResponse {
     /// Shards that go on from the backup.
     #[prost(uint32, tag = "1")]
@@ -392,6 +415,16 @@ pub struct RestoreResponse {
     /// Absent for a backup without contents.
     #[prost(message, optional, tag = "160")]
     pub expired: ::core::option::Option<RestoreExpired>,
+    /// With a selection: the messages and cached values that were loaded, expired ones among them.
+    #[prost(uint64, tag = "6")]
+    pub messages: u64,
+    #[prost(uint64, tag = "7")]
+    pub keys: u64,
+    /// With a selection: the restored queues whose dead-letter queue was not chosen, and does not exist.
+    #[prost(string, repeated, tag = "8")]
+    pub without_dead_letter_queue: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
 }
 /// What ended between a backup and its restore.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1079,6 +1112,8 @@ pub mod cluster_service_client {
         /// namespace or a user is refused with reason RESTORE_UNFINISHED. May be repeated. Refused with
         /// reason NOT_EMPTY if the cluster was used, or holds another backup. Contents need the rights to
         /// administer all queues and all namespaces, if they have any.
+        ///
+        /// With a RestoreSelection, it restores only what that names, into a cluster that serves.
         pub async fn restore(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::RestoreRequest>,
@@ -1270,6 +1305,8 @@ pub mod cluster_service_server {
         /// namespace or a user is refused with reason RESTORE_UNFINISHED. May be repeated. Refused with
         /// reason NOT_EMPTY if the cluster was used, or holds another backup. Contents need the rights to
         /// administer all queues and all namespaces, if they have any.
+        ///
+        /// With a RestoreSelection, it restores only what that names, into a cluster that serves.
         async fn restore(
             &self,
             request: tonic::Request<tonic::Streaming<super::RestoreRequest>>,

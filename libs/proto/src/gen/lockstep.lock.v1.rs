@@ -572,15 +572,26 @@ pub struct BeginRunRequest {
     /// The token of the exclusive grant. A stale one answers STALE_TOKEN.
     #[prost(uint64, tag = "4")]
     pub token: u64,
-    /// 100 milliseconds to 366 days.
+    /// 100 milliseconds to 366 days; 0 with `cron`.
     #[prost(uint64, tag = "5")]
     pub period_ms: u64,
     /// Periods start at the Unix times `offset_ms + n * period_ms`. Less than `period_ms`.
     #[prost(uint64, tag = "6")]
     pub offset_ms: u64,
     /// How many periods before the current one may still be run, oldest first. Older ones are skipped.
+    /// At most 1,000 with `cron`.
     #[prost(uint32, tag = "7")]
     pub catch_up: u32,
+    /// Instead of `period_ms` and `offset_ms`: a period lasts from one time of this cron expression to the next. It has five
+    /// fields, such as `0 2 * * MON-FRI`, or six with the seconds first.
+    #[prost(string, tag = "8")]
+    pub cron: ::prost::alloc::string::String,
+    /// Of `cron`: a name such as `Europe/Berlin`. Empty: `UTC`.
+    #[prost(string, tag = "9")]
+    pub time_zone: ::prost::alloc::string::String,
+    /// A new job starts with the next period, instead of the current one.
+    #[prost(bool, tag = "10")]
+    pub start_with_next: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginRunResponse {
@@ -593,6 +604,9 @@ pub struct BeginRunResponse {
     /// How many periods before it were never completed, and are too old for `catch_up`.
     #[prost(uint64, tag = "3")]
     pub skipped: u64,
+    /// The length of that period.
+    #[prost(uint64, tag = "4")]
+    pub period_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompleteRunRequest {
@@ -654,12 +668,17 @@ pub struct LockRecord {
     /// The length of the period that a job began last. This and the times below are 0 for a semaphore.
     #[prost(uint64, tag = "4")]
     pub period_ms: u64,
-    /// The start of that period: Unix time in milliseconds.
+    /// The start of that period: Unix time in milliseconds. 0 while the job waits for its first period.
     #[prost(uint64, tag = "5")]
     pub begun_ms: u64,
     /// The start of the job's oldest period that is not completed: Unix time in milliseconds.
     #[prost(uint64, tag = "6")]
     pub due_ms: u64,
+    /// The cron expression and the time zone of the period that a job began last. Empty if it had none.
+    #[prost(string, tag = "7")]
+    pub cron: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub time_zone: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteLockRecordRequest {

@@ -588,6 +588,9 @@ pub struct PartitionDelivery {
     /// In a batch of one key: the sequence of the message before it.
     #[prost(uint64, optional, tag = "47")]
     pub previous: ::core::option::Option<u64>,
+    /// 0 if its queue has no attempt timeout.
+    #[prost(uint64, tag = "48")]
+    pub attempt_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovedFrom {
@@ -948,7 +951,7 @@ pub struct ReadCacheKeysResponse {
     pub answers: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// CacheProgram reads and writes keys of one shard atomically.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CacheProgram {
     /// Those that it declares. In a namespace with `one_shard`, Redis's commands name them instead.
     #[prost(bytes = "bytes", repeated, tag = "2")]
@@ -968,6 +971,9 @@ pub struct CacheProgram {
     /// A reply of up to so many bytes takes nothing from the request's credit.
     #[prost(uint64, tag = "9")]
     pub reply_credit: u64,
+    /// Those that its code names.
+    #[prost(message, repeated, tag = "18")]
+    pub fences: ::prost::alloc::vec::Vec<super::super::cache::v1::Fence>,
     /// What it does: see the node's `Code`.
     #[prost(
         oneof = "cache_program::Code",
@@ -1966,6 +1972,97 @@ pub struct BrokerSnapshot {
     #[prost(message, repeated, tag = "8")]
     pub notifications: ::prost::alloc::vec::Vec<BrokerNotifications>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiagnoseRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(oneof = "diagnose_request::Question", tags = "2, 3, 4, 5, 6, 7")]
+    pub question: ::core::option::Option<diagnose_request::Question>,
+}
+/// Nested message and enum types in `DiagnoseRequest`.
+pub mod diagnose_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Question {
+        /// The slow log. If true, only what Redis's SLOWLOG shows.
+        #[prost(bool, tag = "2")]
+        SlowRequests(bool),
+        /// Has SLOWLOG show nothing of what these namespaces have in the slow log now.
+        #[prost(message, tag = "3")]
+        ResetSlowlog(super::NamespaceNames),
+        #[prost(message, tag = "4")]
+        CommandStats(super::NamespaceNames),
+        #[prost(bool, tag = "5")]
+        Hottest(bool),
+        #[prost(message, tag = "6")]
+        Sizes(super::ShardSizesQuestion),
+        #[prost(message, tag = "7")]
+        LargestKeys(super::LargestKeysQuestion),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamespaceNames {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Asks for all queues and namespaces of some shards, their tenants' locks, and the locks with the most waiters.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardSizesQuestion {
+    #[prost(uint32, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
+    /// Only locks that match one of these, as in rules.
+    #[prost(string, repeated, tag = "2")]
+    pub lock_patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "3")]
+    pub lock_limit: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LargestKeysQuestion {
+    #[prost(uint32, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
+    /// Ascending.
+    #[prost(uint64, repeated, tag = "2")]
+    pub namespace_ids: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+}
+/// Each question has its own fields.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DiagnoseResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub slow: ::prost::alloc::vec::Vec<super::super::diagnostics::v1::SlowRequest>,
+    #[prost(message, repeated, tag = "2")]
+    pub commands: ::prost::alloc::vec::Vec<RedisCommandStats>,
+    #[prost(message, repeated, tag = "3")]
+    pub hot: ::prost::alloc::vec::Vec<super::super::diagnostics::v1::HotItem>,
+    #[prost(message, repeated, tag = "4")]
+    pub sizes: ::prost::alloc::vec::Vec<MeasuredItem>,
+    #[prost(uint64, tag = "5")]
+    pub lock_memory_bytes: u64,
+    /// A shard is not here, or the time was up.
+    #[prost(bool, tag = "6")]
+    pub partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedisCommandStats {
+    #[prost(string, tag = "1")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub calls: u64,
+    #[prost(uint64, tag = "3")]
+    pub nanoseconds: u64,
+    #[prost(uint64, tag = "4")]
+    pub rejected_calls: u64,
+    #[prost(uint64, tag = "5")]
+    pub failed_calls: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeasuredItem {
+    /// Of its queue or namespace, whose name a data shard does not know.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub item: ::core::option::Option<super::super::diagnostics::v1::LargeItem>,
+}
 /// CacheReadKind says what a read's `keys` and its answer are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2661,6 +2758,31 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("lockstep.raft.v2.PeerService", "ListRedisClients"),
                 );
+            self.inner.unary(req, path, codec).await
+        }
+        /// What the callee has recorded of its clients' requests, or finds in its replicas. The caller applies the rights.
+        pub async fn diagnose(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DiagnoseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiagnoseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v2.PeerService/Diagnose",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.raft.v2.PeerService", "Diagnose"));
             self.inner.unary(req, path, codec).await
         }
         /// What a node's cache agent and the homes of keys on the callee say to each other about lines. The first answer
@@ -3482,6 +3604,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::ListRedisClientsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListRedisClientsResponse>,
+            tonic::Status,
+        >;
+        /// What the callee has recorded of its clients' requests, or finds in its replicas. The caller applies the rights.
+        async fn diagnose(
+            &self,
+            request: tonic::Request<super::DiagnoseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiagnoseResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ExchangeCacheLines method.
@@ -4652,6 +4782,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListRedisClientsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v2.PeerService/Diagnose" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiagnoseSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::DiagnoseRequest>
+                    for DiagnoseSvc<T> {
+                        type Response = super::DiagnoseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DiagnoseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::diagnose(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiagnoseSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9,6 +9,7 @@ mod health;
 mod jobs;
 mod memory;
 mod queues;
+mod schedules;
 
 use std::sync::{OnceLock, atomic::AtomicU64};
 
@@ -34,6 +35,7 @@ struct Figures {
     shards: Shards,
     queues: queues::Queues,
     jobs: jobs::Jobs,
+    schedules: schedules::Schedules,
     storage: StorageGauges,
     disk: disk::Disk,
     health: health::Health,
@@ -92,6 +94,8 @@ impl Figures {
         queues.register(&mut registry);
         let jobs = jobs::Jobs::default();
         jobs.register(&mut registry);
+        let schedules = schedules::Schedules::default();
+        schedules.register(&mut registry);
         let storage = StorageGauges::default();
         storage.register(&mut registry);
         let disk = disk::Disk::default();
@@ -107,6 +111,7 @@ impl Figures {
             shards,
             queues,
             jobs,
+            schedules,
             storage,
             disk,
             health,
@@ -123,6 +128,7 @@ impl Figures {
             self.shards.look_up(router);
             self.queues.look_up(router);
             self.jobs.look_up(router);
+            self.schedules.look_up(router);
         }
         self.storage.look_up(storage);
         self.disk.look_up(router, storage);

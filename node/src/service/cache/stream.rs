@@ -119,9 +119,8 @@ impl Executing {
         let subject = Subject::keys(&execute.namespace, &execute.operations);
         let timing = self.observer.begin("Execute", &subject);
         let held = allowed.map(|charge| (charge, timing));
-        let begun = async move {
-            Ok::<_, Fault>((held?, begin(&context, &access, execute, sent).await?))
-        };
+        let begun =
+            async move { Ok::<_, Fault>((held?, begin(&context, &access, execute, sent).await?)) };
         let answers = begun.map(move |begun| match begun {
             Ok((held, execution)) => answers(request_id, execution, allow_parts, held),
             Err(fault) => {

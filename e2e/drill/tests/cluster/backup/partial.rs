@@ -102,6 +102,13 @@ async fn the_backups_of_releases_restore_under_new_names() -> anyhow::Result<()>
                 .await
                 .context(release)?;
         }
+        // Its retention of four days is over, although this cluster is younger than that.
+        let outlived = format!(
+            "shows '.expired.messages == 1' backup restore '{}' --queue late-timed.fifo
+            shows '.ready == 0' queue describe late-timed.fifo",
+            recorded.join("38f53c1/plain.backup").display()
+        );
+        shell(cluster, cluster.dir(), &outlived).await?;
         let first = recorded.join("7544b96/plain.backup");
         let first = first.display();
         let script = format!("fails 'has no queue' lockstepctl backup restore '{first}' --queue a");

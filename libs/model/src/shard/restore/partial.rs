@@ -10,7 +10,7 @@ use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},
     collections::sequence_set::SequenceSet,
     meta::{
-        backup::{PartialCommand, Resource, RestoreId},
+        backup::{PartialCommand, Piece, Resource, RestoreId},
         reply::MetaRefusal,
     },
     queue::{QueueCommand, QueueRefusal, id::QueueId},
@@ -103,13 +103,21 @@ impl Shard {
             PartialCommand::Load {
                 restore,
                 step,
-                piece,
+                mut piece,
                 bodies,
                 name: _,
             } => {
                 let ordinal = self.queues.count_bodies(bodies.len());
                 if step <= self.partial.running(restore)?.step {
                     return Ok(());
+                }
+                if let Piece::Messages {
+                    partition,
+                    taken,
+                    items,
+                } = &mut piece
+                {
+                    self.queues.expire_outlived(*partition, items, taken.time);
                 }
                 let resource = piece.resource();
                 self.load((index, ordinal), step, piece, &bodies)?;
