@@ -17,10 +17,6 @@ use super::{
 };
 use crate::trace;
 
-/// The delay after the first failed try of a message; it doubles with each.
-const FIRST_DELAY: Duration = Duration::from_secs(1);
-/// The longest such delay: 16 tries, the default of a queue, then take about ten minutes.
-const MAX_DELAY: Duration = Duration::from_secs(60);
 /// The error text that a message keeps after a panic.
 pub(super) const PANICKED: &str = "the handler panicked";
 
@@ -57,16 +53,6 @@ pub struct Received {
     pub age: Duration,
     /// Where it was given up, if it came from another queue.
     pub origin: Option<Origin>,
-}
-
-impl Received {
-    /// A good delay before the next try, if this one fails: 1 s, 2 s, 4 s and so on, at most a minute.
-    /// [`Delivery::nack_with_backoff`] goes by the queue's settings instead.
-    #[must_use]
-    pub fn retry_delay(&self) -> Duration {
-        let factor = 1_u32.checked_shl(self.attempts).unwrap_or(u32::MAX);
-        FIRST_DELAY.saturating_mul(factor).min(MAX_DELAY)
-    }
 }
 
 impl fmt::Debug for Delivery {
@@ -275,27 +261,5 @@ impl Drop for Delivery {
             Verdict::GiveBack
         };
         self.shared.settle(&self.receipt, verdict, None);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_message_that_fails_again_and_again_waits_longer() {
-        let seconds = |attempts| {
-            let received = Received {
-                message: Message::default(),
-                partition: 0,
-                sequence: 1,
-                attempts,
-                age: Duration::ZERO,
-                origin: None,
-            };
-            received.retry_delay().as_secs()
-        };
-        let delays = [0, 1, 5, 6, 31, 32, 999].map(seconds);
-        assert_eq!(delays, [1, 2, 32, 60, 60, 60, 60]);
     }
 }
