@@ -23,11 +23,11 @@ export function choice(options) {
   return { options, show: (value) => find(value)[1], edit: (value) => find(value)[0], read: String, option: (value) => find(value)[2] };
 }
 
-/** A setting is `{ name, label, type, flag, hint }`; a `fixed` one is set at creation only. */
+/** A setting is `{ name, label, type, flag, hint }`; a `fixed` one is set at creation only, and `unset` is shown for 0. */
 export const Settings = ({ all, of, children }) => html`<dl class="facts">
-  ${all.map(({ name, label, type, link }) => {
+  ${all.map(({ name, label, type, link, unset = 'none' }) => {
     const shown = type.show(of[name] ?? '');
-    return html`<dt>${label}</dt><dd>${shown && link ? html`<a href=${link(shown)}>${shown}</a>` : shown || 'none'}</dd>`;
+    return html`<dt>${label}</dt><dd>${shown && link ? html`<a href=${link(shown)}>${shown}</a>` : shown || unset}</dd>`;
   })}
   ${children}
 </dl>`;
