@@ -92,7 +92,7 @@ export const cancel = ({ name }) => ({
   fields: [{ name: 'id', label: 'Message id', required: true, wide: true }],
   line: ({ id }) => id && queueCommand(`cancel --id=${quoted(id)}`, name),
   run: async ({ id }) => {
-    if (!(await queues('CancelDelayed', { queue: name, id })).cancelled) throw new Error('No delayed message has this id. It may be due already.');
+    if (!(await queues('CancelDelayed', { queue: name, id })).cancelled) throw new Error('No delayed message has this id. It may be due already');
     return 'Cancelled.';
   },
 });
