@@ -466,7 +466,10 @@ def measure(cluster: Deployment, users: dict[str, User], state: State, rounds: i
     print(f"{label}: {state}, filled in {time.monotonic() - began:.0f} s", flush=True)
     # New connections, because a node closes those that were idle for as long as filling can take.
     with contextlib.ExitStack() as stack:
-        bench, few = Bench(Clients(cluster, users, stack), label, stack), max(1, rounds // 5)
+        clients = Clients(cluster, users, stack)
+        bench, few = Bench(clients, label, stack), max(1, rounds // 5)
+        orders = clients.python["admin"].queue("orders")
+        delayed = orders.depth().delayed
         # The interfaces take turns, so that a snapshot in the background spoils few samples of each.
         for _ in range(rounds):
             bench.through_python()
@@ -474,6 +477,8 @@ def measure(cluster: Deployment, users: dict[str, User], state: State, rounds: i
             bench.through_cli()
             bench.through_sqs()
             bench.through_redis()
+        nacks = sum(len(it) for (feature, _), it in bench.samples.items() if feature == "nack_with_backoff")
+        until("each nack has its backoff", lambda: orders.depth().delayed == delayed + nacks)
         bench.schedules("schedule_late", 1, period=1, times=few + 2)
         bench.schedules("schedules_last_late", state.schedules, period=few + 1, times=few)
         bench.scans(cluster.directory / f"{label}.backup", few, state.keys)
