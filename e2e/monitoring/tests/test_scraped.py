@@ -48,6 +48,7 @@ def use(cluster: Cluster) -> None:
         client.queue("mails").create()
         with client.queue("mails").producer() as producer:
             producer.publish("hello")
+        client.schedule("yearly").put("greet", cron="@yearly", queue="mails")
         client.cache("flags").create()
         client.cache("flags").put("a", "b")
         # Over 1 MiB of memory, from which a namespace is named as a large user.
