@@ -44,7 +44,8 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V6, META, 180..=180),
     (ClusterVersion::V6, 5, 150..=150),
     (ClusterVersion::V6, 6, 104..=105),
-    (ClusterVersion::V6, 5, 104..=105),
+    (ClusterVersion::V6, 5, 104..=109),
+    (ClusterVersion::V6, 8, 8..=8),
     (ClusterVersion::V6, 6, 106..=106),
 ];
 
