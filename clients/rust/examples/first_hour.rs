@@ -1,6 +1,6 @@
 //! The Rust of `docs/start/first-hour.md`: a lock, a queue and the cache.
 //!
-//! Invariant: that page quotes this file; a test compares them, and runs this program.
+//! Invariant: a test runs this program, and any Rust that the manual marks `run` is a part of it.
 
 #![expect(clippy::print_stdout, reason = "it shows what happens")]
 
