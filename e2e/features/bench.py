@@ -165,15 +165,12 @@ def create(clients: Clients) -> None:
 def fill(clients: Clients, label: str, state: State) -> None:
     """Add a state to what the cluster holds."""
     admin, gateway = clients.python["admin"], clients.gateway["admin"]
-    with admin.queue("orders").producer() as producer:
-        # Four messages have each key, so that a dead letter has some to hold back.
-        for n in range(state.messages):
-            producer.send(lockstep.Message(DATA, key=f"{label}-{n // 1_000}-{n % 250}"))
-        for n in range(state.delayed):
-            producer.send(lockstep.Message(DATA, id=f"{label}-{n}", delay=HOUR))
-    depth = admin.queue("orders").depth()
-    assert depth.ready >= state.messages, depth
-    assert depth.delayed >= state.delayed, depth
+    # Four messages have each key, so that a dead letter has some to hold back.
+    keyed = ({"key": f"{label}-{n // 1_000}-{n % 250}"} for n in range(state.messages))
+    delayed = ({"id": f"{label}-{n}", "delayMs": HOUR * 1_000} for n in range(state.delayed))
+    # Not with a producer, whose work for each message would take minutes in all.
+    for options in itertools.batched(itertools.chain(keyed, delayed), 1_000, strict=False):
+        gateway("Queue/Publish", queue="orders", messages=[{"data": DATA_BASE64, **it} for it in options])
     for batch in itertools.batched(range(state.keys), 1_000, strict=False):
         clients.redis.mset({f"key-{n}": DATA for n in batch})
     put_schedules(admin, state.schedules, LEAP_DAY)
@@ -248,9 +245,10 @@ class Bench:
             with timed(f"publish_as_{user}"):
                 producer.publish(lockstep.Message(DATA, key=next(self._names)))
         for user in ("use", "consume"):
-            # With its opening, because an open consumer has its message before the program asks.
-            with timed(f"consume_as_{user}"), clients[user].queue("orders").consumer(1) as consumer:
-                next(iter(consumer)).ack()
+            # With its opening, because an open consumer has its message before the program asks. Without its closing,
+            # which takes half a second longer whenever the next message is on its way.
+            with contextlib.ExitStack() as stack, timed(f"consume_as_{user}"):
+                next(iter(stack.enter_context(clients[user].queue("orders").consumer(1)))).ack()
         with clients["use"].queue("orders").consumer(1) as consumer:
             deliveries = iter(consumer)
             for feature, settle in (("ack", lockstep.Delivery.ack), ("nack_with_backoff", lockstep.Delivery.nack)):
@@ -435,8 +433,6 @@ class Bench:
     def scans(self, backup: Path, rounds: int, keys: int) -> None:
         """What takes seconds on a large state."""
         timed, ctl, client = self._stopwatch("cli"), self._clients.ctl, self._clients.python["admin"]
-        with timed("backup"):
-            ctl("admin", "backup", "save", str(backup))
         for _ in range(rounds):
             with self._timed("largest", "gateway"):
                 largest = self._admin("Diagnostics/ListLargest")
@@ -444,6 +440,10 @@ class Bench:
                 print("the time was too short to look at every key", flush=True)
             with timed("top"):
                 assert "orders" in ctl("admin", "top")
+        # After the gateway's calls, because its connection may not be idle for as long as this can take.
+        with timed("backup"):
+            ctl("admin", "backup", "save", str(backup))
+        for _ in range(rounds):
             name = next(self._names)
             with timed("restore_small_queue"):
                 ctl("admin", "backup", "restore", str(backup), f"--queue=small={name}")
