@@ -166,8 +166,8 @@ def fill(clients: Clients, label: str, state: State) -> None:
     """Add a state to what the cluster holds."""
     admin, gateway = clients.python["admin"], clients.gateway["admin"]
     # Four messages have each key, so that a dead letter has some to hold back.
-    keyed = ({"key": f"{label}-{n // 1_000}-{n % 250}"} for n in range(state.messages))
-    delayed = ({"id": f"{label}-{n}", "delayMs": HOUR * 1_000} for n in range(state.delayed))
+    keyed: Iterator[dict[str, Any]] = ({"key": f"{label}-{n // 1_000}-{n % 250}"} for n in range(state.messages))
+    delayed: Iterator[dict[str, Any]] = ({"id": f"{label}-{n}", "delayMs": HOUR * 1_000} for n in range(state.delayed))
     # Not with a producer, whose work for each message would take minutes in all.
     for options in itertools.batched(itertools.chain(keyed, delayed), 1_000, strict=False):
         gateway("Queue/Publish", queue="orders", messages=[{"data": DATA_BASE64, **it} for it in options])
