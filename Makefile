@@ -458,6 +458,10 @@ bench-redis: benchmarks ## Measure the Redis port beside Redis 8, about 15 minut
 bench-state: benchmarks ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
 	@$(BENCH)
 
+.PHONY: bench-features
+bench-features: build python-client port-clients ## Time rights, retries, schedules, fences, diagnostics and restores on a small and a large state (ARGS=--quick)
+	@$(WITH_NODES) e2e/features/bench.py $(ARGS)
+
 fault-tools:
 	@.ci/setup.sh faults
 
