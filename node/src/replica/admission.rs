@@ -22,6 +22,8 @@ use crate::{
 
 /// A session with at most so many holds and waits in a shard is not what fills a node.
 const FEW_LOCKS: usize = 16;
+/// About the memory of a follow-up that waits in an outbox.
+const FOLLOW_UP_BYTES: u64 = 512;
 
 /// What a write adds to memory, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,10 +129,13 @@ impl Replica {
         command: &QueueCommand,
         queue: Option<&Name>,
     ) -> Option<RequestError> {
-        if let QueueCommand::ReceiveMoved { partition, .. }
+        if let QueueCommand::AckWithFollowUps { partition, .. }
         | QueueCommand::ReceiveFollowUps { partition, .. } = command.unwrapped()
         {
-            // Dead letters and follow-ups are part of draining, so they may take the quota's reserve.
+            return self.refuses_follow_ups(room, MemoryUser::Queue(partition.queue));
+        }
+        if let QueueCommand::ReceiveMoved { partition, .. } = command.unwrapped() {
+            // Dead letters are part of draining, so they may take the quota's reserve.
             let of = (MemoryUser::Queue(partition.queue), None);
             return self.refuses_user(room, of, |quota, _| !quota.has_reserve(0));
         }
@@ -144,6 +149,23 @@ impl Replica {
         // again, though.
         let is_repeat = self.peek(|shard| shard.queues().is_repeat(command));
         (!is_repeat || room.disk.is_used_up()).then_some(refusal)
+    }
+
+    /// A follow-up replaces a message, so it is part of draining, both where it waits and where it arrives. Those that pile
+    /// up use up their queue's reserve, and then hold up its acknowledgements.
+    fn refuses_follow_ups(&self, room: Room, user: MemoryUser) -> Option<RequestError> {
+        let quota = self.memory.quota_of(user, None);
+        if let Some(quota) = quota.filter(|it| !it.has_reserve(0)) {
+            return Some(RequestError::OverQuota(OverQuota::new(user, &quota)));
+        }
+        if room.disk.is_used_up() {
+            return Some(RequestError::DiskLow);
+        }
+        let growth = Growth::Drain(FOLLOW_UP_BYTES);
+        let has_memory = room.has_memory_for(&self.memory, (user, None), growth);
+        (!has_memory).then(|| RequestError::MemoryLow {
+            users: self.memory.explain(user, None),
+        })
     }
 
     /// A partial restore shares the cluster with others, so it is judged as a writer of its queue or namespace.

@@ -169,6 +169,10 @@ impl Queues {
         let first = self.count_bodies(messages.len());
         let of = Numberer::Outbox(source);
         let mut storing = self.storing_from(id, of, confirmed_below)?;
+        // Each replaces a message of this queue. If they waited for room, it would stop delivering, and so never have any.
+        if source.queue == id.queue {
+            storing.lift_limits();
+        }
         let mut blocked: Option<QueueRefusal> = None;
         let published = (first..).zip(messages).map(|(ordinal, message)| {
             if let Some(refusal) = &blocked {

@@ -33,6 +33,17 @@ pub(super) struct Storing {
     arrival: Option<Arrival>,
 }
 
+impl Storing {
+    /// The queue's limits refuse none of these messages. A queue that drops its oldest ones goes on doing so.
+    pub(super) fn lift_limits(&mut self) {
+        if self.definition.overflow == Overflow::Reject {
+            let definition = Arc::make_mut(&mut self.definition);
+            definition.max_length = super::definition::MAX_LENGTH;
+            definition.max_bytes = super::definition::MAX_BYTES;
+        }
+    }
+}
+
 impl Queues {
     pub(super) fn publish(
         &mut self,

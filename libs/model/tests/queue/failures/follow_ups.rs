@@ -74,3 +74,25 @@ fn a_partition_delivers_nothing_while_its_outbox_is_full() {
     assert!(effects.contains(&QueueEffect::Available { partition }));
     assert_eq!(world.offer(Head::Plain, 1).len(), 1);
 }
+
+#[test]
+fn a_full_queue_takes_its_own_follow_ups() {
+    let bounded = Definition {
+        max_length: 1,
+        ..definition()
+    };
+    let mut world = World::new(bounded, vec![plain()]);
+    let (reply, _) = world.apply(QueueCommand::ReceiveFollowUps {
+        partition: HERE,
+        source: HERE,
+        confirmed_below: MoveNumber(1),
+        messages: vec![NewMessage {
+            number: Some(ProducerSequence(1)),
+            ..plain()
+        }],
+    });
+    let stored = vec![Published::Stored(Sequence(2))];
+    assert_eq!(reply, QueueReply::Published(stored));
+    let full = Published::Refused(QueueRefusal::TooManyMessages { limit: 1 });
+    assert_eq!(receive(&mut world, 1, &[1]), [full]);
+}
