@@ -44,6 +44,8 @@ pub struct BackupSummary {
     pub queues: Vec<BackupEntry>,
     /// Its namespaces, by name.
     pub namespaces: Vec<BackupEntry>,
+    /// Its subscriptions: each a topic and a queue.
+    pub subscriptions: Vec<(String, String)>,
 }
 
 /// A queue or a namespace of a backup.
@@ -81,6 +83,7 @@ struct Found {
     messages: u64,
     keys: u64,
     topics: u64,
+    subscriptions: Vec<(String, String)>,
     /// The numbers of users and of roles.
     accounts: Option<(u64, u64)>,
 }
@@ -159,6 +162,7 @@ impl BackupVerifier {
             shards: self.head.shards,
             contents,
             topics: self.found.topics,
+            subscriptions: self.found.subscriptions,
             users,
             roles,
         })
@@ -219,7 +223,14 @@ impl Found {
                 }
                 self.keys += piece.count();
             }
-            Piece::Topics(topics) => self.topics += topics.len() as u64,
+            Piece::Topics(topics) => {
+                self.topics += topics.len() as u64;
+                for topic in &topics {
+                    let queues = topic.subscriptions.keys();
+                    let pairs = queues.map(|queue| (topic.name.to_string(), queue.to_string()));
+                    self.subscriptions.extend(pairs);
+                }
+            }
             Piece::Accounts(accounts) => {
                 self.accounts = Some((accounts.users.len() as u64, accounts.roles.len() as u64));
             }

@@ -296,6 +296,7 @@ async fn a_restore_keeps_policies_blocked_keys_ids_and_follow_ups() -> anyhow::R
     const AFTER: &str = r#"
         shows orders '.settings | [.min_backoff_ms, .max_backoff_ms, .attempt_timeout_ms] == [1, 3600000, 3600000]'
         shows orders '[.ready, .deliverable, .delayed, .dead, .follow_ups, .follow_up_queues] == [1, 0, 1, 1, 2, ["shipments"]]'
+        shows copy '[.ready, .delayed, .dead, .follow_ups // 0] == [1, 1, 1, 0]'
         fails DELETION_PROTECTED lockstepctl queue rm orders
         lockstepctl queue cancel orders --id late-1
         fails 'no delayed message' lockstepctl queue cancel orders --id late-1
@@ -314,6 +315,8 @@ async fn a_restore_keeps_policies_blocked_keys_ids_and_follow_ups() -> anyhow::R
         cluster
             .script("lockstepctl backup restore all", files.path())
             .await?;
+        let copy = "lockstepctl backup restore all --queue orders=copy";
+        cluster.script(copy, files.path()).await?;
         shell(cluster, AFTER).await?;
         let queues = connect(cluster).await?.queues();
         consume_in_order(&queues, "orders", 2, 1).await?;

@@ -8,7 +8,7 @@ use super::{
     Queues, Totals,
     bodies::Plain,
     export::{Counters, Item, Saved},
-    id::{ConsumerEpoch, MoveNumber, PartitionId, ProducerEpoch, QueueId, Sequence},
+    id::{ConsumerEpoch, MoveNumber, PartitionId, ProducerEpoch, QueueId, QueueName, Sequence},
     row::Row,
     window::Numberer,
 };
@@ -53,6 +53,15 @@ impl Queues {
 }
 
 impl Item {
+    /// The queue that it is for, if it is a follow-up.
+    pub(crate) const fn follow_up_queue(&mut self) -> Option<&mut QueueName> {
+        if let Saved::FollowUp { pending, .. } = &mut self.saved {
+            Some(&mut pending.to)
+        } else {
+            None
+        }
+    }
+
     /// `staged` gives the new id of each queue that is restored. The others get the id of no queue, as if they had been
     /// deleted. Later messages skip `gap` sequences, which the saved queue may have given since.
     pub(crate) fn stage_page(

@@ -57,8 +57,22 @@ pub(super) async fn restore(
     };
     // A file that is no backup is the cause of what the cluster says then.
     reading.await?;
-    let cluster = &inventory.summary.cluster_id;
-    report(&restored?, cluster, [&queues, &namespaces], output)
+    let (restored, saved) = (restored?, &inventory.summary);
+    for (topic, queue) in &saved.subscriptions {
+        if queues.get(queue) == Some(queue) && !is_subscribed(client, topic, queue).await {
+            let (topic, queue) = (printable(topic), printable(queue));
+            output.hint(format_args!(
+                "queue {queue} was subscribed to topic {topic}, and is not now: use `lockstepctl topic subscribe`"
+            ));
+        }
+    }
+    report(&restored, &saved.cluster_id, [&queues, &namespaces], output)
+}
+
+/// False also if the topic is gone, or the caller may not see it.
+async fn is_subscribed(client: &Client, topic: &str, queue: &str) -> bool {
+    let found = client.topics().get(topic).await;
+    found.is_ok_and(|topic| topic.subscriptions.iter().any(|it| it.queue == queue))
 }
 
 /// Reads each `NAME[=NEW]`. A name may have an `=` too, so the longest one that the backup has counts.

@@ -29,6 +29,8 @@ const MISTAKE: &str = r#"
     eventually shows '.moving == 0' queue describe orders
     seq 3000 | lockstepctl queue publish orders --key customer
     echo later | lockstepctl queue publish orders --delay 1h --id once
+    lockstepctl topic create sales
+    lockstepctl topic subscribe sales failed
     lockstepctl queue create other
     lockstepctl cache ns create sessions
     lockstepctl cache put sessions alice blue --ttl 1h
@@ -66,6 +68,7 @@ const UNDO: &str = r#"
     shows .repeated backup restore all.backup --queue orders --namespace sessions
     shows '.ready == 0' queue describe orders
     lockstepctl backup restore all.backup --queue orders=copy 2>&1 | grep 'copy keeps its dead letters'
+    lockstepctl backup restore all.backup --queue failed 2>&1 | grep 'failed was subscribed to topic sales'
     shows '.ready == 2' queue describe other
     test "$(lockstepctl lock run one -- printenv LOCKSTEP_TOKEN)" -lt "$(($(cat token) + 10))""#;
 

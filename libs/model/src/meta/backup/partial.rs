@@ -144,6 +144,30 @@ impl Piece {
         }
     }
 
+    /// Sends each of its follow-ups to the queue that `target` gives for the one that it names, or else leaves it out.
+    /// `bodies` has one for each of [`Self::bodies`], before and afterwards.
+    pub fn redirect_follow_ups<B>(
+        &mut self,
+        bodies: &mut Vec<B>,
+        target: impl Fn(&Name) -> Option<Name>,
+    ) {
+        let Self::Messages { items, .. } = self else {
+            return;
+        };
+        let mut saved = std::mem::take(bodies).into_iter();
+        items.retain_mut(|item| {
+            let body = item.body().and_then(|_| saved.next());
+            if let Some(queue) = item.follow_up_queue() {
+                let Some(new) = target(queue) else {
+                    return false;
+                };
+                *queue = new;
+            }
+            bodies.extend(body);
+            true
+        });
+    }
+
     /// Gives its data the staged ids that `ids` has for those of the backup. New messages get sequences that are greater by
     /// at least `gap`.
     ///

@@ -195,14 +195,12 @@ impl Restore {
         };
         let (mut step, mut expired) = (0, Expired::default());
         let (buffers, mut read) = (self.node.memory.buffers(), pieces.offset);
-        while let Some((mut piece, bodies)) = next {
-            if piece
-                .resource()
-                .is_some_and(|it| self.ids.contains_key(&it))
-            {
+        while let Some((mut piece, mut bodies)) = next {
+            if let Some(saved) = piece.resource().filter(|it| self.ids.contains_key(it)) {
                 // The piece, and its copy in the log entry or in the request to a leader.
                 let _charge = buffers.reserve(2 * (pieces.offset - read) as usize).await;
                 piece.stage(&self.ids, self.gap);
+                piece.redirect_follow_ups(&mut bodies, |to| self.plan.follow_up_queue(saved, to));
                 expired += piece.age(self.time.now(), |id| {
                     let record = queues.iter().find(|it| it.queue == id)?;
                     record.definition.retention

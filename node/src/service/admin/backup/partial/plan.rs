@@ -112,6 +112,17 @@ impl Plan {
         self.saved.queues.is_empty() && self.saved.namespaces.is_empty()
     }
 
+    /// Where a follow-up of the saved queue `source` goes that was waiting for `target`. A copy under another name publishes
+    /// nothing into a queue that serves, because the original has done so, or will.
+    pub(super) fn follow_up_queue(&self, source: Resource, target: &Name) -> Option<Name> {
+        let mut queues = self.saved.queues.iter();
+        if let Some(chosen) = queues.clone().find(|it| it.saved.name == *target) {
+            return Some(chosen.name.clone());
+        }
+        let source = queues.find(|it| Resource::Queue(it.saved.queue) == source)?;
+        (source.name == source.saved.name).then(|| target.clone())
+    }
+
     pub(super) fn requires_encryption(&self) -> bool {
         let Saved { queues, namespaces } = &self.saved;
         queues
