@@ -38,6 +38,9 @@ def test_each_user_does_only_its_part(cluster: Deployment, sqs: Any, name: str) 
         with pytest.raises(ClientError, match="AccessDenied"):
             refused()
 
+    with pytest.raises(ClientError, match=f"queue publish {name}"):
+        support.send_message(QueueUrl=url, MessageBody="forged")
+
     def has_dead_letter() -> bool:
         assert "Messages" not in worker.receive_message(QueueUrl=url)
         counts = support.get_queue_attributes(QueueUrl=dead, AttributeNames=["All"])["Attributes"]

@@ -25,7 +25,7 @@ use super::{
     settle::hide_for,
 };
 use crate::{
-    auth::{Right, Service},
+    auth::{Right, Service, Verb},
     error::{fault::Fault, reason::Reason},
     process::clock,
     service::queues::{
@@ -77,7 +77,10 @@ struct Message {
 impl Call<'_> {
     pub(super) async fn receive(&self, request: Receive) -> Reply {
         let name = &*self.queue_at(&request.queue_url)?;
-        let queue = self.queues.remembered(self.caller, name).await?;
+        let queue = self
+            .queues
+            .remembered(self.caller, Verb::Consume, name)
+            .await?;
         match Box::pin(self.receive_from(&queue, &request)).await {
             // A new queue of its name has its own wait time and visibility timeout.
             Err(error) if error.kind == Kind::QueueDoesNotExist => {
@@ -138,11 +141,7 @@ impl Call<'_> {
         let mut turn = None;
         if !wait.is_zero() {
             let access = self.caller.access(Service::Queue, "Receive");
-            let right = Right::on_names(
-                &access,
-                crate::auth::Verb::Consume,
-                [queue.record.name.as_str()],
-            );
+            let right = Right::on_names(&access, Verb::Consume, [queue.record.name.as_str()]);
             let waiting = Box::pin(async { Ok(self.server.polls.turn(queue.record.queue).await) });
             let Ok(given) = timeout_at(until, right.during(waiting)).await else {
                 // Others have watched the queue all the time.

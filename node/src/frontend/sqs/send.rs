@@ -19,6 +19,7 @@ use super::{
     request::{Attributes, Batch, Outgoing},
 };
 use crate::{
+    auth::Verb,
     process::clock,
     service::queues::{convert::max_data_bytes, definitions::Queue, sqs},
 };
@@ -85,7 +86,10 @@ impl Call<'_> {
         name: &str,
         entries: Vec<Outgoing>,
     ) -> Result<Vec<Result<Sent, Error>>, Error> {
-        let queue = self.queues.remembered(self.caller, name).await?;
+        let queue = self
+            .queues
+            .remembered(self.caller, Verb::Publish, name)
+            .await?;
         let results = self.send_to(&queue, &entries).await;
         // Nothing was stored, and the settings that this node remembers may be the reason.
         let is_doubtful = |error: &Error| {

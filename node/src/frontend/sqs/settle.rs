@@ -14,6 +14,7 @@ use super::{
     handle, is_fifo,
     request::{Batch, ChangeVisibility, Delete},
 };
+use crate::auth::Verb;
 use crate::error::reason::Reason;
 
 /// A request about one received message, or an entry of a batch of them.
@@ -124,7 +125,9 @@ impl Call<'_> {
         }
         let mut results = if settlements.is_empty() {
             // That the queue is missing, or not the caller's, is the better error.
-            self.queues.remembered(self.caller, name).await?;
+            self.queues
+                .remembered(self.caller, Verb::Consume, name)
+                .await?;
             Vec::new().into_iter()
         } else {
             let queue = name.to_owned();

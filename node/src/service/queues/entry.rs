@@ -151,12 +151,17 @@ impl Queues {
     /// is what counts against the caller's rate, so this does only if it fails.
     ///
     /// # Errors
-    /// If there is no such queue, or the caller has no right to it.
-    pub async fn remembered(&self, caller: &Caller, name: &str) -> Result<Arc<Queue>, Fault> {
+    /// If there is no such queue, or the caller has no right to it. The refusal then names `verb`, which the call needs.
+    pub async fn remembered(
+        &self,
+        caller: &Caller,
+        verb: Verb,
+        name: &str,
+    ) -> Result<Arc<Queue>, Fault> {
         let access = caller.access(Service::Queue, "GetQueue");
         let found = async {
             if !access.may_see(&What::Name(name.as_bytes())) {
-                access.may(Verb::Describe, [name])?;
+                access.may(verb, [name])?;
             }
             let (router, queue) = self.0.find(name).await?;
             Ok::<_, Fault>(self.0.queues.newest_here(&router, queue))
