@@ -99,7 +99,7 @@ async fn cancel(
     let (name, shown) = (printable(&queue), printable(&id));
     if !queues.cancel_delayed(&queue, &id).await? {
         return Err(Failure::Other(format!(
-            "{name} has no delayed message with the id {shown}: it may be due already. `queue peek --output json` shows ids"
+            "{name} has no delayed message with the id {shown}: it may be due already. `queue publish --id ID` gives the ids ID-1, ID-2 and so on; `queue peek --output json` shows them"
         )));
     }
     match output.format() {
