@@ -26,14 +26,14 @@ const CRON_FORM: &str =
     "must be the five fields of cron, such as `0 2 * * MON-FRI`, or six with the seconds first";
 
 /// A calendar that can be searched.
-pub struct Times {
+pub(super) struct Times {
     cron: Cron,
     zone: TimeZone,
 }
 
 /// The calendar of a request.
 #[must_use]
-pub fn calendar(cron: String, time_zone: String) -> Calendar {
+pub(super) fn calendar(cron: String, time_zone: String) -> Calendar {
     let time_zone = match time_zone.is_empty() {
         true => "UTC".to_owned(),
         false => time_zone,
@@ -45,7 +45,7 @@ pub fn calendar(cron: String, time_zone: String) -> Calendar {
 ///
 /// # Errors
 /// If they are too many.
-pub fn check_catch_up(catch_up: u32) -> Result<u32, Fault> {
+pub(super) fn check_catch_up(catch_up: u32) -> Result<u32, Fault> {
     if catch_up > MAX_CATCH_UP {
         let words = format!("must be at most {MAX_CATCH_UP} with a cron expression");
         return Err(Fault::invalid("catch_up", words));
@@ -58,7 +58,7 @@ impl Times {
     ///
     /// # Errors
     /// If the expression or the time zone is not valid.
-    pub fn new(calendar: &Calendar, now: Timestamp) -> Result<Self, Fault> {
+    pub(super) fn new(calendar: &Calendar, now: Timestamp) -> Result<Self, Fault> {
         let name = Some(&calendar.time_zone).filter(|name| name.len() <= MAX_TIME_ZONE_BYTES);
         let zone = name.and_then(|name| TimeZone::get(name).ok());
         let zone = zone.filter(|zone| !zone.is_unknown()).ok_or_else(|| {
@@ -84,7 +84,7 @@ impl Times {
     ///
     /// # Errors
     /// If there is none, as on 30 February.
-    pub fn after(&self, time: Timestamp) -> Result<Timestamp, Fault> {
+    pub(super) fn after(&self, time: Timestamp) -> Result<Timestamp, Fault> {
         let from = zoned(time, &self.zone);
         let found = from.and_then(|from| self.cron.find_next_occurrence(&from, false).ok());
         let found = found.as_ref().and_then(unix).filter(|found| *found > time);
@@ -96,20 +96,25 @@ impl Times {
 
     /// The last time that is not after this one.
     #[must_use]
-    pub fn at_or_before(&self, time: Timestamp) -> Option<Timestamp> {
+    pub(super) fn at_or_before(&self, time: Timestamp) -> Option<Timestamp> {
         let from = zoned(time, &self.zone)?;
         let found = self.cron.find_previous_occurrence(&from, true).ok()?;
         unix(&found).filter(|found| *found <= time)
     }
 
     /// This time, and all after it.
-    pub fn starting_at(&self, first: Timestamp) -> impl Iterator<Item = Timestamp> {
+    pub(super) fn starting_at(&self, first: Timestamp) -> impl Iterator<Item = Timestamp> {
         successors(Some(first), |time| self.after(*time).ok())
     }
 
     /// The first time from `next` on that at most `catch_up` others have followed by `now`, and how many come before it.
     #[must_use]
-    pub fn skip_missed(&self, next: Timestamp, now: Timestamp, catch_up: u32) -> (Timestamp, u64) {
+    pub(super) fn skip_missed(
+        &self,
+        next: Timestamp,
+        now: Timestamp,
+        catch_up: u32,
+    ) -> (Timestamp, u64) {
         let catch_up = catch_up as usize;
         let mut due = self.starting_at(next).take_while(|time| *time <= now);
         if due.nth(catch_up.saturating_add(1)).is_none() {

@@ -45,8 +45,8 @@ pub(crate) async fn show(client: &Client, limit: u32, output: &Output) -> Result
             or_dash(&item.name),
             or_dash(&item.key),
             or_dash(&has.unwrap_or_default()),
-            size(Some(item.payload_bytes).filter(|_| item.kind != "lock")),
-            size(Some(item.memory_bytes).filter(|_| !matches!(item.kind, "key" | "lock"))),
+            size((item.kind != "lock").then_some(item.payload_bytes)),
+            size((!matches!(item.kind, "key" | "lock")).then_some(item.memory_bytes)),
         ]);
     }
     let tables = [hottest, largest].map(|table| table.render(output.has_colour()));

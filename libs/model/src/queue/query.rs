@@ -86,6 +86,10 @@ pub enum QueueQuery {
 
 /// An answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "an answer is moved a few times, and never kept"
+)]
 pub enum QueueAnswer {
     /// One queue; none if the shard was not told of it, or it is gone.
     Queue(Option<QueueView>),

@@ -956,7 +956,7 @@ impl Naive {
                     part.totals.acked += 1;
                 }
                 Settlement::Nack { delay } => {
-                    self.fail(id, Some(definition), *sequence, Some(delay))
+                    self.fail(id, Some(definition), *sequence, Some(delay));
                 }
                 Settlement::Backoff => self.fail(id, Some(definition), *sequence, None),
                 Settlement::Reject => {

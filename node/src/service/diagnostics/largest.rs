@@ -62,7 +62,7 @@ impl DiagnosticsServer {
         for (id, item) in self.measure(&mut plan, &sizes, &mut response).await? {
             match item.kind() {
                 kind @ (Kind::Queue | Kind::Namespace) => {
-                    add(sums.entry((kind, id)).or_default(), &item)
+                    add(sums.entry((kind, id)).or_default(), &item);
                 }
                 Kind::Key
                 | Kind::Lock

@@ -31,7 +31,7 @@ pub async fn answer(
     let unknown = || Fault::invalid("question", "must be one that this version knows");
     match question.ok_or_else(unknown)? {
         Question::SlowRequests(only_slowlog) => {
-            answer.slow = recorder.slow_log.entries(only_slowlog)
+            answer.slow = recorder.slow_log.entries(only_slowlog);
         }
         Question::ResetSlowlog(of) => recorder.slow_log.reset_slowlog(&of.names),
         Question::CommandStats(of) => answer.commands = command_stats(recorder, &of.names),

@@ -170,13 +170,13 @@ async fn names(endpoint: &str, client: &mut Client, findings: &mut Findings) -> 
 async fn definitions(client: &mut Client, findings: &mut Findings) {
     let cases: [Spoil<pb::QueueSettings>; 13] = [
         ("an endless backoff", |of| {
-            of.min_backoff_ms = Some(u64::MAX)
+            of.min_backoff_ms = Some(u64::MAX);
         }),
         ("a backoff that shrinks", |of| {
             (of.min_backoff_ms, of.max_backoff_ms) = (Some(2), Some(1));
         }),
         ("an attempt of 999 ms", |of| {
-            of.attempt_timeout_ms = Some(999)
+            of.attempt_timeout_ms = Some(999);
         }),
         ("1,025 partitions", |of| of.partitions = 1_025),
         ("a lease of 999 ms", |of| of.visibility_ms = 999),
