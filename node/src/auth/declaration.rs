@@ -109,6 +109,16 @@ impl Need<'_> {
         self.access.check_proof()
     }
 
+    /// Any right at all, in whichever service: for answers that leave out what the caller may not see.
+    pub fn any_rule(&self) -> Result<(), Fault> {
+        let (_, rules) = self.access.describe();
+        if rules.is_empty() {
+            self.any()
+        } else {
+            self.nothing()
+        }
+    }
+
     /// On any one name: for the caller's own session, or figures without names.
     pub fn any(&self) -> Result<(), Fault> {
         self.access.check(self.verb, &What::Something)

@@ -1,6 +1,6 @@
 //! The operations that find what is slow, hot or large.
 //!
-//! Invariant: they need no right, because each leaves out what its [caller may not see](super::viewer).
+//! Invariant: any right is enough for them, because each leaves out what its [caller may not see](super::viewer).
 
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ operations! {
     grpc = "lockstep.diagnostics.v1.DiagnosticsService", rights = Cluster, max_request_bytes = MAX_CLIENT_MESSAGE_BYTES;
 
     unary ListSlowRequests list_slow_requests(pb::ListSlowRequestsRequest) -> pb::ListSlowRequestsResponse:
-        Read, |_, need| need.nothing();
+        Read, |_, need| need.any_rule();
     unary ListHottest list_hottest(pb::ListHottestRequest) -> pb::ListHottestResponse:
-        Read, |_, need| need.nothing();
+        Read, |_, need| need.any_rule();
     unary ListLargest list_largest(pb::ListLargestRequest) -> pb::ListLargestResponse:
-        Read, |_, need| need.nothing();
+        Read, |_, need| need.any_rule();
 }
 
 impl Diagnostics {
