@@ -170,6 +170,15 @@ impl BackupVerifier {
 }
 
 impl Found {
+    fn take_topics(&mut self, topics: &[lockstep_model::topic::Topic]) {
+        self.topics += topics.len() as u64;
+        for topic in topics {
+            let queues = topic.subscriptions.keys();
+            let pairs = queues.map(|queue| (topic.name.to_string(), queue.to_string()));
+            self.subscriptions.extend(pairs);
+        }
+    }
+
     fn take(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
         self.pieces += 1;
         let number = self.pieces;
@@ -223,14 +232,7 @@ impl Found {
                 }
                 self.keys += piece.count();
             }
-            Piece::Topics(topics) => {
-                self.topics += topics.len() as u64;
-                for topic in &topics {
-                    let queues = topic.subscriptions.keys();
-                    let pairs = queues.map(|queue| (topic.name.to_string(), queue.to_string()));
-                    self.subscriptions.extend(pairs);
-                }
-            }
+            Piece::Topics(topics) => self.take_topics(&topics),
             Piece::Accounts(accounts) => {
                 self.accounts = Some((accounts.users.len() as u64, accounts.roles.len() as u64));
             }
