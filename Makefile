@@ -366,7 +366,7 @@ test-check: rocksdb nextest python-environment ## Test the model check, which in
 
 gen-crds: operator ## Generate the CRDs, their reference page and charts/install.yaml; needs Helm
 	'$(BIN)/lockstep-operator' crd --reference >docs/reference/crds.md
-	set -e; for kind in syncclusters syncqueues synctopics synccaches syncusers syncbackups syncbackupschedules; do \
+	set -e; for kind in syncclusters syncqueues synctopics syncschedules synccaches syncusers syncbackups syncbackupschedules syncrestores; do \
 		'$(BIN)/lockstep-operator' crd $$kind >crds/lockstep.dev_$$kind.yaml; \
 		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \
 	done
@@ -457,6 +457,10 @@ bench-redis: benchmarks ## Measure the Redis port beside Redis 8, about 15 minut
 
 bench-state: benchmarks ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
 	@$(BENCH)
+
+.PHONY: bench-features
+bench-features: build python-client port-clients ## Time rights, retries, schedules, fences, diagnostics and restores on a small and a large state (ARGS=--quick)
+	@$(WITH_NODES) e2e/features/bench.py $(ARGS)
 
 fault-tools:
 	@.ci/setup.sh faults

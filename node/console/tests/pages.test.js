@@ -10,7 +10,7 @@ import { GET_STATUS, HOSTILE_NAMES, NOW, Refused, TOKEN, fixtures, guarded, sign
 import { until } from './nodes.js';
 import { start } from './server.js';
 
-const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'jobs', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster', 'memory'];
+const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'jobs', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster', 'memory', 'diagnostics'];
 
 let browser;
 before(async () => {
@@ -200,10 +200,10 @@ test('a dialog stays until its outcome is known, and outlasts its queue', async 
 test('a user gets the buttons that its rules allow', async () => {
   for (const [rule, buttons] of [
     ['* read *', []],
-    ['queue use mail*', ['Publish…']],
+    ['queue use mail*', ['Publish…', 'Cancel delayed…']],
     ['queue admin mail', []],
     ['cache admin *', []],
-    ['queue admin mails', ['Publish…', 'Pause…', 'Edit…', 'Purge…', 'Delete queue…']],
+    ['queue admin mails', ['Publish…', 'Cancel delayed…', 'Pause…', 'Edit…', 'Purge…', 'Delete queue…']],
   ]) {
     const [service, verb, names] = rule.split(' ');
     await on(signedIn(fixtures.healthy, 'ada', [{ service, verb, names }]), 'queues?queue=mails', async (page) => {

@@ -4,6 +4,7 @@
 
 use lockstep_model::{
     CacheCommand, Command, LockCommand, Machine, QueueCommand, SessionCommand, SessionId,
+    backup::{PartialCommand, Resource, RestoreCommand},
     name::Name,
     shard::Shard,
     tenant::{self, OWNER_LABEL},
@@ -21,6 +22,8 @@ use crate::{
 
 /// A session with at most so many holds and waits in a shard is not what fills a node.
 const FEW_LOCKS: usize = 16;
+/// About the memory of a follow-up that waits in an outbox.
+const FOLLOW_UP_BYTES: u64 = 512;
 
 /// What a write adds to memory, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +92,9 @@ impl Replica {
             Command::Queue(command) => return self.refuses_messages(room, command, queue),
             // The meta shard has admitted these settings, and their namespace serves nothing until it has them.
             Command::Cache(CacheCommand::Set { .. }) => return None,
+            Command::Restore(RestoreCommand::Partial(command)) => {
+                return self.refuses_staged(room, command);
+            }
             // It has the cluster to itself, and brings what may have filled nodes of the same size to their hard limit.
             Command::Restore(_) => room.disk.is_short(),
             // Values go through their home, which admits them itself. The meta shard's tables have bounds of their own.
@@ -123,6 +129,11 @@ impl Replica {
         command: &QueueCommand,
         queue: Option<&Name>,
     ) -> Option<RequestError> {
+        if let QueueCommand::AckWithFollowUps { partition, .. }
+        | QueueCommand::ReceiveFollowUps { partition, .. } = command.unwrapped()
+        {
+            return self.refuses_follow_ups(room, MemoryUser::Queue(partition.queue));
+        }
         if let QueueCommand::ReceiveMoved { partition, .. } = command.unwrapped() {
             // Dead letters are part of draining, so they may take the quota's reserve.
             let of = (MemoryUser::Queue(partition.queue), None);
@@ -138,6 +149,39 @@ impl Replica {
         // again, though.
         let is_repeat = self.peek(|shard| shard.queues().is_repeat(command));
         (!is_repeat || room.disk.is_used_up()).then_some(refusal)
+    }
+
+    /// A follow-up replaces a message, so it is part of draining, both where it waits and where it arrives. Those that pile
+    /// up use up their queue's reserve, and then hold up its acknowledgements.
+    fn refuses_follow_ups(&self, room: Room, user: MemoryUser) -> Option<RequestError> {
+        let quota = self.memory.quota_of(user, None);
+        if let Some(quota) = quota.filter(|it| !it.has_reserve(0)) {
+            return Some(RequestError::OverQuota(OverQuota::new(user, &quota)));
+        }
+        if room.disk.is_used_up() {
+            return Some(RequestError::DiskLow);
+        }
+        let growth = Growth::Drain(FOLLOW_UP_BYTES);
+        let has_memory = room.has_memory_for(&self.memory, (user, None), growth);
+        (!has_memory).then(|| RequestError::MemoryLow {
+            users: self.memory.explain(user, None),
+        })
+    }
+
+    /// A partial restore shares the cluster with others, so it is judged as a writer of its queue or namespace.
+    fn refuses_staged(&self, room: Room, command: &PartialCommand) -> Option<RequestError> {
+        let PartialCommand::Load { name, piece, .. } = command else {
+            return None;
+        };
+        let user = match piece.resource()? {
+            Resource::Queue(queue) => MemoryUser::Queue(queue),
+            Resource::Namespace(namespace) => MemoryUser::Namespace(namespace),
+        };
+        self.refuses_user(
+            room,
+            (user, tenant::of_name(name.as_str())),
+            QuotaUse::stops,
+        )
     }
 
     /// Reads the state, unless that would wait for a heavy entry.

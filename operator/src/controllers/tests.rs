@@ -50,7 +50,11 @@ fn full_queue() -> Value {
 
 #[test]
 fn every_queue_setting_has_a_field_and_is_read_back() {
-    let definitions = [json!({}), full_queue()].map(define::<SyncQueue>);
+    let retrying = json!({
+        "retry": {"minBackoff": "2s", "maxBackoff": "1h", "attemptTimeout": "5m"},
+        "deadLetter": {"blockKey": true}, "deletionProtection": true,
+    });
+    let definitions = [json!({}), full_queue(), retrying].map(define::<SyncQueue>);
     let settings = definitions.each_ref().map(queue::service::settings);
     let missing = constant_fields("lockstep.queue.v1.QueueSettings", &settings);
     assert!(missing.is_empty(), "SyncQueue cannot set {missing:?}");
@@ -63,6 +67,7 @@ fn every_cache_setting_has_a_field_and_is_read_back() {
         json!({
             "defaultTtl": "1h", "maxValueSize": "1Ki", "maxSizePerShard": "1Mi", "eviction": "LRU",
             "nearCache": false, "oneShard": true, "requireEncryption": true,
+            "deletionProtection": true,
         }),
         json!({"writePolicy": "WriteBackLocal", "backing": {"redis": {"secretName": "redis"}}}),
         json!({"oneShard": false}),

@@ -76,7 +76,7 @@ async fn a_command_decides_by_its_exit_code() {
     assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
     assert_eq!(text(&output.stdout), "good 0\nbad 0\nbad 1\n");
     assert!(text(&output.stderr).contains("1 of 3 commands failed"));
-    assert_eq!(fake.state().queues.by_name["q"].delays, [1_000]);
+    assert_eq!(fake.state().queues.by_name["q"].backoffs, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,7 +142,7 @@ async fn queues_are_looked_after() {
     let row: Vec<&str> = table.lines().nth(1).unwrap().split_whitespace().collect();
     assert_eq!(
         row,
-        ["q", "2", "0", "0", "0", "1m05s", "0", "paused"],
+        ["q", "2", "0", "0", "0", "1m05s", "0", "paused", "0"],
         "{table}"
     );
     let described = json(&run(&fake, &["queue", "describe", "q", "-o", "json"]).await);

@@ -2,11 +2,14 @@
 
 mod at_rest;
 mod client_ports;
+mod fences;
 mod files;
+mod follow_ups;
 mod founding;
 mod least_rights;
 mod members;
 mod methods;
+mod schedules;
 mod streams;
 mod tenants;
 mod topics;

@@ -48,6 +48,8 @@ pub struct Definition {
     pub has_one_shard: bool,
     /// Whether its keys are spread over all shards. With neither, the cluster chooses.
     pub is_spread: bool,
+    /// It cannot be deleted.
+    pub is_protected: bool,
     /// What is behind it.
     pub redis: Option<Redis>,
 }
@@ -86,6 +88,17 @@ impl plan::Definition for Definition {
             return Some(why.to_owned());
         }
         (self.redis.is_some() != found.redis.is_some()).then(|| WHY.to_owned())
+    }
+
+    fn is_protected(&self) -> bool {
+        self.is_protected
+    }
+
+    fn unprotected(&self) -> Self {
+        Self {
+            is_protected: false,
+            ..self.clone()
+        }
     }
 }
 
@@ -185,10 +198,8 @@ pub fn define(
             "does not go with spec.backing or WriteBackLocal",
         ),
     ];
-    let problems = problems(checks);
-    if !problems.is_empty() {
-        return Err(problems);
-    }
+    require(checks)?;
+    let was_protected = found.is_some_and(|found| found.is_protected);
     Ok(Definition {
         policy: Policy::new(policy.unwrap_or_default(), spec.write_back_delay_ms.into()),
         ttl,
@@ -199,17 +210,19 @@ pub fn define(
         requires_encryption: spec.require_encryption.unwrap_or(false),
         has_one_shard,
         is_spread: found.map_or(spec.one_shard == Some(false), |found| found.is_spread),
+        is_protected: spec.deletion_protection.unwrap_or(was_protected),
         // Filled in from its Secret.
         redis: spec.backing.as_ref().map(|_| Redis::default()),
     })
 }
 
-/// The checks that failed. Each is a field, whether it is good, and what to do if not.
-fn problems<const N: usize>(checks: [(&'static str, bool, &str); N]) -> Vec<Problem> {
+/// Fails with the checks that do. Each is a field, whether it is good, and what to do if not.
+fn require<const N: usize>(checks: [(&'static str, bool, &str); N]) -> Result<(), Vec<Problem>> {
     let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
     let wrong = wrong.map(|(field, _, remedy)| Problem {
         field,
         remedy: remedy.to_owned(),
     });
-    wrong.collect()
+    let wrong: Vec<_> = wrong.collect();
+    if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
