@@ -5,8 +5,10 @@ import concurrent.futures
 import contextvars
 import functools
 import signal
+import socket
 import threading
 
+import grpc
 import pytest
 
 from lockstep.background import call_soon, wait_for
@@ -72,3 +74,34 @@ def test_a_task_that_is_cancelled_on_the_loop_is_an_ordinary_error() -> None:
 
     with pytest.raises(concurrent.futures.CancelledError):
         wait_for(cancelled())
+
+
+def test_the_end_of_a_call_whose_loop_has_closed_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+    has_arrived = threading.Event()
+
+    class Loop(asyncio.SelectorEventLoop):
+        def call_soon_threadsafe(self, *arguments: object, **options: object) -> asyncio.Handle:
+            if self.is_closed():
+                has_arrived.set()
+            return super().call_soon_threadsafe(*arguments, **options)
+
+    async def connect(address: str) -> grpc.aio.Channel:
+        return grpc.aio.insecure_channel(address)
+
+    async def abandon(address: str) -> grpc.aio.Channel:
+        channel = await connect(address)
+        while (state := channel.get_state(try_to_connect=True)) is not grpc.ChannelConnectivity.CONNECTING:
+            await channel.wait_for_state_change(state)
+        change = asyncio.create_task(channel.wait_for_state_change(state))
+        await asyncio.sleep(0)
+        change.cancel()
+        return channel
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        # With it, the background loop reads gRPC's events.
+        own = wait_for(connect(address))
+        abandoned = asyncio.run(abandon(address), loop_factory=Loop)
+    assert has_arrived.wait(60), abandoned
+    wait_for(own.close())
+    assert not caplog.records

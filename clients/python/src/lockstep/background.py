@@ -13,14 +13,21 @@ import threading
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import Context, copy_context
-from typing import Concatenate
+from typing import Any, Concatenate
 
 from lockstep.connection import fork, green
 from lockstep.errors import LockstepError
 
 __all__ = ["Face", "blocking", "call_soon", "each", "is_loop_thread", "wait_for"]
 
-# Covariant, because the face of a lock is also that of a hold, whose methods it inherits.
+
+def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Log a callback's error, unless gRPC could not hand an event to a loop that has ended.
+
+    All loops of a process share gRPC's events. So the end of a call that `asyncio.run` has cancelled may arrive here.
+    """
+    if "PollerCompletionQueue" not in context["message"] or str(context.get("exception")) != "Event loop is closed":
+        loop.default_exception_handler(context)
 
 
 class _Wakeup:
@@ -70,6 +77,7 @@ class _Background:
             if self._loop is not None:
                 return self._loop
             self._loop = green.GreenLoop() if green.is_patched() else asyncio.new_event_loop()
+            self._loop.set_exception_handler(_report)
             self.thread = threading.Thread(target=self._loop.run_forever, name="lockstep", daemon=True)
         # Outside the lock, which may be a real one from before a monkey patch: starting switches greenlets.
         self.thread.start()
