@@ -36,6 +36,7 @@ use crate::{
 
 pub mod admission;
 pub mod cache_values;
+pub mod capacity;
 pub mod clock;
 pub mod closed;
 pub mod consumers;
@@ -56,7 +57,6 @@ pub mod memory_users;
 pub mod proposer;
 pub mod read_leases;
 pub mod role;
-pub mod room;
 pub mod shard_clock;
 pub mod staleness;
 pub mod state_turns;
@@ -130,7 +130,7 @@ pub struct Replica {
     space: Arc<Space>,
     memory: Arc<Memory>,
     /// What the other voters have left of disk space and memory.
-    pub voters_room: room::VotersRoom,
+    pub voters_capacity: capacity::VotersCapacity,
     role: role::RoleWatch,
     lease: Duration,
     confirmations: Arc<Confirmations>,
@@ -165,7 +165,7 @@ impl Replica {
             inert: storing.inert,
             space: storing.space,
             memory: storing.memory,
-            voters_room: room::VotersRoom::default(),
+            voters_capacity: capacity::VotersCapacity::default(),
             shard_time: Arc::clone(&leading.shard_time),
             time: Arc::clone(&leading.time),
             clock: Arc::clone(&leading.clock),

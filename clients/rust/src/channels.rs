@@ -41,7 +41,7 @@ use crate::{
 const MAX_FRAME_BYTES: u32 = 128 << 10;
 
 /// The way of calls to a node.
-pub(crate) type Way = InterceptedService<Channel, CallMetadata>;
+pub(crate) type AuthChannel = InterceptedService<Channel, CallMetadata>;
 
 /// What calls carry beside their messages.
 #[derive(Clone, Debug)]
@@ -66,13 +66,13 @@ impl Interceptor for CallMetadata {
 /// The generated client of a gRPC service.
 pub(crate) trait Service {
     /// The service at the end of a way.
-    fn over(way: Way) -> Self;
+    fn over(way: AuthChannel) -> Self;
 }
 
 macro_rules! services {
     ($($client:ident),*) => {$(
-        impl Service for $client<Way> {
-            fn over(way: Way) -> Self {
+        impl Service for $client<AuthChannel> {
+            fn over(way: AuthChannel) -> Self {
                 Self::new(way).max_decoding_message_size(MAX_ANSWER_BYTES)
             }
         }
@@ -135,32 +135,32 @@ impl Channels {
     }
 
     /// The lock service of a node.
-    pub(crate) fn locks(&self, address: &Address) -> LockServiceClient<Way> {
+    pub(crate) fn locks(&self, address: &Address) -> LockServiceClient<AuthChannel> {
         Service::over(self.way(address))
     }
 
     /// The session service of a node.
-    pub(crate) fn sessions(&self, address: &Address) -> SessionServiceClient<Way> {
+    pub(crate) fn sessions(&self, address: &Address) -> SessionServiceClient<AuthChannel> {
         Service::over(self.way(address))
     }
 
     /// The queue service of a node.
-    pub(crate) fn queues(&self, address: &Address) -> QueueServiceClient<Way> {
+    pub(crate) fn queues(&self, address: &Address) -> QueueServiceClient<AuthChannel> {
         Service::over(self.way(address))
     }
 
     /// The topic service of a node.
-    pub(crate) fn topics(&self, address: &Address) -> TopicServiceClient<Way> {
+    pub(crate) fn topics(&self, address: &Address) -> TopicServiceClient<AuthChannel> {
         Service::over(self.way(address))
     }
 
     /// The cache service of a node.
-    pub(crate) fn caches(&self, address: &Address) -> CacheServiceClient<Way> {
+    pub(crate) fn caches(&self, address: &Address) -> CacheServiceClient<AuthChannel> {
         Service::over(self.way(address))
     }
 
     /// The cluster service of a node.
-    pub(crate) fn cluster(&self, address: &Address) -> ClusterServiceClient<Way> {
+    pub(crate) fn cluster(&self, address: &Address) -> ClusterServiceClient<AuthChannel> {
         Service::over(self.way(address))
     }
 
@@ -171,7 +171,7 @@ impl Channels {
             .retain(|address, _| addresses.contains(address));
     }
 
-    fn way(&self, address: &Address) -> Way {
+    fn way(&self, address: &Address) -> AuthChannel {
         self.way_with(address, None, None)
     }
 
@@ -181,7 +181,7 @@ impl Channels {
         address: &Address,
         left: Option<std::time::Duration>,
         request_id: Option<MetadataValue<Ascii>>,
-    ) -> Way {
+    ) -> AuthChannel {
         let metadata = CallMetadata {
             bearer: self.bearer.clone(),
             request_id,

@@ -48,7 +48,7 @@ pub use self::{
     topics::{Subscription, Topic, Topics},
 };
 use crate::{
-    channels::Way,
+    channels::AuthChannel,
     client::{Client, Effect},
     error::RequestError,
     locks::view::Page,
@@ -304,7 +304,7 @@ impl Queues {
     /// Sends a request that works through all messages of a queue.
     async fn bulk<R: Clone, T>(
         &self,
-        method: impl AsyncFn(&mut QueueServiceClient<Way>, R) -> Result<Response<T>, Status>,
+        method: impl AsyncFn(&mut QueueServiceClient<AuthChannel>, R) -> Result<Response<T>, Status>,
         request: R,
     ) -> Result<T, RequestError> {
         self.client

@@ -29,7 +29,7 @@ use tonic::Status;
 
 use crate::{
     address::Address,
-    channels::{Channels, Way},
+    channels::{AuthChannel, Channels},
     error::ServerError,
 };
 
@@ -93,7 +93,7 @@ impl Trunks {
 }
 
 impl Trunk {
-    fn open(mut client: LockServiceClient<Way>) -> Self {
+    fn open(mut client: LockServiceClient<AuthChannel>) -> Self {
         let lanes = Arc::<Mutex<Lanes>>::default();
         let (joining, joined) = mpsc::unbounded_channel();
         let (tell, state) = watch::channel(State::Opening);

@@ -46,12 +46,12 @@ pub mod lease;
 pub mod lender;
 pub mod line;
 pub mod lru;
-pub mod memory;
 pub mod message;
 pub mod operation;
 pub mod patches;
 pub mod quota;
 pub mod read_lease;
+pub mod store;
 pub mod view;
 
-pub use memory::{CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply, Memory};
+pub use store::{CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply, CacheStore};

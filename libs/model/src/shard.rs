@@ -20,7 +20,7 @@ mod view;
 mod work;
 
 use crate::{
-    cache::{Memory, memory::Place},
+    cache::{CacheStore, store::Place},
     codec::{Decode, DecodeError, Encode, Reader, Sink, sections},
     collections::rows::{Scope, last},
     locks::{Locks, reply::Kernel},
@@ -57,7 +57,7 @@ pub struct Shard {
     kernel: Kernel,
     locks: Locks,
     queues: Queues,
-    cache: Memory,
+    cache: CacheStore,
     clock: Clock,
     restore: Option<Progress>,
     /// The restore that is about to replace the shard's contents. Clients can store nothing meanwhile.
@@ -98,7 +98,7 @@ impl Shard {
             kernel: Kernel::new(id),
             locks: Locks::new(),
             queues: Queues::new(),
-            cache: Memory::new(),
+            cache: CacheStore::new(),
             clock: Clock::default(),
             restore: None,
             fence: None,
@@ -366,7 +366,7 @@ impl Shard {
             });
         }
         let queues = Queues::decode_from(input)?;
-        let mut cache = Memory::decode_from(input)?;
+        let mut cache = CacheStore::decode_from(input)?;
         let clock: Clock = sections::decode(CLOCK_SECTION, input)?;
         let mut queues = queues.resume_at(kernel.now().max(clock.time))?;
         queues.decode_failures(input)?;

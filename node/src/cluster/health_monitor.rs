@@ -28,7 +28,7 @@ use crate::{
         router::Router,
     },
     process::{config::Timing, crash, memory::Memory},
-    replica::room::Room,
+    replica::capacity::FreeCapacity,
     storage::{CorruptRecord, Level, Storage, StorageCounts},
 };
 
@@ -151,7 +151,7 @@ impl Monitor {
             sync_latency,
             oldest_write: stats.oldest_write(),
             storage_failed: self.storage.has_stopped(),
-            room: Room::of(&self.storage.space(), &self.memory),
+            room: FreeCapacity::of(&self.storage.space(), &self.memory),
             was_short_of_memory: self.memory.is_low(),
             damaged: self.damaged(&corruptions),
             has_damaged_file: corruptions.iter().any(|it| it.shard().is_none()),
@@ -201,7 +201,7 @@ impl Monitor {
             let others = voters.iter().filter(|it| verdict.reachable.contains(it));
             let others: Vec<_> = others.map(room_of).collect();
             replica
-                .voters_room
+                .voters_capacity
                 .update(voters.len(), &others, self.memory.stored());
         }
     }

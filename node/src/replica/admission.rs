@@ -12,7 +12,7 @@ use lockstep_model::{
 
 use super::{
     Replica,
-    room::{NoRoom, Room},
+    capacity::{FreeCapacity, ShortResource},
 };
 use crate::{
     error::over_quota::OverQuota,
@@ -35,7 +35,7 @@ pub enum Growth {
     Drain(u64),
 }
 
-impl Room {
+impl FreeCapacity {
     /// True if a user may grow in memory.
     #[must_use]
     pub fn has_memory_for(
@@ -63,11 +63,15 @@ impl Room {
 
     /// Why a user may store no more data, if so.
     #[must_use]
-    pub fn refuses_data(self, memory: &Memory, of: (MemoryUser, Option<&str>)) -> Option<NoRoom> {
+    pub fn refuses_data(
+        self,
+        memory: &Memory,
+        of: (MemoryUser, Option<&str>),
+    ) -> Option<ShortResource> {
         if !self.has_disk_for(memory, of) {
-            return Some(NoRoom::Disk);
+            return Some(ShortResource::Disk);
         }
-        (!self.has_memory_for(memory, of, Growth::Data(0))).then_some(NoRoom::Memory)
+        (!self.has_memory_for(memory, of, Growth::Data(0))).then_some(ShortResource::Memory)
     }
 }
 
@@ -112,7 +116,7 @@ impl Replica {
 
     fn refuses_locks(
         &self,
-        room: Room,
+        room: FreeCapacity,
         command: &Command,
         tenant: Option<&str>,
     ) -> Option<RequestError> {
@@ -125,7 +129,7 @@ impl Replica {
 
     fn refuses_messages(
         &self,
-        room: Room,
+        room: FreeCapacity,
         command: &QueueCommand,
         queue: Option<&Name>,
     ) -> Option<RequestError> {
@@ -153,7 +157,7 @@ impl Replica {
 
     /// A follow-up replaces a message, so it is part of draining, both where it waits and where it arrives. Those that pile
     /// up use up their queue's reserve, and then hold up its acknowledgements.
-    fn refuses_follow_ups(&self, room: Room, user: MemoryUser) -> Option<RequestError> {
+    fn refuses_follow_ups(&self, room: FreeCapacity, user: MemoryUser) -> Option<RequestError> {
         let quota = self.memory.quota_of(user, None);
         if let Some(quota) = quota.filter(|it| !it.has_reserve(0)) {
             return Some(RequestError::OverQuota(OverQuota::new(user, &quota)));
@@ -169,7 +173,7 @@ impl Replica {
     }
 
     /// A partial restore shares the cluster with others, so it is judged as a writer of its queue or namespace.
-    fn refuses_staged(&self, room: Room, command: &PartialCommand) -> Option<RequestError> {
+    fn refuses_staged(&self, room: FreeCapacity, command: &PartialCommand) -> Option<RequestError> {
         let PartialCommand::Load { name, piece, .. } = command else {
             return None;
         };
@@ -195,7 +199,7 @@ impl Replica {
     /// Why a user may not grow: its tenant's quota, if that `stops` it, or else the shard's room.
     fn refuses_user(
         &self,
-        room: Room,
+        room: FreeCapacity,
         (user, tenant): (MemoryUser, Option<&str>),
         stops: impl FnOnce(&QuotaUse, MemoryUser) -> bool,
     ) -> Option<RequestError> {
@@ -207,8 +211,8 @@ impl Replica {
             return Some(RequestError::OverQuota(OverQuota::new(user, &quota)));
         }
         Some(match room.refuses_data(&self.memory, (user, tenant))? {
-            NoRoom::Disk => RequestError::DiskLow,
-            NoRoom::Memory => RequestError::MemoryLow {
+            ShortResource::Disk => RequestError::DiskLow,
+            ShortResource::Memory => RequestError::MemoryLow {
                 users: self.memory.explain(user, tenant),
             },
         })
@@ -219,7 +223,7 @@ impl Replica {
 /// about who has filled the node, so its session decides: one with few locks has the locks' own budget, and their reserve.
 fn is_spared(
     command: &Command,
-    room: Room,
+    room: FreeCapacity,
     memory: &Memory,
     locks_of: impl FnOnce(SessionId) -> usize,
 ) -> bool {
@@ -292,9 +296,9 @@ mod tests {
             let memory = Memory::using(0);
             memory.hold(first);
             memory.hold(then);
-            let room = Room {
+            let room = FreeCapacity {
                 memory: memory.headroom(),
-                ..Room::default()
+                ..FreeCapacity::default()
             };
             let all = asked.each_ref();
             all.map(|(command, held)| is_spared(command, room, &memory, |_| *held))
@@ -314,9 +318,9 @@ mod tests {
         let memory = Memory::using(0);
         let admitted = |mib: u64| {
             memory.hold(&[(large, mib << 20), (small, 1_000)]);
-            let room = Room {
+            let room = FreeCapacity {
                 memory: memory.headroom(),
-                ..Room::default()
+                ..FreeCapacity::default()
             };
             let asked = [
                 (large, Growth::Data(1)),

@@ -71,7 +71,7 @@ pub async fn holders(router: &Router, name: &str) -> Result<u64, Fault> {
 
 /// The deliveries that one consumer had in one partition. Those that it gets later have higher numbers.
 #[derive(Clone, Copy)]
-struct Held {
+struct ConsumerDeliveries {
     shard: ShardId,
     partition: PartitionId,
     id: ConsumerId,
@@ -126,7 +126,7 @@ async fn held_in(
     router: &Router,
     shard: ShardId,
     partition: PartitionId,
-) -> Result<Vec<Held>, Fault> {
+) -> Result<Vec<ConsumerDeliveries>, Fault> {
     let (mut all, mut after) = (Vec::new(), ConsumerEpoch(0));
     loop {
         let query = Query::Queue(QueueQuery::Consumers {
@@ -142,7 +142,7 @@ async fn held_in(
         };
         after = last.consumer;
         let busy = page.iter().filter(|view| view.in_flight > 0);
-        all.extend(busy.map(|view| Held {
+        all.extend(busy.map(|view| ConsumerDeliveries {
             shard,
             partition,
             id: view.id,
@@ -155,7 +155,7 @@ async fn held_in(
 
 /// Tells the partition that a consumer has only this delivery, whose timeout therefore counts as a try. Its stream would
 /// have said so in the course of the lease.
-async fn mark_alone(router: &Router, held: Held) -> Result<(), Fault> {
+async fn mark_alone(router: &Router, held: ConsumerDeliveries) -> Result<(), Fault> {
     let (partition, mut after) = (held.partition, Sequence(0));
     loop {
         let query = Query::Queue(QueueQuery::Peek {
@@ -191,7 +191,7 @@ async fn mark_alone(router: &Router, held: Held) -> Result<(), Fault> {
 }
 
 /// Gives the leases that are left of these the shortest length, and counts them.
-async fn shorten(router: &Router, held: Held) -> Result<u64, Fault> {
+async fn shorten(router: &Router, held: ConsumerDeliveries) -> Result<u64, Fault> {
     let command = QueueCommand::Settle {
         partition: held.partition,
         consumer: held.consumer,

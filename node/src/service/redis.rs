@@ -16,7 +16,7 @@ pub(crate) mod number;
 pub(crate) mod program;
 pub(crate) mod publish;
 pub(crate) mod reply;
-pub(crate) mod reply_room;
+pub(crate) mod reply_charge;
 pub(crate) mod script;
 pub(crate) mod store;
 mod unblock;

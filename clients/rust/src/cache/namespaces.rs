@@ -8,7 +8,7 @@ mod options;
 
 use std::{fmt, time::Duration};
 
-use lockstep_model::cache::memory::definition::{DEFAULT_VALUE_BYTES, DEFAULT_WRITE_BACK_DELAY};
+use lockstep_model::cache::store::definition::{DEFAULT_VALUE_BYTES, DEFAULT_WRITE_BACK_DELAY};
 use lockstep_proto::cache::v1::{
     self as wire, DeleteNamespaceRequest, GetNamespaceRequest, ListNamespacesRequest,
     cache_service_client::CacheServiceClient,

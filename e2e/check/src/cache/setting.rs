@@ -57,7 +57,7 @@ pub struct Setting {
     pub mistake: Option<Mistake>,
 }
 
-/// Who writes, and when that is acknowledged: see `lockstep_model::cache::memory::WritePolicy`.
+/// Who writes, and when that is acknowledged: see `lockstep_model::cache::store::WritePolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
     /// The owner, when it is committed.

@@ -10,11 +10,11 @@ use std::{
 use lockstep_model::{
     LogIndex, ShardTime,
     cache::{
-        CacheCommand, CacheRefusal, Memory,
+        CacheCommand, CacheRefusal, CacheStore,
         content::{Content, Write},
         home::Proposal,
         id::{AgentId, CacheKey, CacheValue, NamespaceId, Version},
-        memory::{
+        store::{
             Definition, Place,
             command::RowWrite,
             commit::Commit,
@@ -31,7 +31,7 @@ pub const NAMESPACE: NamespaceId = NamespaceId(1);
 /// See the module.
 #[derive(Clone, Debug)]
 pub struct Store {
-    memory: Memory,
+    memory: CacheStore,
     values: BTreeMap<CacheKey, CacheValue>,
 }
 
@@ -58,7 +58,7 @@ impl Store {
     #[must_use]
     pub fn new() -> Self {
         let mut store = Self {
-            memory: Memory::new(),
+            memory: CacheStore::new(),
             values: BTreeMap::new(),
         };
         let set = CacheCommand::Set {

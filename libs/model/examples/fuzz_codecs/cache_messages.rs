@@ -13,9 +13,9 @@ use lockstep_model::{
         },
         lease::{Link, Renewal, Timing},
         line::{Access, Acknowledge, Line, LineEffect, LineEvent},
-        memory::command::RowWrite,
         message::{LineToAgent, LineToHome, Mode, ToHome},
         operation::{Call, Operation, Store, Ttl},
+        store::command::RowWrite,
     },
 };
 use proptest::{collection::vec, option, prelude::*};

@@ -1,7 +1,7 @@
 //! How far a home has come with writing to the Redis behind a namespace.
 //!
 //! Invariants: changes are written in their order, one batch at a time; and none is taken off the memory's list
-//! ([`super::memory::saving`]) before Redis has kept it for [`KEPT_AFTER`], all the time over one connection, or has
+//! ([`super::store::saving`]) before Redis has kept it for [`KEPT_AFTER`], all the time over one connection, or has
 //! confirmed that it is on its disks.
 //!
 //! Redis acknowledges what it only has in memory. What it loses with a crash was written shortly before; the crash ends

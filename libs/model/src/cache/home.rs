@@ -6,7 +6,7 @@
 //! granted.
 //!
 //! The home's state is the leader's alone and is lost with it. What keys hold is replicated state: see
-//! [`super::memory`].
+//! [`super::store`].
 
 mod agents;
 mod entry;

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 
 use self::order::Order;
 use super::{
-    Memory,
+    CacheStore,
     id::{CacheKey, NamespaceId, Version},
-    memory::limit::Limit,
+    store::limit::Limit,
 };
 
 /// Stamps below this are log indexes, of keys that nobody has used under this home.
@@ -88,26 +88,26 @@ impl Lru {
     }
 
     /// Caps the namespace, or lifts its cap.
-    pub fn set_pressure(&mut self, memory: &Memory, pressure: Pressure) {
-        let size = || Some(memory.limit(self.namespace)?.bytes.max(MIN_CAP_BYTES));
+    pub fn set_pressure(&mut self, store: &CacheStore, pressure: Pressure) {
+        let size = || Some(store.limit(self.namespace)?.bytes.max(MIN_CAP_BYTES));
         self.cap = self
             .cap
             .or_else(size)
             .filter(|_| pressure != Pressure::None);
-        let first = self.first_memory.or(Some(memory.memory_of(self.namespace)));
+        let first = self.first_memory.or(Some(store.memory_of(self.namespace)));
         self.first_memory = first.filter(|_| pressure == Pressure::Short);
     }
 
     /// While memory is short, lowers the cap by what was written since the last call. A namespace that nobody writes
     /// keeps its keys.
-    pub fn shrink(&mut self, memory: &Memory) {
+    pub fn shrink(&mut self, store: &CacheStore) {
         let written = std::mem::take(&mut self.written);
         if let Some(first) = self.first_memory.filter(|_| written > 0)
-            && let (Some(cap), Some(limit)) = (self.cap, memory.limit(self.namespace))
+            && let (Some(cap), Some(limit)) = (self.cap, store.limit(self.namespace))
         {
             let most = limit.bytes / SHRINK_PARTS;
             // Small keys have replaced large values, which counted for more than their memory.
-            let has_grown = memory.memory_of(self.namespace) > first;
+            let has_grown = store.memory_of(self.namespace) > first;
             let step = if has_grown { most } else { most.min(written) };
             let lowered = cap.saturating_sub(step).max(limit.bytes - most);
             self.cap = Some(cap.min(lowered).max(MIN_CAP_BYTES));
@@ -117,30 +117,30 @@ impl Lru {
     /// True while memory is short, and eviction makes up for what the namespace stores. It may always take `least` bytes
     /// of memory.
     #[must_use]
-    pub fn makes_room(&self, memory: &Memory, least: u64) -> bool {
+    pub fn makes_room(&self, store: &CacheStore, least: u64) -> bool {
         let most = |first: u64| least.max(first + first / SLACK_PARTS);
         self.first_memory
-            .is_some_and(|first| memory.memory_of(self.namespace) <= most(first))
+            .is_some_and(|first| store.memory_of(self.namespace) <= most(first))
     }
 
     /// The limit that the namespace is held to; none if it is gone.
     #[must_use]
-    pub fn limit(&self, memory: &Memory) -> Option<Limit> {
-        let mut limit = memory.limit(self.namespace)?;
+    pub fn limit(&self, store: &CacheStore) -> Option<Limit> {
+        let mut limit = store.limit(self.namespace)?;
         limit.max_bytes = limit.max_bytes.min(self.cap.unwrap_or(u64::MAX));
         Some(limit)
     }
 
     /// Somebody has used a key.
-    pub fn used(&mut self, memory: &Memory, key: &CacheKey) {
-        let stays = !self.leaving.contains_key(key) && memory.stored(key).is_some();
+    pub fn used(&mut self, store: &CacheStore, key: &CacheKey) {
+        let stays = !self.leaving.contains_key(key) && store.stored(key).is_some();
         self.last_use += u64::from(stays);
         self.order.set(key, stays.then_some(self.last_use));
     }
 
     /// A write or a deletion of a key was applied. True if it is a victim that is gone now.
-    pub fn applied(&mut self, memory: &Memory, key: &CacheKey) -> bool {
-        let (stored, bytes) = memory.stored(key).unzip();
+    pub fn applied(&mut self, store: &CacheStore, key: &CacheKey) -> bool {
+        let (stored, bytes) = store.stored(key).unzip();
         self.written += bytes.unwrap_or(0);
         // A scan may have found the value, and chosen it, before this is told of its write.
         let victim = self.leaving.get(key).copied();
@@ -149,15 +149,15 @@ impl Lru {
             self.leaving.remove(key);
             self.leaving_bytes -= bytes;
         }
-        self.used(memory, key);
+        self.used(store, key);
         victim.is_some() && stored.is_none()
     }
 
     /// The values to delete next, so that the namespace fits after `growth` bytes, which may be negative.
     /// [`Self::applied`] has to follow for each.
-    pub fn victims(&mut self, memory: &Memory, growth: i64) -> Vec<(CacheKey, Version)> {
+    pub fn victims(&mut self, store: &CacheStore, growth: i64) -> Vec<(CacheKey, Version)> {
         let mut victims = Vec::new();
-        let Some(limit) = self.limit(memory) else {
+        let Some(limit) = self.limit(store) else {
             return victims;
         };
         let keep = limit
@@ -168,10 +168,10 @@ impl Lru {
         if known + known / 16 < limit.keys {
             self.scan.get_or_insert(None);
         } else if known > 2 * limit.keys {
-            self.prune(memory);
+            self.prune(store);
         }
         if let Some(after) = self.scan.take() {
-            self.scan = self.scan_on(memory, after.as_ref()).map(Some);
+            self.scan = self.scan_on(store, after.as_ref()).map(Some);
             self.is_complete |= self.scan.is_none();
         }
         for _ in 0..MAX_SCANNED {
@@ -182,7 +182,7 @@ impl Lru {
             let Some(key) = self.order.pop_oldest() else {
                 break;
             };
-            if let Some((version, bytes)) = memory.stored(&key) {
+            if let Some((version, bytes)) = store.stored(&key) {
                 self.leaving.insert(key.clone(), (version, bytes));
                 self.leaving_bytes += bytes;
                 victims.push((key, version));
@@ -192,8 +192,8 @@ impl Lru {
     }
 
     /// Adds the next keys of the memory. The last one seen; none at the end.
-    fn scan_on(&mut self, memory: &Memory, after: Option<&CacheKey>) -> Option<CacheKey> {
-        let rows = memory.written_after(self.namespace, after);
+    fn scan_on(&mut self, store: &CacheStore, after: Option<&CacheKey>) -> Option<CacheKey> {
+        let rows = store.written_after(self.namespace, after);
         for (seen, (key, written)) in (1..).zip(rows) {
             if let Some(index) = written
                 && !self.order.contains(&key)
@@ -216,9 +216,9 @@ impl Lru {
     }
 
     /// Drops the next keys that have no value any more.
-    fn prune(&mut self, memory: &Memory) {
+    fn prune(&mut self, store: &CacheStore) {
         let keys = self.order.after(self.pruned.as_ref(), MAX_SCANNED);
-        for key in keys.iter().filter(|key| memory.stored(key).is_none()) {
+        for key in keys.iter().filter(|key| store.stored(key).is_none()) {
             self.order.set(key, None);
         }
         self.pruned = keys.get(MAX_SCANNED - 1).cloned();

@@ -32,8 +32,8 @@ use super::{
     collection::Collection,
     content::Answers,
     id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
-    memory::{Definition, command::MAX_TTL},
     operation::Ttl,
+    store::{Definition, command::MAX_TTL},
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},

@@ -21,7 +21,7 @@ pub use self::{
 use crate::{
     cache::{
         id::{CacheKey, NamespaceId, Term},
-        memory::backup::{SavedPart, SavedValue},
+        store::backup::{SavedPart, SavedValue},
     },
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, fields, tagged},
     locks::record::LockRecord,

@@ -174,7 +174,7 @@ pub enum MetaCommand {
         /// As for [`MetaCommand::DefineQueue`].
         manager: String,
         /// What it is.
-        definition: cache::memory::Definition,
+        definition: cache::store::Definition,
         /// The revision of the definition that it replaces; none: there is no such namespace yet.
         expected: Option<u64>,
     },

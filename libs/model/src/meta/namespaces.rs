@@ -7,7 +7,7 @@ use super::{
     reply::{MetaRefusal, MetaReply},
 };
 use crate::{
-    cache::{id::NamespaceId, memory::Definition},
+    cache::{id::NamespaceId, store::Definition},
     codec::{Decode, DecodeError, Encode, Reader, fields},
     types::name::Name,
 };

@@ -88,14 +88,14 @@ impl Machine {
         }
     }
 
-    /// See [`crate::cache::Memory::keep_inline`]. The replicated state stays as it is.
+    /// See [`crate::cache::CacheStore::keep_inline`]. The replicated state stays as it is.
     pub fn keep_inline(&mut self, key: &CacheKey, body: BodyRef, bytes: &[u8]) {
         if let Self::Data(shard) = self {
             shard.cache.keep_inline(key, body, bytes);
         }
     }
 
-    /// See [`crate::cache::Memory::evict_inline`]. The replicated state stays as it is.
+    /// See [`crate::cache::CacheStore::evict_inline`]. The replicated state stays as it is.
     pub fn evict_inline(&mut self) -> bool {
         match self {
             Self::Meta(_) => false,
@@ -103,7 +103,7 @@ impl Machine {
         }
     }
 
-    /// See [`crate::cache::Memory::shorten_history`]. The replicated state stays as it is.
+    /// See [`crate::cache::CacheStore::shorten_history`]. The replicated state stays as it is.
     pub fn shorten_history(&mut self) {
         if let Self::Data(shard) = self {
             shard.cache.shorten_history();

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 pub(super) use self::partial::PartialRestores;
 use super::{Shard, replace::is_for_replaced};
 use crate::{
-    cache::{CacheCommand, memory::Place},
+    cache::{CacheCommand, store::Place},
     locks::{LAST_START, reply::LockRefusal},
     meta::backup::{
         BackupAnswer, BackupQuery, Base, Begin, Found, Moment, Phase, Piece, Progress,

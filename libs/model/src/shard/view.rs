@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Shard;
 use crate::{
-    cache::Memory,
+    cache::CacheStore,
     locks::{change::Change, hold_limit::HoldLimits},
     queue::{
         ErrorText, Head, KeyDemand, MoveOrder, Queues,
@@ -261,7 +261,7 @@ impl Shard {
 
     /// What the cache's keys hold: for the home, which its leader is.
     #[must_use]
-    pub const fn cache(&self) -> &Memory {
+    pub const fn cache(&self) -> &CacheStore {
         &self.cache
     }
 

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use lockstep_model::{
     LogIndex, Millis, ShardTime,
     cache::{
-        Memory,
+        CacheStore,
         content::{Answers, MAX_ANSWERS},
         id::{CacheKey, CacheValue, GrantNumber, NamespaceId, Term, Version},
-        memory::{CacheCommand, Definition, Place, commit::Commit},
         operation::{Call, CallReply, Condition, Operation, REPEATED_AFTER, Ttl},
+        store::{CacheCommand, Definition, Place, commit::Commit},
         view::{Found, Keyspace, Need, Value, View},
     },
 };
@@ -22,7 +22,7 @@ use crate::{
 
 const NAMESPACE: NamespaceId = NamespaceId(1);
 
-struct Applied(Memory);
+struct Applied(CacheStore);
 
 impl Keyspace for Applied {
     fn find(&self, key: &CacheKey) -> Found {
@@ -40,7 +40,7 @@ impl Keyspace for Applied {
 
 /// The runner of a shard with one key.
 struct Runner {
-    memory: Memory,
+    memory: CacheStore,
     key: CacheKey,
     value: Option<CacheValue>,
     entries: u64,
@@ -48,7 +48,7 @@ struct Runner {
 
 impl Runner {
     fn new() -> Self {
-        let mut memory = Memory::new();
+        let mut memory = CacheStore::new();
         let define = CacheCommand::Set {
             namespace: NAMESPACE,
             revision: 1,

@@ -7,7 +7,7 @@ use lockstep_model::{
     body::Body,
     cache::{
         id::{CacheKey, GrantNumber, Kind, NamespaceId, Term, Version},
-        memory::{
+        store::{
             Definition,
             command::ValueWrite,
             transact::{KeyStep, KeyWrite, Transaction},

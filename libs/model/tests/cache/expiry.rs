@@ -8,11 +8,11 @@ use lockstep_model::{
     cache::{
         content::Answers,
         id::{CacheKey, GrantNumber, NamespaceId, Term, Version},
-        memory::{
-            CacheCommand, Definition, Memory, Place,
+        operation::Ttl,
+        store::{
+            CacheCommand, CacheStore, Definition, Place,
             command::{RowWrite, ValueWrite},
         },
-        operation::Ttl,
     },
     codec::{decode_versioned, encode_versioned},
 };
@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const NAMESPACE: NamespaceId = NamespaceId(1);
 
-fn execute(memory: &mut Memory, at: u64, command: CacheCommand) {
+fn execute(memory: &mut CacheStore, at: u64, command: CacheCommand) {
     let place = Place {
         index: LogIndex(1),
         ordinal: 0,
@@ -60,7 +60,7 @@ fn write(key: &CacheKey, base: Version, version: Version, ttl: Ttl) -> CacheComm
 fn a_value_that_is_written_all_the_time_expires() {
     let more = Ttl::After(Millis(100));
     for (ttl, is_over) in [(Ttl::Unchanged, true), (more, false), (Ttl::Never, false)] {
-        let mut memory = Memory::new();
+        let mut memory = CacheStore::new();
         let set = CacheCommand::Set {
             namespace: NAMESPACE,
             revision: 1,
@@ -84,7 +84,10 @@ fn a_value_that_is_written_all_the_time_expires() {
 
 #[test]
 fn expired_values_come_by_their_age_and_then_by_key() {
-    let (mut memory, mut ends) = (Memory::new(), BTreeMap::<CacheKey, (u64, Version)>::new());
+    let (mut memory, mut ends) = (
+        CacheStore::new(),
+        BTreeMap::<CacheKey, (u64, Version)>::new(),
+    );
     for id in 1..=3 {
         let set = CacheCommand::Set {
             namespace: NamespaceId(id),
@@ -113,14 +116,14 @@ fn expired_values_come_by_their_age_and_then_by_key() {
         };
         execute(&mut memory, 0, command);
         if step.is_multiple_of(1_500) {
-            let restored: Memory = decode_versioned(&encode_versioned(&memory)).unwrap();
+            let restored: CacheStore = decode_versioned(&encode_versioned(&memory)).unwrap();
             check_ages(&memory, &ends);
             check_ages(&restored, &ends);
         }
     }
 }
 
-fn check_ages(memory: &Memory, ends: &BTreeMap<CacheKey, (u64, Version)>) {
+fn check_ages(memory: &CacheStore, ends: &BTreeMap<CacheKey, (u64, Version)>) {
     let mut all: Vec<_> = ends
         .iter()
         .map(|(key, (end, version))| (*end, key, *version))

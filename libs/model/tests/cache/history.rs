@@ -6,14 +6,14 @@ use lockstep_model::{
     cache::{
         content::Answers,
         id::{CacheKey, Change, NamespaceId, Version},
-        memory::{
-            CacheCommand, Definition, Memory, Place,
+        operation::Ttl,
+        store::{
+            CacheCommand, CacheStore, Definition, Place,
             command::{RowWrite, ValueWrite},
             history::{MAX_HISTORY, SHORT_HISTORY_NAME_BYTES},
             query::Changes,
             redis::{Password, Redis, Text},
         },
-        operation::Ttl,
     },
     codec::{decode_versioned, encode_versioned},
 };
@@ -24,8 +24,8 @@ const PUT: ValueWrite = ValueWrite::Put(Body {
     checksum: 0,
 });
 
-fn memory(redis: Option<Redis>) -> Memory {
-    let mut memory = Memory::new();
+fn memory(redis: Option<Redis>) -> CacheStore {
+    let mut memory = CacheStore::new();
     let set = CacheCommand::Set {
         namespace: NAMESPACE,
         revision: 1,
@@ -38,7 +38,7 @@ fn memory(redis: Option<Redis>) -> Memory {
     memory
 }
 
-fn execute(memory: &mut Memory, index: u64, command: CacheCommand) {
+fn execute(memory: &mut CacheStore, index: u64, command: CacheCommand) {
     let place = Place {
         index: LogIndex(index),
         ..Place::default()
@@ -50,7 +50,7 @@ fn key(name: &str) -> CacheKey {
     CacheKey::new(NAMESPACE, name.as_bytes()).unwrap()
 }
 
-fn write(memory: &mut Memory, index: u64, name: &str, value: ValueWrite) {
+fn write(memory: &mut CacheStore, index: u64, name: &str, value: ValueWrite) {
     let key = key(name);
     let base = memory.get(&key).version;
     let write = RowWrite {
@@ -66,7 +66,7 @@ fn write(memory: &mut Memory, index: u64, name: &str, value: ValueWrite) {
     execute(memory, index, CacheCommand::Write { key, write });
 }
 
-fn changes(memory: &Memory, after: u64) -> Changes {
+fn changes(memory: &CacheStore, after: u64) -> Changes {
     let changes = memory.changes(NAMESPACE, b"a", Some(LogIndex(after)));
     decode_versioned(&encode_versioned(&changes)).unwrap()
 }
@@ -85,7 +85,7 @@ fn changes_of_a_prefix_coalesce() {
 
 #[test]
 fn changed_keys_are_complete_or_unknown() {
-    assert_eq!(Memory::new().changed_keys(LogIndex(0)), None);
+    assert_eq!(CacheStore::new().changed_keys(LogIndex(0)), None);
     let mut memory = memory(None);
     for (index, name) in (2..).zip(["a", "b", "c"]) {
         write(&mut memory, index, name, PUT);
@@ -132,7 +132,7 @@ fn shortening_leaves_all_short_names_and_the_latest_long_ones() {
         for index in 2..=last {
             write(&mut memory, index, &format!("{index:a>len$}"), PUT);
         }
-        let known = |memory: &Memory, count: usize| {
+        let known = |memory: &CacheStore, count: usize| {
             let changed = memory.changed_keys(LogIndex(last - count as u64));
             changed.map(|(_, keys)| keys.len())
         };
@@ -147,7 +147,7 @@ fn shortening_leaves_all_short_names_and_the_latest_long_ones() {
 fn a_snapshot_has_no_history() {
     let mut memory = memory(None);
     write(&mut memory, 2, "a", PUT);
-    let mut memory: Memory = decode_versioned(&encode_versioned(&memory)).unwrap();
+    let mut memory: CacheStore = decode_versioned(&encode_versioned(&memory)).unwrap();
     assert_eq!(changes(&memory, 1), Changes::NoPosition);
     execute(&mut memory, 3, CacheCommand::Forget);
     let (to, keys) = (LogIndex(3), Vec::new());

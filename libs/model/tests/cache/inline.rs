@@ -6,11 +6,11 @@ use lockstep_model::{
     cache::{
         content::Answers,
         id::{CacheKey, CacheValue, NamespaceId, Version},
-        memory::{
-            ALWAYS_INLINE_BYTES, CacheCommand, Definition, MAX_INLINE_BYTES, Memory, Place,
+        operation::Ttl,
+        store::{
+            ALWAYS_INLINE_BYTES, CacheCommand, CacheStore, Definition, MAX_INLINE_BYTES, Place,
             command::{RowWrite, ValueWrite},
         },
-        operation::Ttl,
         view::Value,
     },
     codec::{decode_versioned, encode_versioned},
@@ -27,8 +27,8 @@ impl BodySource for OneBody<'_> {
 /// Two replicas, of which one is given no bodies.
 #[derive(Default)]
 struct Replicas {
-    memory: Memory,
-    plain: Memory,
+    memory: CacheStore,
+    plain: CacheStore,
     place: Place,
 }
 

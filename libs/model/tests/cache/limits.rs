@@ -4,17 +4,17 @@ use lockstep_model::{
     CacheCommand, LogIndex, NodeId,
     body::Body,
     cache::{
-        Memory,
+        CacheStore,
         content::Answers,
         id::{AgentId, BootTime, CacheKey, NamespaceId, Version},
         lru::{Lru, Pressure},
-        memory::{
+        operation::Ttl,
+        quota::{Ledger, Report},
+        store::{
             Definition, Eviction, Place,
             command::{RowWrite, ValueWrite},
             limit::Limit,
         },
-        operation::Ttl,
-        quota::{Ledger, Report},
     },
 };
 
@@ -57,8 +57,8 @@ fn credit_is_never_granted_twice_and_goes_to_whoever_waited_first() {
 }
 
 /// A namespace with room for so many keys, each of ten bytes with its value.
-fn memory(keys: u64) -> Memory {
-    let mut memory = Memory::new();
+fn memory(keys: u64) -> CacheStore {
+    let mut memory = CacheStore::new();
     let set = CacheCommand::Set {
         namespace: NAMESPACE,
         revision: 1,
@@ -76,7 +76,7 @@ fn key(nth: u16) -> CacheKey {
     CacheKey::new(NAMESPACE, &nth.to_be_bytes()).unwrap()
 }
 
-fn write(memory: &mut Memory, index: u64, nth: u16) {
+fn write(memory: &mut CacheStore, index: u64, nth: u16) {
     let base = memory.get(&key(nth)).version;
     let write = RowWrite {
         base,
@@ -101,7 +101,7 @@ fn write(memory: &mut Memory, index: u64, nth: u16) {
         .unwrap();
 }
 
-fn victims(lru: &mut Lru, memory: &Memory, growth: i64) -> Vec<CacheKey> {
+fn victims(lru: &mut Lru, memory: &CacheStore, growth: i64) -> Vec<CacheKey> {
     let victims = lru.victims(memory, growth);
     victims.into_iter().map(|(key, _)| key).collect()
 }
@@ -150,7 +150,7 @@ fn a_namespace_that_is_short_of_memory_shrinks_by_what_is_written_to_it() {
     // 88 bytes for each row, and 46 for its place in the order.
     assert_eq!(memory.memory_of(NAMESPACE) / 40_000, 134);
     let lru = &mut Lru::new(NAMESPACE);
-    let cap_after_a_write = |lru: &mut Lru, memory: &Memory, pressure| {
+    let cap_after_a_write = |lru: &mut Lru, memory: &CacheStore, pressure| {
         lru.set_pressure(memory, pressure);
         lru.applied(memory, &key(0));
         // The second call follows no write.

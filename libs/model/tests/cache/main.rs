@@ -20,8 +20,6 @@ mod keep_alives;
 #[cfg(test)]
 mod limits;
 #[cfg(test)]
-mod memory;
-#[cfg(test)]
 mod naive;
 #[cfg(test)]
 mod near;
@@ -36,6 +34,8 @@ mod repeats;
 #[cfg(test)]
 #[path = "../suite/seed.rs"]
 mod seed;
+#[cfg(test)]
+mod store;
 #[cfg(test)]
 mod tombstones;
 #[cfg(test)]

@@ -8,12 +8,12 @@ use lockstep_model::{
     cache::{
         content::{KeptAnswer, MAX_ANSWERS},
         id::{AgentId, CacheKey, Kind, NamespaceId, Version},
-        memory::{
+        operation::Ttl,
+        store::{
             CacheCommand, CacheRefusal, CacheReply, Definition, REPEAT_LIFE,
             command::{MAX_FORGOTTEN, RowWrite, ValueWrite},
             transact::Transaction,
         },
-        operation::Ttl,
     },
 };
 

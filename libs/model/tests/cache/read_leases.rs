@@ -4,8 +4,8 @@ use lockstep_model::{
     LogIndex, NodeId,
     cache::{
         id::{AgentId, BootTime, NamespaceId},
-        memory::{CacheCommand, Definition, Memory, Place},
         read_lease::{Changed, HolderId, ReadLease, ReadLeases},
+        store::{CacheCommand, CacheStore, Definition, Place},
     },
 };
 
@@ -96,7 +96,7 @@ fn the_marks_of_replaced_entries_do_not_outlive_their_term() {
 
 #[test]
 fn a_shard_never_forgets_that_a_namespace_was_back_local() {
-    let (mut memory, namespace) = (Memory::new(), NamespaceId(1));
+    let (mut memory, namespace) = (CacheStore::new(), NamespaceId(1));
     let delays = [(1, false), (1, true), (2, false)].map(|(revision, was_back_local)| {
         let definition = Definition {
             was_back_local,

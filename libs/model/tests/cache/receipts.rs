@@ -4,7 +4,7 @@ use lockstep_model::{
     Batch, CacheCommand, LogIndex, Machine, ShardId, ShardTime, Timestamp,
     cache::{
         id::CacheValue,
-        memory::{
+        store::{
             REPEAT_LIFE,
             commit::Commit,
             receipt::{

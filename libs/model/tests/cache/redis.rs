@@ -9,12 +9,12 @@ use lockstep_model::{
         content::{Answers, KeptAnswer, Told},
         flush::{Flush, KEPT_AFTER},
         id::{BootTime, CacheKey, Change, ClientId, GrantNumber, NamespaceId, Term, Version},
-        memory::{
-            CacheCommand, CacheReply, Definition, Memory, Place, REPEAT_LIFE, Usage,
+        operation::Ttl,
+        store::{
+            CacheCommand, CacheReply, CacheStore, Definition, Place, REPEAT_LIFE, Usage,
             command::{Load, RowWrite, ValueWrite},
             redis::{Password, Redis, Text},
         },
-        operation::Ttl,
     },
     codec::{Decode, Encode, Reader},
 };
@@ -99,7 +99,7 @@ struct World {
     now: u64,
     entries: u64,
     grants: u64,
-    memory: Memory,
+    memory: CacheStore,
     /// What was acknowledged.
     told: BTreeMap<CacheKey, u32>,
     redis: Data,
@@ -122,7 +122,7 @@ impl World {
             now: 1,
             entries: 0,
             grants: 0,
-            memory: Memory::new(),
+            memory: CacheStore::new(),
             told: BTreeMap::new(),
             redis: Data::default(),
             history: vec![(0, Data::default())],
@@ -318,7 +318,7 @@ impl World {
             Step::Elect => {
                 let mut bytes = Vec::new();
                 self.memory.encode_into(&mut bytes);
-                self.memory = Memory::decode_from(&mut Reader::new(&bytes)).unwrap();
+                self.memory = CacheStore::decode_from(&mut Reader::new(&bytes)).unwrap();
                 self.connect();
             }
             Step::Disturb => {

@@ -10,9 +10,9 @@ use lockstep_model::{
         },
         lease::{Link, Timing},
         line::{Access, Acknowledge, Line, LineEffect, LineEvent},
-        memory::saving::LOAD_LIFE,
         message::{LineToAgent, LineToHome, Mode},
         operation::{Call, CallReply, Condition, Operation, REPEATED_AFTER, Store, Ttl},
+        store::saving::LOAD_LIFE,
     },
 };
 

@@ -5,17 +5,17 @@ use lockstep_model::{
     ShardTime, Timestamp,
     body::Body,
     cache::{
-        Memory,
+        CacheStore,
         content::{Answers, KeptAnswer, Told},
         id::{CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
-        memory::{
+        operation::Ttl,
+        store::{
             Definition, REPEAT_LIFE, WritePolicy,
             command::{MAX_FORGOTTEN, RowWrite, ValueWrite},
             receipt::SlotId,
             tombstones::MAX_DELETION_BYTES,
             transact::{KeyStep, KeyWrite, Transaction},
         },
-        operation::Ttl,
     },
 };
 
@@ -66,7 +66,7 @@ impl Shard {
         assert_eq!(self.memory().memory_of(NAMESPACE), before);
     }
 
-    fn memory(&self) -> &Memory {
+    fn memory(&self) -> &CacheStore {
         let Machine::Data(shard) = &self.machine else {
             panic!("no data shard")
         };

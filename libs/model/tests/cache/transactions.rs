@@ -4,8 +4,8 @@ use lockstep_model::{
     LogIndex, Millis, ShardTime,
     cache::{
         id::{CacheKey, CacheValue, GrantNumber, Kind, NamespaceId, Term, Version},
-        memory::{CacheCommand, CacheRefusal, Definition, Memory, Place, REPEAT_LIFE},
         operation::Ttl,
+        store::{CacheCommand, CacheRefusal, CacheStore, Definition, Place, REPEAT_LIFE},
         view::{Entry, MAX_WRITTEN_BYTES, Undeclared, View, WriteError},
     },
     codec::{decode_versioned, encode_versioned},
@@ -14,7 +14,7 @@ use lockstep_model::{
 const NAMESPACE: NamespaceId = NamespaceId(1);
 
 struct Shard {
-    memory: Memory,
+    memory: CacheStore,
     place: Place,
     keys: [CacheKey; 2],
 }
@@ -22,7 +22,7 @@ struct Shard {
 impl Shard {
     fn new() -> Self {
         let mut shard = Self {
-            memory: Memory::new(),
+            memory: CacheStore::new(),
             place: Place::default(),
             keys: [b"a", b"b"].map(|name| CacheKey::new(NAMESPACE, name).unwrap()),
         };

@@ -10,7 +10,7 @@ use lockstep_model::{
             stream::{StreamEdit, StreamId},
         },
         id::Kind,
-        memory::{
+        store::{
             Definition,
             command::ValueWrite,
             commit::{CollectionWrite, Commit, Origin},

@@ -6,7 +6,8 @@ use lockstep_model::{
         content::{Answers, KeptAnswer, MAX_ANSWERS, Told},
         id::{CacheKey, ClientId, Kind, MAX_KEY_BYTES, NamespaceId, Version},
         lru::Lru,
-        memory::{
+        operation::Ttl,
+        store::{
             Definition, Eviction,
             command::{RowWrite, ValueWrite},
             commit::Commit,
@@ -14,7 +15,6 @@ use lockstep_model::{
             redis::{Password, Redis, Text},
             transact::{KeyStep, KeyWrite, Transaction},
         },
-        operation::Ttl,
     },
 };
 

@@ -5,16 +5,16 @@ use lockstep_model::{
     ShardTime, Timestamp,
     body::{Body, BodyRef, BodySource},
     cache::{
-        Memory,
+        CacheStore,
         content::Answers,
         id::{CacheKey, GrantNumber, NamespaceId, Term, Version},
         lru::Lru,
-        memory::{
+        operation::Ttl,
+        store::{
             ALWAYS_INLINE_BYTES, Definition, REPEAT_LIFE,
             command::{RowWrite, ValueWrite},
             history::MAX_HISTORY,
         },
-        operation::Ttl,
     },
     command::MAX_COMMANDS_PER_BATCH,
     shard::Shard,
@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    pub(crate) fn cache(&self) -> &Memory {
+    pub(crate) fn cache(&self) -> &CacheStore {
         data(&self.machine).cache()
     }
 

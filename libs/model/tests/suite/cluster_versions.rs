@@ -113,7 +113,7 @@ fn a_namespace_that_evicts_survives_its_encoding() {
         CacheCommand,
         cache::{
             id::{NamespaceId, NamespaceName},
-            memory::{Definition, Eviction},
+            store::{Definition, Eviction},
         },
     };
 
@@ -141,7 +141,7 @@ fn a_namespace_that_evicts_survives_its_encoding() {
 fn a_namespace_in_one_shard_survives_its_encoding() {
     use lockstep_model::{
         CacheCommand,
-        cache::{id::NamespaceId, memory::Definition},
+        cache::{id::NamespaceId, store::Definition},
     };
 
     let set = Command::from(CacheCommand::Set {
@@ -162,8 +162,8 @@ fn a_ttl_with_a_fixed_end_survives_its_encoding() {
         cache::{
             content::Answers,
             id::{CacheKey, NamespaceId, Version},
-            memory::command::{RowWrite, ValueWrite},
             operation::Ttl,
+            store::command::{RowWrite, ValueWrite},
         },
     };
 

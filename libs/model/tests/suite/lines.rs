@@ -5,9 +5,9 @@ use lockstep_model::{
     cache::{
         content::{Answers, Content, Write},
         id::{CacheKey, CacheValue, GrantNumber, NamespaceId, RequestNumber, Term, Version},
-        memory::command::RowWrite,
         message::{LineToAgent, LineToHome, Mode},
         operation::{Store, Ttl},
+        store::command::RowWrite,
     },
     codec::{Encode, decode_versioned, encode_versioned},
 };

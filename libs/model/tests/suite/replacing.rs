@@ -9,7 +9,7 @@ use lockstep_model::{
         RestoreCommand, RestoreId,
     },
     body::Body,
-    cache::{id::NamespaceId, memory::Definition},
+    cache::{id::NamespaceId, store::Definition},
     codec::{Decode as _, FORMAT_VERSION, Reader, decode_versioned, encode_versioned},
     queue::{
         self,

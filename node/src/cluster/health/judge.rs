@@ -18,7 +18,7 @@ use super::{
     report::Report,
     verdict::{ISOLATED, MISSES_LEADER, Problem, STALLED, Verdict},
 };
-use crate::{process::headroom::Headroom, replica::room::Room};
+use crate::{process::headroom::Headroom, replica::capacity::FreeCapacity};
 
 /// The time between two samples, and between two probes of a peer.
 pub const TICK: Duration = Duration::from_millis(250);
@@ -79,7 +79,7 @@ pub struct Sample {
     /// True once a write has failed.
     pub storage_failed: bool,
     /// What is left of disk space and memory.
-    pub room: Room,
+    pub room: FreeCapacity,
     /// True if memory has just been short, and may be again at once.
     pub was_short_of_memory: bool,
     /// The shards whose replicas are damaged or have stopped.

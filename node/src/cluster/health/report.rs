@@ -10,7 +10,7 @@ use std::{
 use lockstep_model::{NodeId, ShardId, placement::planner::Penalty};
 use lockstep_proto::raft::v2 as pb;
 
-use crate::{process::headroom::Headroom, replica::room::Room};
+use crate::{process::headroom::Headroom, replica::capacity::FreeCapacity};
 
 /// One node's report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Report {
     /// How long its syncs take, or its oldest write has waited if that is longer.
     pub write_latency: Duration,
     /// What it has left of disk space and memory.
-    pub room: Room,
+    pub room: FreeCapacity,
     /// The shards whose replicas on it are damaged.
     pub damaged: BTreeSet<ShardId>,
     /// The nodes that have just answered it, and that reach a majority.
@@ -74,7 +74,7 @@ impl From<pb::GetHealthResponse> for Report {
                 hard: of.hard_bytes,
             })
         };
-        let room = Room {
+        let room = FreeCapacity {
             memory: headroom(wire.memory),
             disk: headroom(wire.disk),
             is_exhausted: wire.memory_exhausted,

@@ -39,7 +39,7 @@ struct Figures {
     storage: StorageGauges,
     disk: disk::Disk,
     health: health::Health,
-    memory: memory::Memory,
+    memory: memory::MemoryGauges,
     cache: cache::Cache,
     /// Held while figures are looked up and read.
     rendering: Mutex<()>,
@@ -102,7 +102,7 @@ impl Figures {
         disk.register(&mut registry);
         let health = health::Health::default();
         health.register(&mut registry);
-        let memory = memory::Memory::default();
+        let memory = memory::MemoryGauges::default();
         memory.register(&mut registry);
         let cache = cache::Cache::default();
         cache.register(&mut registry);

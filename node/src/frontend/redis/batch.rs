@@ -28,7 +28,7 @@ use crate::{
             interpreter::{self, Thread},
             program::{Finished, Program, Step, writing_steps},
             reply::{Cause, Error, Protocol, Reply},
-            reply_room::{NO_ROOM, ReplyRoom, UNCHARGED_BYTES},
+            reply_charge::{NO_ROOM, ReplyCharge, UNCHARGED_BYTES},
         },
     },
     telemetry::metrics,
@@ -262,7 +262,7 @@ async fn read(
     let base = payer.base;
     let run = move |program: &Program, view: &mut View, charge: &mut BufferCharge, thread| {
         let (room, publisher) = (
-            ReplyRoom::of_connection(charge, base),
+            ReplyCharge::of_connection(charge, base),
             program.publisher.clone(),
         );
         interpreter::run(

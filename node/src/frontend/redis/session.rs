@@ -47,7 +47,7 @@ use crate::{
             commands::{self, Action, Keys, SessionCommand, arguments},
             program::{Args, Call, Step, bytes_of},
             reply::{Error, MAX_REPLY_BYTES, Outcome, Protocol, Reply},
-            reply_room::ReplyRoom,
+            reply_charge::ReplyCharge,
             store::Store,
         },
     },
@@ -269,7 +269,7 @@ impl Session {
             _ => return None,
         };
         let base = self.charge.bytes();
-        let mut store = Store::of_hit(entry, ReplyRoom::of_connection(&mut self.charge, base));
+        let mut store = Store::of_hit(entry, ReplyCharge::of_connection(&mut self.charge, base));
         let reply = Reply::from(function(&mut store, args));
         if store.room.encode(reply.size()).is_err() {
             self.charge.set(base);

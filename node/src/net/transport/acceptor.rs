@@ -68,7 +68,7 @@ pub struct ListenerPolicy {
 /// A listener with a bounded number of connections.
 pub struct Acceptor {
     listener: TcpListener,
-    room: Arc<Room>,
+    room: Arc<ConnectionTable>,
     failing: Throttle,
     tls: Tls,
     /// None where the handshake failed.
@@ -80,7 +80,7 @@ pub struct Acceptor {
 
 /// The connections of a listener.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct ConnectionTable {
     pub(super) policy: ListenerPolicy,
     most: usize,
     /// Of a listener that takes fewer connections when memory is nearly used up.
@@ -126,7 +126,7 @@ impl Present {
     }
 }
 
-impl Room {
+impl ConnectionTable {
     pub(super) fn new(policy: ListenerPolicy, most: usize) -> Arc<Self> {
         metrics::get().connections.most(policy.name, most);
         Arc::new(Self {
@@ -210,7 +210,7 @@ impl Acceptor {
     ) -> Self {
         Self {
             listener,
-            room: Room::new(policy, most),
+            room: ConnectionTable::new(policy, most),
             failing: Throttle::new(),
             tls,
             greeted: JoinSet::new(),
@@ -297,7 +297,7 @@ impl Acceptor {
 }
 
 /// The system refused to accept a connection.
-async fn pause(room: &Room, failing: &Throttle, error: &std::io::Error) {
+async fn pause(room: &ConnectionTable, failing: &Throttle, error: &std::io::Error) {
     let name = room.policy.name;
     metrics::get().connections.accept_failed(name);
     if let Some(times) = failing.happened() {

@@ -27,7 +27,7 @@ use tokio_util::sync::DropGuard;
 use tonic::transport::server::Connected;
 
 use super::{
-    acceptor::{Place, Room},
+    acceptor::{ConnectionTable, Place},
     hangup::Hangup,
     origin::{Origin, Remote},
     tls::Proven,
@@ -102,7 +102,7 @@ impl Wire {
 
 /// Its place among the listener's connections, which it gives back at its end.
 pub(super) struct ConnectionSlot {
-    pub(super) room: Arc<Room>,
+    pub(super) room: Arc<ConnectionTable>,
     place: Place,
     /// `None` once it may stay indefinitely.
     silence: Option<Silence>,
@@ -144,7 +144,7 @@ impl Head {
 
 impl ConnectionSlot {
     /// None if there is no place.
-    pub(super) fn take(room: &Arc<Room>) -> Option<Self> {
+    pub(super) fn take(room: &Arc<ConnectionTable>) -> Option<Self> {
         let order = Arc::<Order>::default();
         let place = room.enter(&order)?;
         Some(Self {
@@ -384,7 +384,7 @@ mod tests {
 
     struct Stage {
         listener: TcpListener,
-        room: Arc<Room>,
+        room: Arc<ConnectionTable>,
     }
 
     impl Stage {
@@ -397,7 +397,7 @@ mod tests {
             };
             Self {
                 listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
-                room: Room::new(policy, most),
+                room: ConnectionTable::new(policy, most),
             }
         }
 

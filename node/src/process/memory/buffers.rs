@@ -35,7 +35,7 @@ const SHORTAGE: Duration = Duration::from_secs(2);
 pub struct BuffersFull;
 
 /// Charges that wait, by when they are due. The number breaks ties.
-type Line = BTreeMap<(Instant, u64), Arc<Notify>>;
+type WaitQueue = BTreeMap<(Instant, u64), Arc<Notify>>;
 
 /// Who holds the pool, and who waits for it.
 #[derive(Debug, Default)]
@@ -46,16 +46,16 @@ pub(super) struct Ledger {
     running: usize,
     /// Large charges that are passive.
     passive: usize,
-    small_line: Line,
-    large_line: Line,
-    transit_line: Line,
+    small_line: WaitQueue,
+    large_line: WaitQueue,
+    transit_line: WaitQueue,
     arrivals: u64,
     small_refused: Option<Instant>,
     refused: Option<Instant>,
 }
 
 impl Ledger {
-    fn lines(&self) -> impl Iterator<Item = &Line> {
+    fn lines(&self) -> impl Iterator<Item = &WaitQueue> {
         [&self.small_line, &self.large_line, &self.transit_line].into_iter()
     }
 
@@ -117,7 +117,7 @@ impl Buffers {
     /// How many charges wait for room.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.ledger().lines().map(Line::len).sum()
+        self.ledger().lines().map(WaitQueue::len).sum()
     }
 
     /// True while the fuse is blown, or the node has just refused a charge. A client that has stalled then has to give way.

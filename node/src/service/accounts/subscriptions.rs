@@ -15,7 +15,7 @@ use crate::{
     auth::Authorizer,
     cluster::router::Router,
     error::fault::Fault,
-    service::queues::topics::{self, suspension::Judge},
+    service::queues::topics::{self, suspension::SubscriptionCheck},
 };
 
 /// Most subscriptions of each kind in one warning.
@@ -48,7 +48,10 @@ pub(super) async fn warning(
         let wanted =
             |topic: &Name, queue: &Name| is_lost(Verb::Consume, topic) || is_lost(Verb::Use, queue);
         let found = topics::subscriptions(router, wanted).await?;
-        Ok::<_, Fault>((Judge::of(router, authorizer, &found).await?, found))
+        Ok::<_, Fault>((
+            SubscriptionCheck::of(router, authorizer, &found).await?,
+            found,
+        ))
     };
     let Ok(Ok((judge, found))) = timeout(SEARCH_LIMIT, search).await else {
         return Some(format!(

@@ -10,13 +10,13 @@ use lockstep_model::{
             BadSize, CacheKey, CacheValue, ClientId, GrantNumber, Kind, NamespaceId, Term, Version,
         },
         line::Mesi,
-        memory::{
+        operation::{CallReply, Condition, Operation, Ttl},
+        store::{
             Definition, Eviction, WritePolicy,
             definition::{
                 DEFAULT_VALUE_BYTES, DEFAULT_WRITE_BACK_DELAY, MAX_BYTES, MAX_WRITE_BACK_DELAY,
             },
         },
-        operation::{CallReply, Condition, Operation, Ttl},
     },
     meta::NamespaceRecord,
     page::MAX_PAGE,
@@ -30,7 +30,7 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     process::memory::{Memory, MemoryUser},
     raft::batch_bytes::LARGE_BYTES,
-    replica::room::NoRoom,
+    replica::capacity::ShortResource,
     service::cache::coherence::{
         agent::{CallError, Identity, PATIENCE},
         redis::RESERVED,
@@ -501,10 +501,10 @@ pub fn no_room(
     memory: &Memory,
     record: &NamespaceRecord,
     shard: ShardId,
-    why: NoRoom,
+    why: ShortResource,
     bytes: usize,
 ) -> Fault {
-    if why == NoRoom::Disk {
+    if why == ShortResource::Disk {
         return RouteError::DiskLow { shard }.into();
     }
     let user = MemoryUser::Namespace(record.namespace);

@@ -3,7 +3,7 @@
 //! Invariant: a creation changes only a namespace that an application has declared. For any other it is a repetition, or
 //! is refused.
 
-use lockstep_model::cache::memory::Definition;
+use lockstep_model::cache::store::Definition;
 use lockstep_proto::cache::v1 as pb;
 
 use super::{

@@ -9,7 +9,7 @@ use lockstep_model::{
     Answer, CacheCommand, MetaAnswer, MetaCommand, MetaQuery, Query, Reply, ShardId,
     cache::{
         id::{NamespaceId, NamespaceName},
-        memory::Definition,
+        store::Definition,
     },
     meta::{NamespaceRecord, UntoldNamespace},
 };

@@ -9,7 +9,7 @@ use futures::{
     FutureExt as _, StreamExt as _,
     stream::{BoxStream, FuturesUnordered},
 };
-use lockstep_model::cache::{id::BootTime, memory::WritePolicy};
+use lockstep_model::cache::{id::BootTime, store::WritePolicy};
 use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome};
 
 use super::{

@@ -25,7 +25,7 @@ use crate::{
     error::{fault::Fault, over_quota::OverQuota},
     process::memory::{MemoryUser, Shortage},
     raft::batch_bytes::LARGE_BYTES,
-    replica::{admission::Growth, room::NoRoom},
+    replica::{admission::Growth, capacity::ShortResource},
     service::{
         cache::coherence::{
             agent::{self, Pending},
@@ -226,7 +226,7 @@ fn has_memory_for(context: &NodeContext, shard: ShardId, bytes: usize) -> bool {
         return replica.reserve_entry(bytes).err() != Some(Shortage::Lasting);
     }
     let lease = context.cache.agent.lease(shard);
-    lease.is_none_or(|lease| lease.refuses_growth() != Some(NoRoom::Memory))
+    lease.is_none_or(|lease| lease.refuses_growth() != Some(ShortResource::Memory))
 }
 
 /// Refuses an operation that needs memory or disk space which its namespace cannot have.
@@ -245,7 +245,7 @@ fn admit(
     if let Operation::Put { value, .. } = operation
         && !has_memory_for(context, shard, value.as_bytes().len())
     {
-        let (why, bytes) = (NoRoom::Memory, value.as_bytes().len());
+        let (why, bytes) = (ShortResource::Memory, value.as_bytes().len());
         return Err(convert::no_room(
             memory,
             &namespace.record,
@@ -280,8 +280,8 @@ fn admit(
             false => room.has_memory_for(memory, of, Growth::Drain(1)),
         };
         match room.refuses_data(memory, of) {
-            Some(NoRoom::Disk) if !stores => None,
-            Some(NoRoom::Memory) if drains() => None,
+            Some(ShortResource::Disk) if !stores => None,
+            Some(ShortResource::Memory) if drains() => None,
             why => why,
         }
     } else {

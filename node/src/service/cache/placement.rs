@@ -2,7 +2,7 @@
 //!
 //! Invariant: that is decided once. Settings that do not name it agree with whatever an existing namespace has.
 
-use lockstep_model::cache::memory::{Definition, WritePolicy, definition::MAX_BYTES};
+use lockstep_model::cache::store::{Definition, WritePolicy, definition::MAX_BYTES};
 use lockstep_proto::cache::v1 as pb;
 
 use crate::error::fault::Fault;

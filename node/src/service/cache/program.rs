@@ -26,7 +26,7 @@ pub(crate) mod task;
 mod window;
 
 pub use lockstep_model::cache::{
-    memory::transact::MAX_KEYS,
+    store::transact::MAX_KEYS,
     view::{Entry, Undeclared, View, WriteError},
 };
 

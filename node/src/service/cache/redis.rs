@@ -9,7 +9,7 @@ use lockstep_model::{
     NodeId, ShardId,
     cache::{
         id::{NamespaceId, NamespaceName},
-        memory::{
+        store::{
             Definition,
             redis::{MAX_REDIS_TEXT, Password, Redis, Text},
         },

@@ -19,7 +19,7 @@ use tonic::Status;
 use super::{read_leases, reporting};
 use crate::{
     net::peer::PeerClient,
-    replica::room::NoRoom,
+    replica::capacity::ShortResource,
     service::{
         cache::coherence::{
             downlink::agent_of,
@@ -242,8 +242,8 @@ fn told(renewed: Renewed) -> pb::CacheLeaseAnswer {
         is_renewed: renewed.is_renewed,
         expiry_time_ms: renewed.time.0,
         refuses_growth: match renewed.no_room {
-            Some(NoRoom::Disk) => "DISK_LOW".to_owned(),
-            Some(NoRoom::Memory) => "MEMORY_LOW".to_owned(),
+            Some(ShortResource::Disk) => "DISK_LOW".to_owned(),
+            Some(ShortResource::Memory) => "MEMORY_LOW".to_owned(),
             None => String::new(),
         },
         full_namespaces: renewed.full.iter().map(|namespace| namespace.0).collect(),
@@ -272,8 +272,8 @@ fn heard(answer: pb::CacheLeaseAnswer) -> Renewed {
         is_renewed: answer.is_renewed,
         time: ShardTime(answer.expiry_time_ms),
         no_room: match answer.refuses_growth.as_str() {
-            "DISK_LOW" => Some(NoRoom::Disk),
-            "MEMORY_LOW" => Some(NoRoom::Memory),
+            "DISK_LOW" => Some(ShortResource::Disk),
+            "MEMORY_LOW" => Some(ShortResource::Memory),
             _ => None,
         },
         full: full.collect(),

@@ -14,7 +14,7 @@ use lockstep_model::{
     Answer, CacheAnswer, CacheQuery, Millis, Query, ShardId, ShardTime,
     cache::{
         id::{CacheKey, Kind, MAX_KEY_BYTES, NamespaceId},
-        memory::{WritePolicy, query::KeyView},
+        store::{WritePolicy, query::KeyView},
     },
     meta::NamespaceRecord,
     page::MAX_PAGE_BYTES,

@@ -18,7 +18,7 @@ use super::{
 use crate::{auth::Access, error::fault::Fault, service::context::NodeContext};
 
 /// Most conditions, and most operations, of a request.
-const MAX_STEPS: usize = lockstep_model::cache::memory::transact::MAX_PLAIN_KEYS;
+const MAX_STEPS: usize = lockstep_model::cache::store::transact::MAX_PLAIN_KEYS;
 
 /// Carries a transaction out.
 ///

@@ -19,7 +19,7 @@ use lockstep_model::{
     ShardId,
     cache::{
         id::{NamespaceId, NamespaceName},
-        memory::query::Changes,
+        store::query::Changes,
     },
     page::{MAX_PAGE, MAX_PAGE_BYTES},
 };

@@ -8,7 +8,7 @@ use lockstep_model::{
     Machine, ShardId,
     cache::{
         id::NamespaceId,
-        memory::{CacheAnswer, CacheQuery, RowRef},
+        store::{CacheAnswer, CacheQuery, RowRef},
     },
     shard::Shard,
 };

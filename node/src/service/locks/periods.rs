@@ -12,7 +12,7 @@ use lockstep_model::{
 use crate::{error::fault::Fault, service::calendar::Times};
 
 /// What a job's runner has asked for.
-pub(super) struct Wanted {
+pub(super) struct PeriodRequest {
     pub(super) calendar: Calendar,
     pub(super) catch_up: u32,
     pub(super) start_with_next: bool,
@@ -20,7 +20,7 @@ pub(super) struct Wanted {
 
 /// The oldest period that is neither completed nor too old.
 pub(super) fn next(
-    wanted: Wanted,
+    wanted: PeriodRequest,
     job: Option<&JobProgress>,
     now: Timestamp,
 ) -> Result<CalendarPeriod, Fault> {
@@ -69,7 +69,7 @@ mod tests {
 
     /// The hour at which the period starts, its length in hours, and the number of skipped ones.
     fn period(cron: &str, start_with_next: bool, job: Option<&JobProgress>, now: u64) -> [u64; 3] {
-        let wanted = Wanted {
+        let wanted = PeriodRequest {
             calendar: calendar(cron.to_owned(), String::new()),
             catch_up: 1,
             start_with_next,

@@ -19,7 +19,7 @@ use lockstep_proto::lock::v1 as pb;
 
 use super::{
     convert,
-    periods::{self, Wanted},
+    periods::{self, PeriodRequest},
     service::{LockServer, page_start},
     stream::session_id,
 };
@@ -94,7 +94,7 @@ impl LockServer {
             let words = "replaces period_ms and offset_ms: give only one of the two";
             return Err(Fault::invalid("cron", words));
         }
-        let wanted = Wanted {
+        let wanted = PeriodRequest {
             calendar: calendar::calendar(request.cron, request.time_zone),
             catch_up: calendar::check_catch_up(request.catch_up)?,
             start_with_next: request.start_with_next,

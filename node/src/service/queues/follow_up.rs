@@ -23,7 +23,7 @@ use super::{
     propagate::{answered, queue_reply},
     publish::{self, MAX_PUBLISH_BYTES},
     receipt::Receipt,
-    settle::{self, Said, Settled},
+    settle::{self, SettleRequest, Settled},
     sqs,
 };
 use crate::{
@@ -47,7 +47,7 @@ pub(super) async fn settle(
     router: &Router,
     (queues, access): (&Definitions, &Access),
     queue: &Queue,
-    all: &mut [Said],
+    all: &mut [SettleRequest],
 ) -> Settled {
     if all.iter().all(|said| said.follow_up.is_none()) {
         return settle::settle(router, queue, all).await;
@@ -59,7 +59,7 @@ async fn settle_with_follow_ups(
     router: &Router,
     (queues, access): (&Definitions, &Access),
     queue: &Queue,
-    all: &mut [Said],
+    all: &mut [SettleRequest],
 ) -> Settled {
     let mut results: Settled = vec![Ok(()); all.len()];
     let mut acks: BTreeMap<(PartitionId, ConsumerEpoch), Vec<Acks>> = BTreeMap::new();

@@ -22,7 +22,7 @@ use lockstep_model::{
 
 use super::{
     content, dead_letter_maker, definitions,
-    rests::{LONGEST_REST, Rests},
+    move_backoff::{LONGEST_REST, MoveBackoffs},
     sqs,
 };
 use crate::{
@@ -42,7 +42,7 @@ const MAX_MOVE_BYTES: usize = 1 << 20;
 pub struct Moves {
     /// The messages at the front whose queues are left alone, if they are many.
     passed: Option<Passed>,
-    rests: Rests<QueueId>,
+    rests: MoveBackoffs<QueueId>,
 }
 
 /// Messages that are not looked at again for a while.

@@ -23,9 +23,9 @@ use lockstep_model::{
 use super::{
     cancel, content,
     definitions::{Definitions, Queue, is_gone},
+    move_backoff::MoveBackoffs,
     propagate::{self, answered, queue_reply},
     publish::MAX_PUBLISH_BYTES,
-    rests::Rests,
     sqs,
 };
 use crate::{cluster::router::Router, error::fault::Fault, replica::Replica, storage::LastEntry};
@@ -52,7 +52,7 @@ pub(super) async fn run(replica: &Replica, router: &Router) {
     let queues = &Definitions::default();
     let mut ticks = router.ticks.every(PERIOD);
     let mut running = FuturesUnordered::new();
-    let (mut busy, mut rests) = (BTreeSet::<Route>::new(), Rests::<Route>::default());
+    let (mut busy, mut rests) = (BTreeSet::<Route>::new(), MoveBackoffs::<Route>::default());
     let mut last: Option<Route> = None;
     loop {
         tokio::select! {

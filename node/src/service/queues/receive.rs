@@ -33,7 +33,7 @@ use super::{
     consumer::{Consumer, Delivered, News, ResumeState},
     definitions::Queue,
     receipt::Receipt,
-    settle::{Said, settle},
+    settle::{SettleRequest, settle},
 };
 use crate::{
     cluster::router::Router,
@@ -114,7 +114,11 @@ impl Drop for Unclaimed {
         if self.receipts.is_empty() {
             return;
         }
-        let all: Vec<_> = self.receipts.drain(..).map(Said::give_back).collect();
+        let all: Vec<_> = self
+            .receipts
+            .drain(..)
+            .map(SettleRequest::give_back)
+            .collect();
         let (router, queue) = (Arc::clone(&self.router), Arc::clone(&self.queue));
         tokio::spawn(async move { settle(&router, &queue, &all).await });
     }
@@ -289,8 +293,8 @@ pub const fn limits_consumers(queue: &Queue) -> bool {
 }
 
 /// Takes from a consumer all that it has in hand. Returns the settlements that give it back.
-fn release(consumer: &mut Consumer) -> Vec<Said> {
+fn release(consumer: &mut Consumer) -> Vec<SettleRequest> {
     let all: Vec<_> = consumer.in_hand().iter().copied().collect();
     consumer.settled(all.iter());
-    all.into_iter().map(Said::give_back).collect()
+    all.into_iter().map(SettleRequest::give_back).collect()
 }

@@ -26,11 +26,11 @@ use crate::{
 pub type Settled = Vec<Result<(), Fault>>;
 
 /// Settlements in one partition, either of one consumer or by sequence, with their places among all.
-type Part<'a> = Vec<(usize, &'a Said)>;
+type Part<'a> = Vec<(usize, &'a SettleRequest)>;
 
 /// What a consumer says of a delivery.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct SettleRequest {
     /// The delivery.
     pub receipt: Receipt,
     /// Its message, if that is meant even after the lease is over.
@@ -43,7 +43,7 @@ pub struct Said {
     pub follow_up: Option<Box<pb::FollowUp>>,
 }
 
-impl Said {
+impl SettleRequest {
     /// The consumer has not begun with it.
     #[must_use]
     pub const fn give_back(receipt: Receipt) -> Self {
@@ -58,7 +58,7 @@ impl Said {
 }
 
 /// Settles deliveries of a queue.
-pub async fn settle(router: &Router, queue: &Queue, all: &[Said]) -> Settled {
+pub async fn settle(router: &Router, queue: &Queue, all: &[SettleRequest]) -> Settled {
     let mut parts: BTreeMap<(PartitionId, Option<ConsumerEpoch>), Part<'_>> = BTreeMap::new();
     for (place, said) in all.iter().enumerate() {
         let consumer = said.sequence.is_none().then_some(said.receipt.consumer);
@@ -100,7 +100,7 @@ pub(super) fn check_queue(partition: PartitionId, queue: &Queue) -> Result<(), F
 async fn settle_part(
     router: &Router,
     queue: &Queue,
-    part: &[(usize, &Said)],
+    part: &[(usize, &SettleRequest)],
 ) -> Result<Vec<u32>, Fault> {
     let Some(first) = part.first().map(|(_, said)| said.receipt) else {
         return Ok(Vec::new());
@@ -114,7 +114,7 @@ async fn settle_part(
     Ok(counts)
 }
 
-fn by_sequence(partition: PartitionId, part: &[(usize, &Said)]) -> Option<QueueCommand> {
+fn by_sequence(partition: PartitionId, part: &[(usize, &SettleRequest)]) -> Option<QueueCommand> {
     let verdicts = part.iter().map(|(_, said)| {
         Some(MessageVerdict {
             sequence: said.sequence?,
@@ -130,7 +130,7 @@ fn by_sequence(partition: PartitionId, part: &[(usize, &Said)]) -> Option<QueueC
     })
 }
 
-fn by_lease(first: Receipt, part: &[(usize, &Said)]) -> QueueCommand {
+fn by_lease(first: Receipt, part: &[(usize, &SettleRequest)]) -> QueueCommand {
     let verdicts = part.iter().map(|(_, said)| Verdict {
         from: said.receipt.number,
         to: said.receipt.number,
@@ -168,7 +168,10 @@ fn lost() -> Fault {
 ///
 /// # Errors
 /// If one is malformed.
-pub fn settlements(all: Vec<pb::Settlement>, visibility: Millis) -> Result<Vec<Said>, Fault> {
+pub fn settlements(
+    all: Vec<pb::Settlement>,
+    visibility: Millis,
+) -> Result<Vec<SettleRequest>, Fault> {
     let all = all.into_iter().enumerate().map(|(at, one)| {
         let (receipt, sequence) =
             Receipt::decode_extended(format_args!("settlements[{at}].receipt"), &one.receipt)?;
@@ -178,7 +181,7 @@ pub fn settlements(all: Vec<pb::Settlement>, visibility: Millis) -> Result<Vec<S
         } else {
             None
         };
-        Ok(Said {
+        Ok(SettleRequest {
             receipt,
             sequence,
             settlement,

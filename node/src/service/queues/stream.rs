@@ -30,7 +30,7 @@ use super::{
     definitions::{Definitions, Queue, is_gone},
     follow_up, publish,
     receipt::{Receipt, is_any_later},
-    settle::{Said, Settled, results, settle, settlements},
+    settle::{SettleRequest, Settled, results, settle, settlements},
 };
 use crate::{
     auth::{Access, Charge, Right, Verb},
@@ -79,7 +79,7 @@ type Settling = Pin<Box<dyn Future<Output = Done> + Send>>;
 /// Settlements that were carried out.
 struct Done {
     request: u64,
-    all: Vec<Said>,
+    all: Vec<SettleRequest>,
     results: Settled,
 }
 
@@ -336,7 +336,7 @@ impl Session<'_> {
             }
         }
         let receipts = taken.iter().map(|one| one.receipt);
-        let all: Vec<_> = receipts.map(Said::give_back).collect();
+        let all: Vec<_> = receipts.map(SettleRequest::give_back).collect();
         settle(self.router, &self.consumer.queue, &all).await;
         fault
     }
@@ -451,7 +451,7 @@ impl Session<'_> {
     /// Counts follow-ups against the caller's limits and the node's pool. A request that is alone always finds room there.
     fn charge_follow_ups(
         &self,
-        all: &[Said],
+        all: &[SettleRequest],
     ) -> Result<(Option<Charge>, Option<BufferCharge>), Fault> {
         let follow_ups = all.iter().filter_map(|said| said.follow_up.as_ref());
         let bytes: usize = follow_ups.map(|it| it.encoded_len()).sum();

@@ -21,7 +21,7 @@ use super::{
     program::{Call, Finished, Program, Step, Watched, writing_steps},
     publish::{self, Publisher},
     reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
-    reply_room::ReplyRoom,
+    reply_charge::ReplyCharge,
     script::{self, Scripts, Stopped},
     store::Store,
     unblock::{Unblocker, written_since},
@@ -92,7 +92,7 @@ impl Interpreter {
             program.protocol,
             Some((self, &mut *events)),
             publisher.cloned(),
-            ReplyRoom::of_leader(charge.as_mut()),
+            ReplyCharge::of_leader(charge.as_mut()),
             thread,
         );
         match &mut finished {
@@ -114,7 +114,7 @@ impl Interpreter {
         thread: Thread,
     ) -> Option<()> {
         let mut charge = self.broker.as_ref().map(|it| it.buffers().charge());
-        let mut store = Store::of_view(view, ReplyRoom::of_leader(charge.as_mut()));
+        let mut store = Store::of_view(view, ReplyCharge::of_leader(charge.as_mut()));
         store.is_on_worker = thread == Thread::Worker;
         store.outbox.notifier = events.notifier;
         if let Some(mut unblocker) = Unblocker::new(events, deadline(thread)) {
@@ -137,7 +137,7 @@ pub(crate) fn run(
     protocol: Protocol,
     leader: Option<(&Interpreter, &mut Events)>,
     publisher: Option<Publisher>,
-    room: ReplyRoom<'_>,
+    room: ReplyCharge<'_>,
     thread: Thread,
 ) -> Option<Finished> {
     let ((leader, events), deadline) = (leader.unzip(), deadline(thread));

@@ -21,7 +21,7 @@ use lockstep_model::{
 };
 use rustix::time::{ClockId, clock_gettime};
 
-use super::{commands::scan::Cursors, publish::Outbox, reply::Error, reply_room::ReplyRoom};
+use super::{commands::scan::Cursors, publish::Outbox, reply::Error, reply_charge::ReplyCharge};
 use crate::process::clock;
 
 /// Most CPU time of a program, for which its database waits.
@@ -53,7 +53,7 @@ pub(crate) struct Store<'a> {
     /// The first limit that the program has hit. Such a run must be discarded.
     pub(crate) overflow: Option<Error>,
     pub(crate) outbox: Outbox,
-    pub(crate) room: ReplyRoom<'a>,
+    pub(crate) room: ReplyCharge<'a>,
     /// Makes long commands stop early: see [`Self::needs_thread`].
     pub(crate) is_on_worker: bool,
     /// Only the node that leads the shard has them.
@@ -87,7 +87,7 @@ pub(crate) fn is_key(name: &[u8]) -> bool {
 }
 
 impl<'a> Store<'a> {
-    const fn new(source: Source<'a>, room: ReplyRoom<'a>) -> Self {
+    const fn new(source: Source<'a>, room: ReplyCharge<'a>) -> Self {
         Self {
             source,
             visits: 0,
@@ -101,11 +101,11 @@ impl<'a> Store<'a> {
         }
     }
 
-    pub(crate) const fn of_hit(entry: Entry, room: ReplyRoom<'a>) -> Self {
+    pub(crate) const fn of_hit(entry: Entry, room: ReplyCharge<'a>) -> Self {
         Self::new(Source::Hit(entry), room)
     }
 
-    pub(crate) const fn of_view(view: &'a mut View, room: ReplyRoom<'a>) -> Self {
+    pub(crate) const fn of_view(view: &'a mut View, room: ReplyCharge<'a>) -> Self {
         Self::new(Source::View(view), room)
     }
 

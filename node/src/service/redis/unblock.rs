@@ -16,7 +16,7 @@ use super::{
     notifications,
     program::{Call, Program, Step},
     reply::{Protocol, Reply},
-    reply_room::ReplyRoom,
+    reply_charge::ReplyCharge,
     store::Store,
 };
 use crate::service::cache::coherence::events::Events;
@@ -128,7 +128,7 @@ impl<'a> Unblocker<'a> {
         let notifier = store.outbox.notifier;
         let (view, (function, writes)) = (store.view()?, command.function()?);
         let savepoint = view.savepoint();
-        let mut own = Store::of_view(view, ReplyRoom::of_leader(charge.as_mut()));
+        let mut own = Store::of_view(view, ReplyCharge::of_leader(charge.as_mut()));
         (own.is_on_worker, own.outbox.notifier) = (is_on_worker, notifier);
         let reply = Reply::from(notifications::execute(&mut own, command, function, args));
         let fits = reply.size() <= MAX_SERVED_BYTES && own.room.encode(reply.size()).is_ok();

@@ -28,7 +28,7 @@ use crate::{
             content, convert,
             definitions::Definitions,
             propagate::{self, answered, queue_reply},
-            topics::{self, suspension::Judge},
+            topics::{self, suspension::SubscriptionCheck},
         },
         rights,
     },
@@ -109,7 +109,7 @@ impl Publisher<'_> {
             Target::Queue(queue) => return Ok(vec![(queue.clone(), Filter::default())]),
             Target::Topic(topic) => topics::look_up(router, topic.clone()).await?,
         };
-        let judge = Judge::of(router, authorizer, std::slice::from_ref(&topic)).await?;
+        let judge = SubscriptionCheck::of(router, authorizer, std::slice::from_ref(&topic)).await?;
         let mut active = topic.subscriptions.clone();
         active.retain(|queue, _| !judge.suspends(&topic, queue));
         Ok(active.into_iter().collect())

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use lockstep_model::{
     body::{BodyRef, BodySource},
-    cache::memory::{ALWAYS_INLINE_BYTES, MAX_INLINE_BYTES},
+    cache::store::{ALWAYS_INLINE_BYTES, MAX_INLINE_BYTES},
 };
 
 use crate::{raft::types::Payload, storage::Storage};

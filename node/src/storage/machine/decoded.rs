@@ -87,7 +87,7 @@ mod tests {
         cache::{
             collection::Edits,
             id::Kind,
-            memory::commit::{CollectionWrite, Commit, Origin},
+            store::commit::{CollectionWrite, Commit, Origin},
         },
     };
 

@@ -10,11 +10,11 @@ use lockstep_model::{
     cache::{
         content::Answers,
         id::{CacheKey, GrantNumber, NamespaceId, Term, Version},
-        memory::{
+        operation::Ttl,
+        store::{
             CacheCommand, Definition,
             command::{RowWrite, ValueWrite},
         },
-        operation::Ttl,
     },
 };
 use openraft::storage::{RaftLogStorage, RaftStateMachine};

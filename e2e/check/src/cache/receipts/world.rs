@@ -11,11 +11,11 @@ use lockstep_model::{
     ShardTime,
     cache::{
         id::{CacheKey, CacheValue, Kind, Term, Version},
-        memory::{
+        operation::Ttl,
+        store::{
             Definition,
             receipt::{ProgramId, ProgramStatus, Receipt, SlotId},
         },
-        operation::Ttl,
         view::{Finished, View},
     },
 };

@@ -5,8 +5,8 @@ use lockstep_model::{
     cache::{
         home::HomeEvent,
         id::{CacheKey, CacheValue, Kind, ReservationId, Version},
-        memory::Definition,
         operation::Ttl,
+        store::Definition,
         view::{Finished, Value, View},
     },
 };

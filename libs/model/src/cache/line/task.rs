@@ -6,8 +6,8 @@ use super::LineEffect;
 use crate::cache::{
     content::Content,
     id::{BootTime, Version},
-    memory::saving::LOAD_LIFE,
     operation::{Call, CallReply, Condition, Operation, Outcome},
+    store::saving::LOAD_LIFE,
 };
 
 /// A call that is to be carried out.

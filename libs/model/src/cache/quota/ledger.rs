@@ -9,7 +9,7 @@ use super::{Credit, Report};
 use crate::{
     cache::{
         id::{AgentId, BootTime},
-        memory::{Eviction, limit::Limit},
+        store::{Eviction, limit::Limit},
     },
     types::id::Millis,
 };

@@ -4,8 +4,8 @@ use super::{Counted, Fit, Ledger, Quota, Stepped};
 use crate::{
     cache::{
         id::{AgentId, BootTime, CacheKey, CacheValue, NamespaceId},
-        memory::{Eviction, limit::Limit},
         operation::Store,
+        store::{Eviction, limit::Limit},
     },
     types::id::NodeId,
 };

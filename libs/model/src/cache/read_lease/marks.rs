@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::{
     cache::{
         id::{CacheKey, NamespaceId},
-        memory::{CacheCommand, transact::Transaction},
+        store::{CacheCommand, transact::Transaction},
     },
     types::id::LogIndex,
 };

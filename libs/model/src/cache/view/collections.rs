@@ -8,8 +8,8 @@ use super::{
 use crate::cache::{
     collection::{Collection, Edit, flat_hash, stream::StreamEdit},
     id::Kind,
-    memory::commit::Origin,
     operation::Ttl,
+    store::commit::Origin,
 };
 
 impl View {

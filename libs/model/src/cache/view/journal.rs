@@ -8,7 +8,7 @@ use std::{iter, ops::Range};
 use crate::{
     cache::{
         collection::{Edit, Edits},
-        memory::commit::Origin,
+        store::commit::Origin,
     },
     codec::Encode as _,
 };

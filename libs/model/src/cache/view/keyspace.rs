@@ -13,8 +13,8 @@ use crate::{
     cache::{
         content::Answers,
         id::{CacheKey, CacheValue, Kind, Version},
-        memory::transact::{MAX_KEYS, MAX_NAME_BYTES},
         operation::Call,
+        store::transact::{MAX_KEYS, MAX_NAME_BYTES},
     },
     types::body::BodyRef,
 };
@@ -38,7 +38,7 @@ pub trait Keyspace: Send + Sync {
         None
     }
 
-    /// See [`crate::cache::Memory::forgotten_deletion`]. It is at least as recent as what was found before.
+    /// See [`crate::cache::CacheStore::forgotten_deletion`]. It is at least as recent as what was found before.
     fn forgotten_deletion(&self) -> Version {
         Version::NONE
     }
@@ -49,7 +49,7 @@ pub trait Keyspace: Send + Sync {
         Some(Answers::default())
     }
 
-    /// See [`crate::cache::Memory::floor`].
+    /// See [`crate::cache::CacheStore::floor`].
     fn floor(&self) -> Version {
         Version::NONE
     }

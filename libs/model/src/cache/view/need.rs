@@ -5,7 +5,7 @@
 use super::{State, Value, View};
 use crate::cache::{
     id::{Kind, Version},
-    memory::footprint::{self, ValueFootprint},
+    store::footprint::{self, ValueFootprint},
 };
 
 /// How much memory a program's writes need.

@@ -6,8 +6,8 @@ use super::{Change as SlotChange, Entry, View, WriteError};
 use crate::cache::{
     content::{Answers, KeptAnswer, Told},
     id::{CacheKey, Version},
-    memory::footprint,
     operation::{Call, CallReply, Change, KeyState, Operation, Outcome, Store},
+    store::footprint,
 };
 
 impl View {

@@ -15,13 +15,13 @@ use crate::{
         collection::{Collection, Edit, flat_hash},
         content::Answers,
         id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
-        memory::{
+        patches::Patches,
+        store::{
             Definition,
             command::ValueWrite,
             commit::{CollectionWrite, Origin},
             transact::{KeyStep, KeyWrite, Transaction},
         },
-        patches::Patches,
     },
     types::{
         body::{Body, BodyRef},

@@ -8,9 +8,9 @@ use super::{Change, MAX_WRITTEN_BYTES, Undeclared, Value, View, WriteError, jour
 use crate::cache::{
     collection::Edit,
     id::{CacheValue, Kind},
-    memory::commit::Origin,
     operation::Ttl,
     patches::Patches,
+    store::commit::Origin,
 };
 
 /// A shorter string is logged whole: that costs about as much as the rest of its log entry.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::cache::{
     id::{NamespaceId, NamespaceName},
-    memory::Definition,
+    store::Definition,
 };
 
 fn name(text: &str) -> NamespaceName {

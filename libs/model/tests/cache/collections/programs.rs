@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use lockstep_model::{
     Machine, Millis,
     cache::{
-        Memory,
+        CacheStore,
         collection::Edit,
         id::{CacheKey, CacheValue, Kind, MAX_LONG_KEY_BYTES},
         operation::Ttl,
@@ -228,7 +228,7 @@ fn an_edit_beyond_a_bound_changes_nothing_and_removals_need_no_room() {
     assert_eq!(shard.used(), 0);
 }
 
-struct Committed(Memory);
+struct Committed(CacheStore);
 
 impl Keyspace for Committed {
     fn find(&self, key: &CacheKey) -> Found {

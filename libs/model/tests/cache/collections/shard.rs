@@ -5,7 +5,7 @@ use lockstep_model::{
     cache::{
         collection::Edit,
         id::{CacheKey, GrantNumber, Kind, NamespaceId, Term, Version},
-        memory::{CacheCommand, Definition, Memory, commit::Commit},
+        store::{CacheCommand, CacheStore, Definition, commit::Commit},
         view::View,
     },
 };
@@ -56,7 +56,7 @@ impl Shard {
         shard
     }
 
-    pub(super) fn memory(&self) -> &Memory {
+    pub(super) fn memory(&self) -> &CacheStore {
         let Machine::Data(shard) = &self.machine else {
             panic!("no data shard")
         };

@@ -4,8 +4,8 @@ use lockstep_model::{
     CacheAnswer, CacheQuery, Command, Machine,
     cache::{
         id::{CacheValue, Kind},
-        memory::commit::Commit,
         operation::Ttl,
+        store::commit::Commit,
         view::View,
     },
     codec::{decode_versioned, encode_versioned},

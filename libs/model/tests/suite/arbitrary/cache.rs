@@ -15,7 +15,8 @@ use lockstep_model::{
             AgentId, CacheKey, Change, ClientId, GrantNumber, Kind, NamespaceId, NamespaceName,
             Term, Version,
         },
-        memory::{
+        operation::Ttl,
+        store::{
             Definition, WritePolicy,
             command::{Load, RowWrite, ValueWrite},
             commit::{CollectionWrite, Commit, Origin},
@@ -24,7 +25,6 @@ use lockstep_model::{
             redis::{Password, Redis, Text},
             transact::{KeyStep, KeyWrite, Transaction},
         },
-        operation::Ttl,
     },
     meta::NamespaceRecord,
 };

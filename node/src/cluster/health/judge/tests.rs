@@ -162,10 +162,10 @@ fn disks_that_stall_together_are_reported_late_and_alike() {
     assert_eq!(cluster.those(stalled), [0, 1, 2]);
 }
 
-fn with_disk(used: u64) -> Room {
-    Room {
+fn with_disk(used: u64) -> FreeCapacity {
+    FreeCapacity {
         disk: Headroom::new(used, 80, 90),
-        ..Room::default()
+        ..FreeCapacity::default()
     }
 }
 

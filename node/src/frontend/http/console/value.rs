@@ -24,13 +24,13 @@ const MAX_SHOWN_BYTES: usize = 64 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Asked {
+pub(super) struct ValueQuery {
     namespace: String,
     /// In base64.
     key: String,
 }
 
-impl Asked {
+impl ValueQuery {
     fn key(&self) -> Result<Bytes, Fault> {
         let key = STANDARD.decode(&self.key).map(Bytes::from);
         key.map_err(|_| Fault::invalid("key", "must be base64"))
@@ -41,7 +41,7 @@ impl Asked {
 pub(super) async fn groups(
     entry: &EntryPoint,
     caller: &Caller,
-    asked: &Asked,
+    asked: &ValueQuery,
 ) -> Result<Value, Fault> {
     let access = caller.access(Service::Cache, "Get");
     access.may(Verb::Read, [asked.namespace.as_str()])?;
@@ -60,7 +60,7 @@ pub(super) async fn read(
     entry: &EntryPoint,
     services: &Services,
     caller: &Caller,
-    asked: &Asked,
+    asked: &ValueQuery,
 ) -> Result<Value, Fault> {
     let access = caller.access(Service::Cache, "Get");
     let audit = access.audit(|| json!({"namespace": asked.namespace}));
@@ -73,7 +73,7 @@ async fn find(
     entry: &EntryPoint,
     services: &Services,
     caller: &Caller,
-    asked: &Asked,
+    asked: &ValueQuery,
 ) -> Result<Option<Value>, Fault> {
     let key = asked.key()?;
     if key.len() > MAX_KEY_BYTES {

@@ -13,7 +13,7 @@ use crate::service::context::NodeContext;
 
 /// See the module.
 #[derive(Default)]
-pub(super) struct Memory {
+pub(super) struct MemoryGauges {
     used: Gauge<u64, AtomicU64>,
     live: Gauge<u64, AtomicU64>,
     limit: Gauge<u64, AtomicU64>,
@@ -27,7 +27,7 @@ pub(super) struct Memory {
     permits: Family<[(&'static str, &'static str); 1], Gauge<u64, AtomicU64>>,
 }
 
-impl Memory {
+impl MemoryGauges {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register_with_unit(
             "memory_used",

@@ -17,7 +17,7 @@ use crate::{
         commands::word,
         number,
         reply::{Error, Outcome, Reply, quote},
-        reply_room::ReplyRoom,
+        reply_charge::ReplyCharge,
     },
 };
 
@@ -96,7 +96,7 @@ impl Session {
             lines = all.filter(|line| line.contains(flags)).collect();
         }
         let base = self.charge.bytes();
-        ReplyRoom::of_connection(&mut self.charge, base).encode(lines.len())?;
+        ReplyCharge::of_connection(&mut self.charge, base).encode(lines.len())?;
         Ok(Reply::Text(lines))
     }
 }

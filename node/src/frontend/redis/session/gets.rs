@@ -16,7 +16,7 @@ use crate::{
             commands::{self, Command},
             number,
             reply::{Error, Reply},
-            reply_room::ReplyRoom,
+            reply_charge::ReplyCharge,
         },
     },
     telemetry::metrics,
@@ -60,7 +60,7 @@ impl Session {
         for (key, entry) in keys.iter().zip(entries) {
             let bytes = entry.value.as_ref().map_or(0, |it| it.as_bytes().len());
             let base = self.charge.bytes();
-            let mut room = ReplyRoom::of_connection(&mut self.charge, base);
+            let mut room = ReplyCharge::of_connection(&mut self.charge, base);
             if room.encode(bytes).is_err() {
                 break;
             }

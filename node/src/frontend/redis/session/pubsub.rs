@@ -31,7 +31,7 @@ use crate::{
             program::Call,
             publish::{Publisher, check_name},
             reply::{self, Error, Protocol, Reply},
-            reply_room::UNCHARGED_BYTES,
+            reply_charge::UNCHARGED_BYTES,
         },
     },
 };

@@ -13,7 +13,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{Buffers, BuffersFull, Ledger, Line, SMALL_BYTES, is_recent};
+use super::{Buffers, BuffersFull, Ledger, SMALL_BYTES, WaitQueue, is_recent};
 use crate::process::memory::{Account, Reservation};
 
 /// How often a wait checks what wakes nobody: the limit, the memory in use, and the mailboxes.
@@ -68,7 +68,7 @@ fn transfer_time(bytes: usize) -> Duration {
 }
 
 impl Ledger {
-    fn line(&mut self, priority: Priority, bytes: usize) -> &mut Line {
+    fn line(&mut self, priority: Priority, bytes: usize) -> &mut WaitQueue {
         match (priority == Priority::Transit, bytes <= SMALL_BYTES) {
             (true, _) => &mut self.transit_line,
             (false, true) => &mut self.small_line,

@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use lockstep_model::{
     Answer, FencingToken, MetaAnswer, MetaQuery, MetaRefusal, Query, ShardId, Timestamp,
     backup::{BackupQuery, Found, Moment, Phase, Piece},
-    cache::memory::{WritePolicy, redis::Redis},
+    cache::store::{WritePolicy, redis::Redis},
     meta::{NamespaceRecord, QueueRecord, Settings},
     name::Name,
     page::MAX_PAGE,

@@ -10,7 +10,7 @@ use lockstep_model::{
     NodeId, ShardId,
     cache::{
         id::{CacheKey, NamespaceId},
-        memory::receipt::{ProgramId, SlotId},
+        store::receipt::{ProgramId, SlotId},
     },
     codec::decode_versioned,
     meta::NamespaceRecord,
@@ -136,7 +136,7 @@ impl Served {
                         return;
                     }
                     // They go on to the namespace that takes its name.
-                    if self.home.memory(|memory| memory.is_gone(self.namespace)) == Some(true) {
+                    if self.home.store(|store| store.is_gone(self.namespace)) == Some(true) {
                         self.blocked.wake_all();
                     }
                 }

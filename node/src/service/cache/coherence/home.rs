@@ -32,8 +32,8 @@ use lockstep_model::{
         home::{Granted, HolderView, Home, HomeEffect, HomeEvent, Proposal},
         id::{AgentId, BootTime, CacheKey, CacheValue, LeaseNumber, Term, Version},
         lease::Timing,
-        memory::command::RowWrite,
         message::{LineToAgent, LineToHome, ToHome},
+        store::command::RowWrite,
     },
 };
 use openraft::{ServerState, async_runtime::WatchReceiver as _};

@@ -20,7 +20,7 @@ use lockstep_model::{
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::{now as read_clock, outbox::Outbox, reports::Reports};
-use crate::{replica::room::NoRoom, service::cache::coherence::message::Letter};
+use crate::{replica::capacity::ShortResource, service::cache::coherence::message::Letter};
 
 /// See the module.
 pub struct Lease {
@@ -44,7 +44,7 @@ pub struct Present {
     connection: u64,
     out: Option<Outbox<LineToHome>>,
     /// Why the home's node takes nothing on that needs more room, if so.
-    no_room: Option<NoRoom>,
+    no_room: Option<ShortResource>,
     /// Namespaces that have all the bytes that they may have in this shard.
     full: HashSet<NamespaceId>,
     /// Namespaces whose Redis the home cannot use.
@@ -127,7 +127,7 @@ impl Lease {
     }
 
     /// Why nothing is written that needs more room.
-    pub fn refuses_growth(&self) -> Option<NoRoom> {
+    pub fn refuses_growth(&self) -> Option<ShortResource> {
         self.state.read().no_room
     }
 
@@ -167,7 +167,7 @@ impl Lease {
     }
 
     /// There is a home of this term. If that is news, the lease is over by it.
-    pub fn hear(&self, term: Term, no_room: Option<NoRoom>, full: HashSet<NamespaceId>) {
+    pub fn hear(&self, term: Term, no_room: Option<ShortResource>, full: HashSet<NamespaceId>) {
         let mut present = self.state.write();
         present.no_room = no_room;
         present.full = full;

@@ -15,8 +15,8 @@ use lockstep_model::{
     Millis,
     cache::{
         id::{BootTime, NamespaceId, NamespaceName},
-        memory::{Eviction, WritePolicy, definition::MAX_BYTES},
         quota::Counted,
+        store::{Eviction, WritePolicy, definition::MAX_BYTES},
     },
     meta::{MAX_NAMESPACES, NamespaceRecord},
 };
@@ -258,7 +258,7 @@ impl Namespaces {
 
 #[cfg(test)]
 mod tests {
-    use lockstep_model::cache::memory::Definition;
+    use lockstep_model::cache::store::Definition;
 
     use super::*;
 

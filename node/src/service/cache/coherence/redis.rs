@@ -16,7 +16,7 @@ use lockstep_model::{
     Millis,
     cache::{
         id::CacheValue,
-        memory::redis::{Redis, Text},
+        store::redis::{Redis, Text},
     },
 };
 use tokio::time::timeout;

@@ -15,7 +15,7 @@ use lockstep_model::{
     ShardId,
     cache::{
         id::{CacheKey, NamespaceId, Term},
-        memory::{MAX_INLINE_BYTES, transact::MAX_PLAIN_KEYS},
+        store::{MAX_INLINE_BYTES, transact::MAX_PLAIN_KEYS},
         view::Entry,
     },
     codec::encode_versioned,
@@ -140,7 +140,7 @@ fn read_key(
     let Some(entry) = cache.agent.hit_entry(namespace, key.name()) else {
         return home.read_key(key, confirmed);
     };
-    if home.memory_unless_heavy(|memory| memory.evicts(namespace))? {
+    if home.store_unless_heavy(|store| store.evicts(namespace))? {
         cache.agent.note_use(namespace, key.name());
     }
     let bytes = entry.value.as_ref().map_or(0, |it| it.as_bytes().len());

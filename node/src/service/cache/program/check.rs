@@ -4,7 +4,7 @@
 
 use lockstep_model::cache::{
     id::{CacheKey, MAX_LONG_KEY_BYTES},
-    memory::transact::{MAX_KEYS, MAX_NAME_BYTES, MAX_PLAIN_KEYS},
+    store::transact::{MAX_KEYS, MAX_NAME_BYTES, MAX_PLAIN_KEYS},
 };
 
 use super::task::Code;

@@ -13,7 +13,7 @@ use lockstep_model::{
     Answer, CacheAnswer, CacheQuery, Query, ShardId,
     cache::{
         id::{CacheKey, Kind, MAX_KEY_BYTES},
-        memory::{MAX_INLINE_BYTES, query::KeyCount},
+        store::{MAX_INLINE_BYTES, query::KeyCount},
         view::{Entry, View},
     },
     codec::decode_versioned,
@@ -296,8 +296,8 @@ impl Database {
     /// What the lines of these keys would take, by this node's replica. That may be behind.
     fn value_bytes(&self, keys: &[CacheKey]) -> Option<usize> {
         let home = self.context.cache.homes.get(self.shard?)?;
-        let bytes = home.memory_unless_heavy(|memory| {
-            let views = keys.iter().map(|key| memory.get(key));
+        let bytes = home.store_unless_heavy(|store| {
+            let views = keys.iter().map(|key| store.get(key));
             // A line shows only the kind of a collection.
             let in_lines = views.filter(|it| it.collection.is_none());
             in_lines.map(|it| it.value_bytes()).sum::<u64>()

@@ -11,7 +11,7 @@ use std::{
 use lockstep_model::{
     Machine,
     cache::{
-        Memory,
+        CacheStore,
         id::{CacheKey, Version},
         view::View,
     },
@@ -168,7 +168,7 @@ impl Execution {
             *seen < self.base && present.is_some_and(|(_, it)| it.version == *seen)
         });
         // Agents take the floor for the version of an absent key, and no write may go below what they have seen.
-        let is_newer = home.memory(Memory::floor) < Some(self.base);
+        let is_newer = home.store(CacheStore::floor) < Some(self.base);
         let counts = is_unchanged && is_newer && view.adopt_undeclared();
         if !counts {
             view.discard();

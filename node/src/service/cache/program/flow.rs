@@ -36,18 +36,18 @@ const WITH_MESSAGES: &[u8] = b"@";
 
 /// Lets a runner's commits release their events one after the other, although each has a task of its own.
 #[derive(Default)]
-pub(super) struct Line(Mutex<Option<oneshot::Receiver<()>>>);
+pub(super) struct CommitOrder(Mutex<Option<oneshot::Receiver<()>>>);
 
-/// A commit's place in its [`Line`], until this is dropped.
-pub(super) struct Place {
+/// A commit's place in its [`CommitOrder`], until this is dropped.
+pub(super) struct CommitTurn {
     earlier: Option<oneshot::Receiver<()>>,
     _end: oneshot::Sender<()>,
 }
 
-impl Line {
-    pub(super) fn join(&self) -> Place {
+impl CommitOrder {
+    pub(super) fn join(&self) -> CommitTurn {
         let (end, ended) = oneshot::channel();
-        Place {
+        CommitTurn {
             earlier: self.0.lock().replace(ended),
             _end: end,
         }
@@ -55,7 +55,7 @@ impl Line {
 }
 
 /// A program that has run.
-pub(super) struct Ran {
+pub(super) struct JobResult {
     pub(super) job: Job,
     pub(super) outcome: Outcome,
     /// True if it has written or published.
@@ -66,8 +66,8 @@ pub(super) struct Ran {
 
 /// See the module.
 #[derive(Default)]
-pub(super) struct Held {
-    pub(super) ran: Vec<Ran>,
+pub(super) struct BatchResults {
+    pub(super) ran: Vec<JobResult>,
     claims: Vec<Claim>,
     messages: Vec<pb::BrokerMessage>,
     /// None if the namespace is no Redis database.
@@ -138,7 +138,7 @@ pub(super) async fn answer_again(
     });
 }
 
-impl Held {
+impl BatchResults {
     pub(super) fn new(database: Option<DatabaseId>) -> Self {
         Self {
             database,
@@ -221,7 +221,7 @@ impl Held {
     pub(super) async fn broadcast(
         &mut self,
         broker: &Broker,
-        mut place: Place,
+        mut place: CommitTurn,
         failure: Option<&Failure>,
     ) -> Option<Broadcast> {
         if let Some(earlier) = place.earlier.take() {
@@ -256,7 +256,7 @@ impl Held {
             // See `Self::doubt`.
             Some(Failure::Unknown) => {}
         }
-        let is_due = |ran: &mut Ran| failure.is_some() || !ran.awaits_peers;
+        let is_due = |ran: &mut JobResult| failure.is_some() || !ran.awaits_peers;
         for ran in self.ran.extract_if(.., is_due) {
             ran.job.answer(match failure {
                 None => ran.outcome,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use lockstep_model::{CacheCommand, cache::memory::receipt::ProgramStatus};
+use lockstep_model::{CacheCommand, cache::store::receipt::ProgramStatus};
 
 use super::{
     runner::failure_of,
@@ -17,7 +17,7 @@ pub(super) async fn begin(home: &Arc<ShardHome>, task: &Task) -> Outcome {
     let id = task.id.ok_or(Failure::NotDone)?;
     let reservation = home.reserve(Vec::new()).await.ok_or(Failure::NotDone)?;
     let refusal = |error: CallError| Err(Failure::Refused(error.into()));
-    match home.memory(|memory| memory.program_status(id)) {
+    match home.store(|store| store.program_status(id)) {
         Some(ProgramStatus::New) => {}
         Some(ProgramStatus::Done(_)) => return Ok(Vec::new()),
         Some(ProgramStatus::NoRoom) => return refusal(CallError::Busy),

@@ -9,7 +9,7 @@ use lockstep_model::{
     ShardId,
     cache::{
         id::NamespaceId,
-        memory::receipt::{ProgramId, SlotId},
+        store::receipt::{ProgramId, SlotId},
     },
 };
 use parking_lot::{Mutex, RwLock};

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use lockstep_model::cache::memory::receipt::{MAX_REPLY_BYTES, ProgramId, Receipt, SlotId};
+use lockstep_model::cache::store::receipt::{MAX_REPLY_BYTES, ProgramId, Receipt, SlotId};
 
 /// A reply of up to so many bytes needs no room, so that others' large replies cost ordinary commands nothing in a failover.
 const SMALL_REPLY_BYTES: usize = 16 << 10;

@@ -15,7 +15,7 @@ use lockstep_model::{
     CacheRefusal, Machine, Refusal, Reply,
     cache::{
         id::NamespaceId,
-        memory::{commit::Commit, definition::MAX_BYTES, receipt::ProgramStatus},
+        store::{commit::Commit, definition::MAX_BYTES, receipt::ProgramStatus},
         view::{Finished, Need, View},
     },
     meta::NamespaceRecord,
@@ -27,7 +27,7 @@ use tokio::{sync::RwLock, time::Instant};
 use super::{
     budget::{Account, Budget, Short},
     execution::Execution,
-    flow::{self, Held, Line, Ran},
+    flow::{self, BatchResults, CommitOrder, JobResult},
     pending::{Pending, PendingCommit},
     queue::Job,
     receipts::Receipts,
@@ -43,7 +43,7 @@ use crate::{
         long_lock::LongMutex,
         memory::{self, Loan, MemoryUser, QuotaUse, Shortage},
     },
-    replica::{admission::Growth, room::NoRoom},
+    replica::{admission::Growth, capacity::ShortResource},
     service::{
         broker::{Broker, DatabaseId},
         cache::{
@@ -77,7 +77,7 @@ pub(super) struct Runner {
     /// Each transaction under way holds it for reading, so a writer waits for all of them.
     commits: Arc<RwLock<()>>,
     account: Arc<Account>,
-    line: Line,
+    order: CommitOrder,
 }
 
 /// A batch whose keys are reserved.
@@ -94,7 +94,7 @@ struct Batch {
     bytes: usize,
     /// For the copies of its large writes.
     loans: Vec<Loan>,
-    held: Held,
+    results: BatchResults,
     receipts: Receipts,
 }
 
@@ -106,7 +106,7 @@ impl Runner {
             pending: Arc::default(),
             commits: Arc::default(),
             account: Account::new(namespace),
-            line: Line::default(),
+            order: CommitOrder::default(),
         }
     }
 
@@ -144,7 +144,7 @@ impl Runner {
         if batch.may_patch() {
             view.allow_patches(home.patch_room());
         }
-        batch.held.ran.reserve(jobs.len());
+        batch.results.ran.reserve(jobs.len());
         // Changing threads costs more than a short script, so a batch does it once for all its programs.
         let may_block = jobs.iter().any(|job| job.task.code.may_block());
         if may_block {
@@ -158,8 +158,8 @@ impl Runner {
         let Some((batch, view)) = ran else {
             return jobs;
         };
-        if !home.confirm_clients(batch.held.claims()).await {
-            return batch.held.undo().chain(jobs).collect();
+        if !home.confirm_clients(batch.results.claims()).await {
+            return batch.results.undo().chain(jobs).collect();
         }
         turn.leave_out(jobs.len());
         let is_large = batch.bytes > MAX_BATCH_BYTES || batch.execution.has_many_keys();
@@ -180,8 +180,8 @@ impl Runner {
         tenant: Option<&str>,
     ) -> Result<(Batch, View), Failure> {
         let (home, namespace) = (reservation.home(), self.namespace);
-        let definition = home.memory(|memory| {
-            (!memory.is_flushing(namespace)).then(|| memory.definition(namespace).cloned())
+        let definition = home.store(|store| {
+            (!store.is_flushing(namespace)).then(|| store.definition(namespace).cloned())
         });
         let definition = definition
             .flatten()
@@ -217,7 +217,7 @@ impl Runner {
             quota: home.quota_stopping(namespace, tenant),
             bytes: 0,
             loans: Vec::new(),
-            held: Held::new(self.database),
+            results: BatchResults::new(self.database),
             receipts: Receipts::new(home.reply_room()),
             execution: Execution::new(source, reservation, Arc::clone(&self.commits), events),
         };
@@ -236,15 +236,15 @@ impl Runner {
         }
         let reservation = &batch.execution.reservation;
         let is_speculative = batch.execution.source.is_speculative.load(Relaxed);
-        let has_effects = !batch.receipts.is_empty() || batch.held.has_messages();
+        let has_effects = !batch.receipts.is_empty() || batch.results.has_messages();
         if finished.written.is_empty() && !has_effects && !is_speculative {
             if reservation.stands() {
-                return batch.held.answer(None);
+                return batch.results.answer(None);
             }
             tokio::spawn(async move {
                 let stands = batch.execution.reservation.confirm().await;
                 batch
-                    .held
+                    .results
                     .answer((!stands).then_some(Failure::NotDone).as_ref());
                 drop((turn, batch));
             });
@@ -263,27 +263,27 @@ impl Runner {
         }
         let command = commit.with_answers(finished.answers);
         let Ok(proposed) = reservation.propose(command, finished.values) else {
-            return batch.held.answer(Some(&Failure::NotDone));
+            return batch.results.answer(Some(&Failure::NotDone));
         };
         let number = self.pending.lock().add(pending);
-        let (broker, place) = (Arc::clone(broker), self.line.join());
+        let (broker, place) = (Arc::clone(broker), self.order.join());
         tokio::spawn(async move {
             let failure = failure_of(proposed.wait().await);
             let written = batch.execution.source.pending.lock().remove(number);
-            let mut held = std::mem::take(&mut batch.held);
+            let mut results = std::mem::take(&mut batch.results);
             if let (None, Some(commit)) = (&failure, &written) {
-                held.invalidate(&broker, &commit.written);
+                results.invalidate(&broker, &commit.written);
             }
-            let broadcast = held.broadcast(&broker, place, failure.as_ref()).await;
-            held.answer(failure.as_ref());
+            let broadcast = results.broadcast(&broker, place, failure.as_ref()).await;
+            results.answer(failure.as_ref());
             drop((turn, under_way, written));
             if matches!(failure, Some(Failure::Unknown)) {
                 batch.execution.reservation.settle().await;
-                held.doubt(&broker).await;
+                results.doubt(&broker).await;
             }
             // All of it lives until here: the budget and the reservations.
             drop(batch);
-            held.confirm(&broker, broadcast).await;
+            results.confirm(&broker, broadcast).await;
         });
     }
 }
@@ -299,10 +299,10 @@ pub(super) fn failure_of(proposed: Result<Reply, RequestError>) -> Option<Failur
 }
 
 /// The bytes of memory that the present program adds to a namespace, if its shard has room for them.
-fn weigh(home: &ShardHome, record: &NamespaceRecord, view: &View) -> Result<u64, NoRoom> {
+fn weigh(home: &ShardHome, record: &NamespaceRecord, view: &View) -> Result<u64, ShortResource> {
     let (namespace, tenant) = (record.namespace, tenant::of_name(record.name.as_str()));
     if view.needs_room() && !home.has_disk_for(namespace, tenant) {
-        return Err(NoRoom::Disk);
+        return Err(ShortResource::Disk);
     }
     let (growth, bytes) = match view.memory_need() {
         Need::Nothing => return Ok(0),
@@ -310,7 +310,7 @@ fn weigh(home: &ShardHome, record: &NamespaceRecord, view: &View) -> Result<u64,
         Need::Room(bytes) => (Growth::Data(bytes), bytes),
     };
     let fits = home.has_memory_for(namespace, tenant, growth);
-    fits.then_some(bytes).ok_or(NoRoom::Memory)
+    fits.then_some(bytes).ok_or(ShortResource::Memory)
 }
 
 /// What the present program adds to the log entry. Nothing if it only removes, which a full node must accept.
@@ -365,7 +365,7 @@ impl Batch {
                 // The view is lost with the interpreter, and so is all that was written. A repeat would panic again.
                 let shard = self.execution.source.home.shard();
                 job.answer(Err(refusal(CallError::Unknown(shard))));
-                self.held.answer(Some(&Failure::NotDone));
+                self.results.answer(Some(&Failure::NotDone));
                 return (None, jobs);
             };
             view = returned;
@@ -388,7 +388,7 @@ impl Batch {
     /// refuses the later of the two commits.
     fn earlier_outcome(&self, task: &Task) -> Option<Outcome> {
         let (id, home) = (task.id?, &self.execution.source.home);
-        Some(match home.memory(|memory| memory.program_status(id))? {
+        Some(match home.store(|store| store.program_status(id))? {
             ProgramStatus::New if !self.receipts.contains(id.slot) => return None,
             ProgramStatus::Done(reply) => {
                 let reply = reply.as_bytes();
@@ -409,7 +409,7 @@ impl Batch {
             view.discard();
             events.discard();
         }
-        self.held.expire(home, events, view);
+        self.results.expire(home, events, view);
         let awaits_peers = !events.messages.is_empty();
         let has_effect = view.has_written() || awaits_peers;
         if let Ok(reply) = &outcome {
@@ -423,9 +423,9 @@ impl Batch {
             for (id, reply) in events.claims.iter().filter_map(Claim::receipt) {
                 self.receipts.add(id, reply);
             }
-            self.held.keep(events, view);
+            self.results.keep(events, view);
         }
-        self.held.ran.push(Ran {
+        self.results.ran.push(JobResult {
             job,
             outcome,
             has_effect,
@@ -441,7 +441,7 @@ impl Batch {
             let over = OverQuota::new(MemoryUser::Namespace(record.namespace), quota);
             return Err(Failure::Refused(over.fault()));
         }
-        let refuse = |why: NoRoom| {
+        let refuse = |why: ShortResource| {
             let bytes = match view.memory_need() {
                 Need::Nothing => 0,
                 Need::Reserve(bytes) | Need::Room(bytes) => bytes as usize,
@@ -459,7 +459,9 @@ impl Batch {
             Err(Shortage::Passing) if Instant::now() + LAST_ATTEMPT < task.deadline => {
                 return Err(Failure::NotDone);
             }
-            Err(Shortage::Passing | Shortage::Lasting) => return Err(refuse(NoRoom::Memory)),
+            Err(Shortage::Passing | Shortage::Lasting) => {
+                return Err(refuse(ShortResource::Memory));
+            }
         };
         match self.budget.as_mut().map(|it| it.spend(view.growth())) {
             None | Some(Ok(())) => {

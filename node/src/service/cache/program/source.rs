@@ -10,7 +10,7 @@ use std::sync::{
 use lockstep_model::{
     body::BodyRef,
     cache::{
-        Memory,
+        CacheStore,
         content::Answers,
         id::{CacheKey, CacheValue, NamespaceId, Version},
         operation::Call,
@@ -80,8 +80,8 @@ impl Source {
         let mut all = Vec::with_capacity(keys.len());
         for keys in keys.chunks(LOOKUPS_AT_ONCE) {
             let pending = self.pending.lock();
-            self.home.memory(|memory| {
-                for (key, mut found) in keys.iter().zip(memory.found_all(keys)) {
+            self.home.store(|store| {
+                for (key, mut found) in keys.iter().zip(store.found_all(keys)) {
                     if let Some(newer) = pending.find(key, &found) {
                         found = newer.clone();
                         self.is_speculative.store(true, Relaxed);
@@ -123,8 +123,8 @@ impl Keyspace for SharedSource {
             run.lacks_listing = true;
             return Vec::new();
         }
-        let page = source.home.memory(|memory| {
-            let keys = memory.list(source.namespace, prefix, after);
+        let page = source.home.store(|store| {
+            let keys = store.list(source.namespace, prefix, after);
             keys.take(limit).collect()
         });
         page.unwrap_or_default()
@@ -145,13 +145,13 @@ impl Keyspace for SharedSource {
 
     fn forgotten_deletion(&self) -> Version {
         let (home, namespace) = (&self.0.home, self.0.namespace);
-        let version = home.memory(|memory| memory.forgotten_deletion(namespace));
+        let version = home.store(|store| store.forgotten_deletion(namespace));
         version.unwrap_or_default()
     }
 
     fn answers(&self, key: &CacheKey, call: &Call) -> Option<Answers> {
         let pending = self.0.pending.lock();
-        let (version, mut answers) = self.0.home.memory(|memory| memory.answers(key))?;
+        let (version, mut answers) = self.0.home.store(|store| store.answers(key))?;
         for later in pending.answers(key, version) {
             if later.find(call.client, call.serial).is_some() {
                 return None;
@@ -162,7 +162,7 @@ impl Keyspace for SharedSource {
     }
 
     fn floor(&self) -> Version {
-        self.0.home.memory(Memory::floor).unwrap_or_default()
+        self.0.home.store(CacheStore::floor).unwrap_or_default()
     }
 
     fn is_complete(&self) -> bool {

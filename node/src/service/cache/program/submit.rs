@@ -9,7 +9,7 @@ use lockstep_model::{
     cache::{
         id::{CacheKey, NamespaceId},
         lease::Timing,
-        memory::transact::MAX_PLAIN_KEYS,
+        store::transact::MAX_PLAIN_KEYS,
     },
 };
 use tokio::{

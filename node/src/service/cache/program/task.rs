@@ -9,7 +9,7 @@ use lockstep_model::{
     FencingToken, LockName,
     cache::{
         id::{BootTime, CacheKey},
-        memory::receipt::ProgramId,
+        store::receipt::ProgramId,
     },
 };
 use tokio::time::Instant;

@@ -171,9 +171,9 @@ impl Feed {
         };
         let from = self.index.lock().position();
         let mut gone = self.index.lock().namespaces();
-        let changed = home.memory(|memory| {
-            gone.retain(|namespace| memory.is_gone(*namespace));
-            memory.changed_keys(from)
+        let changed = home.store(|store| {
+            gone.retain(|namespace| store.is_gone(*namespace));
+            store.changed_keys(from)
         });
         let Some((to, keys)) = changed.flatten().filter(|(to, _)| *to >= self.confirmed) else {
             return false;

@@ -28,7 +28,7 @@ const REQUEST_OVERHEAD: usize = 256;
 const KEPT: usize = 1;
 
 /// Who pays for a request.
-enum Room {
+enum Payment {
     Own(usize),
     Shared(
         #[expect(dead_code, reason = "it is given back when dropped")]
@@ -39,7 +39,7 @@ enum Room {
 /// See the module. It wakes nobody: whoever adds to it has its lane run.
 #[derive(Default)]
 pub(super) struct Inbox {
-    unread: VecDeque<(pb::SessionRequest, Room)>,
+    unread: VecDeque<(pb::SessionRequest, Payment)>,
     own_bytes: usize,
     is_dropped: bool,
 }
@@ -55,7 +55,7 @@ impl Inbox {
         let bytes = request.encoded_len() + REQUEST_OVERHEAD;
         let room = if self.own_bytes + bytes <= OWN_BYTES {
             self.own_bytes += bytes;
-            Room::Own(bytes)
+            Payment::Own(bytes)
         } else {
             let permit =
                 buffers.permit_within(&[&budget.few_unread], PermitKind::UnreadRequests, bytes);
@@ -64,7 +64,7 @@ impl Inbox {
             let Some(room) = shared.ok().zip(permit.ok()) else {
                 return false;
             };
-            Room::Shared(room)
+            Payment::Shared(room)
         };
         if self.unread.capacity() == 0 {
             self.unread.reserve_exact(KEPT);
@@ -84,7 +84,7 @@ impl Stream for Inbox {
 
     fn poll_next(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if let Some((request, room)) = self.unread.pop_front() {
-            if let Room::Own(bytes) = room {
+            if let Payment::Own(bytes) = room {
                 self.own_bytes -= bytes;
             }
             // Nobody pays for the room that a burst has left behind.

@@ -21,7 +21,7 @@ use crate::{
     service::queues::{
         convert,
         definitions::Definitions,
-        topics::{self, suspension::Judge},
+        topics::{self, suspension::SubscriptionCheck},
     },
 };
 
@@ -61,7 +61,7 @@ impl Publisher {
         let refused = packed.iter().map(|one| one.undeliverable().map(failure));
         let mut results: Vec<_> = refused.map(|it| it.map(Told::Failure)).collect();
         let topic = topics::look_up(router, name).await?;
-        let judge = Judge::of(router, authorizer, std::slice::from_ref(&topic)).await?;
+        let judge = SubscriptionCheck::of(router, authorizer, std::slice::from_ref(&topic)).await?;
         let shares = topic.subscriptions.iter();
         let shares = shares
             .filter(|(queue, _)| !judge.suspends(&topic, queue))

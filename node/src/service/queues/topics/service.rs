@@ -13,7 +13,7 @@ use lockstep_model::{
 };
 use lockstep_proto::queue::v1 as pb;
 
-use super::{change, look_up, page, suspension::Judge};
+use super::{change, look_up, page, suspension::SubscriptionCheck};
 use crate::{
     auth::{Authorizer, Call, Service},
     error::fault::Fault,
@@ -128,7 +128,8 @@ impl TopicServer {
         let name = convert::name("name", &request.name)?;
         let router = self.entry.router()?;
         let topic = look_up(&router, name).await?;
-        let judge = Judge::of(&router, &self.authorizer, slice::from_ref(&topic)).await?;
+        let judge =
+            SubscriptionCheck::of(&router, &self.authorizer, slice::from_ref(&topic)).await?;
         let topic = Some(wire(topic, &judge));
         Ok(pb::GetTopicResponse { topic })
     }
@@ -147,7 +148,7 @@ impl TopicServer {
         let range = ("", request.page_token.as_str(), limit);
         let page =
             readable::page(call.access(), range, |row: &Topic| row.name.as_str(), fetch).await?;
-        let judge = Judge::of(router, &self.authorizer, &page.rows).await?;
+        let judge = SubscriptionCheck::of(router, &self.authorizer, &page.rows).await?;
         let last = page.rows.last().filter(|_| page.more);
         Ok(pb::ListTopicsResponse {
             next_page_token: last.map_or_else(String::new, |last| last.name.to_string()),
@@ -223,7 +224,7 @@ fn manager(manager: String) -> Result<String, Fault> {
     Ok(manager)
 }
 
-fn wire(topic: Topic, judge: &Judge<'_>) -> pb::Topic {
+fn wire(topic: Topic, judge: &SubscriptionCheck<'_>) -> pb::Topic {
     let maker = |queue| topic.makers.get(queue).map(|maker| maker.name.clone());
     let subscriptions = topic.subscriptions.iter();
     let subscriptions = subscriptions.map(|(queue, filter)| pb::Subscription {

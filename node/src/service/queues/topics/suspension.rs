@@ -16,9 +16,9 @@ use crate::{
 };
 
 /// Judges subscriptions by rules that are recent enough.
-pub struct Judge<'a>(&'a Authorizer);
+pub struct SubscriptionCheck<'a>(&'a Authorizer);
 
-impl<'a> Judge<'a> {
+impl<'a> SubscriptionCheck<'a> {
     /// For these topics.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use lockstep_model::cache::{
     collection::{Collection, Element},
     id::Kind,
-    memory::transact::MAX_KEYS,
+    store::transact::MAX_KEYS,
 };
 
 use super::{

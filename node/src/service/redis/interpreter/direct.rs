@@ -9,7 +9,7 @@ use crate::service::redis::{
     commands::{Action, Keys},
     program::{Call, Finished, Step},
     reply::Protocol,
-    reply_room::ReplyRoom,
+    reply_charge::ReplyCharge,
 };
 
 /// Most memory of the replies while they are built. Other clients' reads wait behind them on the stream between two nodes.
@@ -38,7 +38,7 @@ impl Interpreter {
     ) -> Option<Vec<u8>> {
         steps.iter().all(Step::is_direct_read).then_some(())?;
         let mut charge = self.broker.as_ref().map(|it| it.buffers().charge());
-        let room = ReplyRoom::of_leader(charge.as_mut()).at_most(MAX_BUILT_BYTES);
+        let room = ReplyCharge::of_leader(charge.as_mut()).at_most(MAX_BUILT_BYTES);
         match run(steps, view, protocol, None, None, room, Thread::Worker)? {
             Finished::Replies(replies, _) => (!view.lacks_values()).then_some(replies),
             Finished::Needs(_) | Finished::TooLarge(_) => None,
@@ -54,7 +54,7 @@ mod tests {
         cache::{
             collection::{Collection, Edit},
             id::{CacheKey, Kind, NamespaceId, Version},
-            memory::Definition,
+            store::Definition,
             view::{Found, Value},
         },
     };

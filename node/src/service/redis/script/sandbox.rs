@@ -341,13 +341,13 @@ fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{service::cache::program::View, service::redis::reply_room::ReplyRoom};
+    use crate::{service::cache::program::View, service::redis::reply_charge::ReplyCharge};
 
     /// The encoded reply of a script with one argument.
     fn eval(source: &str, argument: &'static str) -> String {
         let script = Script::compile(source.as_bytes()).unwrap();
         let (mut view, mut encoded) = (View::detached(Vec::new(), 0), Vec::new());
-        let mut store = Store::of_view(&mut view, ReplyRoom::default());
+        let mut store = Store::of_view(&mut view, ReplyCharge::default());
         let reply = run(&script, &mut store, &[], &[Bytes::from(argument)], true).unwrap();
         reply.encode(Protocol::Resp2, &mut encoded);
         String::from_utf8(encoded).unwrap()
@@ -379,7 +379,7 @@ mod tests {
             let source = format!("{call} return #string.rep('x', 2^27)");
             let script = Script::compile(source.as_bytes()).unwrap();
             let mut view = View::detached(Vec::new(), 0);
-            let mut store = Store::of_view(&mut view, ReplyRoom::default());
+            let mut store = Store::of_view(&mut view, ReplyCharge::default());
             let stopped = run(&script, &mut store, &[], &[], true).err().unwrap();
             assert!(stopped.0.0.contains("bytes of memory"), "{call}");
         }

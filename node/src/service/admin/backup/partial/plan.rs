@@ -10,7 +10,7 @@ use std::{
 
 use lockstep_model::{
     backup::{BackupId, PartialCommand, Provenance, Replacement, Resource, RestoreId},
-    cache::{id::NamespaceId, memory::WritePolicy},
+    cache::{id::NamespaceId, store::WritePolicy},
     meta::{NamespaceRecord, QueueRecord},
     name::Name,
     queue::id::QueueId,

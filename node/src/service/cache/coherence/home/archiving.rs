@@ -24,7 +24,7 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(500);
 impl ShardHome {
     /// Begins to archive answers where memory is tight, unless that is under way.
     pub(super) fn tend_archive(self: &Arc<Self>, term: Term) {
-        let worth = self.memory(|memory| memory.worth_archiving().collect::<Vec<_>>());
+        let worth = self.store(|store| store.worth_archiving().collect::<Vec<_>>());
         let mut namespaces = worth.unwrap_or_default();
         namespaces.retain(|it| self.saves_memory() || self.pressure(*it) != Pressure::None);
         if namespaces.is_empty() || self.archives.swap(true, Ordering::AcqRel) {
@@ -44,7 +44,7 @@ impl ShardHome {
     pub(super) async fn archive(&self, term: Term, namespace: NamespaceId) {
         let mut after = None;
         while let Some(proposer) = self.proposer(term) {
-            let found = self.memory(|memory| memory.keys_to_archive(namespace, after.as_ref()));
+            let found = self.store(|store| store.keys_to_archive(namespace, after.as_ref()));
             let (keys, next) = found.unwrap_or_default();
             if keys.is_empty() {
                 yield_now().await;

@@ -17,7 +17,7 @@ use std::{
 use bytes::Bytes;
 use lockstep_model::cache::{
     id::{CacheKey, NamespaceId, Term},
-    memory::receipt::{ProgramId, ProgramStatus, SlotId},
+    store::receipt::{ProgramId, ProgramStatus, SlotId},
 };
 use tokio::{
     sync::{Notify, mpsc, oneshot},
@@ -38,7 +38,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The slot and the sequence number of a waiter's command.
 type Ticket = (SlotId, u64);
 /// A key, a cohort, and a place among its waiters.
-type Place = (CacheKey, Bytes, Rank);
+type WaitPosition = (CacheKey, Bytes, Rank);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
@@ -86,14 +86,14 @@ pub(super) struct BlockedTable {
     streams: HashMap<u64, Stream>,
     waiters: HashMap<Ticket, Waiter>,
     /// All queues in one set, because most have one waiter. A claimed one stays until it is in the way.
-    queues: BTreeSet<Place>,
+    queues: BTreeSet<WaitPosition>,
 }
 
 struct Waiter {
     blocked: Blocked,
     stream: u64,
     /// The places that it has left while it is claimed; empty if it is not.
-    vacated: Vec<Place>,
+    vacated: Vec<WaitPosition>,
     /// Set while its stream is asked about its client. Dropping it says that the client is gone.
     confirmation: Option<oneshot::Sender<()>>,
 }
@@ -110,7 +110,7 @@ struct Stream {
 }
 
 impl Blocked {
-    fn places(&self) -> impl Iterator<Item = Place> {
+    fn places(&self) -> impl Iterator<Item = WaitPosition> {
         let rank = Rank::Since(self.since, (self.program.slot, self.program.sequence));
         let keys = self.keys.iter().cloned();
         keys.map(move |(key, cohort)| (key, cohort, rank))
@@ -516,7 +516,7 @@ impl BlockedStream {
         for blocked in named {
             let program = blocked.program;
             table.add(self.number, blocked, || {
-                let status = self.home.memory(|memory| memory.program_status(program));
+                let status = self.home.store(|store| store.program_status(program));
                 status.unwrap_or(ProgramStatus::Forgotten)
             });
         }

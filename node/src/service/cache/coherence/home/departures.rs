@@ -45,7 +45,7 @@ impl ShardHome {
     /// Dismisses those that the shard still lists.
     pub(super) fn dismiss_departed(self: &Arc<Self>, term: Term) {
         let mut departed = self.departures.0.lock().clone();
-        self.memory(|memory| departed.retain(|agent| memory.agents().contains(agent)));
+        self.store(|store| departed.retain(|agent| store.agents().contains(agent)));
         for agent in departed {
             let home = Arc::clone(self);
             tokio::spawn(async move {

@@ -10,11 +10,11 @@ use std::{
 use lockstep_model::{
     CacheCommand, Millis, Reply, ShardTime,
     cache::{
-        Memory,
+        CacheStore,
         home::HomeEvent,
         id::{CacheKey, Term, Version},
-        memory::{CacheReply, tombstones::MAX_DELETION_BYTES},
         message::LineToAgent,
+        store::{CacheReply, tombstones::MAX_DELETION_BYTES},
     },
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -70,15 +70,15 @@ impl ShardHome {
     #[must_use]
     pub fn keys_with_expired_fields(&self, limit: usize) -> Vec<CacheKey> {
         let now = self.replica.time.now();
-        let due = |memory: &Memory| {
-            memory
+        let due = |store: &CacheStore| {
+            store
                 .with_expired_fields(now)
                 .take(limit)
                 .cloned()
                 .collect()
         };
         self.term()
-            .and_then(|_| self.memory(due))
+            .and_then(|_| self.store(due))
             .unwrap_or_default()
     }
 
@@ -89,7 +89,7 @@ impl ShardHome {
     }
 
     fn has_expired_for(&self, span: Millis) -> bool {
-        let oldest = self.memory(Memory::next_age).flatten();
+        let oldest = self.store(CacheStore::next_age).flatten();
         oldest.is_some_and(|at| at.plus(span) <= self.replica.time.now())
     }
 
@@ -102,7 +102,7 @@ impl ShardHome {
             return true;
         }
         let time = self.replica.time.now();
-        let aged = self.memory(|memory| memory.aged(time).take(MAX_AGED).collect::<Vec<_>>());
+        let aged = self.store(|store| store.aged(time).take(MAX_AGED).collect::<Vec<_>>());
         let aged = aged.unwrap_or_default();
         let last = aged.get(MAX_AGED - 1).cloned();
         for (key, version) in aged {
@@ -125,11 +125,11 @@ impl ShardHome {
 
     /// Bytes of the tombstones that are to go early.
     fn excess_deletion_bytes(&self) -> u64 {
-        self.memory(Memory::excess_deletion_bytes).unwrap_or(0)
+        self.store(CacheStore::excess_deletion_bytes).unwrap_or(0)
     }
 
     fn is_due_to_forget(&self) -> bool {
-        let due = self.memory(Memory::next_due).flatten();
+        let due = self.store(CacheStore::next_due).flatten();
         due.is_some_and(|due| due <= self.replica.time.now())
     }
 
@@ -165,7 +165,7 @@ impl ShardHome {
 
     /// For how long a key's value lives on, and its version; none if it has no TTL.
     pub(super) fn time_left(&self, key: &CacheKey) -> Option<(Millis, Version)> {
-        let (expires, version) = self.memory(|memory| memory.expiry(key))??;
+        let (expires, version) = self.store(|store| store.expiry(key))??;
         // Rounded down: the present millisecond has begun. An owner sends a TTL that is already over as 1 ms.
         let now = self.replica.time.now().plus(Millis(1));
         Some((expires.since(now), version))
@@ -175,7 +175,7 @@ impl ShardHome {
     /// surely still led after it was read.
     pub fn applied_version(&self, key: &CacheKey) -> Option<(Term, Version)> {
         let term = self.term()?;
-        let view = self.memory(|memory| memory.found(key))?;
+        let view = self.store(|store| store.found(key))?;
         let now = self.replica.time.now().plus(Millis(1));
         let lives = view.value.is_some() && view.expires.is_none_or(|expires| now < expires);
         let is_shown = lives && self.replica.read_leases.is_visible([key.into()]);

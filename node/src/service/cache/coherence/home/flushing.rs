@@ -1,4 +1,4 @@
-//! Deletes all keys of a namespace that [is being flushed](Memory::is_flushing), a page at a time.
+//! Deletes all keys of a namespace that [is being flushed](CacheStore::is_flushing), a page at a time.
 //!
 //! Meanwhile the namespace runs no program, answers no direct read, and grants no line. The lines that agents still have show
 //! what was there before, and each is recalled before its key goes. So to all clients the flush happens at its end.
@@ -10,10 +10,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use lockstep_model::{
     CacheCommand, Reply,
     cache::{
-        Memory,
+        CacheStore,
         home::{Home, HomeEvent},
         id::{CacheKey, Kind, NamespaceId, Term, Version},
-        memory::{
+        store::{
             command::ValueWrite,
             commit::Commit,
             transact::{KeyStep, KeyWrite, Transaction},
@@ -34,13 +34,13 @@ const PAGE_KEYS: usize = 1_024;
 const PAGE_BYTES: usize = 1 << 20;
 
 impl ShardHome {
-    /// See [`Memory::is_flushing`].
+    /// See [`CacheStore::is_flushing`].
     fn is_flushing(&self, namespace: NamespaceId) -> bool {
-        self.memory(|memory| memory.is_flushing(namespace)) == Some(true)
+        self.store(|store| store.is_flushing(namespace)) == Some(true)
     }
 
     pub(super) fn flushing(&self) -> BTreeSet<NamespaceId> {
-        let flushing = self.memory(|memory| memory.flushing().clone());
+        let flushing = self.store(|store| store.flushing().clone());
         flushing.unwrap_or_default()
     }
 
@@ -102,11 +102,11 @@ impl ShardHome {
     async fn delete_all(self: &Arc<Self>, term: Term, namespace: NamespaceId) -> bool {
         let mut after = None;
         while self.leads(term) {
-            let list = |memory: &Memory| {
-                let keys = memory.list(namespace, &[], after.as_ref());
+            let list = |store: &CacheStore| {
+                let keys = store.list(namespace, &[], after.as_ref());
                 page(keys.map(|(key, found)| (key, is_to_delete(&found))))
             };
-            let page = self.memory(list).unwrap_or_default();
+            let page = self.store(list).unwrap_or_default();
             let Some(last) = page.last().map(|(key, _)| key.clone()) else {
                 return true;
             };
@@ -137,8 +137,8 @@ impl ShardHome {
             expires: None,
         });
         let keys = reservation.keys();
-        let transaction = self.memory(|memory| {
-            let found = keys.iter().zip(memory.found_all(keys));
+        let transaction = self.store(|store| {
+            let found = keys.iter().zip(store.found_all(keys));
             let steps = found.map(|(key, found)| {
                 let expected = found.value.is_some().then_some(found.version);
                 (key.clone(), KeyStep { expected, write })

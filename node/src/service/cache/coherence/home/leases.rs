@@ -11,15 +11,17 @@ use lockstep_model::{
         home::{Home, HomeEvent},
         id::{AgentId, BootTime, CacheKey, NamespaceId, Term},
         lease::Renewal,
-        memory::definition::MAX_BYTES,
         message::ToHome,
+        store::definition::MAX_BYTES,
     },
 };
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use tokio::time::{Instant, timeout_at};
 
 use super::ShardHome;
-use crate::{replica::role::RoleWatch, replica::room::NoRoom, service::cache::coherence::now};
+use crate::{
+    replica::capacity::ShortResource, replica::role::RoleWatch, service::cache::coherence::now,
+};
 
 /// How long the renewal of an open lease waits for the shard's usual traffic to confirm the leader. So all agents together
 /// cause at most eight extra heartbeats a second.
@@ -57,7 +59,7 @@ pub struct Renewed {
     /// The home's expiry clock.
     pub time: ShardTime,
     /// Why nothing is to be written that needs more room.
-    pub no_room: Option<NoRoom>,
+    pub no_room: Option<ShortResource>,
     /// Namespaces that have all the bytes here that they may have. One that evicts is full only while it cannot make room.
     pub full: HashSet<NamespaceId>,
     /// Namespaces that have a limit.
@@ -118,10 +120,10 @@ impl ShardHome {
             ..Renewed::default()
         };
         if let Machine::Data(shard) = &*self.replica.machine.read() {
-            let (memory, known) = (shard.cache(), known.iter().copied());
-            let is_limited = |one| memory.limit(one).is_some_and(|it| it.max_bytes < MAX_BYTES);
+            let (store, known) = (shard.cache(), known.iter().copied());
+            let is_limited = |one| store.limit(one).is_some_and(|it| it.max_bytes < MAX_BYTES);
             renewed.limited = known.clone().filter(|one| is_limited(*one)).collect();
-            renewed.gone = known.filter(|one| memory.is_gone(*one)).collect();
+            renewed.gone = known.filter(|one| store.is_gone(*one)).collect();
         }
         renewed
     }

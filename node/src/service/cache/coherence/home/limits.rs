@@ -12,7 +12,7 @@ use std::{
 };
 
 use lockstep_model::cache::{
-    Memory,
+    CacheStore,
     home::HomeEvent,
     id::{AgentId, CacheKey, NamespaceId, Term, Version},
     lru::{Lru, Pressure},
@@ -25,7 +25,7 @@ use crate::{
         long_lock::LongMutex,
         memory::{Loan, MemoryUser, QuotaUse, Shortage},
     },
-    replica::{admission::Growth, room::Room},
+    replica::{admission::Growth, capacity::FreeCapacity},
     service::cache::coherence::now,
 };
 
@@ -67,18 +67,18 @@ impl Limits {
 }
 
 impl State {
-    fn victims(&mut self, memory: &Memory, namespace: NamespaceId) -> Vec<(CacheKey, Version)> {
+    fn victims(&mut self, store: &CacheStore, namespace: NamespaceId) -> Vec<(CacheKey, Version)> {
         // The setting may have changed since the last tick.
         let lru = self.lrus.get_mut(&namespace);
-        let Some(lru) = lru.filter(|_| memory.evicts(namespace)) else {
+        let Some(lru) = lru.filter(|_| store.evicts(namespace)) else {
             return Vec::new();
         };
         let growth = self.ledgers.get(&namespace).map_or(0, Ledger::growth);
-        lru.victims(memory, growth)
+        lru.victims(store, growth)
     }
 
-    fn lru(&mut self, memory: &Memory, namespace: NamespaceId) -> Option<&mut Lru> {
-        memory.evicts(namespace).then(|| {
+    fn lru(&mut self, store: &CacheStore, namespace: NamespaceId) -> Option<&mut Lru> {
+        store.evicts(namespace).then(|| {
             let lru = self.lrus.entry(namespace);
             lru.or_insert_with(|| Lru::new(namespace))
         })
@@ -89,10 +89,10 @@ impl ShardHome {
     /// Runs `decide`, and evicts the values that it returns.
     fn evict(
         self: &Arc<Self>,
-        decide: impl FnOnce(&mut State, &Memory) -> Vec<(CacheKey, Version)>,
+        decide: impl FnOnce(&mut State, &CacheStore) -> Vec<(CacheKey, Version)>,
     ) {
         let decided = self.limits.0.lock().as_mut().and_then(|state| {
-            let victims = self.memory(|memory| decide(state, memory))?;
+            let victims = self.store(|store| decide(state, store))?;
             Some((state.term, victims))
         });
         if let Some((term, victims)) = decided {
@@ -104,19 +104,19 @@ impl ShardHome {
 
     /// Follows the namespaces' settings and the node's memory, and evicts where a limit was lowered.
     pub(super) fn tend_limits(self: &Arc<Self>) {
-        self.evict(|state, memory| {
+        self.evict(|state, store| {
             state.ledgers.retain(|_, ledger| {
                 ledger.expire(now());
                 !ledger.is_empty()
             });
-            state.lrus.retain(|namespace, _| memory.evicts(*namespace));
+            state.lrus.retain(|namespace, _| store.evicts(*namespace));
             let mut victims = Vec::new();
-            for namespace in memory.evicting() {
-                if let Some(lru) = state.lru(memory, namespace) {
-                    lru.set_pressure(memory, self.pressure(namespace));
-                    lru.shrink(memory);
+            for namespace in store.evicting() {
+                if let Some(lru) = state.lru(store, namespace) {
+                    lru.set_pressure(store, self.pressure(namespace));
+                    lru.shrink(store);
                 }
-                victims.extend(state.victims(memory, namespace));
+                victims.extend(state.victims(store, namespace));
             }
             victims
         });
@@ -129,12 +129,12 @@ impl ShardHome {
         if !self.limits.0.lock().as_ref().is_some_and(has_lru) {
             return;
         }
-        self.evict(|state, memory| {
+        self.evict(|state, store| {
             let lru = state.lrus.get_mut(&namespace);
-            if lru.is_some_and(|lru| lru.applied(memory, key)) {
+            if lru.is_some_and(|lru| lru.applied(store, key)) {
                 EVICTED_KEYS.fetch_add(1, Ordering::Relaxed);
             }
-            state.victims(memory, namespace)
+            state.victims(store, namespace)
         });
     }
 
@@ -165,7 +165,7 @@ impl ShardHome {
             return 0;
         }
         let most = self.node_memory().thresholds().share(PATCH_PERCENT);
-        most.saturating_sub(self.memory(Memory::patch_bytes).unwrap_or(most))
+        most.saturating_sub(self.store(CacheStore::patch_bytes).unwrap_or(most))
     }
 
     /// Bytes by which this shard's stored replies may grow. Small databases get some on a full node too.
@@ -174,12 +174,12 @@ impl ShardHome {
         let memory = self.node_memory();
         let most = (memory.headroom().soft / REPLIES_PARTS).max(memory.thresholds().share(1));
         let most = usize::try_from(most).unwrap_or(usize::MAX);
-        most.saturating_sub(self.memory(Memory::reply_bytes).unwrap_or(most))
+        most.saturating_sub(self.store(CacheStore::reply_bytes).unwrap_or(most))
     }
 
     /// What the shard's voters have left.
     #[must_use]
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> FreeCapacity {
         self.replica.room()
     }
 
@@ -251,23 +251,23 @@ impl ShardHome {
     fn evicts_for_memory(&self, namespace: NamespaceId, has_reserve: bool) -> bool {
         let least = if has_reserve { MIN_EVICTING_BYTES } else { 0 };
         let mut state = self.limits.0.lock();
-        let makes_room = |memory: &Memory| {
-            let lru = state.as_mut()?.lru(memory, namespace)?;
+        let makes_room = |store: &CacheStore| {
+            let lru = state.as_mut()?.lru(store, namespace)?;
             // Memory may have become short since the last tick.
-            lru.set_pressure(memory, Pressure::Short);
-            Some(lru.makes_room(memory, least))
+            lru.set_pressure(store, Pressure::Short);
+            Some(lru.makes_room(store, least))
         };
-        self.memory(makes_room) == Some(Some(true))
+        self.store(makes_room) == Some(Some(true))
     }
 
     /// Those of these namespaces whose agents are to store nothing: they are at their limit, or they are refused for
     /// their size. An agent can tell by itself whether a quota stops one that does not evict.
     pub(super) fn full(&self, namespaces: &[NamespaceId]) -> HashSet<NamespaceId> {
         let is_full = |namespace: &NamespaceId| {
-            let read = |memory: &Memory| (memory.evicts(*namespace), memory.is_full(*namespace));
+            let read = |store: &CacheStore| (store.evicts(*namespace), store.is_full(*namespace));
             let has_room = self.has_disk_for(*namespace, None)
                 && self.has_memory_for(*namespace, None, Growth::Data(0));
-            match self.memory(read).unwrap_or_default() {
+            match self.store(read).unwrap_or_default() {
                 (true, _) => !has_room || self.quota_stopping(*namespace, None).is_some(),
                 (false, is_full) => is_full || !has_room,
             }
@@ -277,10 +277,10 @@ impl ShardHome {
 
     /// An agent has used keys, in this order.
     pub fn used(self: &Arc<Self>, keys: impl Iterator<Item = CacheKey>) {
-        self.evict(|state, memory| {
+        self.evict(|state, store| {
             for key in keys {
-                if let Some(lru) = state.lru(memory, key.namespace()) {
-                    lru.used(memory, &key);
+                if let Some(lru) = state.lru(store, key.namespace()) {
+                    lru.used(store, &key);
                 }
             }
             Vec::new()
@@ -295,25 +295,25 @@ impl ShardHome {
         report: Report,
     ) -> Credit {
         let (mut credit, time) = (Credit::default(), self.replica.time.now());
-        self.evict(|state, memory| {
-            let capped = state.lrus.get(&namespace).and_then(|lru| lru.limit(memory));
-            if let Some(mut limit) = capped.or_else(|| memory.limit(namespace)) {
+        self.evict(|state, store| {
+            let capped = state.lrus.get(&namespace).and_then(|lru| lru.limit(store));
+            if let Some(mut limit) = capped.or_else(|| store.limit(namespace)) {
                 // A value may be larger than a namespace was when its size was capped.
-                let own = memory.limit(namespace).map_or(0, |it| it.max_bytes);
+                let own = store.limit(namespace).map_or(0, |it| it.max_bytes);
                 limit.max_bytes = limit.max_bytes.max(report.needed.min(own));
                 let ledger = state.ledgers.entry(namespace).or_default();
                 credit = ledger.grant(now(), agent, report, limit);
                 if let Some(free) = credit.free.filter(|free| report.wanted > *free) {
                     // Expired values refuse no write: it waits for their deletion.
-                    let expired = memory.expired_bytes(namespace, time);
+                    let expired = store.expired_bytes(namespace, time);
                     credit.free = expired.map(|expired| free + expired);
                 }
-            } else if memory.is_gone(namespace) {
+            } else if store.is_gone(namespace) {
                 // Their writers hear of the deletion like all others.
                 credit.granted = report.wanted;
             }
-            state.lru(memory, namespace);
-            state.victims(memory, namespace)
+            state.lru(store, namespace);
+            state.victims(store, namespace)
         });
         credit
     }

@@ -39,7 +39,7 @@ pub(super) struct Notification {
 
 impl ShardHome {
     fn has_value(&self, key: &CacheKey) -> bool {
-        self.memory(|memory| memory.found(key).value.is_some()) == Some(true)
+        self.store(|store| store.found(key).value.is_some()) == Some(true)
     }
 
     /// What a proposal will be called, if anybody listens.
@@ -80,8 +80,8 @@ impl ShardHome {
     }
 
     fn namespaces_with_keys_here(&self) -> Vec<NamespaceId> {
-        let namespaces = self.memory(|memory| {
-            let here = memory.definitions().filter(|(namespace, definition)| {
+        let namespaces = self.store(|store| {
+            let here = store.definitions().filter(|(namespace, definition)| {
                 !definition.one_shard
                     || self.directory.shard_of_namespace(*namespace) == self.shard()
             });

@@ -21,10 +21,10 @@ use lockstep_model::{
     Millis, ShardTime,
     body::BodyRef,
     cache::{
-        Memory,
+        CacheStore,
         id::{CacheKey, CacheValue, Kind, NamespaceId, Term, Version},
-        memory::{Definition, RowRef},
         read_lease::Changed,
+        store::{Definition, RowRef},
         view::{Entry, View},
     },
 };
@@ -106,17 +106,17 @@ impl ShardHome {
     ) -> Option<(Vec<T>, Moment)> {
         let attempt = |are_clean: bool| {
             let keys = names.iter().map(|name| Changed::Key(namespace, name));
-            self.read_leased(namespace, keys, confirmed, |memory, definition, time| {
+            self.read_leased(namespace, keys, confirmed, |store, definition, time| {
                 let is_clean = are_clean || !definition.may_delay_writes();
                 (definition.one_shard && is_clean).then_some(())?;
                 let mut found = Vec::with_capacity(names.len());
-                for row in memory.rows_of(namespace, names) {
+                for row in store.rows_of(namespace, names) {
                     found.push(match row {
                         Some(row) => read(row, time)?,
                         None => T::default(),
                     });
                 }
-                Some((found, memory.evicts(namespace)))
+                Some((found, store.evicts(namespace)))
             })
         };
         let ((found, evicts), moment) = attempt(false).or_else(|| {
@@ -160,7 +160,7 @@ impl ShardHome {
 
     /// What a key holds, with the version that its line would show.
     pub fn read_key(self: &Arc<Self>, key: &CacheKey, confirmed: Option<Term>) -> Option<Entry> {
-        let (namespace, floor) = (key.namespace(), self.memory_unless_heavy(Memory::floor)?);
+        let (namespace, floor) = (key.namespace(), self.store_unless_heavy(CacheStore::floor)?);
         // Before the state: whatever was acknowledged by now is applied, unless the key may be dirty.
         let (term, is_used, may_be_dirty) = match &*self.home.lock() {
             Some(home) => (
@@ -170,20 +170,20 @@ impl ShardHome {
             ),
             None => (None, true, true),
         };
-        let read = |memory: &Memory, definition: &Definition, time| {
+        let read = |store: &CacheStore, definition: &Definition, time| {
             if definition.redis.is_some() || (may_be_dirty && definition.may_delay_writes()) {
                 return None;
             }
-            let found = match memory.row(namespace, key.name()) {
+            let found = match store.row(namespace, key.name()) {
                 Some(row) => entry(row, time)?,
                 // Whoever got the key before the floor rose writes versions below it.
-                None if is_used || memory.floor() != floor => return None,
+                None if is_used || store.floor() != floor => return None,
                 None => Entry {
                     version: floor,
                     ..Entry::default()
                 },
             };
-            Some((found, memory.evicts(namespace)))
+            Some((found, store.evicts(namespace)))
         };
         let ((found, evicts), _) = self.read_leased(namespace, [key.into()], confirmed, read)?;
         if evicts {
@@ -202,9 +202,9 @@ impl ShardHome {
         limit: usize,
         confirmed: Option<Term>,
     ) -> Option<(Vec<(CacheKey, Kind)>, bool)> {
-        let read = |memory: &Memory, _: &Definition, time| {
+        let read = |store: &CacheStore, _: &Definition, time| {
             let (mut keys, mut bytes) = (Vec::with_capacity(limit), 0);
-            let rows = memory.scan(namespace, prefix, after);
+            let rows = store.scan(namespace, prefix, after);
             for row in rows.filter(|it| it.has_value() && it.expires.is_none_or(|at| time < at)) {
                 if keys.len() == limit || bytes > MAX_PAGE_BYTES {
                     return Some((keys, true));
@@ -232,18 +232,18 @@ impl ShardHome {
         namespace: NamespaceId,
         keys: impl IntoIterator<Item = Changed<'k>>,
         confirmed: Option<Term>,
-        read: impl FnOnce(&Memory, &Definition, ShardTime) -> Option<T>,
+        read: impl FnOnce(&CacheStore, &Definition, ShardTime) -> Option<T>,
     ) -> Option<(T, Moment)> {
         let term = self.term();
-        let found = self.memory_unless_heavy(|memory| {
-            let definition = memory.definition(namespace).ok();
-            let definition = definition.filter(|_| !memory.is_flushing(namespace))?;
+        let found = self.store_unless_heavy(|store| {
+            let definition = store.definition(namespace).ok();
+            let definition = definition.filter(|_| !store.is_flushing(namespace))?;
             let moment = match term {
                 Some(_) => (self.replica.read_leases.is_visible(keys))
                     .then(|| (self.replica.time.now(), None))?,
-                None => self.covered(memory, definition, keys)?,
+                None => self.covered(store, definition, keys)?,
             };
-            Some((read(memory, definition, moment.0)?, moment))
+            Some((read(store, definition, moment.0)?, moment))
         })??;
         let leads = |term| {
             (confirmed == Some(term) || self.replica.leads()) && self.led_term() == Some(term)
@@ -254,7 +254,7 @@ impl ShardHome {
     /// The present moment, if this follower may show these keys. Otherwise it asks for the leases that this takes.
     fn covered<'k>(
         &self,
-        memory: &Memory,
+        store: &CacheStore,
         definition: &Definition,
         keys: impl IntoIterator<Item = Changed<'k>>,
     ) -> Option<Moment> {
@@ -273,7 +273,7 @@ impl ShardHome {
             self.agent.lease(self.shard())?.read().link.clone(),
             covered.clock,
         );
-        let is_open = link.term() == memory.term(covered.term) && link.is_open(clock.at);
+        let is_open = link.term() == store.term(covered.term) && link.is_open(clock.at);
         is_open.then_some((clock.time, Some(clock.unix_ms)))
     }
 }

@@ -17,7 +17,7 @@ use lockstep_model::{
     body::Body,
     cache::{
         id::{CacheKey, Change as ChangeNumber, GrantNumber, NamespaceId, Term, Version},
-        memory::{Memory, Usage, command::Load, redis::Redis},
+        store::{CacheStore, Usage, command::Load, redis::Redis},
     },
 };
 use parking_lot::Mutex;
@@ -172,15 +172,15 @@ impl ShardHome {
     #[must_use]
     pub fn saving(&self) -> Vec<Saving> {
         let state = self.savers.state();
-        let all = self.memory(|memory| {
-            let backed = memory.backed().filter_map(|(namespace, redis)| {
+        let all = self.store(|store| {
+            let backed = store.backed().filter_map(|(namespace, redis)| {
                 let (health, behind_since) = state.get(&namespace)?;
                 Some(Saving {
                     prefix: redis.prefix.as_str().to_owned(),
                     is_usable: *health == Health::Usable,
                     failure: health.failure().map(|fault| fault.reason.as_str()),
                     pending_age: behind_since.map_or(Duration::ZERO, |since| since.elapsed()),
-                    unsaved: memory.unsaved_usage(namespace),
+                    unsaved: store.unsaved_usage(namespace),
                 })
             });
             backed.collect()
@@ -197,13 +197,13 @@ impl ShardHome {
             let fault = saver.progress.lock().health.failure()?.clone();
             (saver.redis.clone(), fault)
         };
-        let is_current = |memory: &Memory| memory.backed().any(|it| it == (namespace, &redis));
-        self.memory(is_current)?.then_some(fault)
+        let is_current = |store: &CacheStore| store.backed().any(|it| it == (namespace, &redis));
+        self.store(is_current)?.then_some(fault)
     }
 
     /// The command that ends a value whose time is up.
     pub(super) fn expiry(&self, key: CacheKey, version: Version, then: Version) -> CacheCommand {
-        let is_backed = self.memory(|memory| memory.is_backed(key.namespace())) == Some(true);
+        let is_backed = self.store(|store| store.is_backed(key.namespace())) == Some(true);
         match is_backed {
             true => CacheCommand::Lapse { key, version, then },
             false => CacheCommand::ExpireTraced { key, version, then },
@@ -213,8 +213,8 @@ impl ShardHome {
     /// Has each namespace served that has a Redis behind it, and no other.
     pub(super) fn tend_savers(self: &Arc<Self>, term: Term) {
         let backed: BTreeMap<NamespaceId, Redis> = self
-            .memory(|memory| {
-                let backed = memory.backed();
+            .store(|store| {
+                let backed = store.backed();
                 backed
                     .map(|(namespace, redis)| (namespace, redis.clone()))
                     .collect()
@@ -249,7 +249,7 @@ impl ShardHome {
                 }
             });
             let written = saver.progress.lock().written;
-            let next = self.memory(|memory| memory.unsaved_after(namespace, written).next());
+            let next = self.store(|store| store.unsaved_after(namespace, written).next());
             let mut progress = saver.progress.lock();
             let since = progress.behind_since.unwrap_or_else(Instant::now);
             progress.behind_since = next.flatten().map(|_| since);
@@ -257,15 +257,15 @@ impl ShardHome {
     }
 
     /// Something of the memory as it is now.
-    pub fn memory<T>(&self, read: impl FnOnce(&Memory) -> T) -> Option<T> {
+    pub fn store<T>(&self, read: impl FnOnce(&CacheStore) -> T) -> Option<T> {
         match &*self.replica.machine.read() {
             Machine::Data(shard) => Some(read(shard.cache())),
             Machine::Meta(_) => None,
         }
     }
 
-    /// As [`Self::memory`]; none while a heavy entry is applied.
-    pub fn memory_unless_heavy<T>(&self, read: impl FnOnce(&Memory) -> T) -> Option<T> {
+    /// As [`Self::store`]; none while a heavy entry is applied.
+    pub fn store_unless_heavy<T>(&self, read: impl FnOnce(&CacheStore) -> T) -> Option<T> {
         match &*self.replica.machine.read_unless_heavy()? {
             Machine::Data(shard) => Some(read(shard.cache())),
             Machine::Meta(_) => None,
@@ -276,8 +276,8 @@ impl ShardHome {
     /// namespace.
     pub(super) fn is_elsewhere(&self, key: &CacheKey) -> bool {
         let is_elsewhere =
-            |memory: &Memory| memory.is_elsewhere(key) || memory.is_unheard_of(key.namespace());
-        self.memory(is_elsewhere) == Some(true)
+            |store: &CacheStore| store.is_elsewhere(key) || store.is_unheard_of(key.namespace());
+        self.store(is_elsewhere) == Some(true)
     }
 
     /// Has the value of such a key come into the memory. It stays for as long as the key is granted. Nothing if Redis

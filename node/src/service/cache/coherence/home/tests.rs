@@ -3,8 +3,8 @@ use std::collections::BTreeSet;
 use lockstep_model::cache::{
     content::{Answers, KeptAnswer, Told, Write},
     id::{ClientId, GrantNumber, NamespaceId, Version},
-    memory::Definition,
     operation::{Store, Ttl},
+    store::Definition,
 };
 use tokio::time::timeout;
 
@@ -114,10 +114,10 @@ async fn a_grant_has_the_answer_of_a_deletion_whose_row_is_gone() {
     };
     let proposal = Proposal::Write(key(), delete);
     Arc::clone(&home).propose(term, proposal).await;
-    let has_row = || home.memory(|memory| memory.row(NAMESPACE, b"key").is_some());
+    let has_row = || home.store(|store| store.row(NAMESPACE, b"key").is_some());
     assert_eq!(has_row(), Some(true));
     home.archive(term, NAMESPACE).await;
     assert_eq!(has_row(), Some(false));
-    let found = home.memory(|memory| memory.get(&key()).answers);
+    let found = home.store(|store| store.get(&key()).answers);
     assert_eq!(found, Some(answers));
 }

@@ -195,7 +195,7 @@ impl Reservation {
     fn release(&mut self) {
         let (home, keys) = (&self.home, std::mem::take(&mut self.keys));
         home.reservations.waiting.lock().remove(&self.id);
-        let evicts = |key: &CacheKey| home.memory(|memory| memory.evicts(key.namespace()));
+        let evicts = |key: &CacheKey| home.store(|store| store.evicts(key.namespace()));
         if keys.first().and_then(evicts) == Some(true) {
             for key in &keys {
                 home.applied(key);

@@ -9,7 +9,7 @@ use lockstep_model::{
     Millis,
     cache::{
         id::{CacheValue, Change as ChangeNumber, MAX_VALUE_BYTES},
-        memory::redis::Redis,
+        store::redis::Redis,
     },
 };
 

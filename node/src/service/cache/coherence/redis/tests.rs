@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lockstep_model::cache::memory::redis::Password;
+use lockstep_model::cache::store::redis::Password;
 use rcgen::CertifiedKey;
 use rustls::{ServerConfig, pki_types::PrivateKeyDer, version::TLS13};
 use tokio::{

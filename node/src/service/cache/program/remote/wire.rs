@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use lockstep_model::{
     Millis,
-    cache::memory::receipt::{ProgramId, SlotId},
+    cache::store::receipt::{ProgramId, SlotId},
 };
 use lockstep_proto::raft::v2::{
     self as pb, cache_program::Code as WireCode, cache_program_outcome::Outcome as WireOutcome,

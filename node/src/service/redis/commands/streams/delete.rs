@@ -38,7 +38,7 @@ impl References {
 
 /// What `XDELEX` and `XACKDEL` answer for an id.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum DeleteOutcome {
     Unknown = -1,
     Deleted = 1,
     Needed = 2,
@@ -75,19 +75,19 @@ fn delete(
     key: &[u8],
     id: StreamId,
     references: References,
-) -> Result<Fate, Error> {
+) -> Result<DeleteOutcome, Error> {
     let collection = load(store, key)?;
     match references {
         References::Respect if is_needed(store, collection.stream(), id)? => {
-            return Ok(Fate::Needed);
+            return Ok(DeleteOutcome::Needed);
         }
         References::Delete => drop_references(store, key, collection.stream(), id)?,
         References::Keep | References::Respect => store.visit(1)?,
     }
     drop(collection);
     Ok(match edit(store, key, StreamEdit::Delete { id })? {
-        true => Fate::Deleted,
-        false => Fate::Unknown,
+        true => DeleteOutcome::Deleted,
+        false => DeleteOutcome::Unknown,
     })
 }
 
@@ -98,7 +98,7 @@ pub(super) fn xdel(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     }
     let mut deleted = 0;
     for id in parse_ids(ids)? {
-        deleted += i64::from(delete(store, key, id, References::Keep)? == Fate::Deleted);
+        deleted += i64::from(delete(store, key, id, References::Keep)? == DeleteOutcome::Deleted);
     }
     Ok(Reply::Integer(deleted))
 }
@@ -122,9 +122,9 @@ fn delete_each(
 ) -> Outcome {
     let collection = load(store, key)?;
     let (stream, (references, ids)) = (collection.stream(), parse_options(options)?);
-    let reply = |fate: Fate| Reply::Integer(fate as i64);
+    let reply = |fate: DeleteOutcome| Reply::Integer(fate as i64);
     if !stream.exists() || group.is_some_and(|name| stream.group(name).is_none()) {
-        return Ok(Reply::Array(vec![reply(Fate::Unknown); ids.len()]));
+        return Ok(Reply::Array(vec![reply(DeleteOutcome::Unknown); ids.len()]));
     }
     drop(collection);
     let (mut fates, mut has_deleted) = (Vec::with_capacity(ids.len()), false);
@@ -132,16 +132,16 @@ fn delete_each(
         if let Some(group) = group {
             store.visit_bytes(group.len())?;
             if !edit(store, key, StreamEdit::Acknowledge { group, id })? {
-                fates.push(reply(Fate::Unknown));
+                fates.push(reply(DeleteOutcome::Unknown));
                 continue;
             }
         }
         let fate = delete(store, key, id, references)?;
-        has_deleted |= fate == Fate::Deleted;
+        has_deleted |= fate == DeleteOutcome::Deleted;
         fates.push(reply(match fate {
             // It was pending, though its entry had gone.
-            Fate::Unknown if group.is_some() => Fate::Deleted,
-            Fate::Unknown | Fate::Deleted | Fate::Needed => fate,
+            DeleteOutcome::Unknown if group.is_some() => DeleteOutcome::Deleted,
+            DeleteOutcome::Unknown | DeleteOutcome::Deleted | DeleteOutcome::Needed => fate,
         }));
     }
     if has_deleted {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use lockstep_model::cache::{
     flush::Flush,
     id::Change as ChangeNumber,
-    memory::{Memory, saving::Unsaved},
+    store::{CacheStore, saving::Unsaved},
 };
 use tokio::{
     sync::mpsc,
@@ -97,7 +97,7 @@ impl Work {
         // What Redis has is not written again: others may have changed those keys since. It knows of more changes than
         // the memory only if the nodes were started from old copies of their disks.
         let mut writing = Writing::default();
-        if Some(written) <= self.home.memory(Memory::last_change) {
+        if Some(written) <= self.home.store(CacheStore::last_change) {
             writing.flush.wrote(now(), written);
         }
         self.progress.lock().written = writing.flush.written();
@@ -111,7 +111,7 @@ impl Work {
     fn fence(&self) -> Fence {
         let cluster = u128::from_be_bytes(self.home.directory.cluster.0);
         // A restore or a recovery goes on from an earlier change, and raises this.
-        let first_term = self.home.memory(|memory| memory.term(0));
+        let first_term = self.home.store(|store| store.term(0));
         let first_term = first_term.unwrap_or_default();
         let history = format!("{cluster:032x} {} {}", self.namespace.0, first_term.0);
         Fence::new(&self.redis, self.home.replica.shard.0, &history)
@@ -216,8 +216,8 @@ impl Work {
     }
 
     fn unsaved(&self, after: ChangeNumber, limit: usize) -> Vec<Unsaved> {
-        let unsaved = self.home.memory(|memory| {
-            let unsaved = memory.unsaved_after(self.namespace, after);
+        let unsaved = self.home.store(|store| {
+            let unsaved = store.unsaved_after(self.namespace, after);
             unsaved.take(limit).collect()
         });
         unsaved.unwrap_or_default()
@@ -273,9 +273,9 @@ impl Work {
             }
             Err(error) => error,
         };
-        let has_value = self.home.memory(|memory| {
-            let is_last = memory.is_last_change(&of.key, of.change);
-            is_last.then(|| memory.get(&of.key).body.is_some())
+        let has_value = self.home.store(|store| {
+            let is_last = store.is_last_change(&of.key, of.change);
+            is_last.then(|| store.get(&of.key).body.is_some())
         });
         match has_value.flatten() {
             Some(true) => Err(RedisError::Here(error)),

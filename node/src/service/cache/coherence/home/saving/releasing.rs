@@ -35,9 +35,9 @@ impl Releasing {
         if !(is_due || self.has_found) || self.began.elapsed() < RELEASES_AFTER {
             return;
         }
-        let rows = work.home.memory(|memory| {
+        let rows = work.home.store(|store| {
             let after = self.looked_at.as_ref();
-            let rows = memory.releasable_after(work.namespace, after, MAX_LOOKED_AT);
+            let rows = store.releasable_after(work.namespace, after, MAX_LOOKED_AT);
             rows.collect::<Vec<_>>()
         });
         let mut rows = rows.unwrap_or_default();
