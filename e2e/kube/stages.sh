@@ -12,7 +12,7 @@ readonly lane_clients=4
 # These leave the operator, the API server and the machines alone.
 readonly sharing_the_operator=(
     'authority'
-    'plugin roles queue cache grow user tenants redis accounts backup_volume bad_specs namespace backup'
+    'plugin roles queue schedule cache grow user tenants redis accounts backup_volume bad_specs namespace backup'
     'roll services kill volume stop'
     'missing_secret scaled_by_hand sidecar denied_policy quota bad_image deleted_objects foreign foreign_objects'
     'tls issuer given to_tls manifests report recover protection platform'

@@ -80,6 +80,8 @@ scenario_backup_volume() {
     local before
     cli demo cache ns create saved
     cli demo cache put saved key remembered
+    cli demo queue create orders
+    cli demo queue publish orders --file /etc/os-release
     k apply -f examples/kubernetes/backup.yaml >/dev/null
     becomes syncbackup/first Completed
     before=$(token demo)
@@ -89,6 +91,7 @@ scenario_backup_volume() {
     check 'volume: tokens grow' test "$(token restored)" -gt "$before"
     check 'volume: the value is there' test "$(cli restored cache get saved key)" = remembered
     restore_latest
+    restore_chosen
     k patch syncbackup first --type merge --patch '{"spec":{"deletionPolicy":"Delete"}}' >/dev/null
     becomes syncbackup/first Completed
     check 'volume: the backup is deleted' k delete syncbackup first --cascade=foreground --timeout 120s
@@ -96,6 +99,25 @@ scenario_backup_volume() {
     k delete jobs --all >/dev/null
     k delete pvc backups --wait=false >/dev/null
     cli demo cache ns rm saved </dev/null
+}
+
+# Into demo, from the backup that `backup_volume` has taken.
+restore_chosen() {
+    local from='"clusterRef":{"name":"demo"},"backupRef":{"name":"first"}'
+    k apply -f examples/kubernetes/partial-restore.yaml >/dev/null
+    becomes syncrestore/orders Completed
+    check 'chosen: the message is in the new queue' grep PRETTY_NAME <(cli demo queue consume orders-restored --count 1 --wait 20s)
+    cli demo cache put saved key newer
+    apply SyncRestore over "{$from,\"namespaces\":[{\"name\":\"saved\"}]}"
+    becomes syncrestore/over RestoreFailed
+    check 'chosen: data is not overwritten' test "$(cli demo cache get saved key)" = newer
+    cli demo cache ns rm saved </dev/null
+    apply SyncRestore undo "{$from,\"namespaces\":[{\"name\":\"saved\"}]}"
+    becomes syncrestore/undo Completed
+    check 'chosen: a deleted namespace is back' test "$(cli demo cache get saved key)" = remembered
+    k delete syncrestores --all --timeout 60s >/dev/null
+    cli demo queue rm orders </dev/null
+    cli demo queue rm orders-restored </dev/null
 }
 
 # From the volume on which `backup_volume` has saved demo.

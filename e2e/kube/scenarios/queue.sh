@@ -32,3 +32,18 @@ queue_unlike() {
         | [.status.conditions[]? | select(.observedGeneration == $now) | "\(.status) \(.reason)"] | first // "unknown" | select(. != $wanted)'
 }
 lacks_queue() { cli_refuses 'there is no queue' queue describe "$1"; }
+
+scenario_schedule() {
+    local fields='"clusterRef":{"name":"demo"},"schedule":"* * * * * *","queueName":"ticks"'
+    apply_queue ticks '"deletionPolicy":"Delete"'
+    apply SyncSchedule tick "{$fields,\"message\":{\"data\":\"first\"}}"
+    becomes syncschedule/tick AsWanted
+    check 'schedule: it publishes' grep first <(cli demo queue consume ticks --count 1 --wait 20s)
+    check 'schedule: lockstepctl may not delete it' cli_refuses "SyncSchedule $namespace/tick" schedule rm tick
+    apply SyncSchedule tick "{$fields,\"message\":{\"data\":\"second\"}}"
+    becomes syncschedule/tick AsWanted
+    check 'schedule: a change reaches the cluster' grep second <(cli demo schedule describe tick)
+    k delete syncschedule tick --timeout 60s >/dev/null
+    check 'schedule: it goes with its object' cli_refuses 'there is no schedule' schedule describe tick
+    k delete syncqueue ticks --timeout 60s >/dev/null
+}
