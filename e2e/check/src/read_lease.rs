@@ -47,7 +47,7 @@ struct Budget {
     elections: u8,
 }
 
-/// See the module.
+/// A model of reads under read leases, with its budget and any planted mistake.
 #[derive(Clone, Debug)]
 pub struct ReplicaReads {
     name: &'static str,

@@ -26,7 +26,7 @@ const LABEL: &[u8] = b"lockstep access key id";
 /// The beginning of the hash that is public: see [`TokenHash::id`].
 const TOKEN_ID_BYTES: usize = 8;
 
-/// See the module.
+/// An SQS access key id: a token's id, and the token encrypted with its own hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessKeyId {
     token_id: Vec<u8>,

@@ -45,7 +45,7 @@ const IDLE: Millis = Millis(1_000);
 /// Several leases. Only a deposed leader that hears no other waits so long.
 const VISIBLE_TIMEOUT: Millis = Millis(2_000);
 
-/// See the module.
+/// A replica's read leases, shared by its tasks, which can wait here until an entry is visible.
 pub struct ReadLeases {
     me: NodeId,
     /// See [`HolderId::replica`].

@@ -86,7 +86,7 @@ struct Replica {
     leases: ReadLeases,
 }
 
-/// See the module.
+/// One state of the model: the replicas, the messages on their way, and what readers may have seen.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     mistake: Option<Mistake>,

@@ -22,7 +22,7 @@ use crate::types::id::{LogIndex, Millis, NodeId};
 /// How long a lease lasts: writes wait for so long for a holder that has died.
 pub const READ_LEASE: Millis = Millis(400);
 
-/// See the module. Terms are Raft's.
+/// One replica's side of the read leases, as a follower and as a leader. Terms are Raft's.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReadLeases {
     marks: Marks,

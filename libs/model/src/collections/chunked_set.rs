@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, ops::Bound};
 /// Most values of a chunk: a change moves half of them. Few in tests of this crate, which reach them.
 const MAX_CHUNK: usize = if cfg!(test) { 4 } else { 128 };
 
-/// See the module. The default of `T` must be its least value.
+/// An ordered set that keeps its values in sorted chunks. The default of `T` must be its least value.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChunkedSet<T> {
     chunks: BTreeMap<T, Vec<T>>,

@@ -16,7 +16,7 @@ use crate::{
 /// The sequences of a block. Its first change during a snapshot copies it, which is a kibibyte.
 const SPAN: u64 = u128::BITS as u64;
 
-/// See the module.
+/// A map from a plain message's partition and sequence to the hash of its key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyHashes(CowMap<(PartitionId, u64), Block>);
 

@@ -20,7 +20,7 @@ use crate::collections::{chunked_set::ChunkedSet, sequence_set::SequenceSet};
 /// A message, by its key.
 type KeyedAt = (PartitionId, KeyHash, Sequence);
 
-/// See the module.
+/// An index of messages by key, which knows the keys that can deliver now.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyOrder {
     /// Rows that have a place in their key's order. One that is not due yet has no rank.

@@ -21,7 +21,7 @@ pub const DEFAULT_MAX_BACKOFF: Millis = Millis(60_000);
 /// Jitter moves a backoff by up to one part in so many, as in gRPC's connection backoff.
 const JITTER_PARTS: u64 = 5;
 
-/// See the module. The default is that of a queue which says nothing of retries.
+/// A queue's settings for attempts that fail or hang. The default is that of a queue which says nothing of retries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetryPolicy {
     /// The backoff after the first failed try, which doubles with each: 1 ms..=[`MAX_SPAN`].

@@ -12,7 +12,7 @@ pub const MAX_TIME_ZONE_BYTES: usize = 64;
 /// Most missed times that are caught up on: a node computes them all, and a schedule publishes them one by one.
 pub const MAX_CATCH_UP: u32 = 1_000;
 
-/// See the module.
+/// A cron expression with its time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calendar {
     /// A cron expression of 1..=[`MAX_CRON_BYTES`].

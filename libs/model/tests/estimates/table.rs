@@ -30,7 +30,7 @@ pub(crate) const ONE_TREE: Band = Band {
     ..USUAL
 };
 
-/// See the module.
+/// A comparison of real and estimated memory, which collects the shapes whose estimate is off.
 pub(crate) struct Table {
     /// The real bytes of a shard without state, and its estimate.
     empty: (u64, u64),

@@ -21,7 +21,7 @@ use lockstep_model::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-/// See the module.
+/// A shard to measure, with the time and the log index of its commands.
 pub(crate) struct World {
     machine: Machine,
     /// What the leader keeps beside the shard, if a namespace evicts.

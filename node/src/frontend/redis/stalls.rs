@@ -14,7 +14,7 @@ const STALL: Duration = Duration::from_secs(1);
 /// For how long a node may be reading what has arrived during a stall.
 pub(super) const BACKLOG: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// A detector of the node's stalls, which it notices by late ticks.
 pub(super) struct Stalls(Mutex<State>);
 
 struct State {

@@ -59,7 +59,7 @@ impl From<ClockReading> for pb::ClockReading {
     }
 }
 
-/// See the module.
+/// This node's monotonic clock, and its last reading of each peer's.
 pub struct Clocks {
     own: u64,
     began: BootTime,

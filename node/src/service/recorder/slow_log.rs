@@ -22,7 +22,7 @@ const MAX_SEARCHED: usize = 32;
 /// A script is slow from this part of the threshold on, because its whole database waits for it.
 const SCRIPT_DIVISOR: u32 = 10;
 
-/// See the module.
+/// A bounded log of slow requests and scripts.
 pub struct SlowLog {
     threshold: Duration,
     rings: Mutex<Rings>,

@@ -9,7 +9,7 @@ use lockstep_proto::{
     cache::v1 as cache, diagnostics::v1::Kind, lock::v1 as lock, queue::v1 as queue,
 };
 
-/// See the module.
+/// The name, keys and count of operations under which a request is recorded.
 #[derive(Clone, Copy)]
 pub struct Subject<'a> {
     pub(super) kind: Kind,

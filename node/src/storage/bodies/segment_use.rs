@@ -25,7 +25,7 @@ use crate::storage::{
 /// What an entry takes in a segment beside its record. Without it, a segment full of small entries would look sparse.
 const ENTRY_OVERHEAD: u64 = (CHANGE_HEAD_BYTES + size_of::<Key>()) as u64;
 
-/// See the module.
+/// A count of the bytes that are still needed in each segment of the journal.
 #[derive(Debug)]
 pub(in crate::storage) struct SegmentUse {
     /// The bytes that each block has in each segment.

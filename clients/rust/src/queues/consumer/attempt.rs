@@ -17,7 +17,7 @@ const SLACK_PARTS: u32 = 10;
 /// But that way takes no longer than this.
 const MAX_MARGIN: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// The time that the program has for one delivery, and whether it has begun with it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
     pub(super) length: Duration,

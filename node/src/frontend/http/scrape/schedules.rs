@@ -18,7 +18,7 @@ struct Labels {
     name: String,
 }
 
-/// See the module.
+/// The gauges of each schedule's overdue and skipped times.
 #[derive(Default)]
 pub(super) struct Schedules {
     due_age: Family<Labels, Gauge<f64, AtomicU64>>,
