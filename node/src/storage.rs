@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `log` | shard, index | the `place_record` of an entry in the `journal`; from earlier releases also `log_entry` |
 //! | `place` | shard, index | `place_record` |
-//! | `body` | shard, index | `log_entry` |
+//! | `body` | shard, index | a `log_entry` that came with a snapshot, because bodies in it are alive |
 //! | `vote` | shard, tag | `vote_record`, `log_mark`, `reach_record` |
 //! | `snapshot` | shard, head or generation and number | `snapshot_record` |
 //! | `meta` | name | `meta_record` |

@@ -5,7 +5,8 @@
 //! it cannot tell the end of the log from damage in the middle (facebook/rocksdb#12918 is one of
 //! the consequences). This log overwrites old files, as etcd's does with preallocated ones, and can
 //! tell: each [`frame`] names its segment, its group, and the last group that was durable when it
-//! was written. RocksDB's log is off; it flushes its tables in the background ([`super::flusher`]),
+//! was written. So an unreadable group is damage if a later one calls it durable, and otherwise a write
+//! that a crash cut short. RocksDB's log is off; it flushes its tables in the background ([`super::flusher`]),
 //! after which older segments are reused, as soon as no log entry in them is needed ([`segments`]).
 //!
 //! Invariants: a synced group is found again when the journal is opened, or opening fails. An

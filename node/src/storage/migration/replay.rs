@@ -4,6 +4,13 @@
 //! release in the log would name the wrong token. Where today's model decides otherwise, the replay hides from it what
 //! it would object to (`hidden`), and applies the command again. Each such case costs a pass over the state.
 //!
+//! | 7544b96 | the replay |
+//! |---|---|
+//! | had a re-entrant empty owner | names it `~~`, which clients see as the empty owner |
+//! | converted a lock that was held several times, and re-entered one during its upgrade | hides the other holds, or the upgrade |
+//! | broke several deadlocks in depth-first order | aborts the victims of that order |
+//! | refused an attach after a deadline | drops that command |
+//!
 //! Invariant: whatever the commands did, the last token of the result is not below any that 7544b96 can have given.
 
 mod deadlocks;

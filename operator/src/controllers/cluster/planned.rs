@@ -1,4 +1,4 @@
-//! Tells planned work from faults, so that only faults make a cluster `Degraded`.
+//! Tells planned work from faults, so that only faults make a cluster `Degraded`. Argo CD fails a sync when it sees that.
 //!
 //! Invariants: a pod's absence is planned only if the operator took it down or added it, and only until the pod is back,
 //! has failed, or is overdue. This changes what is reported, never what is done.

@@ -1,7 +1,7 @@
 //! Checks that the answer to a listing of S3 or Google comes from a store.
 //!
 //! Invariant: a web page never counts as an empty list. object_store alone would read any XML or HTML as one, even the
-//! page of a proxy or of a web console.
+//! page of a proxy or of a web console. A restore of the `latest` backup would then start the cluster empty.
 
 use object_store::{
     ClientOptions,

@@ -1,4 +1,5 @@
-//! Collections in a backup: cut into parts, because one may be far larger than a log entry.
+//! Collections in a backup: cut into parts, because one may be far larger than a log entry. Each part holds the edits
+//! that append its elements.
 //!
 //! Invariant: a part is loaded only onto all those before it, so no restored collection has a gap. The TTLs of a hash's
 //! fields come in parts after all its elements, so that no field expires while more are appended.
