@@ -48,7 +48,14 @@ const WITHOUT_LINTS: [(&str, &str); 5] = [
     ("libs/proto/generate", "it is one test"),
 ];
 /// All that the model may depend on: nothing that reads a clock, draws a random number or does I/O.
-const MODEL_DEPENDENCIES: [&str; 5] = ["crc32fast", "hex", "smol_str", "thiserror", "xxhash-rust"];
+const MODEL_DEPENDENCIES: [&str; 6] = [
+    "crc32fast",
+    "encoding_rs",
+    "hex",
+    "smol_str",
+    "thiserror",
+    "xxhash-rust",
+];
 
 /// A file of Rust code.
 struct Source {

@@ -5,51 +5,38 @@
 
 use std::{borrow::Cow, fmt::Write as _};
 
+use encoding_rs::UTF_8;
+
 /// Most characters of a line of an error, and of a text in a log: room for several names of the greatest length.
 pub const MAX_LINE_CHARS: usize = 4_096;
 /// The byte order mark.
 const BOM: char = '\u{feff}';
 
-/// Why bytes are not text.
+/// Bytes are not text: they are in another encoding, or binary data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotText {
-    /// A legacy code page, or binary data.
-    #[error("line {line} is not valid UTF-8: save the file as UTF-8")]
-    NotUtf8 {
-        /// The first such line, from 1.
-        line: usize,
-    },
-    /// UTF-16 without a byte order mark, cut short, or appended to UTF-8.
-    #[error("it is partly UTF-16, or UTF-16 without a byte order mark: save the file as UTF-8")]
-    Utf16,
-    /// UTF-32.
-    #[error("it is UTF-32: save the file as UTF-8")]
-    Utf32,
+#[error(
+    "line {line} is not text in UTF-8, or in UTF-16 with a byte order mark: save the file as UTF-8"
+)]
+pub struct NotText {
+    /// The first such line, from 1.
+    line: usize,
 }
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte order mark. Its lines end with LF.
 ///
 /// # Errors
-/// If it is in another encoding.
+/// If it is malformed, or has a NUL.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    let bytes = to_utf8(bytes)?;
-    match str::from_utf8(&bytes) {
-        Ok(text) => Ok(normalize(text)),
-        Err(error) => {
-            let valid = bytes.iter().take(error.valid_up_to());
-            let line = 1 + valid.filter(|byte| **byte == b'\n').count();
-            Err(NotText::NotUtf8 { line })
-        }
-    }
+    to_text(bytes, false)
 }
 
 /// Like [`decode`], for PEM. Its parsers skip a block in silence unless the `BEGIN` starts a line, and what stands
 /// between blocks may be in any code page.
 ///
 /// # Errors
-/// If it is UTF-32, or UTF-16 without a byte order mark.
+/// If it is malformed UTF-16, or has a NUL.
 pub fn decode_pem(bytes: &[u8]) -> Result<String, NotText> {
-    let text = normalize(&String::from_utf8_lossy(&to_utf8(bytes)?));
+    let text = to_text(bytes, true)?;
     // `cat` joins the lines if the first file has no final newline.
     let text = text
         .replace(BOM, "")
@@ -68,23 +55,15 @@ pub fn encode_like(file: &[u8], text: &str) -> Vec<u8> {
     }
 }
 
-fn to_utf8(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = rest.as_chunks::<2>() else {
-            return Err(NotText::Utf16);
-        };
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        let text = String::from_utf16(&units).map_err(|_| NotText::Utf16)?;
-        Ok(text.into_bytes())
-    };
-    // ASCII in UTF-16, in either byte order.
-    let is_wide = |bytes: &[u8]| matches!(bytes, [0, 1..=127, 0, 1..=127, 0]);
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(NotText::Utf32),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ if bytes.windows(5).any(is_wide) => Err(NotText::Utf16),
-        _ => Ok(bytes.to_vec()),
+fn to_text(bytes: &[u8], allow_code_pages: bool) -> Result<String, NotText> {
+    let (text, encoding, had_errors) = UTF_8.decode(bytes);
+    let is_malformed = had_errors && !(allow_code_pages && encoding == UTF_8);
+    let text = normalize(&text);
+    // A NUL is well-formed, but no text has one. ASCII in a wider encoding would pass without this.
+    let is_bad = |c| c == '\0' || (is_malformed && c == char::REPLACEMENT_CHARACTER);
+    match text.lines().position(|line| line.contains(is_bad)) {
+        Some(before) => Err(NotText { line: before + 1 }),
+        None => Ok(text),
     }
 }
 
@@ -155,4 +134,43 @@ pub fn excerpt(text: &str) -> String {
     // Escapes make it longer again.
     let escaped = printable(&shorten(text, MAX_LINE_CHARS));
     shorten(&escaped, MAX_LINE_CHARS).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LITTLE_ENDIAN: &[u8] = b"\xff\xfe";
+    const BIG_ENDIAN: &[u8] = b"\xfe\xff";
+
+    #[test]
+    fn byte_order_marks_and_line_endings_make_no_difference() {
+        for file in [&b""[..], LITTLE_ENDIAN, BIG_ENDIAN] {
+            let bytes = encode_like(file, "\u{feff}ä\r\n\u{feff}🔒\r\u{fffd}\n");
+            assert_eq!(decode(&bytes).unwrap(), "ä\n🔒\n\u{fffd}\n");
+        }
+    }
+
+    #[test]
+    fn other_encodings_are_refused_with_their_first_line() {
+        let cases: [(&[u8], usize); 5] = [
+            (b"a\0\n\0", 1),
+            (b"\xff\xfe\0\0a\0\0\0", 1),
+            (b"\0\0\xfe\xff\0\0\0a", 1),
+            (b"a\r\nb\0\n\0", 2),
+            (b"\xff\xfea\0\n\0b", 2),
+        ];
+        for (bytes, line) in cases {
+            assert_eq!(decode(bytes), Err(NotText { line }), "{bytes:?}");
+            assert_eq!(decode_pem(bytes), Err(NotText { line }), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn only_pem_may_have_a_code_page() {
+        let bytes = b"\nm\xfcller\n-----BEGIN X-----";
+        assert_eq!(decode(bytes), Err(NotText { line: 2 }));
+        let pem = decode_pem(bytes).unwrap();
+        assert_eq!(pem, "m\u{fffd}ller\n-----BEGIN X-----\n");
+    }
 }

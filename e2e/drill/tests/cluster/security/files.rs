@@ -73,9 +73,9 @@ const JOINED: &str = r#"
     done
     eventually lockstepctl --token-file powershell/next whoami
     tail -c +3 powershell/token >wide
-    fails UTF-16 lockstepctl --token-file wide whoami
+    fails 'save the file as UTF-8' lockstepctl --token-file wide whoami
     printf '\n\nm\xfcller\n' >latin
-    fails 'line 3 is not valid UTF-8' lockstepctl --token-file latin whoami"#;
+    fails 'line 3 is not text in UTF-8' lockstepctl --token-file latin whoami"#;
 
 const MISCONFIGURED: &str = r#"
     printf 'shrads = 3\nzoen = "a"\n' >wrong.toml
